@@ -301,6 +301,8 @@ Shape shapeAt(const Arguments& args, const Code& code) {
   return {code.k, code.m, static_cast<size_t>(shardBytes)};
 }
 
+Route routeAt(const Arguments& args, size_t at) { return args.boolean(at) ? Route::kDirect : Route::kCached; }
+
 napi_value store(const Arguments& args, Environment& environment) {
   const Code& code = codeAt(args);
   const Shape shape = shapeAt(args, code);
@@ -308,6 +310,7 @@ napi_value store(const Arguments& args, Environment& environment) {
   if (data.count > shape.shardBytes * static_cast<size_t>(shape.k)) throwType(args.env, "more data than the shards hold");
   const auto job = std::make_shared<StoreJob>(environment.core, environment.codec, shape, recordsAt(args, environment, code, 3), data.data, data.count);
   job->token = static_cast<uint64_t>(args.integer(6, 0, kSafe));
+  job->route = routeAt(args, 7);
   return environment.submit(job, {args.value(5)});
 }
 
@@ -321,6 +324,7 @@ napi_value fetch(const Arguments& args, Environment& environment) {
   const auto job = std::make_shared<FetchJob>(environment.core, environment.codec, shape, recordsAt(args, environment, code, 3),
                                               static_cast<size_t>(offset), out.data, out.count);
   job->token = static_cast<uint64_t>(args.integer(7, 0, kSafe));
+  job->route = routeAt(args, 8);
   return environment.submit(job, {args.value(6)});
 }
 
@@ -435,6 +439,7 @@ void define(napi_env env, napi_value exports) {
       method<beginCollection>("beginCollection"),
       method<trimMemory>("trimMemory"),
       method<discardPages>("discardPages"),
+      method<alignPages>("alignPages"),
       method<inGroupOf>("inGroupOf"),
       method<isTmpfsDirectory>("isTmpfs"),
       method<becomeIoFlusher>("setIoFlusher"),

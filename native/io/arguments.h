@@ -33,7 +33,7 @@ struct Bytes {
 
 class Arguments {
  public:
-  static constexpr size_t kMax = 8;
+  static constexpr size_t kMax = 9;
 
   Arguments(napi_env env, napi_callback_info info) : env(env) {
     size_t count = kMax;

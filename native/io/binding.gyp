@@ -16,7 +16,8 @@
         "scan.cc",
         "service.cc",
         "shared-memory.cc",
-        "stripe.cc"
+        "stripe.cc",
+        "transfer.cc"
       ],
       "cflags_cc": ["-std=c++17", "-O3", "-Wall", "-Wextra", "-Werror", "-fvisibility=hidden"],
       "cflags_cc!": ["-fno-exceptions", "-std=gnu++17", "-std=gnu++20"],

@@ -9,7 +9,7 @@ namespace ostraka {
 class FetchJob::RangeTask : public ReadTask {
  public:
   RangeTask(std::shared_ptr<FetchJob> fetch, size_t index, const Read& read)
-      : ReadTask(fetch, fetch->records_[read.record], fetch->shape_.shardBytes, read.from, read.to, read.target),
+      : ReadTask(fetch, fetch->records_[read.record], fetch->shape_.shardBytes, read.from, read.to, read.target, fetch->route),
         fetch_(*fetch),
         index_(index) {}
   void finished(int error) override { fetch_.readDone(index_, error); }

@@ -8,6 +8,15 @@
 
 namespace ostraka {
 
+// A disk reads into, and writes from, one such page as one piece instead of 512: three times as quickly below a virtual machine.
+constexpr size_t kHugePageBytes = 2 * 1024 * 1024;
+
+// Asks for huge pages where whole ones lie within this memory (madvise(2), MADV_HUGEPAGE). The kernel gives small ones where it has none.
+void preferHugePages(uint8_t* bytes, size_t count);
+
+// Gives back what is kept for reuse.
+void releaseKeptMemory();
+
 class Memory {
  public:
   Memory() = default;
@@ -26,6 +35,24 @@ class Memory {
  private:
   uint8_t* bytes_ = nullptr;
   size_t capacity_ = 0;
+};
+
+// What a disk reads into directly: one of a few pieces of huge pages, which all disks share.
+class BounceBuffer {
+ public:
+  // A record's header and 1 MiB.
+  static constexpr size_t kBytes = 1024 * 1024 + 4096;
+
+  BounceBuffer();
+  ~BounceBuffer();
+  BounceBuffer(const BounceBuffer&) = delete;
+  BounceBuffer& operator=(const BounceBuffer&) = delete;
+
+  // Page-aligned. Null: all are taken, and nobody waits for one, since a thread that hangs keeps its own.
+  uint8_t* get() const { return bytes_; }
+
+ private:
+  uint8_t* bytes_ = nullptr;
 };
 
 // While it lives, this much more is kept for reuse: for jobs of which one follows the other, each with memory of the same sizes. Pages that are new to

@@ -11,6 +11,7 @@
 #include <sstream>
 #include <string>
 
+#include "memory.h"
 #include "service.h"
 #include "shared-memory.h"
 
@@ -65,6 +66,7 @@ napi_value beginCollection(const Arguments& args, Environment&) {
 
 // glibc gives back the end of its heap by itself, and holes within it only when it is told to (malloc_trim(3)).
 napi_value trimMemory(const Arguments& args, Environment&) {
+  releaseKeptMemory();
   malloc_trim(0);
   return undefined(args.env);
 }
@@ -78,6 +80,14 @@ napi_value discardPages(const Arguments& args, Environment&) {
   const uintptr_t end = (from + bytes.count) / page * page;
   if (first < end) madvise(reinterpret_cast<void*>(first), end - first, MADV_DONTNEED);
   return undefined(args.env);
+}
+
+napi_value alignPages(const Arguments& args, Environment&) {
+  const Bytes memory = args.bytes(0);
+  const auto unit = static_cast<size_t>(args.integer(1, 1, static_cast<int64_t>(memory.count)));
+  const size_t start = (unit - reinterpret_cast<uintptr_t>(memory.data) % unit) % unit;
+  preferHugePages(memory.data + start, memory.count - unit);
+  return number(args.env, static_cast<int64_t>(start));
 }
 
 // Of /proc, which no disk keeps waiting: the groups that a process has beside the one that it acts with. False where they cannot be seen.

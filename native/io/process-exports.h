@@ -12,6 +12,7 @@ napi_value unmapSharedMemory(const Arguments& args, Environment& environment);
 napi_value beginCollection(const Arguments& args, Environment&);
 napi_value trimMemory(const Arguments& args, Environment&);
 napi_value discardPages(const Arguments& args, Environment&);
+napi_value alignPages(const Arguments& args, Environment&);
 napi_value inGroupOf(const Arguments& args, Environment&);
 napi_value goBeforeOthers(const Arguments& args, Environment&);
 napi_value stayBehindOthers(const Arguments& args, Environment&);

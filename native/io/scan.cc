@@ -4,14 +4,14 @@
 #include <cstring>
 
 #include "codec.h"
-#include "files.h"
 #include "memory.h"
+#include "transfer.h"
 
 namespace ostraka {
 
 int64_t scanStretch(int fd, int64_t offset, size_t bytes, const uint8_t* identity, std::vector<uint8_t>* prefixes) {
   const Memory memory(bytes);
-  const int64_t got = readFully(fd, offset, memory.get(), bytes);
+  const int64_t got = Transfer(fd, Route::kDirect).read(offset, memory.get(), bytes);
   if (got < 0) return got;
   const auto count = static_cast<size_t>(got);
   size_t at = 0;

@@ -6,24 +6,29 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstring>
+#include <optional>
 
 namespace ostraka {
 
 // ── Reading one record ──────────────────────────────────────────────────────────────────────────────────────────────────
 
 int ReadTask::run(Scratch& scratch) {
-  uint8_t* const header = scratch.get();
+  const int fd = record_.file->fd;
+  Transfer transfer(fd, route_);
+  // Nothing is read ahead of a direct read: it asks for more at a time.
+  std::optional<BounceBuffer> bounce;
+  const bool bounces = transfer.direct() && to_ - from_ > Scratch::kBytes && bounce.emplace().get() != nullptr;
+  uint8_t* const header = bounces ? bounce->get() : scratch.get();
   if (header == nullptr) return ENOMEM;
   uint8_t* const chunk = header + kHeaderBytes;
-  constexpr size_t chunkBytes = Scratch::kBytes - kHeaderBytes;
-  static_assert(chunkBytes % kFrameBytes == 0, "a chunk holds whole frames");
+  const size_t chunkBytes = (bounces ? BounceBuffer::kBytes : Scratch::kBytes) - kHeaderBytes;
+  static_assert(BounceBuffer::kBytes % kFrameBytes == kHeaderBytes && Scratch::kBytes % kFrameBytes == kHeaderBytes, "a chunk holds whole frames");
 
-  const int fd = record_.file->fd;
   const int64_t content = record_.offset + static_cast<int64_t>(kHeaderBytes);
   const size_t first = from_ / kFrameBytes * kFrameBytes;
   const size_t end = std::min((to_ + kFrameBytes - 1) / kFrameBytes * kFrameBytes, shardBytes_);
   // Both what comes in many reads and what lies apart from its header: the disk has them at once.
-  if (first > 0 || end - first > chunkBytes)
+  if (!transfer.direct() && (first > 0 || end - first > chunkBytes))
     posix_fadvise(fd, content + static_cast<int64_t>(first), static_cast<off_t>(end - first), POSIX_FADV_WILLNEED);
 
   for (size_t at = first; at < end;) {
@@ -31,10 +36,10 @@ int ReadTask::run(Scratch& scratch) {
     // The first frames follow right behind the header: one read for both.
     const size_t before = at == first && first == 0 ? kHeaderBytes : 0;
     if (at == first && first > 0) {
-      const int64_t got = readFully(fd, record_.offset, header, kHeaderBytes);
+      const int64_t got = transfer.read(record_.offset, header, kHeaderBytes);
       if (got != static_cast<int64_t>(kHeaderBytes)) return got < 0 ? static_cast<int>(-got) : ENODATA;
     }
-    const int64_t got = readFully(fd, content + static_cast<int64_t>(at) - static_cast<int64_t>(before), chunk - before, count + before);
+    const int64_t got = transfer.read(content + static_cast<int64_t>(at) - static_cast<int64_t>(before), chunk - before, count + before);
     if (got != static_cast<int64_t>(count + before)) return got < 0 ? static_cast<int>(-got) : ENODATA;
     if (at == first && !headerMatches(header, record_.prefix.data())) return EBADMSG;
     if (!framesMatch(header, chunk, at, count, record_.seed)) return EBADMSG;
@@ -56,22 +61,23 @@ class StoreJob::WriteTask : public Task {
  public:
   WriteTask(std::shared_ptr<StoreJob> store, size_t index) : Task(store), store_(*store), index_(index) {}
 
-  int run(Scratch&) override {
+  int run(Scratch& scratch) override {
     const Record& record = store_.records_[index_];
     const ShardView shard = store_.shards_[record.shard];
     const size_t shardBytes = store_.shape_.shardBytes;
-    std::vector<uint8_t> header(kHeaderBytes);
+    uint8_t* const header = scratch.get();
+    if (header == nullptr) return ENOMEM;
     {
       const Claim claim(*this);
       if (!claim) return ETIMEDOUT;
-      fillHeader(header.data(), record.prefix.data(), shard, shardBytes, record.seed);
+      fillHeader(header, record.prefix.data(), shard, shardBytes, record.seed);
     }
     std::vector<iovec> parts;
-    parts.push_back({header.data(), kHeaderBytes});
+    parts.push_back({header, kHeaderBytes});
     if (shard.present > 0) parts.push_back({const_cast<uint8_t*>(shard.bytes), shard.present});
     for (size_t at = shard.present; at < shardBytes; at += kZerosBytes)
       parts.push_back({const_cast<uint8_t*>(kZeros), std::min(kZerosBytes, shardBytes - at)});
-    return static_cast<int>(-writeAll(record.file->fd, record.offset, parts));
+    return static_cast<int>(-Transfer(record.file->fd, store_.route).write(record.offset, std::move(parts)));
   }
 
   void finished(int error) override { store_.recordDone(index_, error); }
@@ -89,13 +95,9 @@ class StoreJob::EncodeTask : public Task {
   int run(Scratch&) override {
     const Shape& shape = store_.shape_;
     std::array<uint8_t*, kShardsMax> outputs{};
-    store_.parity_.resize(static_cast<size_t>(shape.m));
-    for (const Record& record : store_.records_) {
-      if (record.shard < shape.k) continue;
-      Memory& memory = store_.parity_[static_cast<size_t>(record.shard - shape.k)];
-      memory = Memory(shape.shardBytes);
-      outputs[record.shard - shape.k] = memory.get();
-    }
+    store_.parity_ = Memory(static_cast<size_t>(shape.m) * shape.shardBytes);
+    for (const Record& record : store_.records_)
+      if (record.shard >= shape.k) outputs[record.shard - shape.k] = parityOf(record.shard);
     const Claim claim(*this);
     if (!claim) return ETIMEDOUT;
     Code::get(shape.k, shape.m).encode(shape.shardBytes, store_.shards_.data(), outputs.data());
@@ -111,12 +113,14 @@ class StoreJob::EncodeTask : public Task {
         store_.recordDone(i, error);
         continue;
       }
-      store_.shards_[shard] = {store_.parity_[static_cast<size_t>(shard - k)].get(), store_.shape_.shardBytes};
+      store_.shards_[shard] = {parityOf(shard), store_.shape_.shardBytes};
       store_.push(i);
     }
   }
 
  private:
+  uint8_t* parityOf(int shard) const { return store_.parity_.get() + static_cast<size_t>(shard - store_.shape_.k) * store_.shape_.shardBytes; }
+
   StoreJob& store_;
 };
 
@@ -180,7 +184,7 @@ void StoreJob::recordDone(size_t record, int error) {
 class VerifyJob::WholeTask : public ReadTask {
  public:
   WholeTask(std::shared_ptr<VerifyJob> owner, size_t index)
-      : ReadTask(owner, owner->records_[index], owner->shape_.shardBytes, 0, owner->shape_.shardBytes, nullptr),
+      : ReadTask(owner, owner->records_[index], owner->shape_.shardBytes, 0, owner->shape_.shardBytes, nullptr, Route::kDirect),
         owner_(*owner),
         index_(index) {}
   void finished(int error) override { owner_.recordDone(index_, error); }

@@ -18,6 +18,7 @@
 #include "files.h"
 #include "format.h"
 #include "memory.h"
+#include "transfer.h"
 
 namespace ostraka {
 
@@ -38,8 +39,8 @@ struct Record {
 // Reads bytes from…to of a shard into `target`, or, if that is null, nowhere; verifies header and frames. Returns 0 or an errno.
 class ReadTask : public Task {
  public:
-  ReadTask(std::shared_ptr<Job> job, const Record& record, size_t shardBytes, size_t from, size_t to, uint8_t* target)
-      : Task(std::move(job)), record_(record), shardBytes_(shardBytes), from_(from), to_(to), target_(target) {}
+  ReadTask(std::shared_ptr<Job> job, const Record& record, size_t shardBytes, size_t from, size_t to, uint8_t* target, Route route)
+      : Task(std::move(job)), record_(record), shardBytes_(shardBytes), from_(from), to_(to), target_(target), route_(route) {}
   int run(Scratch& scratch) override;
 
  private:
@@ -48,6 +49,7 @@ class ReadTask : public Task {
   const size_t from_;
   const size_t to_;
   uint8_t* const target_;
+  const Route route_;
 };
 
 class StripeJob : public Job {
@@ -64,6 +66,8 @@ class StripeJob : public Job {
 
   // Names the job to the submitter while it runs; 0: it has no name.
   uint64_t token = 0;
+  // Of a store or a fetch; set before it starts.
+  Route route = Route::kCached;
 
  protected:
   const Shape shape_;
@@ -92,7 +96,8 @@ class StoreJob : public StripeJob {
 
   const std::shared_ptr<Queue> codec_;
   std::array<ShardView, kShardsMax> shards_{};
-  std::vector<Memory> parity_;
+  // All of it in one piece, which is worth huge pages whatever the code.
+  Memory parity_;
   std::atomic<size_t> outstanding_;
   std::atomic<uint32_t> late_{0};
   std::mutex mutex_;
@@ -193,7 +198,7 @@ class RemakeJob : public StripeJob {
   size_t outstanding_ = 0;
 };
 
-// Reads and checks everything of each record.
+// Reads and checks everything of each record: what the disk has, not what the kernel remembers of it, where that can be.
 class VerifyJob : public StripeJob {
  public:
   using StripeJob::StripeJob;

@@ -5,11 +5,22 @@
 import { Buffer } from 'node:buffer';
 import { assert } from './assert.js';
 import type { Cancel, Clock } from './clock.js';
-import { BUFFERS_REST_MS, KiB } from './limits.js';
+import { BUFFERS_REST_MS, KiB, MiB, SHARD_ALIGN_BYTES } from './limits.js';
 import { nativeIo } from './native-io.js';
 
 /** Smaller ones lie in the C heap, between others. */
-const DISCARDED_BYTES_MIN = 256 * KiB;
+const LARGE_BYTES_MIN = 256 * KiB;
+const HUGE_PAGE_BYTES = 2 * MiB;
+
+/** A large one begins with a page: disks take it as it lies (direct I/O), and the kernel copies whole pages. */
+function allocate(bytes: number): Buffer {
+  if (bytes < LARGE_BYTES_MIN) return Buffer.allocUnsafeSlow(bytes);
+  const pageBytes = bytes < HUGE_PAGE_BYTES ? SHARD_ALIGN_BYTES : HUGE_PAGE_BYTES;
+  // What is left over at the ends is never touched, and takes no memory.
+  const memory = Buffer.allocUnsafeSlow(bytes + pageBytes);
+  const start = nativeIo().alignPages(memory, pageBytes);
+  return memory.subarray(start, start + bytes);
+}
 
 export interface BufferPoolOptions {
   /** Free buffers that are kept for the next taker. */
@@ -46,7 +57,7 @@ export class BufferPool {
   /** A buffer with whatever it held before. */
   take(): Buffer {
     this.#taken++;
-    const buffer = this.#free.pop() ?? Buffer.allocUnsafeSlow(this.bytes);
+    const buffer = this.#free.pop() ?? allocate(this.bytes);
     this.#unused = Math.min(this.#unused, this.#free.length);
     return buffer;
   }
@@ -76,7 +87,7 @@ export class BufferPool {
 
   /** It may take V8 many seconds to see that they are garbage. */
   #discard(buffers: readonly Buffer[]): void {
-    if (this.bytes >= DISCARDED_BYTES_MIN) for (const buffer of buffers) nativeIo().discardPages(buffer);
+    if (this.bytes >= LARGE_BYTES_MIN) for (const buffer of buffers) nativeIo().discardPages(buffer);
   }
 
   /** Keeps nothing any more. */

@@ -108,7 +108,7 @@ export interface NativeIo {
 
   // ── Stripes: see disk/stripe.ts. `table` has RECORD_COLUMNS numbers a record (shard, file, offset, seed), `prefixes` 256 bytes ───────
 
-  /** Resolves with one status for each record, 0 or a positive errno. `token` is for `lateShards` and `giveUp`; 0: none. */
+  /** Resolves with one status for each record, 0 or a positive errno. `token` is for `lateShards` and `giveUp`; 0: none. `direct`: past the page cache, where that can be. */
   store(
     k: number,
     m: number,
@@ -117,6 +117,7 @@ export interface NativeIo {
     prefixes: Uint8Array,
     data: Uint8Array,
     token: number,
+    direct: boolean,
   ): Promise<Int32Array>;
   /** Shards of the store of this token that their disks were given and have not written yet, a bit each; 0 when it has ended. */
   lateShards(token: number): number;
@@ -125,7 +126,7 @@ export interface NativeIo {
    * has come into `data`: what it leaves on the disk is of no use.
    */
   giveUp(token: number, shards: number): void;
-  /** Resolves with one status for each record, and behind them the status of the whole: 0, or EIO where fewer than k were usable. `token` is for `hurry`. */
+  /** Resolves with one status for each record, and behind them the status of the whole: 0, or EIO where fewer than k were usable. `token` is for `hurry`, `direct` as in `store`. */
   fetch(
     k: number,
     m: number,
@@ -135,6 +136,7 @@ export interface NativeIo {
     offset: number,
     out: Uint8Array,
     token: number,
+    direct: boolean,
   ): Promise<Int32Array>;
   /**
    * Two tables: records to read and records to write. Resolves with one status for each record, those to write behind those to read, and behind them the
@@ -175,13 +177,18 @@ export interface NativeIo {
    * 64 MiB have come since it did last; past half of its heap's limit it would stop everything for it.
    */
   beginCollection(bytes: number): void;
-  /** Gives free pages within the C heap back to the system (malloc_trim(3)). Takes some milliseconds. */
+  /** Gives free pages within the C heap back to the system (malloc_trim(3)), and the memory that is kept for shards on their way. Takes some milliseconds. */
   trimMemory(): void;
   /**
    * Gives the pages that lie wholly within an array back to the system at once (madvise(2), MADV_DONTNEED); it does not wait for V8 to see that the array is garbage. The
    * array may be used again: those bytes are zeros then. Private memory of this process only, not mapShared's.
    */
   discardPages(memory: Uint8Array): void;
+  /**
+   * For an array that is `unitBytes` longer than is needed: where in it an address is a multiple of these. What is needed from there on gets huge pages, as far as whole ones
+   * lie in it and the kernel has some (madvise(2), MADV_HUGEPAGE).
+   */
+  alignPages(memory: Uint8Array, unitBytes: number): number;
   /** Has this process, as /proc shows it, that group beside the one that it acts with? False where it cannot be seen. */
   inGroupOf(pid: number, gid: number): boolean;
   /**

@@ -5,7 +5,7 @@
 import { constants } from 'node:os';
 import { assert, must } from '../base/assert.js';
 import { OperatingError } from '../base/errors.js';
-import { BLOB_SHARDS_MAX, RECORD_PREFIX_BYTES } from '../base/limits.js';
+import { BLOB_SHARDS_MAX, CACHED_READ_BYTES_MAX, RECORD_PREFIX_BYTES } from '../base/limits.js';
 import { nativeIo, RECORD_COLUMNS, type NativeIo } from '../base/native-io.js';
 import { NativeFile } from './native-disk.js';
 import { nativeError } from './native-error.js';
@@ -107,12 +107,18 @@ function tooFew({ k, m }: StripeGeometry, records: readonly ShardRecord[], failu
 export class NativeStripeIo implements StripeIo {
   readonly #io: NativeIo = nativeIo();
 
-  async store(geometry: StripeGeometry, data: Uint8Array, records: readonly ShardRecord[], watch?: StoreWatch): Promise<ShardFailure[]> {
+  async store(
+    geometry: StripeGeometry,
+    data: Uint8Array,
+    records: readonly ShardRecord[],
+    watch?: StoreWatch,
+    streamed = false,
+  ): Promise<ShardFailure[]> {
     const packed = pack(records, true);
     if (packed.records.length === 0) return packed.failures;
     const { k, m, shardBytes } = geometry;
     const token = ++lastToken;
-    const storing = this.#io.store(k, m, shardBytes, packed.table, packed.prefixes, data, token);
+    const storing = this.#io.store(k, m, shardBytes, packed.table, packed.prefixes, data, token, streamed);
     const ended = watch?.({
       late: () => shardsOf(this.#io.lateShards(token)),
       giveUp: (shards) => {
@@ -134,7 +140,9 @@ export class NativeStripeIo implements StripeIo {
     const packed = pack(records, false);
     const { k, m, shardBytes } = geometry;
     const token = ++lastToken;
-    const fetching = this.#io.fetch(k, m, shardBytes, packed.table, packed.prefixes, offset, out, token);
+    // What a missing shard is rebuilt from is wanted by the next read as well: then the page cache saves reading it twice.
+    const direct = out.length > CACHED_READ_BYTES_MAX && packed.records.filter(({ record }) => record.shard < k).length === k;
+    const fetching = this.#io.fetch(k, m, shardBytes, packed.table, packed.prefixes, offset, out, token, direct);
     const ended = patience?.(() => {
       this.#io.hurry(token);
     });

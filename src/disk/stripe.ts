@@ -81,8 +81,15 @@ export interface StripeIo {
   /**
    * Encodes `data` (the blob's content, at most k × shardBytes; the rest is taken as zeros) and writes the records given, which
    * may be any subset of the k+m shards. Resolves with what failed (empty: all landed). `data` must not change until then.
+   * @param streamed one of many in a row that nobody will read soon: written past the page cache, where that can be. It needs a sync like any other.
    */
-  store(geometry: StripeGeometry, data: Uint8Array, records: readonly ShardRecord[], watch?: StoreWatch): Promise<ShardFailure[]>;
+  store(
+    geometry: StripeGeometry,
+    data: Uint8Array,
+    records: readonly ShardRecord[],
+    watch?: StoreWatch,
+    streamed?: boolean,
+  ): Promise<ShardFailure[]>;
   /**
    * Reads content bytes `offset` … `offset + out.length - 1` into `out`, verifying every frame used. Tries the data shards that hold the
    * range, and falls back to reconstruction from any k good ones of the records given, all in one call. Resolves with the records that

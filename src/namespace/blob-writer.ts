@@ -22,9 +22,9 @@ export class BlobWriter {
     this.#buffers = buffers;
   }
 
-  /** Stores `data`, which must not change until then. @throws OperatingError ENOSPC, EIO. */
-  store(data: Uint8Array): Promise<StoredBlob> {
-    return this.#slots.run(() => this.#store(data));
+  /** Stores `data`, which must not change until then. @param streamed as in `Storage.store` @throws OperatingError ENOSPC, EIO. */
+  store(data: Uint8Array, streamed = false): Promise<StoredBlob> {
+    return this.#slots.run(() => this.#store(data, streamed));
   }
 
   /** Stores what lies in several places as one blob; it is put together only when its turn has come. */
@@ -37,24 +37,24 @@ export class BlobWriter {
           buffer.set(part, at);
           at += part.length;
         }
-        return await this.#store(buffer.subarray(0, at));
+        return await this.#store(buffer.subarray(0, at), false);
       } finally {
         this.#buffers.give(buffer);
       }
     });
   }
 
-  async #store(data: Uint8Array): Promise<StoredBlob> {
-    const stored = await this.#stored(data);
+  async #store(data: Uint8Array, streamed: boolean): Promise<StoredBlob> {
+    const stored = await this.#stored(data, streamed);
     this.#ledger.locations.expect(stored);
     this.#space.stored(data.length);
     return stored;
   }
 
-  async #stored(data: Uint8Array): Promise<StoredBlob> {
+  async #stored(data: Uint8Array, streamed: boolean): Promise<StoredBlob> {
     for (;;)
       try {
-        return await this.#storage.store(data);
+        return await this.#storage.store(data, streamed);
       } catch (thrown) {
         if (!isErrno(thrown, 'ENOSPC') || !(await this.#space.reclaim())) throw thrown;
       }

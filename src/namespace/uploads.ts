@@ -11,7 +11,7 @@ import { when, type Awaitable } from '../base/awaitable.js';
 import { makeBlobId } from '../base/ids.js';
 import type { Clock, Time } from '../base/clock.js';
 import { asOperatingError, OperatingError } from '../base/errors.js';
-import { FILE_BYTES_MAX, UPLOAD_RANGES_MAX } from '../base/limits.js';
+import { DIRECT_WRITE_OFFSET_MIN, FILE_BYTES_MAX, UPLOAD_RANGES_MAX } from '../base/limits.js';
 import { must } from '../base/assert.js';
 import { NumberMap } from '../base/number-map.js';
 import type { InodeRow } from '../index/schema/inode-row.js';
@@ -239,7 +239,7 @@ export class Uploads {
     const { writer, ledger, epoch } = this.#options;
     let stored: StoredBlob | undefined;
     try {
-      stored = await writer.store(must(chunk.buffer, 'a window being stored has memory'));
+      stored = await writer.store(must(chunk.buffer, 'a window being stored has memory'), chunk.base >= DIRECT_WRITE_OFFSET_MIN);
       const { blob } = stored.location;
       if (layer.dead) {
         await writer.abandon(stored);

@@ -109,7 +109,7 @@ class BlobStorage implements Storage {
     if (--this.#running === 0) this.#idle?.();
   };
 
-  store(data: Uint8Array): Promise<StoredBlob> {
+  store(data: Uint8Array, streamed = false): Promise<StoredBlob> {
     assert(data.length > 0 && data.length <= this.blobBytesMax, () => `blob of ${data.length} bytes`);
     return this.#run(async () => {
       await this.#boundUnsynced();
@@ -119,7 +119,7 @@ class BlobStorage implements Storage {
         const shards = Array.from({ length: k + m }, (_, shard) => shard);
         const location: Location = { blob, codec: 0, k, m, bytes: data.length, shards: shards.map(() => MISSING) };
         const { stripeIo } = this.#pool.options;
-        const fill: Fill = (records, watch) => stripeIo.store(geometryOf(location), data, records, watch);
+        const fill: Fill = (records, watch) => stripeIo.store(geometryOf(location), data, records, watch, streamed);
         const result = await this.#writer.write({ purpose: 'store', location, shards, fill });
         return stored(result.blob.location);
       });

@@ -127,9 +127,10 @@ export interface Storage {
   /**
    * Encodes, places and writes `data` as a new blob. Resolves when a shard was written (not synced) on every chosen disk that is in, at
    * least k. `data` must not change until then. A disk that fails meanwhile is declared out first and another one tried.
+   * @param streamed as in `StripeIo.store`
    * @throws OperatingError ENOSPC: no k+m… disks with room; EIO: fewer than k shards could be written.
    */
-  store(data: Uint8Array): Promise<StoredBlob>;
+  store(data: Uint8Array, streamed?: boolean): Promise<StoredBlob>;
   /** Reads `out.length` bytes at `offset` of a blob, verified, reconstructing where needed. @throws EIO when fewer than k shards are good. */
   read(location: Location, offset: number, out: Uint8Array): Promise<void>;
   /** Are at least k shards there and good? For recovery. */
