@@ -6,6 +6,7 @@
         "addon.cc",
         "codec-exports.cc",
         "process-exports.cc",
+        "batch.cc",
         "codec.cc",
         "engine.cc",
         "environment.cc",
@@ -13,12 +14,14 @@
         "files.cc",
         "memory.cc",
         "remake.cc",
+        "rows.cc",
         "scan.cc",
         "service.cc",
         "shared-memory.cc",
         "stripe.cc",
         "transfer.cc"
       ],
+      "include_dirs": ["../../node_modules/better-sqlite3/deps/sqlite3"],
       "cflags_cc": ["-std=c++17", "-O3", "-Wall", "-Wextra", "-Werror", "-fvisibility=hidden"],
       "cflags_cc!": ["-fno-exceptions", "-std=gnu++17", "-std=gnu++20"],
       "libraries": ["-lisal", "-lpthread", "-ldl"]

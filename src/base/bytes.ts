@@ -23,6 +23,11 @@ export function put(bytes: Uint8Array, target: Uint8Array, at: number): void {
   else for (let i = 0; i < bytes.length; i++) target[at + i] = bytes[i] as number;
 }
 
+/** The bytes from `start` to `end`, which lie within, not copied. */
+export function viewOf(bytes: Uint8Array, start: number, end: number): Buffer {
+  return Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start);
+}
+
 /** Of keys and rows, a dozen for a new file: they are gone with their transaction. */
 const arena = new Arena();
 

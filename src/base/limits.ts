@@ -416,8 +416,6 @@ export const MARK_INTERVAL_MS = 1_000;
 export const VOTER_FOLLOW_MS = 25;
 /** A flush waits at least so long for the quickest voters alone, and four times as long as it usually takes; then all are asked. */
 export const VOTER_PATIENCE_MS_MIN = 5;
-/** Of one durable step of a voter's replica so many rows are in the memory of the thread that writes them, some 300 bytes each and the longest entry's in addition. */
-export const REPLICA_NET_ROWS_MAX = 49_152;
 /** Durable replicas follow the barrier so late when nothing presses: what comes and goes within it is never written to them. */
 export const REPLICA_INTERVAL_MS = 5_000;
 /** A voter that failed while its disk stayed (a full disk, a damaged file) is tried again so often. */

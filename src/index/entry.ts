@@ -6,9 +6,8 @@
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../base/assert.js';
-import { ByteReader, DecodeError, put } from '../base/bytes.js';
+import { ByteReader, DecodeError, put, viewOf } from '../base/bytes.js';
 import { INDEX_KEY_BYTES_MAX, KiB, LOG_ENTRY_BYTES_MAX, LOG_ENTRY_OVERHEAD_BYTES } from '../base/limits.js';
-import type { KeyFilter } from './key-filter.js';
 import { compareKeys } from './keys.js';
 
 /** Rows to be written, or (null) deleted, in strictly ascending order of keys. */
@@ -80,20 +79,9 @@ export function encodeWrites(writes: Writes, count: number, bytes: number): Buff
   return scratch.subarray(0, payloadBytes);
 }
 
-/** What a payload writes to, at a glance. */
-export interface Outline {
-  readonly writes: number;
-  /** The `tableBit` of each key. */
-  readonly tables: number;
-}
-
-/** Stands for the table of a key, among 32; now and then two tables have the same one. */
-export function tableBit(key: Uint8Array): number {
-  return bitOf(key[0]);
-}
-
-function bitOf(tag = 0): number {
-  return 1 << (tag & 31);
+/** Is told where keys lie in a payload. */
+export interface KeyVisitor {
+  add(payload: Uint8Array, start: number, end: number): void;
 }
 
 /** Where `varintOf` reads next. */
@@ -109,52 +97,30 @@ function varintOf(payload: Uint8Array): number {
   }
 }
 
-/** The number of writes; the cursor is at the first of them. */
-function writesOf(payload: Uint8Array): number {
+/**
+ * Goes through the keys of a payload without making anything.
+ * @throws DecodeError where it is of another version or ends early; nothing else is checked.
+ */
+export function visitKeys(payload: Uint8Array, visitor: KeyVisitor): void {
   if (payload[0] !== VERSION) throw new DecodeError(`write set of unknown version ${payload[0] ?? 'none'}`);
   cursor = 1;
-  return varintOf(payload);
-}
-
-/**
- * @param keys is given all keys
- * @throws DecodeError where the payload is of another version or ends early; nothing else is checked.
- */
-export function outlineOf(payload: Uint8Array, keys: KeyFilter): Outline {
-  const writes = writesOf(payload);
-  let tables = 0;
-  for (let i = 0; i < writes; i++) {
+  for (let writes = varintOf(payload); writes > 0; writes--) {
     const keyBytes = varintOf(payload);
-    tables |= bitOf(payload[cursor]);
-    if (cursor + keyBytes <= payload.length) keys.add(payload, cursor, cursor + keyBytes);
+    const start = cursor;
     cursor += keyBytes;
-    const mark = varintOf(payload);
-    if (mark > 0) cursor += mark - 1;
+    const valueBytes = Math.max(0, varintOf(payload) - 1);
+    const next = cursor + valueBytes;
+    if (next > payload.length) throw new DecodeError('write set ends early');
+    visitor.add(payload, start, start + keyBytes);
+    cursor = next;
   }
-  if (cursor > payload.length) throw new DecodeError('write set ends early');
-  return { writes, tables };
 }
 
-/** What a payload that has an outline writes to a key: a view into it, null (deleted) or undefined (nothing). */
-export function writtenTo(payload: Uint8Array, key: Uint8Array): Buffer | null | undefined {
-  const writes = writesOf(payload);
-  for (let i = 0; i < writes; i++) {
-    const keyBytes = varintOf(payload);
-    const keyAt = cursor;
-    cursor += keyBytes;
-    const mark = varintOf(payload);
-    const valueAt = cursor;
-    if (mark > 0) cursor += mark - 1;
-    if (keyBytes !== key.length || !isAt(key, payload, keyAt)) continue;
-    return mark === 0 ? null : Buffer.from(payload.buffer, payload.byteOffset + valueAt, mark - 1);
-  }
-  return undefined;
-}
-
-/** From the end: keys of one table differ there. */
-function isAt(key: Uint8Array, payload: Uint8Array, at: number): boolean {
-  for (let i = key.length - 1; i >= 0; i--) if (key[i] !== payload[at + i]) return false;
-  return true;
+/** What is written to a key that `visitKeys` found to end there: a view into the payload, or null (deleted). */
+export function valueBehind(payload: Uint8Array, keyEnd: number): Buffer | null {
+  cursor = keyEnd;
+  const mark = varintOf(payload);
+  return mark === 0 ? null : viewOf(payload, cursor, cursor + mark - 1);
 }
 
 /**

@@ -4,12 +4,14 @@ import type { Range, Row } from './index-store.js';
 import { compareKeys } from './keys.js';
 import type { SortedRows } from './sorted-rows.js';
 
+type OwnRow = [key: Buffer, value: Buffer | null];
+
 /**
  * Rows of `range` as they are with `own` on top.
- * @param valueOf what an own row says: a value, or null (there is none).
+ * @param own null: there is no such row.
  * @param below scans the state below.
  */
-export function overlaid<V>(own: SortedRows<V>, valueOf: (row: V) => Buffer | null, range: Range, below: (range: Range) => Row[]): Row[] {
+export function overlaid(own: SortedRows<Buffer | null>, range: Range, below: (range: Range) => Row[]): Row[] {
   const { start, end, limit } = range;
   const reverse = range.reverse === true;
   if (own.size === 0) return below(range);
@@ -17,7 +19,7 @@ export function overlaid<V>(own: SortedRows<V>, valueOf: (row: V) => Buffer | nu
   const first = rows.next();
   if (first.done === true) return below(range);
   // Each own row hides at most one below; so many more are needed, page by page where that is more than one scan may ask for.
-  return merge(first.value, rows, valueOf, pages(range, below), limit, reverse ? -1 : 1);
+  return merge(first.value, rows, pages(range, below), limit, reverse ? -1 : 1);
 }
 
 /** All rows of a range below, fetched `range.limit` at a time. */
@@ -34,16 +36,9 @@ function* pages(range: Range, below: (range: Range) => Row[]): Generator<Row> {
 }
 
 /** Merges two sequences in order (`sign` 1) or reverse order (-1); own rows win, deleted ones hide. */
-function merge<V>(
-  first: [key: Buffer, value: V],
-  own: Iterator<[key: Buffer, value: V]>,
-  valueOf: (row: V) => Buffer | null,
-  below: Iterator<Row>,
-  limit: number,
-  sign: number,
-): Row[] {
+function merge(first: OwnRow, own: Iterator<OwnRow>, below: Iterator<Row>, limit: number, sign: number): Row[] {
   const merged: Row[] = [];
-  let mine: [key: Buffer, value: V] | undefined = first;
+  let mine: OwnRow | undefined = first;
   // Fetched when it is compared, not before: after the last row that is asked for it would be a scan for nothing.
   let under: IteratorResult<Row> | undefined;
   while (merged.length < limit) {
@@ -55,7 +50,7 @@ function merge<V>(
       under = undefined;
       continue;
     }
-    const value = valueOf(mine[1]);
+    const value = mine[1];
     if (value !== null) merged.push({ key: mine[0], value });
     const next = own.next();
     mine = next.done === true ? undefined : next.value;

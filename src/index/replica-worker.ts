@@ -14,7 +14,6 @@ import { systemClock } from '../base/clock.js';
 import { OperatingError } from '../base/errors.js';
 import {
   REPLICA_CHECK_BYTES_MAX,
-  REPLICA_NET_ROWS_MAX,
   REPLICA_REWRITE_BYTES_MAX,
   REPLICA_SHRINK_BYTES,
   WORKING_CHECKPOINT_COMMITS,
@@ -25,12 +24,9 @@ import { checkRoom } from '../base/room.js';
 import { samePoint } from '../quorum/point.js';
 import type { LogPoint } from '../quorum/state-machine.js';
 import { DamagedLogError, LogEntries } from './log-entries.js';
-import { RowWriter } from './row-writer.js';
-import type { SortedRows } from './sorted-rows.js';
 import { DamagedFileError, DamagedSourceError, errnoOf, isDamage, isRefusal } from './sqlite-error.js';
-import { rowChecksum, SqliteFile, type Contents } from './sqlite-file.js';
-import { netEffects, netRows, type NetWrite } from './unwritten-rows.js';
-import { packedEntries, type Job, type Reply, type Request, type RunFiles } from './worker-jobs.js';
+import { SqliteFile, stageRows } from './sqlite-file.js';
+import { type Job, type Reply, type Request, type RunFiles } from './worker-jobs.js';
 
 // Nobody waits for its batches as for an answer.
 nativeIo().stayBehind();
@@ -95,41 +91,23 @@ function whereRoom(action: () => void, spoils = isDamage): void {
 
 const entries = new LogEntries();
 
-/** The last batch: voters that follow in step are given the same one after the other. Its net effect is kept once it is known to be of one part. */
-let last: { readonly from: LogPoint; readonly to: LogPoint; net?: SortedRows<NetWrite> } | undefined;
+/** The run that is staged: voters that follow in step are given the same one after the other. */
+let staged: { readonly from: LogPoint; readonly to: LogPoint; readonly rows: number } | undefined;
 
-/** The chain says that it is the same history, whoever's log it was read from. */
-function* netOf(run: RunFiles, alive: () => void): Generator<SortedRows<NetWrite>> {
-  const { from, to } = run;
-  if (last?.net !== undefined && samePoint(last.from, from) && samePoint(last.to, to)) {
-    yield last.net;
-    return;
-  }
-  if (last !== undefined) letGo();
-  const own: NonNullable<typeof last> = (last = { from, to });
-  let parts = 0;
-  let part: SortedRows<NetWrite> | undefined;
-  for (part of netEffects(packedEntries(entries.read(run, alive)), REPLICA_NET_ROWS_MAX)) {
-    parts++;
-    yield part;
-  }
-  if (parts === 1 && part !== undefined) own.net = part;
+function stage(packed: Uint8Array): number {
+  staged = undefined;
+  return stageRows(packed);
 }
 
-function writeRows(file: SqliteFile, net: SortedRows<NetWrite>, contents: Contents, alive: () => void): void {
-  const writer = new RowWriter(file, contents);
-  let written = 0;
-  net.forEach((key, row) => {
-    const { position, value } = row;
-    if (value === undefined) writer.delete(key);
-    else {
-      // Once for all voters.
-      const checksum = (row.checksum ??= rowChecksum(key, position, value));
-      writer.write({ key, position, checksum, value });
-    }
-    if (++written % 256 === 0) alive();
-  });
-  writer.flush();
+/** Returns its rows. The chain says that it is the same history, whoever's log it was read from. */
+function stageRun(run: RunFiles, alive: () => void): number {
+  const { from, to } = run;
+  if (staged === undefined || !samePoint(staged.from, from) || !samePoint(staged.to, to)) {
+    // Its memory is read into, also where that fails.
+    staged = undefined;
+    staged = { from, to, rows: stage(entries.read(run, alive)) };
+  }
+  return staged.rows;
 }
 
 function apply(path: string, run: RunFiles, alive: () => void): void {
@@ -140,7 +118,7 @@ function apply(path: string, run: RunFiles, alive: () => void): void {
     if (contents === undefined) throw new DamagedFileError(`${file.path} does not say what it holds`);
     // The file was opened anew perhaps, and may be an older one.
     if (!samePoint(point, run.from)) throw new DamagedFileError(`${file.path} is not where it was`);
-    for (const net of netOf(run, alive)) writeRows(file, net, contents, alive);
+    file.writeStaged(stageRun(run, alive), contents, alive);
     file.setMeta(run.to, contents);
     alive();
     file.commit();
@@ -229,12 +207,12 @@ const spoilsWorking = (error: unknown): boolean => isDamage(error) && !isRefusal
 /** Commits since the last checkpoint. */
 let commits = 0;
 
-function write({ path, rows, point }: Extract<Job, { kind: 'write' }>, alive: () => void): number {
+function write({ path, entries: { memory, bytes }, point }: Extract<Job, { kind: 'write' }>, alive: () => void): number {
   const file = opened(path, 'working');
   try {
     file.begin();
     // It does not keep count of its rows.
-    writeRows(file, netRows(rows), { rows: 0, sum: 0 }, alive);
+    file.writeStaged(stage(new Uint8Array(memory, 0, bytes)), { rows: 0, sum: 0 }, alive);
     file.setMeta(point, undefined);
     file.shrink(WORKING_SHRINK_BYTES);
     file.commit();
@@ -255,13 +233,14 @@ function write({ path, rows, point }: Extract<Job, { kind: 'write' }>, alive: ()
   return walBytes;
 }
 
-// The rows of a batch are many small objects, of which V8 would gather those of several.
+// A thread that rests makes no garbage, so V8 would never look.
 setFlagsFromString('--expose-gc');
 const collect = runInNewContext('gc') as (options?: { type: 'minor' | 'major' }) => void;
 
 /** Lets go of the batch that was applied last. */
 function letGo(): void {
-  last = undefined;
+  entries.rest();
+  stage(new Uint8Array());
   collect({ type: 'major' });
 }
 
@@ -276,8 +255,7 @@ function run(job: Job, alive: () => void): unknown {
       if (job.path === undefined || open?.path === job.path) close();
       return undefined;
     case 'rest':
-      entries.rest();
-      if (last !== undefined) letGo();
+      letGo();
       return undefined;
     case 'copy':
       return copy(job.from, job.to, alive);

@@ -6,9 +6,9 @@
  * rows and the sum of their checksums, changed in the transaction that changes the rows: a page that was lost or came from an older time breaks them.
  */
 import { Buffer } from 'node:buffer';
-import { crc32 } from 'node:zlib';
 import Database from 'better-sqlite3';
-import { assert } from '../base/assert.js';
+import { must } from '../base/assert.js';
+import { DecodeError } from '../base/bytes.js';
 import {
   INDEX_FREE_BYTES_MIN,
   INDEX_FREE_SHARE,
@@ -18,6 +18,7 @@ import {
   REPLICA_CACHE_BYTES,
   WORKING_CACHE_BYTES,
 } from '../base/limits.js';
+import { nativeIo, nativeIoPath } from '../base/native-io.js';
 import type { LogPoint } from '../quorum/state-machine.js';
 import { compareKeys } from './keys.js';
 import { CHAIN_BYTES } from './point.js';
@@ -39,11 +40,15 @@ export interface Contents {
   sum: number;
 }
 
-/** CRC-32 (IEEE, as zlib's) over key and value, seeded by the position's low 32 bits. */
-export function rowChecksum(key: Uint8Array, position: number, value: Uint8Array): number {
-  const seed = crc32(key, position >>> 0);
-  // Of an empty buffer zlib may see no address at all, and then forgets the seed.
-  return value.length === 0 ? seed : crc32(value, seed);
+/**
+ * Finds the net effect of entries (`putEntry`), for `writeStaged` of any files of this thread; they must not change meanwhile.
+ * @returns how many rows it has
+ * @throws DecodeError
+ */
+export function stageRows(entries: Uint8Array): number {
+  const rows = nativeIo().stageBatch(entries);
+  if (rows < 0) throw new DecodeError('log entries that are no write sets, or not in their order');
+  return rows;
 }
 
 interface MetaRow {
@@ -54,49 +59,16 @@ interface MetaRow {
   sum: number | null;
 }
 
-type StoredRow = [position: number, checksum: number, value: Buffer];
+type StoredRow = [key: Buffer, value: Buffer];
 
-/** What a row says of itself, unverified. */
-export type RowStamp = [key: Buffer, position: number, checksum: number, valueBytes: number];
-
-/** A row to be written. */
-export interface NewRow {
-  readonly key: Uint8Array;
-  readonly position: number;
-  /** Of `rowChecksum`. */
-  readonly checksum: number;
-  readonly value: Uint8Array;
-}
-
-/** Rows of a group, which one statement writes: calling it costs as much as writing three rows. */
-export const GROUP_ROWS = 16;
-
-/** One statement for one row, one for a group. */
-interface Statements {
-  readonly one: string;
-  readonly group: string;
-}
-
-function forKeys(before: string, after = ''): Statements {
-  const group = `IN (${Array<string>(GROUP_ROWS).fill('?').join(', ')})`;
-  return { one: `${before} WHERE key = ?${after}`, group: `${before} WHERE key ${group}${after}` };
-}
-
-function forRows(before: string, after = ''): Statements {
-  const row = '(?, ?, ?, ?)';
-  const group = Array<string>(GROUP_ROWS).fill(row).join(', ');
-  return { one: `${before} VALUES ${row}${after}`, group: `${before} VALUES ${group}${after}` };
-}
-
-const STAMPS = forKeys('SELECT key, position, checksum, length(value) FROM kv');
-const DELETE = forKeys('DELETE FROM kv', ' RETURNING checksum');
-const INSERT = forRows('INSERT OR IGNORE INTO kv');
-const PUT = forRows(
-  'INSERT INTO kv',
-  ' ON CONFLICT (key) DO UPDATE SET position = excluded.position, checksum = excluded.checksum, value = excluded.value',
-);
+/** A row's value. This function and `write_rows` are ours: native/io/rows.h. */
+const VALUE = 'verified_value(key, position, checksum, value)';
+/** Rows between two signs of progress. */
+const STEP_ROWS = 512;
 
 function configure(db: Database.Database, use: FileUse): void {
+  nativeIo();
+  db.loadExtension(nativeIoPath);
   db.pragma('mmap_size = 0');
   // What a statement may have to take back, a few pages. In a file of the machine's own temporary folder, which may be full, a disk with room would seem to have none.
   db.pragma('temp_store = MEMORY');
@@ -134,13 +106,11 @@ function create(db: Database.Database): void {
 /** An open file. Its methods throw SQLite's errors and DamagedFileError. */
 export class SqliteFile {
   readonly #db: Database.Database;
-  readonly #get: Database.Statement<[Uint8Array], StoredRow>;
-  /** Prepared when they are first used. */
-  readonly #statements = new Map<string, Database.Statement<unknown[]>>();
+  readonly #get: Database.Statement<[Uint8Array], Buffer>;
   readonly #setMeta: Database.Statement<[number, number, Uint8Array, number | null, number | null]>;
   readonly #begin: Database.Statement<[]>;
   readonly #commit: Database.Statement<[]>;
-  readonly #scans = new Map<string, Database.Statement<[Uint8Array, Uint8Array, number], [Buffer, ...StoredRow]>>();
+  readonly #scans = new Map<string, Database.Statement<[Uint8Array, Uint8Array, number], StoredRow>>();
 
   /**
    * Opens the file, or creates it with `createNew`.
@@ -161,7 +131,7 @@ export class SqliteFile {
       const version = db.pragma('user_version', { simple: true });
       if (version !== LAYOUT_VERSION)
         throw new DamagedFileError(`${path} has layout ${String(version)}; this program knows ${LAYOUT_VERSION}`);
-      this.#get = db.prepare<[Uint8Array], StoredRow>('SELECT position, checksum, value FROM kv WHERE key = ?').raw();
+      this.#get = db.prepare<[Uint8Array], Buffer>(`SELECT ${VALUE} FROM kv WHERE key = ?`).pluck();
       this.#setMeta = db.prepare('UPDATE meta SET position = ?, epoch = ?, chain = ?, rows = ?, sum = ?');
       this.#begin = db.prepare('BEGIN IMMEDIATE');
       this.#commit = db.prepare('COMMIT');
@@ -186,36 +156,23 @@ export class SqliteFile {
 
   /** A row's value, verified. */
   get(key: Uint8Array): Buffer | undefined {
-    const row = this.#get.get(key);
-    if (row === undefined) return undefined;
-    this.#check(key, row[0], row[1], row[2]);
-    return row[2];
-  }
-
-  /** A damaged row may also hold things of other types. */
-  #check(key: Uint8Array, position: number, checksum: number, value: Buffer): void {
-    if (!(key instanceof Uint8Array)) throw this.#impossible();
-    if (!Buffer.isBuffer(value) || rowChecksum(key, position, value) !== checksum)
-      throw new DamagedFileError(`${this.path}: a row does not match its checksum`);
+    return this.#get.get(key);
   }
 
   /** Rows of a range in order, verified. */
   scan(start: Uint8Array, end: Uint8Array, limit: number, reverse: boolean): { key: Buffer; value: Buffer }[] {
     const rows = this.#scanStatement(reverse).all(start, end, limit);
-    return rows.map(([key, position, checksum, value]) => {
-      this.#check(key, position, checksum, value);
-      return { key, value };
-    });
+    return rows.map((row) => ({ key: row[0], value: row[1] }));
   }
 
-  #scanStatement(reverse: boolean): Database.Statement<[Uint8Array, Uint8Array, number], [Buffer, ...StoredRow]> {
+  #scanStatement(reverse: boolean): Database.Statement<[Uint8Array, Uint8Array, number], StoredRow> {
     const order = reverse ? 'DESC' : 'ASC';
     let statement = this.#scans.get(order);
     if (statement === undefined) {
       statement = this.#db
-        .prepare<[Uint8Array, Uint8Array, number], [Buffer, ...StoredRow]>(
+        .prepare<[Uint8Array, Uint8Array, number], StoredRow>(
           // A sum: SQLite prepares a statement anew whenever a limit that is a bare parameter is bound, since its plan may depend on it.
-          `SELECT key, position, checksum, value FROM kv WHERE key >= ? AND key < ? ORDER BY key ${order} LIMIT ? + 0`,
+          `SELECT key, ${VALUE} FROM kv WHERE key >= ? AND key < ? ORDER BY key ${order} LIMIT ? + 0`,
         )
         .raw();
       this.#scans.set(order, statement);
@@ -223,46 +180,18 @@ export class SqliteFile {
     return statement;
   }
 
-  /** What these rows say of themselves, in any order. One of them or GROUP_ROWS; so it is for the next three. */
-  stamps(keys: readonly Uint8Array[]): RowStamp[] {
-    const stamps = this.#statement(STAMPS, keys.length).all(keys) as RowStamp[];
-    for (const [key, , checksum] of stamps) if (!Buffer.isBuffer(key) || !whole(checksum)) throw this.#impossible();
-    return stamps;
-  }
-
-  /** Writes rows, over those with the same keys. */
-  put(rows: readonly NewRow[]): void {
-    this.#statement(PUT, rows.length).run(values(rows));
-  }
-
-  /** Writes those of the rows whose keys are not there yet; returns how many. */
-  insert(rows: readonly NewRow[]): number {
-    return this.#statement(INSERT, rows.length).run(values(rows)).changes;
-  }
-
-  /** Removes rows; returns the checksums of those that were there. */
-  delete(keys: readonly Uint8Array[]): number[] {
-    const gone = this.#statement(DELETE, keys.length).all(keys) as [number][];
-    return gone.map(([checksum]) => {
-      if (!whole(checksum)) throw this.#impossible();
-      return checksum;
-    });
-  }
-
-  #statement({ one, group }: Statements, rows: number): Database.Statement<unknown[]> {
-    assert(rows === 1 || rows === GROUP_ROWS, `${rows} rows are no group`);
-    const text = rows === 1 ? one : group;
-    let statement = this.#statements.get(text);
-    if (statement === undefined) {
-      statement = this.#db.prepare<unknown[]>(text);
-      if (statement.reader) statement.raw();
-      this.#statements.set(text, statement);
+  /**
+   * Writes the rows that `stageRows` found last, within a transaction.
+   * @param contents of the file; follows what is written
+   * @param progress called every few hundred rows
+   */
+  writeStaged(rows: number, contents: Contents, progress: () => void): void {
+    const write = this.#db.prepare<[number, number], string>('SELECT write_rows(?, ?)').pluck();
+    for (let from = 0; from < rows; from += STEP_ROWS) {
+      const [moreRows, moreSum] = must(write.get(from, Math.min(rows, from + STEP_ROWS)), 'it answers').split(' ');
+      count(contents, Number(moreRows), Number(moreSum));
+      progress();
     }
-    return statement;
-  }
-
-  #impossible(): DamagedFileError {
-    return new DamagedFileError(`${this.path}: a row is of types that none has`);
   }
 
   begin(): void {
@@ -296,14 +225,13 @@ export class SqliteFile {
     const found: Contents = { rows: 0, sum: 0 };
     let last: Buffer | undefined;
     const all = this.#db
-      .prepare<[], [Buffer, ...StoredRow]>('SELECT key, position, checksum, value FROM kv INDEXED BY sqlite_autoindex_kv_1 ORDER BY key')
+      .prepare<[], [Buffer, number]>(`SELECT key, checksum, length(${VALUE}) FROM kv INDEXED BY sqlite_autoindex_kv_1 ORDER BY key`)
       .raw();
-    for (const [key, position, checksum, value] of all.iterate()) {
-      this.#check(key, position, checksum, value);
+    for (const [key, checksum] of all.iterate()) {
       if (last !== undefined && compareKeys(last, key) >= 0) throw new DamagedFileError(`${this.path}: rows are out of order`);
       last = key;
-      addRow(found, checksum);
-      if (found.rows % 512 === 0) progress();
+      count(found, 1, checksum);
+      if (found.rows % STEP_ROWS === 0) progress();
     }
     const { contents } = this.meta();
     if (contents !== undefined && (contents.rows !== found.rows || contents.sum !== found.sum))
@@ -380,24 +308,12 @@ const INCREMENTAL = 2;
 /** What one step of a copy takes. */
 const COPY_BYTES = 4 * MiB;
 
-function values(rows: readonly NewRow[]): (number | Uint8Array)[] {
-  const all: (number | Uint8Array)[] = [];
-  for (const { key, position, checksum, value } of rows) all.push(key, position, checksum, value);
-  return all;
-}
-
 function whole(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0;
 }
 
-/** Counts a row in. */
-export function addRow(contents: Contents, checksum: number): void {
-  contents.rows++;
-  contents.sum = (contents.sum + checksum) % SUM_MODULUS;
-}
-
-/** Counts a row out. */
-export function removeRow(contents: Contents, checksum: number): void {
-  contents.rows--;
-  contents.sum = (contents.sum - checksum + SUM_MODULUS) % SUM_MODULUS;
+/** Counts rows in, or (negative) out. */
+function count(contents: Contents, rows: number, sum: number): void {
+  contents.rows += rows;
+  contents.sum = (contents.sum + sum + SUM_MODULUS) % SUM_MODULUS;
 }

@@ -274,7 +274,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
         if (this.#memory.byteLength < least) this.#memory = new SharedArrayBuffer(least);
         return this.#memory;
       });
-      const walBytes = await this.#worker.request<'write'>({ kind: 'write', path: this.#path, rows: packed, point: clonePoint(point) });
+      const walBytes = await this.#worker.request<'write'>({ kind: 'write', path: this.#path, entries: packed, point: clonePoint(point) });
       if (walBytes >= WORKING_VIEW_WAL_BYTES_MAX) for (const view of this.#views) view.giveUp();
     } catch (error) {
       if (this.#writing === rows && error instanceof OperatingError && refusals.has(error.code)) {

@@ -18,11 +18,10 @@ export interface RunFiles {
   readonly to: LogPoint;
 }
 
-/** Rows on their way to a file, in memory that a thread can read: such as are in order of their keys, and entries in theirs (`unwritten-rows.ts`). */
-export interface PackedRows {
+/** Entries on their way to a file (`putEntry`), in memory that a thread can read. */
+export interface PackedEntries {
   readonly memory: SharedArrayBuffer;
-  readonly rowBytes: number;
-  readonly entryBytes: number;
+  readonly bytes: number;
 }
 
 /** One request. A thread serves all replicas, one request at a time, and keeps the last file open. */
@@ -42,7 +41,7 @@ export type Job =
   /** Opens a working replica's file for writing; `create`: an empty one. Answers with its point. */
   | { readonly kind: 'stand'; readonly path: string; readonly create: boolean }
   /** Writes rows of a working replica in one transaction that brings it to `point`. Answers with the bytes of its write-ahead file. */
-  | { readonly kind: 'write'; readonly path: string; readonly rows: PackedRows; readonly point: LogPoint };
+  | { readonly kind: 'write'; readonly path: string; readonly entries: PackedEntries; readonly point: LogPoint };
 
 export interface JobAnswers {
   open: LogPoint | undefined;
@@ -76,26 +75,17 @@ export type Reply =
   | { readonly id: number; readonly type: 'done'; readonly answer: unknown }
   | { readonly id: number; readonly type: 'failed'; readonly failure: JobFailure };
 
-/** Before each packed entry: position (f64), payload's length (u32), both little endian. */
+/** Before each packed entry: position (f64), payload's length (u32), both little endian. native/io/batch.cc reads them. */
 export const ENTRY_HEADER_BYTES = 12;
 
 /** Puts an entry at `at`; returns where it ends. */
 export function putEntry(packed: Buffer, at: number, position: number, payload: Uint8Array): number {
   packed.writeDoubleLE(position, at);
   packed.writeUInt32LE(payload.length, at + 8);
-  packed.set(payload, at + ENTRY_HEADER_BYTES);
-  return at + ENTRY_HEADER_BYTES + payload.length;
-}
-
-/** The entries that were put. Payloads are views. */
-export function* packedEntries(packed: Buffer): Generator<[position: number, payload: Buffer]> {
-  for (let at = 0; at < packed.length;) {
-    const position = packed.readDoubleLE(at);
-    const bytes = packed.readUInt32LE(at + 8);
-    at += ENTRY_HEADER_BYTES;
-    yield [position, packed.subarray(at, at + bytes)];
-    at += bytes;
-  }
+  const start = at + ENTRY_HEADER_BYTES;
+  // Not `set`, which copies into shared memory byte by byte.
+  packed.fill(payload, start, start + payload.length);
+  return start + payload.length;
 }
 
 /** The chain may be a view into a large buffer, all of which would be cloned when it is posted. */

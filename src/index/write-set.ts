@@ -45,6 +45,6 @@ export class WriteSet {
 
   /** Rows of `range` as this transaction sees them. `below` scans the state before it. */
   scan(range: Range, below: (range: Range) => Row[]): Row[] {
-    return overlaid(this.#rows, (value) => value, range, below);
+    return overlaid(this.#rows, range, below);
   }
 }

@@ -5,8 +5,7 @@ import t from 'tap';
 import { DecodeError } from '../../src/base/bytes.js';
 import { seededRandom } from '../../src/base/clock.js';
 import { packageRoot } from '../../src/base/package-root.js';
-import { decodeWrites, outlineOf, tableBit } from '../../src/index/entry.js';
-import { KeyFilter } from '../../src/index/key-filter.js';
+import { decodeWrites, valueBehind, visitKeys, type DecodedWrite } from '../../src/index/entry.js';
 import { payloadOf, type Write } from './payload.js';
 
 const sample: readonly Write[] = [
@@ -22,16 +21,18 @@ t.test('golden entry', async (t) => {
   t.same(decodeWrites(Buffer.from(golden, 'hex')), sample);
 });
 
-t.test('at a glance: how many writes, to which tables', async (t) => {
+t.test('at a glance: where keys and values lie', async (t) => {
   const payload = Buffer.from(payloadOf(sample));
-  const tables = sample.reduce((bits, { key }) => bits | tableBit(key), 0);
-  t.same(outlineOf(payload, new KeyFilter()), { writes: sample.length, tables });
-  t.not(tables & tableBit(Buffer.from('c')), 0);
-  t.equal(tables & tableBit(Buffer.from('d')), 0);
+  const found: DecodedWrite[] = [];
+  const add = (_: Uint8Array, start: number, end: number): void => {
+    found.push({ key: payload.subarray(start, end), value: valueBehind(payload, end) ?? undefined });
+  };
+  visitKeys(payload, { add });
+  t.same(found, sample);
   for (let length = 0; length < payload.length; length++)
-    t.throws(() => outlineOf(payload.subarray(0, length), new KeyFilter()), DecodeError, `${length} bytes of ${payload.length}`);
+    t.throws(() => visitKeys(payload.subarray(0, length), { add }), DecodeError, `${length} bytes of ${payload.length}`);
   payload[0] = 9;
-  t.throws(() => outlineOf(payload, new KeyFilter()), DecodeError, 'another version');
+  t.throws(() => visitKeys(payload, { add }), DecodeError, 'another version');
 });
 
 t.test('random write sets come back', async (t) => {

@@ -10,7 +10,7 @@ import { LOG_ENTRY_BYTES_MAX } from '../../src/base/limits.js';
 import { LogEntries } from '../../src/index/log-entries.js';
 import { emptyPoint } from '../../src/index/point.js';
 import { SqliteReplicaStore } from '../../src/index/sqlite-durable.js';
-import { packedEntries } from '../../src/index/worker-jobs.js';
+import { packedEntries } from './payload.js';
 import { openWorkingReplica } from '../../src/index/sqlite-working.js';
 import type { LogEntry, LogPoint, LogRun } from '../../src/quorum/state-machine.js';
 import { silent, temporaryFolder } from './engines.js';

@@ -1,5 +1,6 @@
 /** Payloads of log entries, made of a list of writes. */
 import { encodeWrites, writeBytes } from '../../src/index/entry.js';
+import { ENTRY_HEADER_BYTES, putEntry } from '../../src/index/worker-jobs.js';
 
 /** One row written or (undefined) deleted. */
 export interface Write {
@@ -14,4 +15,22 @@ export function payloadOf(writes: readonly Write[]): Buffer {
     for (const { key, value } of writes) visit(key, value ?? null);
   };
   return encodeWrites({ forEach }, writes.length, bytes);
+}
+
+/** An entry as the replicas' thread gets it. */
+export function packedEntry(position: number, payload: Uint8Array): Buffer {
+  const packed = Buffer.alloc(ENTRY_HEADER_BYTES + payload.length);
+  putEntry(packed, 0, position, payload);
+  return packed;
+}
+
+/** The entries that were packed. Payloads are views. */
+export function* packedEntries(packed: Buffer): Generator<[position: number, payload: Buffer]> {
+  for (let at = 0; at < packed.length;) {
+    const position = packed.readDoubleLE(at);
+    const bytes = packed.readUInt32LE(at + 8);
+    at += ENTRY_HEADER_BYTES;
+    yield [position, packed.subarray(at, at + bytes)];
+    at += bytes;
+  }
 }

@@ -1,15 +1,13 @@
-/** Rows that are not written yet, against a map: whatever is asked in between, and whichever entries that has taken apart. */
+/** Rows that are not written yet, against a map: whatever is asked in between, and whichever entries that has sorted. */
 import t from 'tap';
 import { seededRandom, type Random } from '../../src/base/clock.js';
-import { outlineOf, tableBit } from '../../src/index/entry.js';
-import { KeyFilter } from '../../src/index/key-filter.js';
+import { decodeWrites } from '../../src/index/entry.js';
 import type { Range, Row } from '../../src/index/index-store.js';
 import { compareKeys } from '../../src/index/keys.js';
-import { netRows, UnwrittenRows } from '../../src/index/unwritten-rows.js';
+import { UnwrittenRows } from '../../src/index/unwritten-rows.js';
 import type { LogEntry } from '../../src/quorum/state-machine.js';
-import { payloadOf } from './payload.js';
+import { packedEntries, payloadOf } from './payload.js';
 
-/** Tables of which two have the same bit. */
 const TABLES = [...Buffer.from('abAz')];
 const chain = new Uint8Array(8);
 
@@ -76,15 +74,13 @@ function rangeOf(random: Random): Range {
 }
 
 function packedOf(rows: UnwrittenRows): Written[] {
-  const found: Written[] = [];
-  const packed = rows.pack((bytes) => new SharedArrayBuffer(bytes + 100));
-  netRows(packed).forEach((key, { position, value }) =>
-    found.push({ key: Buffer.from(key), position, value: value === undefined ? null : Buffer.from(value) }),
-  );
-  return found;
+  const found = new Map<string, Written>();
+  const { memory, bytes } = rows.pack((least) => new SharedArrayBuffer(least + 100));
+  for (const [position, payload] of packedEntries(Buffer.from(memory, 0, bytes)))
+    for (const { key, value } of decodeWrites(payload)) found.set(key.toString('hex'), { key, position, value: value ?? null });
+  return [...found.values()].sort((a, b) => compareKeys(a.key, b.key));
 }
 
-/** How often somebody asks: never, so seldom that most is packed whole, so often that all is taken apart. */
 for (const [name, rarity] of Object.entries({ never: Infinity, seldom: 40, often: 3 }))
   t.test(`what is asked (${name}) and what is packed is the last write to each key`, async (test) => {
     for (let seed = 1; seed <= 40; seed++) {
@@ -112,7 +108,11 @@ for (const [name, rarity] of Object.entries({ never: Infinity, seldom: 40, often
       const before = pool.inOrder();
       pool.write();
       test.same(packedOf(held), before, 'later rows do not change what is held');
-      test.ok(rows.size >= model.size, 'none is forgotten');
+      test.ok(
+        before.every(({ key, value }) => same(held.get(key), value)),
+        'nor what is got of it',
+      );
+      test.equal(rows.size, model.size, 'none is forgotten');
     }
   });
 
@@ -120,28 +120,23 @@ function same(found: Buffer | null | undefined, expected: Buffer | null | undefi
   return found instanceof Buffer && expected instanceof Buffer ? found.equals(expected) : found === expected;
 }
 
-t.test('who asks for one table leaves the entries of others whole', async (test) => {
+t.test('each of many keys is found, and none that has the hash of another', async (test) => {
   const rows = new UnwrittenRows();
-  const put = (position: number, key: string): void => {
-    const write = { key: Buffer.from(key), value: Buffer.from('v') };
-    const payload = Buffer.from(payloadOf([write]));
-    test.same(outlineOf(payload, new KeyFilter()), { writes: 1, tables: tableBit(write.key) });
-    rows.apply(position, payload);
+  let position = 0;
+  const put = (key: string): void => {
+    rows.apply(++position, Buffer.from(payloadOf([{ key: Buffer.from(key), value: Buffer.from(`of ${key}`) }])));
   };
-  put(1, 'a1');
-  put(2, 'b1');
-  const take = (bytes: number): SharedArrayBuffer => new SharedArrayBuffer(bytes);
-  test.equal(rows.get(Buffer.from('c1')), undefined);
-  test.equal(rows.get(Buffer.from('a2')), undefined, 'nobody has written it');
-  test.same(rows.get(Buffer.from('a1')), Buffer.from('v'), 'it was written just now');
-  test.equal(rows.pack(take).rowBytes, 0, 'all are whole');
-  for (let position = 3; position < 10; position++) put(position, 'b1');
-  test.same(rows.get(Buffer.from('a1')), Buffer.from('v'));
-  const packed = rows.pack(take);
-  test.ok(packed.rowBytes > 0 && packed.entryBytes > 0, 'one was taken apart, the others were not');
-  for (let position = 10; position < 150; position += 5) {
-    for (let more = 0; more < 5; more++) put(position + more, `a${more}`);
-    rows.get(Buffer.from('a0'));
-  }
-  test.equal(rows.pack(take).entryBytes, 0, 'who asks all the time has all taken apart');
+  // The same by FNV-1a: of one length, and of two.
+  const ones = ['declinate', 'costarring'];
+  const twins = ['macallums', 'liquid'];
+  ones.forEach(put);
+  for (const key of twins) test.equal(rows.get(Buffer.from(key)), undefined, key);
+  const others = [...twins, ...Array.from({ length: 10_000 }, (_, number) => `k${number}`)];
+  others.forEach(put);
+  const all = [...ones, ...others];
+  test.same(
+    all.filter((key) => rows.get(Buffer.from(key))?.toString() !== `of ${key}`),
+    [],
+  );
+  test.equal(rows.size, all.length);
 });

@@ -1,14 +1,18 @@
-/** Rows written in groups, against a map: new ones, old ones and both in one group; what the file says that it holds is what it does hold. */
+/** Rows as native code writes and verifies them, against a map: new ones, old ones and both by turns; what the file says that it holds is what it does hold. */
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { crc32 } from 'node:zlib';
 import Database from 'better-sqlite3';
 import t, { type Test } from 'tap';
+import { DecodeError } from '../../src/base/bytes.js';
 import { seededRandom } from '../../src/base/clock.js';
-import { RowWriter } from '../../src/index/row-writer.js';
-import { DamagedFileError } from '../../src/index/sqlite-error.js';
-import { GROUP_ROWS, rowChecksum, SqliteFile, type NewRow } from '../../src/index/sqlite-file.js';
+import { decodeWrites } from '../../src/index/entry.js';
+import { SqliteFile, stageRows } from '../../src/index/sqlite-file.js';
 import { temporaryFolder } from './engines.js';
+import { packedEntry, payloadOf } from './payload.js';
 
+const GROUP_ROWS = 16;
+const DAMAGE = { code: 'SQLITE_CORRUPT' };
 const TABLES = [...Buffer.from('abc')];
 const KEYS = 400;
 
@@ -22,8 +26,10 @@ function keyOf(number: number): Buffer {
   return Buffer.from([TABLES[number % TABLES.length] ?? 0, number >>> 8, number & 0xff]);
 }
 
-function rowOf(key: Buffer, position: number, value: Buffer): NewRow {
-  return { key, position, checksum: rowChecksum(key, position, value), value };
+type Batch = ReadonlyMap<number, Buffer | undefined>;
+
+function payloadFor(batch: Batch): Buffer {
+  return payloadOf([...batch].map(([number, value]) => ({ key: keyOf(number), value })).sort((a, b) => Buffer.compare(a.key, b.key)));
 }
 
 async function newFile(test: Test): Promise<{ path: string; file: SqliteFile }> {
@@ -37,16 +43,12 @@ async function newFile(test: Test): Promise<{ path: string; file: SqliteFile }> 
   return { path, file };
 }
 
-/** Writes a batch in one transaction: rows and removals in order of their keys, as a net effect comes. */
-function write(file: SqliteFile, position: number, batch: ReadonlyMap<number, Buffer | undefined>): void {
+/** Writes entries from `position` on in one transaction. */
+function write(file: SqliteFile, position: number, ...batches: readonly Batch[]): void {
   file.begin();
   const { contents = { rows: 0, sum: 0 } } = file.meta();
-  const writer = new RowWriter(file, contents);
-  const keys = [...batch].map(([number, value]) => ({ key: keyOf(number), value })).sort((a, b) => Buffer.compare(a.key, b.key));
-  for (const { key, value } of keys)
-    if (value === undefined) writer.delete(key);
-    else writer.write(rowOf(key, position, value));
-  writer.flush();
+  const entries = batches.map((batch, at) => packedEntry(position + at, payloadFor(batch)));
+  file.writeStaged(stageRows(Buffer.concat(entries)), contents, () => undefined);
   file.setMeta(point(position), contents);
   file.commit();
 }
@@ -66,6 +68,7 @@ t.test('what is in the file is the last of what was written, and it knows how mu
     const random = seededRandom(seed);
     const { file } = await newFile(test);
     const model = new Map<number, Buffer>();
+    const waiting: Batch[] = [];
     let next = 0;
     for (let position = 1; position <= 25; position++) {
       const batch = new Map<number, Buffer | undefined>();
@@ -74,7 +77,8 @@ t.test('what is in the file is the last of what was written, and it knows how mu
       for (let count = random.below(3 * GROUP_ROWS); count > 0; count--) batch.set(next++ % KEYS, value());
       for (let count = random.below([1, 4, 40][random.below(3)] ?? 1); count > 0; count--) batch.set(random.below(KEYS), value());
       for (let count = random.below([1, 3, 40][random.below(3)] ?? 1); count > 0; count--) batch.set(random.below(KEYS), undefined);
-      write(file, position, batch);
+      waiting.push(batch);
+      if (position === 25 || random.below(3) === 0) write(file, position + 1 - waiting.length, ...waiting.splice(0));
       for (const [number, written] of batch)
         if (written === undefined) model.delete(number);
         else model.set(number, written);
@@ -130,7 +134,67 @@ for (const [name, checksum] of Object.entries({ 'no number': Buffer.alloc(9, 1),
     for (const value of [Buffer.alloc(4, 7), undefined]) {
       test.throws(() => {
         write(file, 2, new Map(numbers.map((number) => [number, value])));
-      }, DamagedFileError);
+      }, DAMAGE);
       file.rollback();
     }
   });
+
+for (const change of ["value = x'0c0c0d'", 'value = CAST(value AS TEXT)', 'position = 2', 'position = 1.5', 'checksum = checksum + 1'])
+  t.test(`I6: a row with ${change} is handed to nobody`, async (test) => {
+    const { file, numbers } = await damagedFile(test, (path) => {
+      new Database(path).exec(`UPDATE kv SET ${change} WHERE rowid = 5`).close();
+    });
+    test.throws(() => file.get(keyOf(numbers[4] ?? 0)), DAMAGE);
+    test.throws(() => everything(file), DAMAGE);
+    test.throws(() => file.verify(() => undefined), DAMAGE);
+    test.same(file.get(keyOf(3)), Buffer.alloc(3, 3), 'its neighbours are');
+  });
+
+t.test("a row's checksum is zlib's CRC-32 of key and value, from its position on", async (test) => {
+  const { path, file } = await newFile(test);
+  const random = seededRandom(1);
+  const position = 2 ** 40 + 0xfedc_ba98;
+  // More than one step of rows, and every length up to where the processor's own ways begin.
+  const rows = new Map(Array.from({ length: 1100 }, (_, bytes) => [bytes, Buffer.from(random.bytes(bytes))]));
+  write(file, position, rows);
+  file.verify(() => undefined);
+  const db = new Database(path);
+  const found = db.prepare('SELECT position, checksum FROM kv ORDER BY length(value)').raw().all();
+  db.close();
+  test.same(
+    found,
+    [...rows].map(([number, value]) => [position, crc32(Buffer.concat([keyOf(number), value]), position >>> 0)]),
+  );
+});
+
+t.test('what is staged is what the decoder takes, and nothing else', async (test) => {
+  const random = seededRandom(2);
+  const good = Buffer.from(payloadFor(new Map([0, 1, 2, 130].map((bytes) => [bytes, bytes === 1 ? undefined : Buffer.alloc(bytes, 1)]))));
+  const rowsBy = (count: () => number): number => {
+    try {
+      return count();
+    } catch (error) {
+      if (error instanceof DecodeError) return -1;
+      throw error;
+    }
+  };
+  const outcomes = new Set<number>();
+  for (let round = 0; round < 20_000; round++) {
+    const payload = Buffer.from(good.subarray(0, round % 4 === 0 ? random.below(good.length) : undefined));
+    for (let flips = random.below(3); flips > 0; flips--) payload[random.below(24)] = random.below(2) * 0x80 + random.below(6);
+    const rows = rowsBy(() => decodeWrites(payload).length);
+    outcomes.add(rows);
+    if (rowsBy(() => stageRows(packedEntry(1, payload))) !== rows) test.fail(payload.toString('hex'));
+  }
+  test.ok(outcomes.has(-1) && outcomes.has(4), 'some were taken, some refused');
+  for (const positions of [[2, 2], [2, 1], [0], [NaN], [2 ** 53]])
+    test.throws(() => stageRows(Buffer.concat(positions.map((at) => packedEntry(at, good)))), DecodeError, positions.join());
+  test.throws(() => stageRows(packedEntry(1, good).subarray(0, -1)), DecodeError, 'cut short');
+});
+
+t.test('a file that somebody prepared cannot call our functions', async (test) => {
+  const { file } = await damagedFile(test, (path) => {
+    new Database(path).exec('CREATE TRIGGER again AFTER INSERT ON kv BEGIN SELECT write_rows(0, 1); END').close();
+  });
+  test.throws(() => write(file, 2, new Map([[1, Buffer.alloc(1)]])), /unsafe use of write_rows/);
+});
