@@ -414,6 +414,8 @@ export const LOG_BLANK_STAGGER = 5;
 export const MARK_INTERVAL_MS = 1_000;
 /** Voters that a flush does not wait for get what it wrote so much later, many flushes together. */
 export const VOTER_FOLLOW_MS = 25;
+/** Where many sync at one time a flush waits so long at most for more of them: what eight new files take. */
+export const COMMIT_DELAY_MS = 3;
 /** A flush waits at least so long for the quickest voters alone, and four times as long as it usually takes; then all are asked. */
 export const VOTER_PATIENCE_MS_MIN = 5;
 /** Durable replicas follow the barrier so late when nothing presses: what comes and goes within it is never written to them. */

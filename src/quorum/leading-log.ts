@@ -12,8 +12,9 @@
 import { assert } from '../base/assert.js';
 import type { Cancel } from '../base/clock.js';
 import { asOperatingError, OperatingError } from '../base/errors.js';
-import { FLUSH_ROUNDS_MAX, JOURNAL_HEADROOM_BYTES, LOG_AHEAD_BYTES_MAX, MARK_INTERVAL_MS } from '../base/limits.js';
+import { COMMIT_DELAY_MS, FLUSH_ROUNDS_MAX, JOURNAL_HEADROOM_BYTES, LOG_AHEAD_BYTES_MAX, MARK_INTERVAL_MS } from '../base/limits.js';
 import type { Disk } from '../disk/disk.js';
+import { CommitDelay } from './commit-delay.js';
 import type { History } from './history.js';
 import type { Mutations } from './mutations.js';
 import type { Journal, QuorumLog, QuorumOptions, VoterChange, VoterStatus } from './quorum-log.js';
@@ -50,6 +51,7 @@ export class LeadingLog implements QuorumLog {
   #covered = 0;
   #lastData = 0;
   readonly #waiters = new Waiters();
+  readonly #delay: CommitDelay;
   readonly #room = new Gate();
   /** Resolved when replication moved, or the majority was lost. */
   readonly #moved = new Gate();
@@ -88,6 +90,7 @@ export class LeadingLog implements QuorumLog {
       },
     });
     this.#prompt = new PromptVoters(options.clock, this.#voters, options.allVotersAtOnce === true);
+    this.#delay = new CommitDelay(options.clock, options.commitDelayMs ?? COMMIT_DELAY_MS, () => this.#afterFlush());
   }
 
   // ── Becoming the leader ──────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -203,7 +206,7 @@ export class LeadingLog implements QuorumLog {
     if (position <= this.#durable) return Promise.resolve();
     if (!this.#writable) return Promise.reject(this.#readOnlyError());
     const waiting = this.#waiters.add(position);
-    this.#startFlush();
+    if (!this.#delay.holds(this.#waiters.size)) this.#startFlush();
     return waiting;
   }
 
@@ -278,6 +281,7 @@ export class LeadingLog implements QuorumLog {
   async abandon(): Promise<void> {
     this.#closed = true;
     this.#cancelTimer?.();
+    this.#delay.end();
     this.#feeder.stop();
     this.#prompt.stop();
     await Promise.all(this.#voters.all.map((link) => link.close()));
@@ -293,7 +297,7 @@ export class LeadingLog implements QuorumLog {
     const record = encodeRecord(this.#history.head, this.epoch, kind, covers, payload);
     this.#journal.append(record.bytes);
     this.#history.push(record);
-    this.#working.apply(record);
+    this.#working.apply({ kind, point: this.#history.head, payload: record.payload });
     return record.position;
   }
 
@@ -326,6 +330,7 @@ export class LeadingLog implements QuorumLog {
     if (this.#flush !== undefined || !this.#writable) return;
     this.#cancelTimer?.();
     this.#cancelTimer = undefined;
+    this.#delay.end();
     this.#flush = this.#runFlush()
       .catch((thrown: unknown) => {
         if (!(thrown instanceof OperatingError)) throw thrown;
@@ -354,9 +359,12 @@ export class LeadingLog implements QuorumLog {
     }
     const end = this.#covered;
     this.#target = this.head.position;
-    this.#prompt.flush();
+    // Where nobody waits it may be megabytes: voters that followed later would find them gone from memory, and read the logs of others.
+    if (this.#waiters.size === 0) this.#prompt.askAll();
+    else this.#prompt.flush();
     while (this.#durable < end && this.#writable) await this.#moved.wait();
     this.#prompt.flushed();
+    if (!this.#closed) this.#delay.begin(this.#waiters.size);
     return true;
   }
 
@@ -384,7 +392,7 @@ export class LeadingLog implements QuorumLog {
   }
 
   #afterFlush(): void {
-    const wanted = this.#waiters.beyond(this.#durable);
+    const wanted = this.#waiters.size > 0 && !this.#delay.holds(this.#waiters.size);
     if (this.#writable && (wanted || this.#room.wanted || this.#journalHalfFull()) && this.#lastData > this.#durable) this.#startFlush();
     else this.#arm();
   }
@@ -457,7 +465,7 @@ export class LeadingLog implements QuorumLog {
     if (!this.#serving) return;
     this.#journal.trim(position);
     this.#room.open();
-    this.#waiters.reached(this.#durable);
+    this.#delay.served(this.#waiters.reached(this.#durable));
   }
 
   #setWritable(writable: boolean): void {

@@ -42,6 +42,8 @@ export interface QuorumOptions {
   readonly markIntervalMs?: number;
   /** All voters are asked to write at the same time, whether or not so many are needed. */
   readonly allVotersAtOnce?: boolean;
+  /** How long a flush may wait for more who sync (commit-delay.ts), ms; COMMIT_DELAY_MS by default. */
+  readonly commitDelayMs?: number;
   /**
    * Makes durable on the data disks what all entries appended so far point to. Called at the start of every flush, before the voters are
    * written. Resolves false when it had to append entries itself (shards moved after a failed sync): the flush then takes these in and asks again.

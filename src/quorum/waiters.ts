@@ -14,16 +14,16 @@ export class Waiters {
     return new Promise<void>((resolve, reject) => this.#waiting.push({ position, resolve, reject }));
   }
 
-  /** Does anyone wait for more than `position`? */
-  beyond(position: number): boolean {
-    return this.#waiting.some((waiter) => waiter.position > position);
+  get size(): number {
+    return this.#waiting.length;
   }
 
-  /** Everything up to `position` is durable. */
-  reached(position: number): void {
+  /** Everything up to `position` is durable. Returns how many waited for no more. */
+  reached(position: number): number {
     const done = this.#waiting.filter((waiter) => waiter.position <= position);
     this.#waiting = this.#waiting.filter((waiter) => waiter.position > position);
     for (const waiter of done) waiter.resolve();
+    return done.length;
   }
 
   fail(error: OperatingError): void {

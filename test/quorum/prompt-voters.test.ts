@@ -57,3 +57,14 @@ void t.test('where one of the quickest voters is late or fails, all are asked', 
   await log.close();
   t.same(world.working.state.data, ['a', 'b', 'c']);
 });
+
+void t.test('a flush that nobody waits for goes to all voters at once', async (t) => {
+  const world = await World.fresh(5);
+  const { log } = await world.open({ options: quickest });
+  await quiet();
+  put(log, 'a');
+  world.clock.advance(1000);
+  await quiet();
+  t.same(synced(log), [1, 2, 3, 4, 5]);
+  await log.close();
+});

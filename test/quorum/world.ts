@@ -152,6 +152,7 @@ export class World {
       commitIntervalMs: 1000,
       markIntervalMs: 0,
       allVotersAtOnce: true,
+      commitDelayMs: 0,
       syncData: () => Promise.resolve(true),
       verifyEntry: (entry) => Promise.resolve(lostData?.has(Buffer.from(entry.payload).toString('utf8')) !== true),
       log: (level, message) => {
