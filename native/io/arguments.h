@@ -55,7 +55,7 @@ class Arguments {
   int64_t integer(size_t at, int64_t low, int64_t high) const {
     double number;
     if (napi_get_value_double(env, value(at), &number) != napi_ok) throwType(env, "argument " + std::to_string(at) + " is not a number");
-    return whole(number, low, high, "argument " + std::to_string(at));
+    return whole(number, low, high, kNames[at]);
   }
 
   int64_t whole(double number, int64_t low, int64_t high, const std::string& what) const {
@@ -82,7 +82,10 @@ class Arguments {
     return result;
   }
 
-  Bytes bytes(size_t at) const { return bytesOf(value(at), "argument " + std::to_string(at)); }
+  Bytes bytes(size_t at) const {
+    const napi_value array = value(at);
+    return bytesOf(array, kNames[at]);
+  }
 
   Bytes bytesOf(napi_value array, const std::string& what) const {
     Bytes result;
@@ -119,6 +122,13 @@ class Arguments {
   }
 
  private:
+  // Made once: they are hardly ever said, and some calls are made for each request.
+  static inline const std::string* const kNames = [] {
+    auto* names = new std::string[kMax];
+    for (size_t at = 0; at < kMax; at++) names[at] = "argument " + std::to_string(at);
+    return names;
+  }();
+
   std::string textOf(napi_value value, size_t most, const std::string& what) const {
     size_t length;
     if (napi_get_value_string_utf8(env, value, nullptr, 0, &length) != napi_ok || length > most)

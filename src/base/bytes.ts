@@ -15,7 +15,37 @@ export class DecodeError extends Error {
 /** Of a whole number up to 2^53 as LEB128. */
 const VARINT_BYTES_MAX = 8;
 /** Up to so many bytes are copied quicker one by one than by a call. */
-const SHORT_BYTES = 48;
+const SHORT_BYTES = 64;
+
+/**
+ * As `readUInt32LE`, for what runs with each request: V8 compiles no method of a typed array into its caller, but looks it up each time. The caller sees to the bounds.
+ */
+export function getU32(bytes: Uint8Array, at: number): number {
+  return (
+    ((bytes[at] as number) | ((bytes[at + 1] as number) << 8) | ((bytes[at + 2] as number) << 16) | ((bytes[at + 3] as number) << 24)) >>> 0
+  );
+}
+
+/** The same of eight bytes; beyond 2^53 it is not exact. */
+export function getU64(bytes: Uint8Array, at: number): number {
+  const high = getU32(bytes, at + 4);
+  // Small ones stay integers to V8, which keeps any other number in an object of its own.
+  return high === 0 ? getU32(bytes, at) : getU32(bytes, at) + high * 2 ** 32;
+}
+
+/** The low 32 bits of a whole number, signed or not; as `getU32`. */
+export function putU32(bytes: Uint8Array, at: number, value: number): void {
+  bytes[at] = value;
+  bytes[at + 1] = value >>> 8;
+  bytes[at + 2] = value >>> 16;
+  bytes[at + 3] = value >>> 24;
+}
+
+/** A whole number, signed or not, in eight bytes; as `getU32`. */
+export function putU64(bytes: Uint8Array, at: number, value: number): void {
+  putU32(bytes, at, value);
+  putU32(bytes, at + 4, Math.floor(value / 2 ** 32));
+}
 
 /** Copies `bytes` to `target` from `at` on. */
 export function put(bytes: Uint8Array, target: Uint8Array, at: number): void {
@@ -65,8 +95,9 @@ export class ByteWriter {
   }
 
   u8(value: number): this {
+    assert(value >= 0 && value <= 0xff, 'not a byte');
     const at = this.#room(1);
-    this.#buffer.writeUInt8(value, at);
+    this.#buffer[at] = value;
     return this;
   }
 
@@ -77,8 +108,9 @@ export class ByteWriter {
   }
 
   u32(value: number): this {
+    assert(value >= 0 && value <= 0xffff_ffff, 'not a number of 32 bits');
     const at = this.#room(4);
-    this.#buffer.writeUInt32LE(value, at);
+    putU32(this.#buffer, at, value);
     return this;
   }
 
@@ -92,7 +124,7 @@ export class ByteWriter {
 
   /** Whole number up to 2^53 as LEB128, 1 … 8 bytes. */
   varint(value: number): this {
-    assert(value >= 0, () => `not a whole number: ${value}`);
+    assert(value >= 0, 'not a whole number');
     let at = this.#room(VARINT_BYTES_MAX);
     let rest = value;
     // Bits beyond the 31st are lost to quicker ways.
@@ -169,7 +201,7 @@ export class ByteReader {
   }
 
   u8(): number {
-    return this.#buffer.readUInt8(this.#take(1));
+    return this.#buffer[this.#take(1)] as number;
   }
 
   u16(): number {
@@ -177,12 +209,12 @@ export class ByteReader {
   }
 
   u32(): number {
-    return this.#buffer.readUInt32LE(this.#take(4));
+    return getU32(this.#buffer, this.#take(4));
   }
 
   u64(): number {
     const at = this.#take(8);
-    const value = this.#buffer.readUInt32LE(at) + this.#buffer.readUInt32LE(at + 4) * 2 ** 32;
+    const value = getU64(this.#buffer, at);
     if (!Number.isSafeInteger(value)) throw new DecodeError(`number too large at ${at}`);
     return value;
   }

@@ -2,7 +2,7 @@
  * Clock, timers and randomness. Everything above takes them from here, so that a pool can run in simulation from one seed.
  */
 import { performance } from 'node:perf_hooks';
-import { randomBytes } from 'node:crypto';
+import { randomBytes, randomInt } from 'node:crypto';
 import { nativeIo } from './native-io.js';
 
 const NANOSECONDS = 1_000_000_000n;
@@ -75,7 +75,7 @@ export function limitWait(clock: Clock, limitMs: number, action: () => void): Ca
 /** The machine's randomness. */
 export const systemRandom: Random = {
   bytes: (count) => randomBytes(count),
-  below: (below) => Math.floor((randomBytes(6).readUIntBE(0, 6) / 2 ** 48) * below),
+  below: (below) => Math.floor((randomInt(2 ** 47) / 2 ** 47) * below),
 };
 
 /** Randomness from a seed (mulberry32; Tommy Ettinger's public-domain generator), for simulation and tests. */

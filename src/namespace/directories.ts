@@ -11,7 +11,7 @@ import { LINKS_MAX, NAME_BYTES_MAX, SYMLINK_BYTES_MAX } from '../base/limits.js'
 import type { Committed, Row } from '../index/index-store.js';
 import type { DirentRow } from '../index/schema/dirent-row.js';
 import { decodeBytes, decodeOrder, encodeBytes } from '../index/schema/dirent-row.js';
-import { changedInode, INODE_HAD_NAMES, INODE_HAS_XATTRS, type InodeRow } from '../index/schema/inode-row.js';
+import { changedInode, draftOf, INODE_HAD_NAMES, INODE_HAS_XATTRS, type InodeDraft, type InodeRow } from '../index/schema/inode-row.js';
 import { direntRange, orderRange, orphanKey, parseOrderKey, symlinkKey, xattrKey } from '../index/schema/tables.js';
 import { encodeNumber } from '../index/schema/work-rows.js';
 import { ACCESS_ACL, DEFAULT_ACL, decodeAcl, encodeAcl, inheritedAcl, isPlain, type Acl } from './acl.js';
@@ -22,8 +22,9 @@ import type { Attributes, Caller, DirectoryEntry, Ino } from './namespace.js';
 import { attributesOf } from './node.js';
 import type { Nodes } from './nodes.js';
 
-/** Entries fetched at once for a listing. */
-const LIST_ROWS = 256;
+/** Entries fetched at once for a listing: at first what fills a page with their attributes, which is all that many kernels ask for; then more and more. */
+const LIST_ROWS_MIN = 32;
+const LIST_ROWS_MAX = 128;
 /** Cookies of . and ..; those of entries come behind. */
 const COOKIE_SELF = 1;
 const COOKIE_PARENT = 2;
@@ -141,8 +142,10 @@ export class Directories {
     checkName(name);
     const isDir = isDirectory(mode);
     const make = (change: Change, above: InodeRow, defaultAcl: Acl | undefined, now: Time): InodeRow => {
-      const { rdev = 0, size = 0 } = options;
-      const row = changedInode(fresh(change, above, defaultAcl, mode, caller, now), { parent: isDir ? parent : 0, rdev, size });
+      const row = fresh(change, above, defaultAcl, mode, caller, now);
+      row.parent = isDir ? parent : 0;
+      row.rdev = options.rdev ?? 0;
+      row.size = options.size ?? 0;
       change.putInode(row);
       change.count(1, 0);
       change.putDirent(parent, name, { ino: row.ino, type: fileType(mode), cookie: above.nextCookie });
@@ -297,27 +300,29 @@ export class Directories {
     let rows: readonly Row[] = [];
     let at = 0;
     let more = true;
+    let limit = LIST_ROWS_MIN;
     return repeat(() => {
       const row = rows[at++];
       if (row === undefined)
         return (
           more &&
-          when(this.#ledger.index.scan(orderRange(ino, after, LIST_ROWS)), (found) => {
+          when(this.#ledger.index.scan(orderRange(ino, after, limit)), (found) => {
             rows = found;
             at = 0;
-            more = found.length === LIST_ROWS;
+            more = found.length === limit;
+            limit = Math.min(2 * limit, LIST_ROWS_MAX);
             return true;
           })
         );
       after = parseOrderKey(row.key).cookie;
-      const listed = decodeOrder(row.value);
-      if (!plus) return room({ ...listed, nextOffset: after, attributes: undefined });
-      return when(this.#listed(listed.ino), (inode) => {
+      const { ino: listed, name, type } = decodeOrder(row.value);
+      if (!plus) return room({ ino: listed, name, type, nextOffset: after, attributes: undefined });
+      return when(this.#listed(listed), (inode) => {
         // Removed since the scan.
         if (inode === undefined) return true;
         const attributes = inode === DAMAGED ? undefined : this.#attributes(inode);
-        const taken = room({ ...listed, nextOffset: after, attributes });
-        if (taken && attributes !== undefined) this.#nodes.remember(listed.ino);
+        const taken = room({ ino: listed, name, type, nextOffset: after, attributes });
+        if (taken && attributes !== undefined) this.#nodes.remember(listed);
         return taken;
       });
     });
@@ -326,11 +331,16 @@ export class Directories {
 
 /** A directory after it got (or lost) entries and subdirectories. */
 export function grown(row: InodeRow, entries: number, subdirectories: number, now: Time, nextCookie = row.nextCookie): InodeRow {
-  return changedInode(row, { size: row.size + entries, links: row.links + subdirectories, mtime: now, ctime: now, nextCookie });
+  const draft = draftOf(row);
+  draft.size += entries;
+  draft.links += subdirectories;
+  draft.mtime = draft.ctime = now;
+  draft.nextCookie = nextCookie;
+  return draft;
 }
 
 /** A new inode's row; owner, group, mode and ACLs as the caller and the directory `above` want them. */
-function fresh(change: Change, above: InodeRow, defaultAcl: Acl | undefined, mode: number, caller: Caller, now: Time): InodeRow {
+function fresh(change: Change, above: InodeRow, defaultAcl: Acl | undefined, mode: number, caller: Caller, now: Time): InodeDraft {
   const isDir = isDirectory(mode);
   const inherits = (above.mode & S_ISGID) !== 0;
   const ino = change.newIno();

@@ -4,6 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
+import { when, type Awaitable } from '../base/awaitable.js';
 import type { Clock } from '../base/clock.js';
 import { OperatingError } from '../base/errors.js';
 import type { BlobId } from '../base/ids.js';
@@ -76,29 +77,21 @@ export class Fetcher {
     for (const pool of [this.#replies, this.#smallReplies, this.#units, this.#granules]) pool.close();
   }
 
-  /** @throws BlobGone; OperatingError EIO. */
-  fetch(blob: BlobId, offset: number, bytes: number, hint: FetchHint): Promise<Fetched> {
+  /** At once where the cache has it. Rejects, and does not throw, with BlobGone and OperatingError EIO. */
+  fetch(blob: BlobId, offset: number, bytes: number, hint: FetchHint): Awaitable<Fetched> {
     const { whole } = hint;
-    if (whole !== undefined && this.#worthUnits(whole.bytes)) return this.#fromUnits(blob, offset, bytes, whole, hint);
-    return this.#fetchSmall(blob, offset, bytes, hint);
+    const units =
+      whole !== undefined && this.#worthUnits(whole.bytes) ? this.#cached(blob, { offset, bytes }, whole, this.#units) : undefined;
+    return when(units, (cached) => cached ?? this.#fetchSmall(blob, offset, bytes, hint));
   }
 
-  async #fromUnits(blob: BlobId, offset: number, bytes: number, whole: BlobRange, hint: FetchHint): Promise<Fetched> {
-    const cached = await this.#cached(blob, { offset, bytes }, whole, this.#units);
-    return cached ?? (await this.#fetchSmall(blob, offset, bytes, hint));
-  }
-
-  #fetchSmall(blob: BlobId, offset: number, bytes: number, hint: FetchHint): Promise<Fetched> {
+  #fetchSmall(blob: BlobId, offset: number, bytes: number, hint: FetchHint): Awaitable<Fetched> {
     if (hint.packed !== undefined && hint.packed < this.#granules.bytes) {
-      const again = this.#recentPacks.has(blob);
+      if (this.#recentPacks.get(blob))
+        return when(this.#fromPack(blob, offset, bytes), (cached) => cached ?? this.#range(blob, offset, bytes));
       this.#recentPacks.set(blob, true);
-      if (again) return this.#fromPackOrAlone(blob, offset, bytes);
     }
     return this.#range(blob, offset, bytes);
-  }
-
-  async #fromPackOrAlone(blob: BlobId, offset: number, bytes: number): Promise<Fetched> {
-    return (await this.#fromPack(blob, offset, bytes)) ?? (await this.#range(blob, offset, bytes));
   }
 
   /**
@@ -149,10 +142,11 @@ export class Fetcher {
   }
 
   /** Out of the one or two granules of the pack that hold the range. */
-  async #fromPack(blob: BlobId, offset: number, bytes: number): Promise<Fetched | undefined> {
-    const location = await this.#locations.find(blob);
-    if (location === undefined) throw new BlobGone(`blob ${blob}`);
-    return this.#cached(blob, { offset, bytes }, { offset: 0, bytes: location.bytes }, this.#granules);
+  #fromPack(blob: BlobId, offset: number, bytes: number): Awaitable<Fetched | undefined> {
+    return when(this.#locations.known(blob) ?? this.#locations.find(blob), (location) => {
+      if (location === undefined) throw new BlobGone(`blob ${blob}`);
+      return this.#cached(blob, { offset, bytes }, { offset: 0, bytes: location.bytes }, this.#granules);
+    });
   }
 
   /**
@@ -160,7 +154,7 @@ export class Fetcher {
    * @param within what may be read along with it
    * @returns undefined: there is no room, it is not worth it, or something of the pieces is lost, which need not be what is asked for
    */
-  async #cached(blob: BlobId, range: BlobRange, within: BlobRange, pool: BufferPool): Promise<Fetched | undefined> {
+  #cached(blob: BlobId, range: BlobRange, within: BlobRange, pool: BufferPool): Awaitable<Fetched | undefined> {
     const entries: CachedRange[] = [];
     const pieces: Uint8Array[] = [];
     const release = (): void => {
@@ -182,14 +176,15 @@ export class Fetcher {
       pieces.push(entry.buffer.subarray(skip, skip + wanted));
       at += wanted;
     }
-    try {
-      await Promise.all(entries.map(({ ready }) => ready));
-    } catch (error) {
-      release();
-      if (error instanceof OperatingError) return undefined;
-      throw error;
-    }
-    return { pieces, release };
+    if (entries.every(({ ready }) => ready === undefined)) return { pieces, release };
+    return Promise.all(entries.flatMap(({ ready }) => ready ?? [])).then(
+      () => ({ pieces, release }),
+      (error: unknown) => {
+        release();
+        if (error instanceof OperatingError) return undefined;
+        throw error;
+      },
+    );
   }
 
   #range(blob: BlobId, offset: number, bytes: number): Promise<Fetched> {

@@ -120,7 +120,13 @@ export class Manifests {
    * @param onwards the reader goes on from where it was: it will want what follows
    */
   find(node: Node, start: number, end: number, onwards: boolean): Awaitable<Extent[] | undefined> {
-    return this.#findOn(this.#of(node), start, end, onwards, []);
+    if (start > 0 || end < node.row.size || this.#known.has(node.ino)) return this.#findOn(this.#of(node), start, end, onwards, []);
+    // All of a small file at once: the kernel has it from then on, and nothing need be kept here.
+    const version = node.contentVersion;
+    return when(onlyExtent(this.#index, node.row), (only) => {
+      if (node.contentVersion !== version) return undefined;
+      return only === undefined ? this.#findOn(this.#of(node), start, end, onwards, []) : [only];
+    });
   }
 
   /** @param found before `from` */

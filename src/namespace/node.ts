@@ -6,7 +6,7 @@ import { must } from '../base/assert.js';
 import type { Time } from '../base/clock.js';
 import type { OperatingError } from '../base/errors.js';
 import { NO_PLACE } from '../base/slot-table.js';
-import { changedInode, type InodeRow } from '../index/schema/inode-row.js';
+import { draftOf, type InodeRow } from '../index/schema/inode-row.js';
 import { later, sameTime } from './file-clock.js';
 import type { Layer } from './layer.js';
 import { isRegular } from './modes.js';
@@ -129,15 +129,15 @@ export function isUntoldWriter({ writes, error, told }: OpenFile): boolean {
 export function withLayer(row: InodeRow, layer: Layer, { size, allocatedBytes }: Pick<InodeRow, 'size' | 'allocatedBytes'>): InodeRow {
   const { times, toldOver } = layer;
   const replaced = toldOver !== undefined && sameTime(toldOver, row.ctime);
-  return changedInode(row, {
-    mode: row.mode & ~layer.modeLost,
-    size,
-    allocatedBytes,
-    atime: times.atime,
-    mtime: times.mtime,
-    // A change of the row that came after the layer's last one must not be dated back.
-    ctime: times.ctime === undefined ? row.ctime : replaced ? times.ctime : later(row.ctime, times.ctime),
-  });
+  const draft = draftOf(row);
+  draft.mode &= ~layer.modeLost;
+  draft.size = size;
+  draft.allocatedBytes = allocatedBytes;
+  draft.atime = times.atime ?? row.atime;
+  draft.mtime = times.mtime ?? row.mtime;
+  // A change of the row that came after the layer's last one must not be dated back.
+  if (times.ctime !== undefined) draft.ctime = replaced ? times.ctime : later(row.ctime, times.ctime);
+  return draft;
 }
 
 /** Times for a layer; what is undefined stays. */

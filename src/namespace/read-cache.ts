@@ -20,8 +20,8 @@ export interface CachedRange {
   wanted: boolean;
   /** When it was last asked for, in requests to the cache. */
   usedAt: number;
-  /** Resolves when filled; rejects when that failed. */
-  ready: Promise<void>;
+  /** Resolves when filled, and is undefined from then on; rejects when that failed. */
+  ready: Promise<void> | undefined;
   dropped: boolean;
 }
 
@@ -85,7 +85,7 @@ export class ReadCache {
       pins: 2,
       wanted,
       usedAt: this.#requests,
-      ready: Promise.resolve(),
+      ready: undefined,
       dropped: false,
     };
     this.#usedBytes += pool.bytes;
@@ -93,6 +93,7 @@ export class ReadCache {
     this.#look();
     entry.ready = load(buffer.subarray(0, bytes)).then(
       () => {
+        entry.ready = undefined;
         this.release(entry);
       },
       (error: unknown) => {

@@ -110,7 +110,7 @@ export class Renames {
         const cookie = replaced?.cookie ?? (from.parent === to.parent ? source.cookie : above.nextCookie);
         const nextCookie = Math.max(above.nextCookie, cookie + 1);
         change.putInode(grown(above, entries, directories - replacedDirectories, now, nextCookie));
-        change.putDirent(to.parent, to.name, { ...source, cookie });
+        change.putDirent(to.parent, to.name, { ino: source.ino, type: source.type, cookie });
         return this.#arrived(change, moved.ino, from.parent, to.parent, now);
       });
     });

@@ -2,6 +2,7 @@
  * Entries for durable replicas, read from a voter's log by whoever applies them: the leader only says where they are. Nothing of a file is believed: each record must
  * be intact and follow the one before it, and the last one must be the one that the leader means (I6).
  */
+import { Buffer } from 'node:buffer';
 import { assert, must } from '../base/assert.js';
 import { asOperatingError, OperatingError } from '../base/errors.js';
 import type { Disk } from '../disk/disk.js';
@@ -11,6 +12,8 @@ import { decodeRecord, followsPoint, recordLength, RECORD_HEADER_BYTES } from '.
 import type { LogEntry, LogPiece, LogPoint, LogRun } from './state-machine.js';
 import { BLOCK_BYTES, compareFiles, logName, voterPath } from './voter-format.js';
 import { closeQuietly } from './voter-reader.js';
+
+const ZEROS = Buffer.alloc(BLOCK_BYTES);
 
 /** The entries behind `from` up to position `to`, where the log of this table has them. */
 export function runOf(disk: Disk, table: EntryTable, from: LogPoint, to: number): LogRun {
@@ -67,7 +70,7 @@ export class RunReader {
         break;
       }
       if (length === undefined) {
-        if (needed === BLOCK_BYTES || rest.subarray(0, needed).some((byte) => byte !== 0)) throw this.#damaged();
+        if (needed === BLOCK_BYTES || ZEROS.compare(rest, 0, needed, 0, needed) !== 0) throw this.#damaged();
       } else {
         const record = decodeRecord(rest);
         if (record === undefined || !followsPoint(record, this.#at)) throw this.#damaged();

@@ -7,7 +7,7 @@
  */
 import { Arena } from '../base/arena.js';
 import { assert, must } from '../base/assert.js';
-import { put } from '../base/bytes.js';
+import { getU32, getU64, put, putU32, putU64 } from '../base/bytes.js';
 import { checksum, CHECKSUM_BYTES, putChecksum, sameBytes } from '../base/checksums.js';
 import { EPOCH_MAX } from '../base/ids.js';
 import { LOG_ENTRY_BYTES_MAX } from '../base/limits.js';
@@ -46,7 +46,7 @@ export class LogRecord implements LogEntry {
   }
 
   get epoch(): number {
-    return this.bytes.readUInt32LE(EPOCH_AT);
+    return getU32(this.bytes, EPOCH_AT);
   }
 
   /** barrier, lead: what all entries up to this position point to was synced before this one was made. data: 0. */
@@ -81,12 +81,12 @@ export function encodeRecord(before: LogPoint, epoch: number, kind: EntryKind, c
   assert(epoch > 0 && epoch <= EPOCH_MAX && epoch >= before.epoch, () => `epoch ${epoch} after ${before.epoch}`);
   assert(before.chain.length === CHECKSUM_BYTES, 'a chain has 16 bytes');
   const bytes = arena.take(RECORD_HEADER_BYTES + payload.length);
-  bytes.writeUInt32LE(MAGIC, 0);
-  bytes.writeUInt32LE(kindNames.indexOf(kind), 4);
-  bytes.writeUInt32LE(payload.length, 8);
-  bytes.writeUInt32LE(epoch, EPOCH_AT);
-  writeNumber(bytes, position, 16);
-  writeNumber(bytes, covers, COVERS_AT);
+  putU32(bytes, 0, MAGIC);
+  putU32(bytes, 4, kindNames.indexOf(kind));
+  putU32(bytes, 8, payload.length);
+  putU32(bytes, EPOCH_AT, epoch);
+  putU64(bytes, 16, position);
+  putU64(bytes, COVERS_AT, covers);
   put(before.chain, bytes, PREVIOUS_AT);
   bytes.set(payload, RECORD_HEADER_BYTES);
   putChecksum(bytes, CHAIN_AT, bytes.subarray(0, CHAIN_AT), payload);
@@ -103,7 +103,7 @@ export function decodeRecord(bytes: Buffer): LogRecord | undefined {
   const kind = kindNames[bytes.readUInt8(4)];
   const position = readNumber(bytes, 16);
   const covers = readNumber(bytes, COVERS_AT);
-  const epoch = bytes.readUInt32LE(EPOCH_AT);
+  const epoch = getU32(bytes, EPOCH_AT);
   if (kind === undefined || position === undefined || covers === undefined || position === 0) return undefined;
   if (bytes.readUInt8(5) !== 0 || bytes.readUInt16LE(6) !== 0 || epoch === 0 || epoch > EPOCH_MAX) return undefined;
   if (kind === 'data' ? covers !== 0 : covers >= position || length !== RECORD_HEADER_BYTES) return undefined;
@@ -114,8 +114,8 @@ export function decodeRecord(bytes: Buffer): LogRecord | undefined {
 
 /** Length of the record whose header starts `bytes`, as far as the header alone can tell; undefined where none starts. */
 export function recordLength(bytes: Buffer): number | undefined {
-  if (bytes.length < RECORD_HEADER_BYTES || bytes.readUInt32LE(0) !== MAGIC) return undefined;
-  const payloadBytes = bytes.readUInt32LE(8);
+  if (bytes.length < RECORD_HEADER_BYTES || getU32(bytes, 0) !== MAGIC) return undefined;
+  const payloadBytes = getU32(bytes, 8);
   return payloadBytes > LOG_ENTRY_BYTES_MAX ? undefined : RECORD_HEADER_BYTES + payloadBytes;
 }
 
@@ -129,12 +129,7 @@ export function followsPoint(record: LogRecord, before: LogPoint): boolean {
   return record.position === before.position + 1 && record.epoch >= before.epoch && sameBytes(record.previous, before.chain);
 }
 
-function writeNumber(bytes: Buffer, value: number, at: number): void {
-  bytes.writeUInt32LE(value >>> 0, at);
-  bytes.writeUInt32LE(Math.floor(value / 2 ** 32), at + 4);
-}
-
 function readNumber(bytes: Buffer, at: number): number | undefined {
-  const value = bytes.readUInt32LE(at) + bytes.readUInt32LE(at + 4) * 2 ** 32;
+  const value = getU64(bytes, at);
   return Number.isSafeInteger(value) ? value : undefined;
 }

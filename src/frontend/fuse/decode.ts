@@ -92,17 +92,16 @@ export function decodeSetattr(request: Request): SetattrIn {
   request.exactly(88);
   const valid = request.u32(0);
   const has = (bit: number): boolean => (valid & bit) !== 0;
-  const change = {
-    ...(has(SetattrBit.MODE) && { mode: request.u32(68) }),
-    ...(has(SetattrBit.UID) && { uid: request.u32(76) }),
-    ...(has(SetattrBit.GID) && { gid: request.u32(80) }),
-    ...(has(SetattrBit.SIZE) && { size: request.place(16) }),
-    ...(has(SetattrBit.ATIME) && { atime: time(request, 32, 56) }),
-    ...(has(SetattrBit.MTIME) && { mtime: time(request, 40, 60) }),
-    ...(has(SetattrBit.CTIME) && { ctime: time(request, 48, 64) }),
-    ...(has(SetattrBit.ATIME_NOW) && { atime: 'now' as const }),
-    ...(has(SetattrBit.MTIME_NOW) && { mtime: 'now' as const }),
-  };
+  const change: { -readonly [Part in keyof AttributeChange]: AttributeChange[Part] } = {};
+  if (has(SetattrBit.MODE)) change.mode = request.u32(68);
+  if (has(SetattrBit.UID)) change.uid = request.u32(76);
+  if (has(SetattrBit.GID)) change.gid = request.u32(80);
+  if (has(SetattrBit.SIZE)) change.size = request.place(16);
+  if (has(SetattrBit.ATIME)) change.atime = time(request, 32, 56);
+  if (has(SetattrBit.MTIME)) change.mtime = time(request, 40, 60);
+  if (has(SetattrBit.CTIME)) change.ctime = time(request, 48, 64);
+  if (has(SetattrBit.ATIME_NOW)) change.atime = 'now';
+  if (has(SetattrBit.MTIME_NOW)) change.mtime = 'now';
   return { change, handle: has(SetattrBit.FH) ? request.u64(8) : undefined, killPrivileges: has(SetattrBit.KILL_SUIDGID) };
 }
 

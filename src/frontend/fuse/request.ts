@@ -2,7 +2,7 @@
  * One request of the kernel: its header, decoded, and checked access to its body. The input is not trusted: nothing is read outside the message, and
  * what is not as it says throws DecodeError.
  */
-import { DecodeError } from '../../base/bytes.js';
+import { DecodeError, getU32, getU64 } from '../../base/bytes.js';
 import { nativeIo } from '../../base/native-io.js';
 import type { Caller, Ino, SecurityContext } from '../../namespace/namespace.js';
 import { IN_HEADER_BYTES, UNIQUE_RESENT } from './protocol.js';
@@ -38,17 +38,17 @@ export class Request implements Caller {
   /** @throws DecodeError when the header is not one, or says another length than was read. */
   constructor(memory: Buffer, start: number, length: number) {
     if (length < IN_HEADER_BYTES || start < 0 || start + length > memory.length) throw new DecodeError(`request of ${length} bytes`);
-    const stated = memory.readUInt32LE(start);
+    const stated = getU32(memory, start);
     if (stated !== length) throw new DecodeError(`request of ${length} bytes says ${stated}`);
-    this.opcode = memory.readUInt32LE(start + 4);
-    this.uniqueLow = memory.readUInt32LE(start + 8);
-    this.uniqueHigh = memory.readUInt32LE(start + 12);
+    this.opcode = getU32(memory, start + 4);
+    this.uniqueLow = getU32(memory, start + 8);
+    this.uniqueHigh = getU32(memory, start + 12);
     // Whoever opens a file handle (open_by_handle_at(2), a client of an NFS server) may have put any number into it, and waits for an answer.
     this.ino = nearest(memory, start + 16);
-    this.uid = memory.readUInt32LE(start + 24);
-    this.gid = memory.readUInt32LE(start + 28);
-    this.pid = memory.readUInt32LE(start + 32);
-    const extensionBytes = (this.extensionBytes = memory.readUInt16LE(start + 36) * 8);
+    this.uid = getU32(memory, start + 24);
+    this.gid = getU32(memory, start + 28);
+    this.pid = getU32(memory, start + 32);
+    const extensionBytes = (this.extensionBytes = (getU32(memory, start + 36) & 0xffff) * 8);
     this.bodyBytes = length - IN_HEADER_BYTES - extensionBytes;
     if (this.bodyBytes < 0) throw new DecodeError(`request of ${length} bytes with ${extensionBytes} of extensions`);
     this.#memory = memory;
@@ -76,7 +76,7 @@ export class Request implements Caller {
   }
 
   u32(offset: number): number {
-    return this.#memory.readUInt32LE(this.#at(offset, 4));
+    return getU32(this.#memory, this.#at(offset, 4));
   }
 
   /** Whole number up to 2^53. */
@@ -95,7 +95,7 @@ export class Request implements Caller {
   /** Signed 64-bit seconds, as times before 1970 have. As with places, what no number here can say becomes the last one that can be said. */
   i64(offset: number): number {
     const at = this.#at(offset, 8);
-    const value = this.#memory.readUInt32LE(at) + this.#memory.readInt32LE(at + 4) * TWO_32;
+    const value = getU32(this.#memory, at) + (getU32(this.#memory, at + 4) | 0) * TWO_32;
     return Math.max(Number.MIN_SAFE_INTEGER, Math.min(Number.MAX_SAFE_INTEGER, value));
   }
 
@@ -137,11 +137,11 @@ export function requestNumber(low: number, high: number): number {
 
 /** What no number here can say becomes the last one that can be said; no inode has it. */
 function nearest(memory: Buffer, at: number): number {
-  return Math.min(memory.readUInt32LE(at) + memory.readUInt32LE(at + 4) * TWO_32, Number.MAX_SAFE_INTEGER);
+  return Math.min(getU64(memory, at), Number.MAX_SAFE_INTEGER);
 }
 
 function whole(memory: Buffer, at: number): number {
-  const value = memory.readUInt32LE(at) + memory.readUInt32LE(at + 4) * TWO_32;
+  const value = getU64(memory, at);
   if (!Number.isSafeInteger(value)) throw new DecodeError('number beyond 2^53');
   return value;
 }

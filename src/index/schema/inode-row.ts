@@ -46,30 +46,45 @@ export interface InodeRow {
   readonly quota: number;
 }
 
+/** A row in the making. */
+export type InodeDraft = { -readonly [Part in keyof InodeRow]: InodeRow[Part] };
+
 /**
- * A row with some of its parts changed. Written out, with all parts in one order, so that all rows are of one shape to V8: rows made by spreading were of many, and each
+ * A copy to be changed before anybody sees it. Written out, with all parts in one order, so that all rows are of one shape to V8: rows made by spreading were of many, and each
  * read of one a search.
  */
-export function changedInode(row: InodeRow, changes: Partial<Omit<InodeRow, 'ino' | 'btime'>>): InodeRow {
+export function draftOf(row: InodeRow): InodeDraft {
   return {
     ino: row.ino,
-    mode: changes.mode ?? row.mode,
-    links: changes.links ?? row.links,
-    uid: changes.uid ?? row.uid,
-    gid: changes.gid ?? row.gid,
-    rdev: changes.rdev ?? row.rdev,
-    size: changes.size ?? row.size,
-    allocatedBytes: changes.allocatedBytes ?? row.allocatedBytes,
-    generation: changes.generation ?? row.generation,
-    flags: changes.flags ?? row.flags,
-    parent: changes.parent ?? row.parent,
-    nextCookie: changes.nextCookie ?? row.nextCookie,
-    atime: changes.atime ?? row.atime,
-    mtime: changes.mtime ?? row.mtime,
-    ctime: changes.ctime ?? row.ctime,
+    mode: row.mode,
+    links: row.links,
+    uid: row.uid,
+    gid: row.gid,
+    rdev: row.rdev,
+    size: row.size,
+    allocatedBytes: row.allocatedBytes,
+    generation: row.generation,
+    flags: row.flags,
+    parent: row.parent,
+    nextCookie: row.nextCookie,
+    atime: row.atime,
+    mtime: row.mtime,
+    ctime: row.ctime,
     btime: row.btime,
-    quota: changes.quota ?? row.quota,
+    quota: row.quota,
   };
+}
+
+/** A row with some of its parts changed; those that are undefined stay. */
+export function changedInode(row: InodeRow, changes: Partial<Omit<InodeRow, 'ino' | 'btime'>>): InodeRow {
+  const draft = draftOf(row);
+  const parts: Record<string, unknown> = draft;
+  // Those that it has, not each that it might have: changes are of many shapes, and every look at one is a search.
+  for (const part in changes) {
+    const value = changes[part as keyof typeof changes];
+    if (value !== undefined) parts[part] = value;
+  }
+  return draft;
 }
 
 function putTime(time: Time): void {
