@@ -6,7 +6,7 @@ import { must } from '../base/assert.js';
 import { compareKeys } from './keys.js';
 
 /** Keys in one run before it is split. Short enough that inserting into the middle is a small move. */
-const RUN_KEYS_MAX = 256;
+const RUN_KEYS_MAX = 64;
 
 /** Like splice, which makes an array for what it takes out. */
 function insert<T>(items: T[], at: number, item: T): void {

@@ -10,7 +10,7 @@ import { viewOf } from '../base/bytes.js';
 import { valueBehind, visitKeys } from './entry.js';
 import type { Range, Row } from './index-store.js';
 import { LatestWrites } from './latest-writes.js';
-import { overlaid } from './overlaid.js';
+import { Overlay } from './overlay.js';
 import { SortedRows } from './sorted-rows.js';
 import { ENTRY_HEADER_BYTES, putEntry, type PackedEntries } from './worker-jobs.js';
 
@@ -20,6 +20,7 @@ export class UnwrittenRows {
   #latest = new LatestWrites();
   /** Views into the entries; null: deleted. */
   readonly #sorted = new SortedRows<Buffer | null>();
+  readonly #overlay = new Overlay(this.#sorted);
   /** By the tag of a table: of so many entries its rows are sorted. */
   readonly #sortedEntries = new Map<number, number>();
   /** Of the entries. */
@@ -43,12 +44,12 @@ export class UnwrittenRows {
     return this.#latest.get(key);
   }
 
-  /** Rows of `range` with these on top of what `below` finds. */
+  /** Rows of `range` with these on top of what `below` finds, which is the same each time but for what these hide. */
   scan(range: Range, below: (range: Range) => Row[]): Row[] {
     const { start, end } = range;
     // A range mostly ends where its table does: at the next tag.
     this.#sort(start[0] ?? 0, (end[0] ?? 0) - (end.length === 1 ? 1 : 0));
-    return overlaid(this.#sorted, range, below);
+    return this.#overlay.scan(range, below);
   }
 
   /** All rows of the tables from `first` to `last` are in order afterwards. */
@@ -59,6 +60,7 @@ export class UnwrittenRows {
       from = Math.min(from, this.#sortedEntries.get(tag) ?? 0);
       this.#sortedEntries.set(tag, payloads.length);
     }
+    if (from === payloads.length) return;
     const add = (payload: Uint8Array, start: number, end: number): void => {
       const tag = payload[start] as number;
       if (tag >= first && tag <= last) this.#sorted.set(viewOf(payload, start, end), valueBehind(payload, end));

@@ -4,7 +4,7 @@ import { assert } from '../base/assert.js';
 import { INDEX_KEY_BYTES_MAX } from '../base/limits.js';
 import { encodeWrites, WRITES_HEADER_BYTES_MAX, writeBytes } from './entry.js';
 import type { Range, Row } from './index-store.js';
-import { overlaid } from './overlaid.js';
+import { Overlay } from './overlay.js';
 import { SortedRows } from './sorted-rows.js';
 
 function asBuffer(bytes: Uint8Array): Buffer {
@@ -45,6 +45,6 @@ export class WriteSet {
 
   /** Rows of `range` as this transaction sees them. `below` scans the state before it. */
   scan(range: Range, below: (range: Range) => Row[]): Row[] {
-    return overlaid(this.#rows, range, below);
+    return new Overlay(this.#rows).scan(range, below);
   }
 }

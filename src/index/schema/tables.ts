@@ -67,9 +67,8 @@ export const extentKey = (ino: number, generation: number, offset: number): Buff
   keyOf(TABLES.extent).number(ino).number(generation).number(offset).end();
 /** Extents of one content whose offsets are `from` (inclusive) to `to` (exclusive, default: all). */
 export function extentRange(ino: number, generation: number, from: number, to: number | undefined, limit: number, reverse = false): Range {
-  const all = keyOf(TABLES.extent).number(ino).number(generation).range(limit, reverse);
-  const end = to === undefined ? all.end : extentKey(ino, generation, to);
-  return { ...all, start: extentKey(ino, generation, from), end };
+  const end = to === undefined ? keyOf(TABLES.extent).number(ino).number(generation).range(limit).end : extentKey(ino, generation, to);
+  return { start: extentKey(ino, generation, from), end, limit, reverse };
 }
 export const parseExtentKey = (key: Uint8Array): { ino: number; generation: number; offset: number } => {
   const reader = new KeyReader(key);
