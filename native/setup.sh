@@ -29,6 +29,7 @@ case "${1:-}" in
     command -v rsync >/dev/null 2>&1 || need rsync 'a program that the tests run on a mount'
     command -v setfacl >/dev/null 2>&1 || need acl 'a program that the tests run on a mount'
     command -v setfattr >/dev/null 2>&1 || need attr 'a program that the tests run on a mount'
+    command -v fincore >/dev/null 2>&1 || need util-linux-extra 'tells tests what is in the page cache'
     command -v mkfs.btrfs >/dev/null 2>&1 || need btrfs-progs 'makes file systems for disks that tests use, beside ext4'
     command -v mkfs.xfs >/dev/null 2>&1 || need xfsprogs 'makes others'
     [ -e "$(echo /usr/lib/*/libfuse.so.2)" ] || need libfuse2 'what the npm package fuse-native mounts with (ostraka mount --binding fuse-native)'

@@ -137,19 +137,34 @@ export class NativeStripeIo implements StripeIo {
     out: Uint8Array,
     patience?: Patience,
   ): Promise<ShardFailure[]> {
+    const { k } = geometry;
+    // What a missing shard is rebuilt from is wanted by the next read as well: then the page cache saves reading it twice.
+    const direct = out.length > CACHED_READ_BYTES_MAX && records.filter(({ shard }) => shard < k).length === k;
+    return this.#fetch(geometry, records, offset, out, patience, direct);
+  }
+
+  #fetch(
+    geometry: StripeGeometry,
+    records: readonly ShardRecord[],
+    offset: number,
+    out: Uint8Array,
+    patience: Patience | undefined,
+    direct: boolean,
+  ): Promise<ShardFailure[]> {
     const packed = pack(records, false);
     const { k, m, shardBytes } = geometry;
     const token = ++lastToken;
-    // What a missing shard is rebuilt from is wanted by the next read as well: then the page cache saves reading it twice.
-    const direct = out.length > CACHED_READ_BYTES_MAX && packed.records.filter(({ record }) => record.shard < k).length === k;
     const fetching = this.#io.fetch(k, m, shardBytes, packed.table, packed.prefixes, offset, out, token, direct);
     const ended = patience?.(() => {
       this.#io.hurry(token);
     });
     return fetching.then((statuses) => {
       ended?.();
+      const enough = statuses[packed.records.length] === 0;
+      // The page cache may have the last good copy: of what the disks failed to write, say.
+      if (!enough && direct) return this.#fetch(geometry, records, offset, out, patience, false);
       const failures = collect(packed, statuses, 'read');
-      if (statuses[packed.records.length] === 0) return failures;
+      if (enough) return failures;
       throw tooFew(geometry, records, failures);
     });
   }

@@ -12,6 +12,7 @@
 #include <string>
 #include <thread>
 
+#include "batch.h"
 #include "scan.h"
 #include "shared-memory.h"
 #include "stripe.h"
@@ -99,6 +100,8 @@ static void stripes() {
     Exact data(4 * shardBytes - below(shardBytes));
     data.fill();
     auto store = std::make_shared<StoreJob>(submitter.core, submitter.codec, shape, pool.records(range(6), offset), data.bytes.get(), data.count);
+    // Its parity can go that way, its data cannot.
+    store->route = Route::kDirect;
     submitter.run(store);
     for (int32_t status : store->statuses) REQUIRE(status == 0);
     for (int round = 0; round < 20; round++) {
@@ -109,6 +112,7 @@ static void stripes() {
       const size_t from = below(data.count);
       Exact out(below(data.count - from) + 1);
       auto fetch = std::make_shared<FetchJob>(submitter.core, submitter.codec, shape, pool.records(shards, offset), from, out.bytes.get(), out.count);
+      fetch->route = round % 2 == 0 ? Route::kDirect : Route::kCached;
       submitter.run(fetch);
       for (int32_t status : fetch->statuses) REQUIRE(status == 0);
       REQUIRE(std::memcmp(out.bytes.get(), data.bytes.get() + from, out.count) == 0);
@@ -361,10 +365,44 @@ static void shared() {
   REQUIRE(mapShared(path + "-link", 8192, &memory) == -ELOOP);
 }
 
+static void bounceBuffers() {
+  for (int round = 0; round < 2; round++) {
+    releaseKeptMemory();
+    BounceBuffer buffers[8];
+    REQUIRE(buffers[7].get() == nullptr);
+    for (int i = 0; i < 7; i++) std::memset(buffers[i].get(), i, BounceBuffer::kBytes);
+    // Not what is in use.
+    releaseKeptMemory();
+    for (int i = 0; i < 7; i++) REQUIRE(buffers[i].get()[0] == i && buffers[i].get()[BounceBuffer::kBytes - 1] == i);
+  }
+}
+
+// Entries that are cut short or damaged anywhere are refused, or their rows lie within them.
+static void batches() {
+  const uint8_t good[] = {0, 0, 0, 0, 0, 0, 0xf0, 0x3f, 10, 0, 0, 0, 1, 2, 1, 'a', 3, 'x', 'y', 1, 'b', 0,  // 1: a = xy, b goes
+                          0, 0, 0, 0, 0, 0, 0,    0x40, 6,  0, 0, 0, 1, 1, 1, 'a', 2, 'z'};                 // 2: a = z
+  const auto whole = Batch::of({reinterpret_cast<const char*>(good), sizeof good});
+  REQUIRE(whole && whole->size() == 2 && (*whole)[0].value == "z" && (*whole)[0].position == 2 && !(*whole)[1].value);
+  for (int round = 0; round < 100000; round++) {
+    Exact entries(round % 2 == 0 ? sizeof good : 1 + below(sizeof good));
+    std::memcpy(entries.bytes.get(), good, entries.count);
+    for (size_t flips = below(4); flips > 0; flips--) entries.bytes[below(entries.count)] = static_cast<uint8_t>(below(round % 3 == 0 ? 256 : 12));
+    const auto batch = Batch::of({reinterpret_cast<const char*>(entries.bytes.get()), entries.count});
+    for (size_t i = 0; batch && i < batch->size(); i++) {
+      const Batch::Row row = (*batch)[i];
+      // Copies, which the sanitizer looks at; it does not look into ISA-L.
+      REQUIRE(!row.value || row.checksum == rowChecksum(std::string(row.key), row.position, std::string(*row.value)));
+      REQUIRE(i == 0 || (*batch)[i - 1].key < row.key);
+    }
+  }
+}
+
 int main(int count, char** arguments) {
   if (count != 2) return 2;
   root = arguments[1];
   codes();
+  batches();
+  bounceBuffers();
   paths();
   shared();
   engine();

@@ -1,0 +1,133 @@
+/**
+ * Long files pass the disks' page cache by, short ones go through it, both in the same segments and durable by the same sync (I4); scrub reads what the disks have, not what
+ * the kernel remembers of them (I6).
+ */
+import t from 'tap';
+import { spawn } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { open, readdir, readFile, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { Uuid } from '../../src/base/ids.js';
+import { CACHED_READ_BYTES_MAX, DIRECT_WRITE_OFFSET_MIN, MiB, RECORD_PREFIX_BYTES } from '../../src/base/limits.js';
+import { openNativeDisk } from '../../src/disk/native-disk.js';
+import { NativeStripeIo } from '../../src/disk/native-stripe.js';
+import { TestPool, until } from '../support/pool.js';
+import { run } from '../support/run.js';
+
+/** 2+1, on the least that XFS takes. */
+const DISKS = { disks: 3, loopBytes: 320 * MiB };
+
+/** Keeps the pages of a file in memory until its input ends. */
+const HOLD_PAGES = `
+import mmap, os, sys
+MAP_LOCKED = 0x2000
+pages = mmap.mmap(os.open(sys.argv[1], os.O_RDONLY), 0, mmap.MAP_SHARED | MAP_LOCKED, mmap.PROT_READ)
+print(len(pages[:]), flush=True)
+sys.stdin.read()
+`;
+
+async function segmentsOf(pool: TestPool): Promise<string[]> {
+  const folders = pool.disks.map((disk) => join(disk, 'segments'));
+  return (await Promise.all(folders.map(async (folder) => (await readdir(folder)).map((name) => join(folder, name))))).flat();
+}
+
+async function cachedBytes(pool: TestPool): Promise<number> {
+  const { stdout } = await run('fincore', ['--bytes', '--noheadings', '--output', 'RES', ...(await segmentsOf(pool))]);
+  return stdout.split('\n').reduce((sum, line) => sum + Number(line), 0);
+}
+
+/** Where these bytes, which begin a block, are in the disks' images. */
+async function placesOf(pool: TestPool, bytes: Buffer): Promise<{ image: string; at: number }[]> {
+  const places = [];
+  const piece = Buffer.alloc(4 * MiB);
+  for (const image of pool.images) {
+    const file = await open(image);
+    for (let from = 0; from < DISKS.loopBytes; from += piece.length) {
+      await file.read(piece, 0, piece.length, from);
+      for (let at = 0; at < piece.length; at += 4096)
+        if (bytes.compare(piece, at, at + bytes.length) === 0) places.push({ image, at: from + at });
+    }
+    await file.close();
+  }
+  return places;
+}
+
+/** Below the file system, whose page cache does not hear of it. Returns in how many places. */
+async function rot(pool: TestPool, bytes: Buffer): Promise<number> {
+  const places = await placesOf(pool, bytes);
+  for (const { image, at } of places) {
+    const file = await open(image, 'r+');
+    await file.write(Buffer.alloc(bytes.length), 0, bytes.length, at);
+    await file.close();
+  }
+  return places.length;
+}
+
+for (const fileSystem of ['ext4', 'xfs'] as const) {
+  t.test(`${fileSystem}: a long file and short ones beside it, over a power cut`, async (t) => {
+    const pool = await TestPool.create(t, { ...DISKS, fileSystem });
+    // A commit in the middle of a window stores its halves as short files are.
+    await pool.ostraka(['settings', pool.name, 'commit-interval=60s', 'upload-memory=64MiB']);
+    await pool.mount();
+    const long = randomBytes(4 * DIRECT_WRITE_OFFSET_MIN + 12_345);
+    const short = Array.from({ length: 16 }, (_, number) => randomBytes(100_000 + number));
+    const file = await open(pool.at('long'), 'w');
+    for (const [number, content] of short.entries()) {
+      await file.writeFile(long.subarray(number * 9 * MiB, (number + 1) * 9 * MiB));
+      await writeFile(pool.at(`short${number}`), content);
+    }
+    await file.sync();
+    await file.close();
+    const written = await cachedBytes(pool);
+    t.ok(written < long.length, `of ${1.5 * long.length} bytes of shards ${written} are cached`);
+    await pool.cutPower();
+    await pool.mount();
+    t.ok((await readFile(pool.at('long'))).equals(long), 'the long one is whole');
+    const read = await cachedBytes(pool);
+    t.ok(read < long.length / 2, `after it was read ${read} are`);
+    for (const [number, content] of short.entries()) t.ok((await readFile(pool.at(`short${number}`))).equals(content), `short ${number}`);
+    t.same(
+      (await pool.status()).disks.filter(({ errors }) => errors > 0),
+      [],
+      'nothing had to be reconstructed',
+    );
+  });
+
+  t.test(`${fileSystem}: scrub finds and mends what has rotted below the page cache`, async (t) => {
+    const pool = await TestPool.create(t, { ...DISKS, fileSystem });
+    await pool.mount();
+    // Small records are read many at a time, large ones each by itself.
+    const contents = [randomBytes(100_000), randomBytes(6 * MiB)];
+    for (const [number, content] of contents.entries()) await writeFile(pool.at(`file${number}`), content, { flush: true });
+    const heads = contents.map((content) => content.subarray(0, 64));
+    for (const head of heads) t.equal(await rot(pool, head), 1, 'it was on one disk');
+    await pool.ostraka(['scrub', pool.name, '--watch'], { mayFail: true });
+    await until('nothing is endangered', async () => (await pool.status()).endangered_blobs === 0);
+    await pool.unmount();
+    for (const head of heads) t.equal((await placesOf(pool, head)).length, 1, 'it is on a disk again');
+  });
+}
+
+t.test('what the disks have lost is read from the page cache, as long as that has it', async (t) => {
+  const pool = await TestPool.create(t, { ...DISKS, disks: 1, raw: true });
+  const [directory = ''] = pool.disks;
+  const disk = await openNativeDisk(directory, async () => '0123456789abcdef0123456789abcdef' as Uuid);
+  t.teardown(() => disk.close());
+  const file = await disk.open('segment', { create: true, write: true });
+  const io = new NativeStripeIo();
+  const data = randomBytes(2 * CACHED_READ_BYTES_MAX);
+  const geometry = { k: 1, m: 0, shardBytes: data.length };
+  const records = [{ shard: 0, file, offset: 0, prefix: randomBytes(RECORD_PREFIX_BYTES), seed: 1 }];
+  await io.store(geometry, data, records);
+  await file.sync();
+  // Other tests drop the kernel's caches at any time, and so does a machine that is short of memory.
+  const holder = spawn('python3', ['-c', HOLD_PAGES, join(directory, 'segment')], { stdio: ['pipe', 'pipe', 'inherit'] });
+  t.teardown(() => void holder.kill());
+  await once(holder.stdout, 'data');
+  t.equal(await rot(pool, data.subarray(0, 64)), 1);
+  t.match(await io.verify(geometry, records), [{ error: { code: 'EBADMSG' } }], 'the disk has it no more');
+  const out = Buffer.alloc(data.length);
+  await io.fetch(geometry, records, 0, out);
+  t.ok(out.equals(data));
+});
