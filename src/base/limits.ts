@@ -282,7 +282,7 @@ export const PACK_IDLE_MS = 2000;
  * so much of it waits.
  */
 export const PACK_LACKING_BYTES_MIN = 256 * MiB;
-/** Content of small files that is kept from its commit until it is packed, so that it need not be read again. */
+/** Content of small files that are remembered from their commit until they are packed, so that they need not be looked for. */
 export const FRESH_BYTES_MAX = 4 * MiB;
 /** Packs of which less than this is referred to are packed anew. */
 export const REPACK_LIVE_SHARE = 0.5;

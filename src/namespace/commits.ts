@@ -13,7 +13,7 @@ import { asOperatingError } from '../base/errors.js';
 import type { Clock } from '../base/clock.js';
 import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS, COMMIT_INLINE_BYTES_MAX, PACK_EXTENT_BYTES_MIN } from '../base/limits.js';
 import type { Extent } from '../index/schema/extent-row.js';
-import { inlineData, sliceExtent } from '../index/schema/extent-row.js';
+import { sliceExtent } from '../index/schema/extent-row.js';
 import { changedInode, type InodeRow } from '../index/schema/inode-row.js';
 import { extentRange, garbageKey, packableKey } from '../index/schema/tables.js';
 import { encodeNumber } from '../index/schema/work-rows.js';
@@ -424,8 +424,8 @@ export class Committer {
     const { droppedBytes, reached } = cleared ?? { droppedBytes: 0, reached: end };
     node.writesAnew = cleared?.anew === true;
     if (extent.kind === 'blob' && this.#options.ledger.locations.expected(extent.blob) !== undefined) change.bear(extent.blob);
-    const value = putExtent(change, row, sliceExtent(extent, offset, reached));
-    const fresh = extent.kind === 'inline' && extent.bytes > PACK_EXTENT_BYTES_MIN ? [{ offset, data: inlineData(value) }] : [];
+    putExtent(change, row, sliceExtent(extent, offset, reached));
+    const fresh = extent.kind === 'inline' && extent.bytes > PACK_EXTENT_BYTES_MIN ? [{ offset, bytes: reached - offset }] : [];
     // And what is left of one that it lies in the middle of.
     const inline = [offset, reached];
     if (step.inline.length === 0) {
@@ -447,7 +447,7 @@ export class Committer {
     change.count(0, allocatedBytes - row.allocatedBytes);
     change.putInode(withLayer(row, layer, { size: last ? layer.size : size, allocatedBytes }));
     if (packableBytes > 0) change.tx.put(packableKey(ino), encodeNumber(0));
-    const bytes = fresh.reduce((sum, { data }) => sum + data.length, 0);
+    const bytes = fresh.reduce((sum, extent) => sum + extent.bytes, 0);
     const whole = row.allocatedBytes === 0 ? { ino, generation, extents: fresh, bytes } : undefined;
     change.afterwards(() => {
       this.#options.onInline(ino, inline);

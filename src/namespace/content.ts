@@ -32,13 +32,10 @@ export function extentOfRow(row: Row): Extent {
   return decodeExtent(parseExtentKey(row.key).offset, row.value);
 }
 
-/** Returns the row's value. */
-export function putExtent(change: Change, { ino, generation }: ContentId, extent: Extent): Buffer {
-  const value = encodeExtent(extent);
+export function putExtent(change: Change, { ino, generation }: ContentId, extent: Extent): void {
   change.touch(ino);
-  change.tx.put(extentKey(ino, generation, extent.offset), value);
+  change.tx.put(extentKey(ino, generation, extent.offset), encodeExtent(extent));
   if (extent.kind === 'blob') change.addReferences(extent.blob, 1);
-  return value;
 }
 
 function dropExtent(change: Change, { ino, generation }: ContentId, extent: Extent): void {

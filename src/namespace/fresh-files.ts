@@ -1,6 +1,6 @@
 /**
- * Small files that were committed a moment ago and whose content still lies in memory, so that they are packed without being read again. Kept by the packer;
- * the ledger says whose content changed since. A bounded number of bytes: what finds no room here is found by the packer's queue in the index.
+ * Small files that were committed a moment ago, so that they are packed without being looked for, while the index still has their rows in memory. Kept by the packer;
+ * the ledger says whose content changed since. Of a bounded number of bytes: what finds no room here is found by the packer's queue in the index.
  *
  *   waiting ──take──▶ taken ──done──▶ (forgotten)
  *      └──content changed──┴──▶ (forgotten)
@@ -8,10 +8,10 @@
 import { FRESH_BYTES_MAX } from '../base/limits.js';
 import { NumberMap } from '../base/number-map.js';
 
-/** An inline extent: where it is in the file, and its bytes. */
+/** An inline extent: where it is in the file, and how long. Not its content: kept from here, a second copy would grow old in V8's heap, and have all of that marked twice as often. */
 export interface FreshExtent {
   readonly offset: number;
-  readonly data: Buffer;
+  readonly bytes: number;
 }
 
 /** All inline extents of one content that are worth packing. */

@@ -30,6 +30,7 @@ import type { Storage } from '../storage/storage.js';
 import type { Range, Row } from '../index/index-store.js';
 import { keyAfter } from '../index/keys.js';
 import { Turns } from '../index/turns.js';
+import { decodeExtent } from '../index/schema/extent-row.js';
 import type { InodeRow } from '../index/schema/inode-row.js';
 import { extentKey, extentRange, packableKey, parseExtentKey, parseNumberKey, tableRange, TABLES } from '../index/schema/tables.js';
 import type { Background } from './background.js';
@@ -212,24 +213,35 @@ export class Packer {
         return;
       }
       const files = fresh.take(this.#packBytesMax, PACK_EXTENTS_MAX);
-      const extents: Packed[] = [];
-      let bytes = 0;
-      for (const file of files)
-        for (const { offset, data } of file.extents) {
-          const key = extentKey(file.ino, file.generation, offset);
-          const last = data === file.extents.at(-1)?.data;
-          extents.push({ key, data, blobOffset: bytes, same: () => fresh.holds(file), last });
-          bytes += data.length;
-        }
       let stored = false;
       try {
-        stored = await this.#packs.store(extents);
+        const extents = await this.#extentsOf(files);
+        stored = extents.length > 0 && (await this.#packs.store(extents));
       } finally {
-        if (!stored) this.#waitingBytes += bytes;
+        if (!stored) for (const { bytes } of files) this.#waitingBytes += bytes;
         fresh.done(files);
       }
       await this.#options.clock.yield();
     }
+  }
+
+  /** Of fresh files that were taken. One that has changed since is left to the queue. */
+  async #extentsOf(files: readonly FreshFile[]): Promise<Packed[]> {
+    const extents: Packed[] = [];
+    let blobOffset = 0;
+    for (const file of files) {
+      const same = (): boolean => this.#fresh.holds(file);
+      for (const { offset } of file.extents) {
+        const key = extentKey(file.ino, file.generation, offset);
+        const got = this.#options.ledger.index.get(key);
+        const value = got instanceof Promise ? await got : got;
+        const extent = value !== undefined && same() ? decodeExtent(offset, value) : undefined;
+        if (extent?.kind !== 'inline') break;
+        extents.push({ key, data: extent.data, blobOffset, same, last: offset === file.extents.at(-1)?.offset });
+        blobOffset += extent.bytes;
+      }
+    }
+    return extents;
   }
 
   /** Packs what is worth it, blob by blob. */

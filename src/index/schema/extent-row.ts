@@ -28,11 +28,6 @@ export function encodeExtent(extent: Extent): Buffer {
   return writer.reset().u8(VERSION).u8(KIND_BLOB).varint(extent.bytes).varint(extent.blob).varint(extent.blobOffset).copy();
 }
 
-/** The bytes in the row of an inline extent; a view of it. */
-export function inlineData(value: Buffer): Buffer {
-  return value.subarray(INLINE_HEADER_BYTES);
-}
-
 /** `offset`: from the key. Inline data is a view of `value`. @throws DecodeError */
 export function decodeExtent(offset: number, value: Buffer): Extent {
   const reader = new ByteReader(value);
