@@ -4,7 +4,6 @@
 #include "codec-exports.h"
 #include "environment.h"
 #include "process-exports.h"
-#include "rows.h"
 #include "scan.h"
 
 #include <cstring>
@@ -360,18 +359,6 @@ napi_value verify(const Arguments& args, Environment& environment) {
   return environment.submit(std::make_shared<VerifyJob>(environment.core, shapeAt(args, code), recordsAt(args, environment, code, 3)), {});
 }
 
-// ── Rows ────────────────────────────────────────────────────────────────────────────────────────────────────────────────
-
-napi_value stageBatch(const Arguments& args, Environment& environment) {
-  const Bytes entries = args.bytes(0);
-  std::optional<Batch>& batch = stagedBatch();
-  batch.reset();
-  if (environment.staged != nullptr) napi_delete_reference(args.env, std::exchange(environment.staged, nullptr));
-  check(napi_create_reference(args.env, args.value(0), 1, &environment.staged));
-  batch = Batch::of({reinterpret_cast<const char*>(entries.data), entries.count});
-  return number(args.env, batch ? static_cast<int64_t>(batch->size()) : -EBADMSG);
-}
-
 // ── Registration ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 using Function = napi_value (*)(const Arguments&, Environment&);
@@ -444,7 +431,6 @@ void define(napi_env env, napi_value exports) {
       method<lateShards>("lateShards"),
       method<giveUp>("giveUp"),
       method<verify>("verify"),
-      method<stageBatch>("stageBatch"),
       method<mapSharedMemory>("mapShared"),
       method<unmapSharedMemory>("unmapShared"),
       method<kernelTime>("kernelTime"),

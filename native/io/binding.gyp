@@ -1,4 +1,24 @@
 {
+  "target_defaults": {
+    "cflags_cc": [
+      "-std=c++17",
+      "-O3",
+      "-Wall",
+      "-Wextra",
+      "-Werror",
+      "-fvisibility=hidden"
+    ],
+    "cflags_cc!": [
+      "-fno-exceptions",
+      "-std=gnu++17",
+      "-std=gnu++20"
+    ],
+    "libraries": [
+      "-lisal",
+      "-lpthread",
+      "-ldl"
+    ]
+  },
   "targets": [
     {
       "target_name": "ostraka_io",
@@ -6,7 +26,6 @@
         "addon.cc",
         "codec-exports.cc",
         "process-exports.cc",
-        "batch.cc",
         "codec.cc",
         "engine.cc",
         "environment.cc",
@@ -14,17 +33,26 @@
         "files.cc",
         "memory.cc",
         "remake.cc",
-        "rows.cc",
         "scan.cc",
         "service.cc",
         "shared-memory.cc",
         "stripe.cc",
         "transfer.cc"
+      ]
+    },
+    {
+      "target_name": "ostraka_rows",
+      "sources": [
+        "batch.cc",
+        "rows-addon.cc",
+        "rows.cc"
       ],
-      "include_dirs": ["../../node_modules/better-sqlite3/deps/sqlite3"],
-      "cflags_cc": ["-std=c++17", "-O3", "-Wall", "-Wextra", "-Werror", "-fvisibility=hidden"],
-      "cflags_cc!": ["-fno-exceptions", "-std=gnu++17", "-std=gnu++20"],
-      "libraries": ["-lisal", "-lpthread", "-ldl"]
+      "include_dirs": [
+        "../../node_modules/better-sqlite3/deps/sqlite3"
+      ],
+      "ldflags": [
+        "-Wl,-z,nodelete"
+      ]
     }
   ]
 }

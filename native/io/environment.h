@@ -50,8 +50,6 @@ class Environment {
   static std::atomic<int32_t>& busyWord();
 
   std::set<void*> mappings;
-  // Keeps the entries of the batch that is staged (rows.h).
-  napi_ref staged = nullptr;
 
  private:
   explicit Environment(napi_env env);

@@ -162,14 +162,6 @@ export interface NativeIo {
   /** One word in memory of the process: more than 0 while any I/O is queued, running, or not yet delivered. */
   readonly busyWord: Int32Array;
 
-  // ── Rows of the index: see native/io/rows.h ──────────────────────────────────────────────────────────────────────────────────────
-
-  /**
-   * Finds the net effect of log entries (native/io/batch.h), for `write_rows` on this thread, in place of the one before. They must not change while it is used.
-   * @returns how many rows it has, or -EBADMSG
-   */
-  stageBatch(entries: Uint8Array): number;
-
   // ── Shared memory and the process ─────────────────────────────────────────────────────────────────────────────────────────────────
 
   /**
@@ -227,8 +219,30 @@ export interface NativeIo {
   become(program: string, args: readonly string[], environment: readonly string[], kept: number): Status;
 }
 
-/** Also an extension of SQLite (native/io/rows.h), which may load it after `nativeIo` has. */
-export const nativeIoPath = join(packageRoot, 'native', 'io', 'build', 'Release', 'ostraka_io.node');
+/** Where a module of native/io is built. */
+export function nativePath(name: 'io' | 'rows'): string {
+  return join(packageRoot, 'native', 'io', 'build', 'Release', `ostraka_${name}.node`);
+}
+
+/**
+ * Its exports.
+ * @throws OperatingError ENOENT when it was not built.
+ */
+export function loadNative(path: string): unknown {
+  try {
+    // DEEPBIND: node exports OpenSSL's `gf_mul`, which ISA-L's own calls of its function of that name would reach otherwise, and crash.
+    const module: { exports: unknown } = { exports: {} };
+    process.dlopen(module, path, constants.dlopen.RTLD_LAZY | constants.dlopen.RTLD_DEEPBIND);
+    return module.exports;
+  } catch (cause) {
+    throw new OperatingError('ENOENT', `the native I/O module cannot be loaded: ${path}`, {
+      path,
+      hint: 'Run "npm run build" in the package folder (it needs g++, make and libisal-dev).',
+      cause,
+    });
+  }
+}
+
 let loaded: NativeIo | undefined;
 
 /**
@@ -236,19 +250,5 @@ let loaded: NativeIo | undefined;
  * @throws OperatingError ENOENT when it was not built.
  */
 export function nativeIo(): NativeIo {
-  if (loaded === undefined) {
-    try {
-      // DEEPBIND: node exports OpenSSL's `gf_mul`, which ISA-L's own calls of its function of that name would reach otherwise, and crash.
-      const module: { exports: unknown } = { exports: {} };
-      process.dlopen(module, nativeIoPath, constants.dlopen.RTLD_LAZY | constants.dlopen.RTLD_DEEPBIND);
-      loaded = module.exports as NativeIo;
-    } catch (cause) {
-      throw new OperatingError('ENOENT', `the native I/O module cannot be loaded: ${nativeIoPath}`, {
-        path: nativeIoPath,
-        hint: 'Run "npm run build" in the package folder (it needs g++, make and libisal-dev).',
-        cause,
-      });
-    }
-  }
-  return loaded;
+  return (loaded ??= loadNative(nativePath('io')) as NativeIo);
 }

@@ -18,7 +18,7 @@ import {
   REPLICA_CACHE_BYTES,
   WORKING_CACHE_BYTES,
 } from '../base/limits.js';
-import { nativeIo, nativeIoPath } from '../base/native-io.js';
+import { nativeRows } from '../base/native-rows.js';
 import type { LogPoint } from '../quorum/state-machine.js';
 import { compareKeys } from './keys.js';
 import { CHAIN_BYTES } from './point.js';
@@ -46,7 +46,7 @@ export interface Contents {
  * @throws DecodeError
  */
 export function stageRows(entries: Uint8Array): number {
-  const rows = nativeIo().stageBatch(entries);
+  const rows = nativeRows().stageBatch(entries);
   if (rows < 0) throw new DecodeError('log entries that are no write sets, or not in their order');
   return rows;
 }
@@ -67,8 +67,7 @@ const VALUE = 'verified_value(key, position, checksum, value)';
 const STEP_ROWS = 512;
 
 function configure(db: Database.Database, use: FileUse): void {
-  nativeIo();
-  db.loadExtension(nativeIoPath);
+  db.loadExtension(nativeRows().path);
   db.pragma('mmap_size = 0');
   // What a statement may have to take back, a few pages. In a file of the machine's own temporary folder, which may be full, a disk with room would seem to have none.
   db.pragma('temp_store = MEMORY');
