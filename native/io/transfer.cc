@@ -3,6 +3,8 @@
 
 #include <fcntl.h>
 #include <linux/magic.h>
+#include <sys/stat.h>
+#include <sys/sysmacros.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 
@@ -30,6 +32,23 @@ int openDirect(int fd) {
   return open(("/proc/self/fd/" + std::to_string(fd)).c_str(), (flags & O_ACCMODE) | O_DIRECT | O_CLOEXEC);
 }
 
+// A write that is given up goes on from memory that is filled anew meanwhile. Devices that make checksums or parity of it as it lies (iSCSI with digests, DRBD) would
+// get them wrong, and say so in sysfs (Documentation/ABI/stable/sysfs-block); a partition's disk says it for that. True where nobody says anything.
+bool needsStablePages(int fd) {
+  struct stat file;
+  if (fstat(fd, &file) != 0) return true;
+  const std::string device = "/sys/dev/block/" + std::to_string(major(file.st_dev)) + ":" + std::to_string(minor(file.st_dev));
+  for (const char* below : {"/queue/stable_writes", "/../queue/stable_writes"}) {
+    const int said = open((device + below).c_str(), O_RDONLY | O_CLOEXEC);
+    if (said < 0) continue;
+    uint8_t digit = 0;
+    readFully(said, 0, &digit, 1);
+    close(said);
+    return digit != '0';
+  }
+  return true;
+}
+
 bool isAligned(const iovec& part) { return (reinterpret_cast<uintptr_t>(part.iov_base) | part.iov_len) % kDirectAlignBytes == 0; }
 
 // It says nothing about the disk: one with larger sectors refuses so, and a kernel that cannot pin the memory.
@@ -53,7 +72,7 @@ int64_t Transfer::read(int64_t offset, uint8_t* bytes, size_t count) {
 }
 
 int64_t Transfer::write(int64_t offset, std::vector<iovec> parts) {
-  if (direct() && std::all_of(parts.begin(), parts.end(), isAligned)) {
+  if (direct() && std::all_of(parts.begin(), parts.end(), isAligned) && !needsStablePages(fd_)) {
     std::vector<iovec> rest = parts;
     const int64_t status = writeAll(direct_, offset, rest);
     if (!isRefusal(status)) return status;

@@ -92,6 +92,12 @@ function shardsOf(bits: number): number[] {
   return Array.from({ length: BLOB_SHARDS_MAX }, (_, shard) => shard).filter((shard) => ((bits >>> shard) & 1) === 1);
 }
 
+/** Of two attempts, one failure for each shard. Who was only late with the first is judged by the second. */
+function together(first: readonly ShardFailure[], second: readonly ShardFailure[]): ShardFailure[] {
+  const bad = first.filter(({ error }) => error.code !== 'ETIME');
+  return [...bad, ...second.filter(({ shard }) => !bad.some((failure) => failure.shard === shard))];
+}
+
 function tooFew({ k, m }: StripeGeometry, records: readonly ShardRecord[], failures: readonly ShardFailure[]): OperatingError {
   const reasons = failures.map(({ shard, error }) => `shard ${shard}: ${error.message}`);
   return new OperatingError(
@@ -160,11 +166,10 @@ export class NativeStripeIo implements StripeIo {
     });
     return fetching.then((statuses) => {
       ended?.();
-      const enough = statuses[packed.records.length] === 0;
-      // The page cache may have the last good copy: of what the disks failed to write, say.
-      if (!enough && direct) return this.#fetch(geometry, records, offset, out, patience, false);
       const failures = collect(packed, statuses, 'read');
-      if (enough) return failures;
+      if (statuses[packed.records.length] === 0) return failures;
+      // The page cache may have the last good copy: of what the disks failed to write, say. They are told of all the same (I8), and heal copies it from there.
+      if (direct) return this.#fetch(geometry, records, offset, out, patience, false).then((later) => together(failures, later));
       throw tooFew(geometry, records, failures);
     });
   }

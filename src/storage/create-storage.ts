@@ -120,7 +120,7 @@ class BlobStorage implements Storage {
         const location: Location = { blob, codec: 0, k, m, bytes: data.length, shards: shards.map(() => MISSING) };
         const { stripeIo } = this.#pool.options;
         const fill: Fill = (records, watch) => stripeIo.store(geometryOf(location), data, records, watch, streamed);
-        const result = await this.#writer.write({ purpose: 'store', location, shards, fill });
+        const result = await this.#writer.write({ purpose: 'store', location, shards, fill, streamed });
         return stored(result.blob.location);
       });
     });

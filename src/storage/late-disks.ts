@@ -12,7 +12,14 @@
  */
 import type { Cancel, Clock } from '../base/clock.js';
 import type { DiskNumber } from '../base/ids.js';
-import { LATE_LEAK, LATE_TICK_MS, WRITE_PATIENCE_MS_MIN } from '../base/limits.js';
+import {
+  LATE_LEAK,
+  LATE_TICK_MS,
+  STORES_IN_FLIGHT_MAX,
+  SYNC_PATIENCE_FACTOR,
+  SYNC_PATIENCE_MS_MIN,
+  WRITE_PATIENCE_MS_MIN,
+} from '../base/limits.js';
 import type { Disk } from '../disk/disk.js';
 import { UsualDuration } from '../base/usual-duration.js';
 
@@ -35,6 +42,8 @@ export interface Awaited {
   lateAfterMs(): number | undefined;
   /** It is a store like any other: its duration counts for what is usual. */
   readonly usual?: boolean;
+  /** It is a store past the page cache, which takes as long as the disks themselves do; so does all that waits behind it. */
+  readonly streamed?: boolean;
 }
 
 export interface LateDisksOptions {
@@ -59,6 +68,8 @@ export class LateDisks {
   readonly #options: LateDisksOptions;
   readonly #accounts = new Map<DiskNumber, Account>();
   readonly #usual = new UsualDuration(WRITE_PATIENCE_MS_MIN);
+  /** Streamed stores under way, and how long each has waited for more than m disks. */
+  readonly #streams = new Map<Awaited, number>();
 
   constructor(options: LateDisksOptions) {
     this.#options = options;
@@ -66,7 +77,13 @@ export class LateDisks {
 
   /** How long the disks of a store are waited for before one is late. */
   get patienceMs(): number {
-    return this.#usual.patienceMs;
+    if (this.#streams.size === 0) return this.#usual.patienceMs;
+    // As for a sync; but the slowest disk has all stores before it, the others have one.
+    return Math.max(
+      this.#usual.patienceMs,
+      SYNC_PATIENCE_MS_MIN,
+      SYNC_PATIENCE_FACTOR * STORES_IN_FLIGHT_MAX * Math.max(...this.#streams.values()),
+    );
   }
 
   /**
@@ -78,6 +95,7 @@ export class LateDisks {
     const startedMs = clock.monotonicMs();
     let cancel: Cancel = () => undefined;
     let late = false;
+    if (work.streamed === true) this.#streams.set(work, 0);
     const wait = (): void => {
       cancel = clock.after(LATE_TICK_MS, () => {
         wait();
@@ -87,6 +105,7 @@ export class LateDisks {
     wait();
     return () => {
       cancel();
+      this.#streams.delete(work);
       // What waited for one disk alone says nothing of the others.
       if (work.usual === true && !late) this.#usual.note(clock.monotonicMs() - startedMs);
     };
@@ -138,6 +157,7 @@ export class LateDisks {
     const left = work.pending().filter((asked) => !isIn(asked));
     if (left.length > 0) work.giveUp(left.map(({ disk }) => disk));
     const pending = work.pending();
+    if (pending.length > m && this.#streams.has(work)) this.#streams.set(work, ms);
     const afterMs = work.lateAfterMs();
     if (pending.length === 0 || pending.length > m || afterMs === undefined || ms < afterMs) return left.length > 0;
     const late = pending.map(({ disk }) => disk);

@@ -44,6 +44,8 @@ export interface WriteRequest {
   readonly location: Location;
   readonly shards: readonly number[];
   readonly fill: Fill;
+  /** It fills them past the page cache. */
+  readonly streamed?: boolean;
   /** Disks that get none of the shards. */
   readonly avoid?: ReadonlySet<DiskNumber> | undefined;
   /** Where the blob has unsynced shards already: its location is brought up to date. */
@@ -300,6 +302,7 @@ export class Writer {
   /** A disk that is late with its record does not hold up the others for long: see late-disks.ts. */
   #watch(write: Write, places: readonly Landed[]): StoreWatch {
     const { lateDisks } = this.#pool;
+    const { purpose, streamed = false } = write.request;
     return (store) => {
       const late = (): Landed[] => {
         const shards = store.late();
@@ -311,7 +314,8 @@ export class Writer {
           store.giveUp(places.filter(({ disk }) => disks.includes(disk)).map(({ shard }) => shard));
         },
         ...this.#patience(write),
-        usual: write.request.purpose === 'store',
+        usual: purpose === 'store' && !streamed,
+        streamed,
       });
     };
   }

@@ -37,7 +37,7 @@ async function cachedBytes(pool: TestPool): Promise<number> {
   return stdout.split('\n').reduce((sum, line) => sum + Number(line), 0);
 }
 
-/** Where these bytes, which begin a block, are in the disks' images. */
+/** Where these bytes, which begin a sector, are in the disks' images. */
 async function placesOf(pool: TestPool, bytes: Buffer): Promise<{ image: string; at: number }[]> {
   const places = [];
   const piece = Buffer.alloc(4 * MiB);
@@ -45,8 +45,8 @@ async function placesOf(pool: TestPool, bytes: Buffer): Promise<{ image: string;
     const file = await open(image);
     for (let from = 0; from < DISKS.loopBytes; from += piece.length) {
       await file.read(piece, 0, piece.length, from);
-      for (let at = 0; at < piece.length; at += 4096)
-        if (bytes.compare(piece, at, at + bytes.length) === 0) places.push({ image, at: from + at });
+      for (let at = 0; at < piece.length; at += 512)
+        if (piece[at] === bytes[0] && bytes.compare(piece, at, at + bytes.length) === 0) places.push({ image, at: from + at });
     }
     await file.close();
   }
@@ -128,6 +128,6 @@ t.test('what the disks have lost is read from the page cache, as long as that ha
   t.equal(await rot(pool, data.subarray(0, 64)), 1);
   t.match(await io.verify(geometry, records), [{ error: { code: 'EBADMSG' } }], 'the disk has it no more');
   const out = Buffer.alloc(data.length);
-  await io.fetch(geometry, records, 0, out);
+  t.match(await io.fetch(geometry, records, 0, out), [{ shard: 0, error: { code: 'EBADMSG' } }], 'which a read says, too');
   t.ok(out.equals(data));
 });

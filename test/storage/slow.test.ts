@@ -270,3 +270,24 @@ void t.test('a disk that is busy for a second now and then stays in', async (t) 
   t.same(rig.diskSet.failures, []);
   await rig.stop();
 });
+
+/** Stores for a minute, while the disks answer so often. Returns those that were put out. */
+async function streamFor(othersMs: number, slowMs: number): Promise<number[]> {
+  const rig = await simulatedRig({ disks: 6, k: 4, m: 2 });
+  await rig.put(rig.content(30_000));
+  const disks = [1, 2, 3, 4, 5, 6];
+  for (let ms = 0; ms < 60_000 && rig.declaredOut.length === 0; ms += slowMs) {
+    for (const disk of disks) rig.backend.medium(disk).stalledPath = 'segments/';
+    // And one of a short file, behind it.
+    const stores = Promise.all([true, false].map((streamed) => rig.storage.store(rig.content(4000), streamed)));
+    for (const disk of disks) rig.clock.after(disk === 3 ? slowMs : othersMs, () => release(rig, disk));
+    await timed(rig, stores, 50);
+  }
+  return rig.declaredOut;
+}
+
+void t.test('a long file waits for the disks themselves: one that is merely slower than the others stays in', async (t) => {
+  t.same(await streamFor(0, 800), [], 'within a second');
+  t.same(await streamFor(600, 2000), [], 'all are slow');
+  t.same(await streamFor(100, 5000), [3], 'but not one that holds up all others');
+});
