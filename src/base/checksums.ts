@@ -6,7 +6,7 @@ import { nativeIo } from './native-io.js';
 export const CHECKSUM_BYTES = 16;
 
 /** Parts that one native call takes. */
-const PARTS_MAX = 6;
+const PARTS_MAX = 7;
 
 /** XXH3-128 over the parts one after the other, in canonical (big-endian) byte order. */
 export function checksum(...parts: readonly Uint8Array[]): Buffer {

@@ -52,13 +52,6 @@ export const BUDGET_SMALL_BYTES_MAX = 64 * KiB;
 export const BUDGET_SMALL_OVERDRAFT_BYTES_MAX = 4 * MiB;
 /** Blobs that are being encoded and written at one time. Each pins its data and 1/2 as much parity (4+2). */
 export const STORES_IN_FLIGHT_MAX = 2;
-/**
- * What a file gets behind so many bytes goes past the disks' page cache. Its writer then waits for the disks, at the close too: where files are shorter, disks would rest
- * between one and the next.
- */
-export const DIRECT_WRITE_OFFSET_MIN = 32 * MiB;
-/** Reads of more than this do, too: more than a request of the kernel's, so these are what is read ahead. */
-export const CACHED_READ_BYTES_MAX = 2 * MiB;
 /** Blob contents kept for readers: all units of one sequential reader. */
 export const READ_CACHE_BYTES_MAX = 16 * MiB;
 /** Open files of a mount. Each takes three quarters of a KiB of V8's heap, which must not burst whoever opens how many. */

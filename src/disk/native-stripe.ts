@@ -5,12 +5,15 @@
 import { constants } from 'node:os';
 import { assert, must } from '../base/assert.js';
 import { OperatingError } from '../base/errors.js';
-import { BLOB_SHARDS_MAX, CACHED_READ_BYTES_MAX, RECORD_PREFIX_BYTES } from '../base/limits.js';
+import { BLOB_SHARDS_MAX, MiB, RECORD_PREFIX_BYTES } from '../base/limits.js';
 import { nativeIo, RECORD_COLUMNS, type NativeIo } from '../base/native-io.js';
 import { NativeFile } from './native-disk.js';
 import { nativeError } from './native-error.js';
 import type { DiskFile } from './disk.js';
 import type { Patience, Remade, ShardFailure, ShardRecord, StoreWatch, Stretch, StripeGeometry, StripeIo } from './stripe.js';
+
+/** Reads of more than this go past the page cache: more than a request of the kernel's, so these are what is read ahead. */
+export const CACHED_READ_BYTES_MAX = 2 * MiB;
 
 /** The records that a native call takes part in, packed, and those that could not even be tried. */
 interface Packed {

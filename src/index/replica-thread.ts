@@ -25,7 +25,7 @@ interface Running {
   readonly reject: (error: Error) => void;
 }
 
-/** The thread is small: it holds one batch's keys and SQLite's cache, which is not on V8's heap. */
+/** The thread is small: neither its batch nor SQLite's cache is on V8's heap. */
 const HEAP_MIB = { maxOldGenerationSizeMb: 64, maxYoungGenerationSizeMb: 1 };
 
 export class ReplicaThread {

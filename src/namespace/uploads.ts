@@ -11,7 +11,7 @@ import { when, type Awaitable } from '../base/awaitable.js';
 import { makeBlobId } from '../base/ids.js';
 import type { Clock, Time } from '../base/clock.js';
 import { asOperatingError, OperatingError } from '../base/errors.js';
-import { DIRECT_WRITE_OFFSET_MIN, FILE_BYTES_MAX, UPLOAD_RANGES_MAX } from '../base/limits.js';
+import { FILE_BYTES_MAX, MiB, UPLOAD_RANGES_MAX } from '../base/limits.js';
 import { must } from '../base/assert.js';
 import { NumberMap } from '../base/number-map.js';
 import type { InodeRow } from '../index/schema/inode-row.js';
@@ -30,6 +30,12 @@ import { abortUpload, putPart } from './parts.js';
 import { overQuota } from './quotas.js';
 import type { Space } from './space.js';
 import type { Unsaved, UnsavedFile } from './unsaved.js';
+
+/**
+ * What a file gets behind so many bytes goes past the disks' page cache. Its writer then waits for the disks, at the close too: where files are shorter, disks would rest
+ * between one and the next.
+ */
+export const DIRECT_WRITE_OFFSET_MIN = 32 * MiB;
 
 export interface UploadsOptions {
   readonly ledger: Ledger;

@@ -9,9 +9,10 @@ import { once } from 'node:events';
 import { open, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Uuid } from '../../src/base/ids.js';
-import { CACHED_READ_BYTES_MAX, DIRECT_WRITE_OFFSET_MIN, MiB, RECORD_PREFIX_BYTES } from '../../src/base/limits.js';
+import { MiB, RECORD_PREFIX_BYTES } from '../../src/base/limits.js';
 import { openNativeDisk } from '../../src/disk/native-disk.js';
-import { NativeStripeIo } from '../../src/disk/native-stripe.js';
+import { CACHED_READ_BYTES_MAX, NativeStripeIo } from '../../src/disk/native-stripe.js';
+import { DIRECT_WRITE_OFFSET_MIN } from '../../src/namespace/uploads.js';
 import { TestPool, until } from '../support/pool.js';
 import { run } from '../support/run.js';
 

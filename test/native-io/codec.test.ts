@@ -104,7 +104,7 @@ void t.test('arguments that cannot be', async (t) => {
     ['a negative seed', () => io.crc32c(four[0] ?? new Uint8Array(), -1)],
     ['a seed of 33 bits', () => io.crc32c(four[0] ?? new Uint8Array(), 2 ** 32)],
     ['no room for a checksum', () => io.putXxh128(new Uint8Array(20), 5, new Uint8Array(1))],
-    ['more parts than it looks at', () => io.putXxh128(new Uint8Array(16), 0, ...Array.from({ length: 7 }, () => new Uint8Array(1)))],
+    ['more parts than it looks at', () => io.putXxh128(new Uint8Array(16), 0, ...Array.from({ length: 8 }, () => new Uint8Array(1)))],
     ['no arguments', () => (io.rebuild as () => void)()],
   ];
   for (const [what, call] of bad) t.throws(call, TypeError, what);
