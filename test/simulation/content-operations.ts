@@ -22,10 +22,12 @@ export class ContentOperations extends NameOperations {
     if (offset + bytes <= FILE_BYTES_MAX) await this.writeTo(file, random, offset, bytes);
   }
 
-  protected async writeTo(file: ModelFile, random: Random, offset: number, bytes: number): Promise<void> {
+  /** @param beside another change of the file that is under way: read in pieces meanwhile, it would be half old and half new */
+  protected async writeTo(file: ModelFile, random: Random, offset: number, bytes: number, beside?: Promise<unknown>): Promise<void> {
     const { error } = await this.call(() => this.put(file, random, offset, bytes));
     if (error === undefined) return;
     this.excuse(error, 'write');
+    if (beside !== undefined) await beside;
     await this.fallBack(file);
   }
 

@@ -30,7 +30,7 @@ export class RangeOperations extends ContentOperations {
     const { version } = file;
     const handle = must(this.pick(random, file.handles), 'it is open');
     const working = this.call(() => this.namespace.allocate(file.ino, handle, offset, bytes, mode, this.caller));
-    await this.writeBeside(file, random, offset, end);
+    await this.writeBeside(file, random, offset, end, working);
     const { error } = await working;
     if (error === undefined) return this.settled(file, version);
     this.excuse(error, 'allocate');
@@ -55,7 +55,7 @@ export class RangeOperations extends ContentOperations {
     const at = ({ ino, handles }: ModelFile, offset: number): OpenPlace => ({ ino, handle: must(handles[0], 'it is open'), offset });
     const { version } = target;
     const working = this.call(() => this.namespace.copyRange(at(source, from), at(target, to), data.length, this.caller));
-    if (source !== target) await this.writeBeside(target, random, to, to + data.length);
+    if (source !== target) await this.writeBeside(target, random, to, to + data.length, working);
     const { value, error } = await working;
     if (error === undefined) {
       expect(value === data.length, 'bytes', `${this.name}: ${value} bytes were copied, expected ${data.length}`);
@@ -77,13 +77,13 @@ export class RangeOperations extends ContentOperations {
   }
 
   /** Now and then the kernel writes back pages before or behind a range that is being changed. */
-  protected async writeBeside(file: ModelFile, random: Random, start: number, end: number): Promise<void> {
+  protected async writeBeside(file: ModelFile, random: Random, start: number, end: number, working: Promise<unknown>): Promise<void> {
     const { length } = file.content;
     const [from, to] = random.below(2) === 0 ? [0, Math.min(start, length)] : [end, length];
     const bytes = 1 + random.below(9000);
     if (random.below(3) > 0 || from + bytes > to) return;
     file.unordered = true;
-    await this.writeTo(file, random, from + random.below(to - from - bytes + 1), bytes);
+    await this.writeTo(file, random, from + random.below(to - from - bytes + 1), bytes, working);
   }
 
   /** Goes from data to hole to data, as who copies a sparse file: what is skipped must be zeros. */

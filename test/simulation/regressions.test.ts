@@ -2,7 +2,7 @@
 import t from 'tap';
 import type { Operation } from './client.js';
 import { run } from './driver.js';
-import type { History, Step } from './history.js';
+import { historyOf, type History, type Step } from './history.js';
 
 const shape = { disks: 4, code: { k: 2, m: 1 }, durability: 'interval' } as const;
 const operation = (client: number, name: Operation, seed: number, afterMs: number): Step => ({
@@ -79,3 +79,8 @@ for (const [name, history] of Object.entries(histories))
     test.equal(error?.message, undefined);
     test.equal(counts.failed, 0, 'no call is refused');
   });
+
+// A mistake of the model's: a write was refused for a quota beside a copy, which was committed between the two reads that looked at what was left.
+void t.test('a file is judged while a copy into it is under way', async (test) => {
+  test.equal((await run(historyOf(3315697035))).error?.message, undefined);
+});
