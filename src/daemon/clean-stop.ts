@@ -6,8 +6,10 @@
  * Two in a row: a process that was taken over from another host may have gone on for a while, and written records after its successor's search. The next
  * start finds these.
  */
+import { OperatingError } from '../base/errors.js';
 import type { IndexStore } from '../index/index-store.js';
 import { cleanStopKey, encodeSetting } from '../index/schema/pool-rows.js';
+import type { Log } from './logger.js';
 import type { Services } from './services.js';
 
 /** How the last session ended. */
@@ -30,14 +32,23 @@ export async function takeCleanStop(index: IndexStore, readOnly: boolean): Promi
   return CLEAN.equals(mark) ? 'clean' : 'search again';
 }
 
-/** Called after the namespace has written its last. @param last how the session before this one ended */
+/**
+ * Called after the namespace has written its last. A mark that the index refuses costs the next start a search and loses nothing, so the stop does not fail by it.
+ * @param last how the session before this one ended
+ */
 export async function markCleanStop(
   services: Pick<Services, 'strandedPossible'> | undefined,
   index: IndexStore,
   last: LastStop,
+  log: Log,
 ): Promise<void> {
   if (services === undefined || services.strandedPossible || !index.writable) return;
-  await index.transact(async (tx) => {
-    tx.put(cleanStopKey(), last === 'unclean' ? SEARCH_AGAIN : CLEAN);
-  });
+  try {
+    await index.transact(async (tx) => {
+      tx.put(cleanStopKey(), last === 'unclean' ? SEARCH_AGAIN : CLEAN);
+    });
+  } catch (error) {
+    if (!(error instanceof OperatingError)) throw error;
+    log('warn', `the next start will search for stranded records: ${error.message}`, { code: error.code });
+  }
 }

@@ -245,7 +245,7 @@ class Opening {
     const still = readOnly || !quorum.writable || damage !== undefined;
     wires.namespace = namespace;
     // After the namespace has written its last: see `cleanStopKey`.
-    this.#closing.push(() => markCleanStop(wires.services, index, lastStop));
+    this.#closing.push(() => markCleanStop(wires.services, index, lastStop, log));
     this.#closing.push(() => namespace.close());
     const jobs = new JobRunner({ index, clock, log, readOnly: readOnly || damage !== undefined });
     const snapshots = new SnapshotJobs({ index, diskSet, clock, log, settings: inForce });

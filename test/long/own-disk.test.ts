@@ -4,12 +4,15 @@
  */
 import { mkdir, readdir, rm, statfs, writeFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
 import { TestPool, until, type Teardown } from '../support/pool.js';
 import { run } from '../support/run.js';
 import { differences, digests, smallTree } from '../support/tree.js';
 
 const MiB = 1024 ** 2;
+/** A new daemon has searched for stranded records by then, and so wants to leave the mark of a clean stop. */
+const SEARCHED_MS = 5000;
 
 interface OwnDisk {
   readonly pool: TestPool;
@@ -79,6 +82,7 @@ t.test('it turns read-only', async (t) => {
   const own = await mounted(t);
   const { pool, folder, device } = own;
   const want = await digests(pool.at('tree'));
+  await sleep(SEARCHED_MS);
   await writeFile(`/sys/fs/ext4/${device}/trigger_fs_error`, 'test');
   const count = await writeAll(own, 'EROFS');
   t.match(await says(own), /this machine's own disk takes no writes/);
