@@ -438,6 +438,8 @@ void define(napi_env env, napi_value exports) {
       method<stayBehindOthers>("stayBehind"),
       method<beginCollection>("beginCollection"),
       method<trimMemory>("trimMemory"),
+      method<measureLoop>("measureLoop"),
+      method<loopFigures>("loopFigures"),
       method<discardPages>("discardPages"),
       method<alignPages>("alignPages"),
       method<inGroupOf>("inGroupOf"),

@@ -25,6 +25,7 @@
       "sources": [
         "addon.cc",
         "codec-exports.cc",
+        "loop-meter.cc",
         "process-exports.cc",
         "codec.cc",
         "engine.cc",

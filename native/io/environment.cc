@@ -68,6 +68,7 @@ void Environment::teardown(napi_async_cleanup_hook_handle, void* argument) {
   self->pending_.clear();
   self->files_.clear();
   self->disks_.clear();
+  self->loopMeter.reset();
   self->core->waitForThreads(kTeardownMs);
   uv_close(reinterpret_cast<uv_handle_t*>(&self->async_), [](uv_handle_t* handle) {
     std::unique_ptr<Environment> self(static_cast<Environment*>(handle->data));

@@ -10,12 +10,14 @@
 #include <uv.h>
 
 #include <memory>
+#include <optional>
 #include <set>
 #include <unordered_map>
 #include <vector>
 
 #include "calls.h"
 #include "files.h"
+#include "loop-meter.h"
 #include "stripe.h"
 
 namespace ostraka {
@@ -50,6 +52,7 @@ class Environment {
   static std::atomic<int32_t>& busyWord();
 
   std::set<void*> mappings;
+  std::optional<LoopMeter> loopMeter;
 
  private:
   explicit Environment(napi_env env);

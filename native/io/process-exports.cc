@@ -5,6 +5,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 #include <cstdint>
+#include <cstring>
 #include <ctime>
 #include <fstream>
 #include <memory>
@@ -68,6 +69,20 @@ napi_value beginCollection(const Arguments& args, Environment&) {
 napi_value trimMemory(const Arguments& args, Environment&) {
   releaseKeptMemory();
   malloc_trim(0);
+  return undefined(args.env);
+}
+
+napi_value measureLoop(const Arguments& args, Environment& environment) {
+  uv_loop_t* loop;
+  check(napi_get_uv_event_loop(args.env, &loop));
+  environment.loopMeter.emplace(loop, static_cast<uint64_t>(args.integer(0, 1, kSafe)));
+  return undefined(args.env);
+}
+
+napi_value loopFigures(const Arguments& args, Environment& environment) {
+  const Bytes out = args.bytes(0);
+  if (out.count != sizeof(LoopMeter::Figures)) throwType(args.env, "not the size of the figures");
+  if (environment.loopMeter) std::memcpy(out.data, &environment.loopMeter->figures(), out.count);
   return undefined(args.env);
 }
 

@@ -11,6 +11,8 @@ napi_value mapSharedMemory(const Arguments& args, Environment& environment);
 napi_value unmapSharedMemory(const Arguments& args, Environment& environment);
 napi_value beginCollection(const Arguments& args, Environment&);
 napi_value trimMemory(const Arguments& args, Environment&);
+napi_value measureLoop(const Arguments& args, Environment& environment);
+napi_value loopFigures(const Arguments& args, Environment& environment);
 napi_value discardPages(const Arguments& args, Environment&);
 napi_value alignPages(const Arguments& args, Environment&);
 napi_value inGroupOf(const Arguments& args, Environment&);

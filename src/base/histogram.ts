@@ -4,7 +4,7 @@
  */
 
 /** The last one takes all from 2^35 µs (nine hours) on. */
-const BUCKETS = 36;
+export const BUCKETS = 36;
 
 export interface Durations {
   readonly count: number;
@@ -18,34 +18,28 @@ export interface Durations {
 
 export class Histogram {
   readonly #buckets = new Float64Array(BUCKETS);
-  #count = 0;
   #maxUs = 0;
 
   add(milliseconds: number): void {
     const us = Math.max(0, Math.ceil(milliseconds * 1000));
     const bucket = us < 2 ** 31 ? 32 - Math.clz32(us) : Math.min(BUCKETS - 1, Math.ceil(Math.log2(us + 1)));
     this.#buckets[bucket] = (this.#buckets[bucket] ?? 0) + 1;
-    this.#count++;
     if (us > this.#maxUs) this.#maxUs = us;
   }
 
-  #quantile(part: number): number {
-    let left = this.#count * part;
-    for (const [i, count] of this.#buckets.entries()) {
-      left -= count;
-      if (left <= 0) return Math.min(2 ** i, this.#maxUs);
-    }
-    return this.#maxUs;
-  }
-
   get durations(): Durations {
-    const used = this.#buckets.findLastIndex((count) => count > 0) + 1;
-    return {
-      count: this.#count,
-      p50: this.#quantile(0.5),
-      p99: this.#quantile(0.99),
-      max: this.#maxUs,
-      buckets: [...this.#buckets.subarray(0, used)],
-    };
+    return durationsOf(this.#buckets, this.#maxUs);
   }
+}
+
+/** What the buckets of a histogram say. @param max the longest of them, in microseconds */
+export function durationsOf(all: Iterable<number>, max: number): Durations {
+  const buckets = [...all];
+  buckets.length = buckets.findLastIndex((each) => each > 0) + 1;
+  const count = buckets.reduce((sum, each) => sum + each, 0);
+  const quantile = (part: number): number => {
+    let left = count * part;
+    return Math.min(2 ** buckets.findIndex((each) => (left -= each) <= 0), max);
+  };
+  return { count, p50: quantile(0.5), p99: quantile(0.99), max, buckets };
 }

@@ -179,6 +179,10 @@ export interface NativeIo {
   beginCollection(bytes: number): void;
   /** Gives free pages within the C heap back to the system (malloc_trim(3)), and the memory that is kept for shards on their way. Takes some milliseconds. */
   trimMemory(): void;
+  /** Begins anew to measure the turns of this thread's event loop. @param stallUs those that take more microseconds are counted apart */
+  measureLoop(stallUs: number): void;
+  /** Copies `LoopMeter::Figures` (native/io/loop-meter.h) to `out`, which has their size. Nothing before `measureLoop`. */
+  loopFigures(out: Uint8Array): void;
   /**
    * Gives the pages that lie wholly within an array back to the system at once (madvise(2), MADV_DONTNEED); it does not wait for V8 to see that the array is garbage. The
    * array may be used again: those bytes are zeros then. Private memory of this process only, not mapShared's.

@@ -1,5 +1,6 @@
 /** What `ostraka status --verbose` adds: the connection to the kernel, requests by operation, and how long they took. */
 import type { DurationsReport, FrontEndReport } from '../daemon/front-end-report.js';
+import { STALL_MS } from '../daemon/loop-delay.js';
 import type { Output } from './output.js';
 
 /** A duration in microseconds, for people. */
@@ -42,6 +43,9 @@ export function printFrontEnd(output: Output, frontEnd: FrontEndReport | null): 
         `${frontEnd.open_files} open files`,
     ],
   ];
+  const { loop_delay: delay, loop_work: work } = frontEnd;
+  if (work !== undefined)
+    fields.push(['stalls', `${delay.stalls} of over ${STALL_MS} ms in the event loop, ${work.stalls} by its own work`]);
   const refused = frontEnd.refused_replies + frontEnd.refused_notifications;
   if (refused > 0) fields.push(['refused', output.colours.red(`${refused} messages to the kernel, which is a bug`)]);
   for (const [label, text] of fields) output.line(`${label.padStart(10)}  ${text}`);
@@ -56,7 +60,8 @@ export function printFrontEnd(output: Output, frontEnd: FrontEndReport | null): 
     ['OPERATION', 'COUNT', 'FAILED', 'HALF IN', '99 % IN', 'LONGEST', 'FROM 1 µs, DOUBLING'],
     [
       ...frontEnd.operations.map((each) => row(each.operation, each, String(each.failures))),
-      row('event loop delay', frontEnd.loop_delay, '-'),
+      row('event loop delay', delay, '-'),
+      ...(work === undefined ? [] : [row('event loop work', work, '-')]),
     ],
     [1, 2, 3, 4, 5],
   );

@@ -32,7 +32,7 @@ import { ensureFolder, linkSocket, poolPaths, unlinkSocket, writePid, type Folde
 import { reportFrontEnd } from './front-end-report.js';
 import { pathsOf } from './inode-paths.js';
 import type { Log } from './logger.js';
-import { LoopDelay } from './loop-delay.js';
+import { loopDelay, measureLoop } from './loop-delay.js';
 import type { MountOptions } from './mount-options.js';
 import { openPool, type Pool, type PoolOptions } from './pool.js';
 import { changeDefinition, followMembership, type PoolDefinition } from './pool-definition.js';
@@ -86,7 +86,6 @@ export class Daemon {
   readonly #options: DaemonOptions;
   #pool: Pool | undefined;
   #mount: Mount | undefined;
-  readonly #loopDelay = new LoopDelay(systemClock);
   #control: ControlServer | undefined;
   #stopping: Promise<void> | undefined;
   #closing: Promise<void> | undefined;
@@ -123,6 +122,7 @@ export class Daemon {
   async start(): Promise<void> {
     try {
       await this.#open();
+      measureLoop();
     } catch (error) {
       await this.#close().catch(() => undefined);
       throw error;
@@ -283,7 +283,7 @@ export class Daemon {
       readOnly: mountOptions.readOnly,
       tooManyFiles: this.#state?.overfull,
       endsBecause: this.#state === undefined ? this.#endsBecause : undefined,
-      frontEnd: this.#mount === undefined ? null : reportFrontEnd(this.#mount, this.#loopDelay.durations),
+      frontEnd: this.#mount === undefined ? null : reportFrontEnd(this.#mount, loopDelay()),
     });
   }
 
@@ -401,7 +401,6 @@ export class Daemon {
     const paths = poolPaths(folders, definition.name);
     this.#cancelLook?.();
     this.#control?.stopListening();
-    this.#loopDelay.stop();
     try {
       await this.#pool?.close();
       if (this.#pool !== undefined) log('info', 'everything is durable, the disks are released');

@@ -2,6 +2,7 @@
 import type { Durations } from '../base/histogram.js';
 import type { OperationStats } from '../frontend/fuse/meters.js';
 import type { Binding, Mount } from '../frontend/mount.js';
+import type { LoopDelay, Turns } from './loop-delay.js';
 
 /** Times in microseconds. */
 export interface DurationsReport {
@@ -16,6 +17,11 @@ export interface DurationsReport {
 export interface OperationReport extends DurationsReport {
   readonly operation: string;
   readonly failures: number;
+}
+
+export interface TurnsReport extends DurationsReport {
+  /** So many took over 20 ms. */
+  readonly stalls: number;
 }
 
 export interface FrontEndReport {
@@ -38,19 +44,25 @@ export interface FrontEndReport {
   readonly refused_replies: number;
   readonly refused_notifications: number;
   readonly operations: readonly OperationReport[];
-  /** How late timers were: how long the event loop was busy with something else. */
-  readonly loop_delay: DurationsReport;
+  /** Turns of the event loop: a request that comes meanwhile waits so long. */
+  readonly loop_delay: TurnsReport;
+  /** The processor time of the same turns. A daemon of an earlier version does not tell. */
+  readonly loop_work?: TurnsReport;
 }
 
 function durationsReport({ count, p50, p99, max, buckets }: Durations): DurationsReport {
   return { count, p50_us: p50, p99_us: p99, max_us: max, histogram: buckets };
 }
 
+function turnsReport(turns: Turns): TurnsReport {
+  return { ...durationsReport(turns), stalls: turns.stalls };
+}
+
 function operationReport(stats: OperationStats): OperationReport {
   return { operation: stats.operation, failures: stats.failures, ...durationsReport(stats) };
 }
 
-export function reportFrontEnd(mount: Mount, loopDelay: Durations): FrontEndReport {
+export function reportFrontEnd(mount: Mount, loopDelay: LoopDelay): FrontEndReport {
   const stats = mount.stats();
   const { protocol, kernelProtocol, flags, flagsLeft } = mount.connection();
   return {
@@ -67,6 +79,7 @@ export function reportFrontEnd(mount: Mount, loopDelay: Durations): FrontEndRepo
     refused_replies: stats.replyErrors,
     refused_notifications: stats.notifyErrors,
     operations: mount.operations().map(operationReport),
-    loop_delay: durationsReport(loopDelay),
+    loop_delay: turnsReport(loopDelay.elapsed),
+    loop_work: turnsReport(loopDelay.worked),
   };
 }

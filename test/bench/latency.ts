@@ -9,7 +9,10 @@ import { mkdir, rename, rm, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { must } from '../../src/base/assert.js';
+import { durationsOf } from '../../src/base/histogram.js';
 import { packageRoot } from '../../src/base/package-root.js';
+import type { FrontEndReport, TurnsReport } from '../../src/daemon/front-end-report.js';
+import { STALL_MS } from '../../src/daemon/loop-delay.js';
 import { TestPool } from '../support/pool.js';
 import { run } from '../support/run.js';
 import { load, percentile } from './user.js';
@@ -103,53 +106,65 @@ const burdens: Record<string, (pool: TestPool, turn: number) => Burden | Promise
   'a collection': collection,
 };
 
-/** How many looks at the event loop found it busy for less than 2^i µs. */
-async function loopDelays(pool: TestPool): Promise<number[]> {
-  const { stdout } = await pool.ostraka(['status', pool.name, '--json'], { limitMs: 60_000 });
-  return (JSON.parse(stdout) as { front_end: { loop_delay: { histogram: number[] } } }).front_end.loop_delay.histogram;
+/** Turns of the event loop under one burden. */
+class Turns {
+  readonly #buckets: number[] = [];
+  #stalls = 0;
+
+  /** Those between two reports. */
+  add(before: TurnsReport, after: TurnsReport): void {
+    for (const [at, count] of after.histogram.entries()) this.#buckets[at] = (this.#buckets[at] ?? 0) + count - (before.histogram[at] ?? 0);
+    this.#stalls += after.stalls - before.stalls;
+  }
+
+  /** `belowMs`: all took less, to a factor of two. */
+  get figures(): { count: number; stalls: number; belowMs: number } {
+    const { count, buckets } = durationsOf(this.#buckets, Infinity);
+    return { count, stalls: this.#stalls, belowMs: 2 ** (buckets.length - 1) / 1000 };
+  }
 }
 
-/** In milliseconds, to a factor of two: within which all but a hundredth of these looks were, and all. */
-function delaysOf(buckets: readonly number[]): { p99: number; max: number; looks: number } {
-  const looks = buckets.reduce((sum, count) => sum + count, 0);
-  let left = looks * 0.99;
-  const p99 = buckets.findIndex((count) => (left -= count) <= 0);
-  return { p99: 2 ** p99 / 1000, max: 2 ** buckets.findLastIndex((count) => count > 0) / 1000, looks };
+async function frontEnd(pool: TestPool): Promise<Required<FrontEndReport>> {
+  const { stdout } = await pool.ostraka(['status', pool.name, '--json'], { limitMs: 60_000 });
+  return (JSON.parse(stdout) as { front_end: Required<FrontEndReport> }).front_end;
 }
 
 async function main(teardowns: (() => Promise<void> | void)[]): Promise<void> {
   const pool = await TestPool.create({ teardown: (action) => void teardowns.push(action) });
   await pool.mount();
   await dd(pool, 'big', bigMiB);
-  const found = new Map(Object.keys(burdens).map((name) => [name, { sample: { readMs: [], createMs: [] }, loop: [] as number[] }]));
+  const found = new Map(
+    Object.keys(burdens).map((name) => [name, { sample: { readMs: [], createMs: [] }, delay: new Turns(), work: new Turns() }]),
+  );
   for (let turn = 0; turn < turns; turn++)
     for (const [name, begin] of Object.entries(burdens)) {
       process.stderr.write(`turn ${turn + 1} of ${turns}: ${name}\n`);
-      const { sample, loop } = must(found.get(name), 'made above');
+      const { sample, delay, work } = must(found.get(name), 'made above');
       const burden = await begin(pool, turn);
-      const before = await loopDelays(pool);
+      const before = await frontEnd(pool);
       await load(pool, sample, `turn-${name}-${turn}`, TURN_MS, burden.goesOn);
-      const after = await loopDelays(pool);
+      const after = await frontEnd(pool);
       await burden.end();
-      for (const [bucket, count] of after.entries()) loop[bucket] = (loop[bucket] ?? 0) + count - (before[bucket] ?? 0);
+      delay.add(before.loop_delay, after.loop_delay);
+      work.add(before.loop_work, after.loop_work);
     }
   await pool.unmount();
-  const rows = [...found].map(([under, { sample, loop }]) => ({
+  const rows = [...found].map(([under, { sample, delay, work }]) => ({
     under,
     samples: sample.readMs.length,
     readMs: { p50: percentile(sample.readMs, 0.5), p99: percentile(sample.readMs, 0.99) },
     createMs: { p50: percentile(sample.createMs, 0.5), p99: percentile(sample.createMs, 0.99) },
-    loopMs: delaysOf(loop),
+    loopDelay: delay.figures,
+    loopWork: work.figures,
   }));
-  process.stdout.write(
-    '| under | read 4 KiB, ms: p50 | p99 | create 4 KiB, ms: p50 | p99 | event loop busy, ms: p99 | longest | samples |\n' +
-      '| --- | --- | --- | --- | --- | --- | --- | --- |\n',
-  );
-  for (const { under, samples, readMs, createMs, loopMs } of rows) {
-    const cells = [readMs.p50, readMs.p99, createMs.p50, createMs.p99].map((ms) => ms.toFixed(2));
-    process.stdout.write(
-      `| ${[under, ...cells, `< ${loopMs.p99.toPrecision(2)}`, `< ${loopMs.max.toPrecision(2)}`, samples].join(' | ')} |\n`,
-    );
+  const print = (cells: readonly (string | number)[]): boolean => process.stdout.write(`| ${cells.join(' | ')} |\n`);
+  const ofLoop = ['turns of the event loop', `over ${STALL_MS} ms`, 'by its own work', 'longest, ms'];
+  const heads = ['under', 'read 4 KiB, ms: p50', 'p99', 'create 4 KiB, ms: p50', 'p99', 'samples', ...ofLoop];
+  print(heads);
+  print(heads.map(() => '---'));
+  for (const { under, samples, readMs, createMs, loopDelay, loopWork } of rows) {
+    const times = [readMs.p50, readMs.p99, createMs.p50, createMs.p99].map((ms) => ms.toFixed(2));
+    print([under, ...times, samples, loopDelay.count, loopDelay.stalls, loopWork.stalls, `< ${Math.ceil(loopDelay.belowMs)}`]);
   }
   const results = values.json ?? join(packageRoot, 'bench-results', 'latency.json');
   await mkdir(dirname(results), { recursive: true });

@@ -1,0 +1,46 @@
+/** The meter of the event loop misses no turn, and tells work from waiting and from sleep. */
+import { readFileSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
+import t from 'tap';
+import { loopDelay, measureLoop, STALL_MS, type LoopDelay } from '../../src/daemon/loop-delay.js';
+
+const TURNS = 5;
+const LONG_MS = 2 * STALL_MS;
+
+async function measured(turn: () => void): Promise<LoopDelay> {
+  measureLoop();
+  for (let n = 0; n < TURNS; n++) {
+    await sleep(LONG_MS);
+    turn();
+  }
+  await sleep(LONG_MS);
+  return loopDelay();
+}
+
+/** Processor time of this thread: utime and stime of proc_pid_stat(5), in hundredths of a second. */
+function workedMs(): number {
+  const fields = readFileSync('/proc/thread-self/stat', 'utf8')
+    .replace(/^.*\) /, '')
+    .split(' ');
+  return (Number(fields[11]) + Number(fields[12])) * 10;
+}
+
+t.test('every turn that works for long is a stall of both kinds', async (t) => {
+  const { elapsed, worked } = await measured(() => {
+    const end = workedMs() + 2 * LONG_MS;
+    while (workedMs() < end);
+  });
+  t.ok(elapsed.stalls >= TURNS && worked.stalls >= TURNS, `${elapsed.stalls} and ${worked.stalls}`);
+  t.equal(elapsed.count, worked.count);
+  t.equal(elapsed.buckets.length, 33 - Math.clz32(elapsed.max), 'the longest is in the last bucket');
+});
+
+t.test('a turn that waits is no work', async (t) => {
+  const { elapsed, worked } = await measured(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, LONG_MS));
+  t.ok(elapsed.stalls >= TURNS && worked.stalls < TURNS, `${elapsed.stalls} and ${worked.stalls}`);
+});
+
+t.test('sleep between turns is neither', async (t) => {
+  const { elapsed } = await measured(() => undefined);
+  t.ok(elapsed.count >= TURNS && elapsed.stalls < TURNS, `${elapsed.stalls} of ${elapsed.count}`);
+});
