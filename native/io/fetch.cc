@@ -66,14 +66,15 @@ size_t FetchJob::addRead(size_t record, size_t from, size_t to, uint8_t* target)
 
 // Cuts pieces that must be rebuilt into windows.
 void FetchJob::splitMissing() {
+  const size_t windowBytes = route == Route::kDirect ? kDirectWindowBytes : kWindowBytes;
   std::vector<Piece> split;
   for (const Piece& piece : pieces_) {
     if (piece.done || usable(piece.shard)) {
       split.push_back(piece);
       continue;
     }
-    for (size_t from = piece.from; from < piece.to; from += kWindowBytes)
-      split.push_back({piece.shard, from, std::min(from + kWindowBytes, piece.to), piece.out + (from - piece.from), false});
+    for (size_t from = piece.from; from < piece.to; from += windowBytes)
+      split.push_back({piece.shard, from, std::min(from + windowBytes, piece.to), piece.out + (from - piece.from), false});
   }
   pieces_ = std::move(split);
 }

@@ -52,8 +52,8 @@ export const BUDGET_SMALL_BYTES_MAX = 64 * KiB;
 export const BUDGET_SMALL_OVERDRAFT_BYTES_MAX = 4 * MiB;
 /** Blobs that are being encoded and written at one time. Each pins its data and 1/2 as much parity (4+2). */
 export const STORES_IN_FLIGHT_MAX = 2;
-/** Blob contents kept for readers: all units of one sequential reader. */
-export const READ_CACHE_BYTES_MAX = 16 * MiB;
+/** Blob contents kept for readers: two sequential readers have the blob that they are in, and the next. */
+export const READ_CACHE_BYTES_MAX = 32 * MiB;
 /** Open files of a mount. Each takes three quarters of a KiB of V8's heap, which must not burst whoever opens how many. */
 export const OPEN_FILES_MAX = 100_000;
 /** Rows of the index cached as objects (inodes, names). */
@@ -234,10 +234,8 @@ export const FILE_BYTES_MAX = 2 ** 52;
 export const FILE_CLOCK_AHEAD_SECONDS = 1;
 /** Files whose ctime the kernel told last. What it flushes late it has read milliseconds before. */
 export const TOLD_CTIMES_MAX = 1024;
-/** A sequential reader is served in halves of blobs: of a full one under 4+2 that is all of two disks' parts. */
-export const READ_UNITS_A_BLOB = 2;
-/** Units that a sequential reader has: the one that it is in, and those that are fetched ahead of it, which keep all disks busy. */
-export const READ_AHEAD_UNITS = 4;
+/** Extents that a sequential reader has: the one that it is in, and those that are fetched ahead of it, which keep all disks busy. */
+export const READ_AHEAD_EXTENTS = 3;
 /** Reads up to this that lie in one shard ask its disk alone at first. */
 export const READ_ALONE_BYTES_MAX = 64 * KiB;
 /** Large buffers that nobody took for so long are given back … */

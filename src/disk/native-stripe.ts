@@ -146,10 +146,7 @@ export class NativeStripeIo implements StripeIo {
     out: Uint8Array,
     patience?: Patience,
   ): Promise<ShardFailure[]> {
-    const { k } = geometry;
-    // What a missing shard is rebuilt from is wanted by the next read as well: then the page cache saves reading it twice.
-    const direct = out.length > CACHED_READ_BYTES_MAX && records.filter(({ shard }) => shard < k).length === k;
-    return this.#fetch(geometry, records, offset, out, patience, direct);
+    return this.#fetch(geometry, records, offset, out, patience, out.length > CACHED_READ_BYTES_MAX);
   }
 
   #fetch(

@@ -1,6 +1,8 @@
 /**
  * Ranges of blobs into memory, the shortest way: out of the cache; in units of the cache for a sequential reader, with some of them ahead of it; a piece of a
  * pack into the cache when several of its files are wanted; else just the range.
+ *
+ * A unit is a whole extent, and so mostly a whole blob: what a missing shard is rebuilt from is then wanted anyway, and disks read no more than with all of them there.
  */
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
@@ -8,7 +10,7 @@ import { when, type Awaitable } from '../base/awaitable.js';
 import type { Clock } from '../base/clock.js';
 import { OperatingError } from '../base/errors.js';
 import type { BlobId } from '../base/ids.js';
-import { FUSE_IO_BYTES_MAX, KiB, READ_GRANULE_BYTES, READ_UNITS_A_BLOB } from '../base/limits.js';
+import { FUSE_IO_BYTES_MAX, KiB, READ_GRANULE_BYTES } from '../base/limits.js';
 import type { Extent } from '../index/schema/extent-row.js';
 import type { Storage } from '../storage/storage.js';
 import { BufferPool } from '../base/buffers.js';
@@ -67,7 +69,7 @@ export class Fetcher {
     const resting = { keepMax: 0, clock };
     this.#replies = new BufferPool(FUSE_IO_BYTES_MAX, { keepMax: REPLY_BUFFERS_KEPT, resting });
     this.#smallReplies = new BufferPool(SMALL_REPLY_BYTES, { keepMax: SMALL_REPLY_BUFFERS_KEPT, resting });
-    this.#units = new BufferPool(Math.ceil(storage.blobBytesMax / READ_UNITS_A_BLOB), { keepMax: 2, resting });
+    this.#units = new BufferPool(storage.blobBytesMax, { keepMax: 1, resting });
     this.#granules = new BufferPool(Math.min(READ_GRANULE_BYTES, storage.blobBytesMax), { keepMax: 4, resting });
   }
 
@@ -94,28 +96,17 @@ export class Fetcher {
     return this.#range(blob, offset, bytes);
   }
 
-  /**
-   * Begins to fetch what a sequential reader will want of an extent, from `skip` bytes on: so many units of it at most. What there is no room for is left out.
-   * @returns how many units it is, those that are there included
-   */
-  fetchAhead(extent: Extent & { kind: 'blob' }, skip: number, unitsMax: number): number {
-    if (!this.#worthUnits(extent.bytes)) return 1;
-    const whole = { offset: extent.blobOffset, bytes: extent.bytes };
-    let units = 0;
-    for (let at = whole.offset + skip; at < whole.offset + whole.bytes && units < unitsMax; units++) {
-      const unit = pieceAt(at, whole, this.#units.bytes);
-      if (at === unit.offset && !this.#cache.has(keyOf(extent.blob, unit))) {
-        const entry = this.#acquire(extent.blob, unit, this.#units);
-        if (entry === undefined) return unitsMax;
-        this.#cache.release(entry);
-      }
-      at = unit.offset + unit.bytes;
-    }
-    return units;
+  /** Begins to fetch an extent that a sequential reader will want, unless it is small. False: there is no room. */
+  fetchAhead({ blob, blobOffset, bytes }: Extent & { kind: 'blob' }): boolean {
+    const unit = pieceAt(blobOffset, { offset: blobOffset, bytes }, this.#units.bytes);
+    if (!this.#worthUnits(bytes) || this.#cache.has(keyOf(blob, unit))) return true;
+    const entry = this.#acquire(blob, unit, this.#units);
+    if (entry !== undefined) this.#cache.release(entry);
+    return entry !== undefined;
   }
 
   #worthUnits(bytes: number): boolean {
-    return bytes > this.#units.bytes / 2;
+    return bytes > this.#units.bytes / 4;
   }
 
   #acquire(blob: BlobId, range: BlobRange, pool: BufferPool): ReturnType<ReadCache['acquire']> {

@@ -6,7 +6,7 @@ import { Buffer } from 'node:buffer';
 import { lastly, when, type Awaitable } from '../base/awaitable.js';
 import { asOperatingError, OperatingError } from '../base/errors.js';
 import type { BlobId } from '../base/ids.js';
-import { FUSE_IO_BYTES_MAX, KiB, READ_AHEAD_UNITS, READ_SEQUENTIAL_SLACK_BYTES } from '../base/limits.js';
+import { FUSE_IO_BYTES_MAX, KiB, READ_AHEAD_EXTENTS, READ_SEQUENTIAL_SLACK_BYTES } from '../base/limits.js';
 import type { Extent } from '../index/schema/extent-row.js';
 import type { Fetched, Fetcher, FetchHint } from './fetcher.js';
 import { BlobGone } from './fetcher.js';
@@ -39,6 +39,8 @@ interface Wish {
   readonly sequential: boolean;
   /** The reader goes on from where it was. */
   readonly onwards: boolean;
+  /** It has done so for a while: it is not one who only looks at the head of a file. */
+  readonly steady: boolean;
 }
 
 const EMPTY: ReadResult = { pieces: [], release: () => undefined };
@@ -68,8 +70,9 @@ export class Reader {
   read(file: OpenFile, offset: number, bytes: number): Awaitable<ReadResult> {
     const { node } = file;
     const sequential = this.#noteAccess(file, offset, bytes);
-    const onwards = sequential && (offset === 0 || file.nearReads > ONWARDS_READS);
-    return this.#try({ node, offset, bytes, sequential, onwards }, 0);
+    const steady = file.nearReads > ONWARDS_READS;
+    const onwards = steady || (sequential && offset === 0);
+    return this.#try({ node, offset, bytes, sequential, onwards, steady }, 0);
   }
 
   #try(wish: Wish, tries: number): Awaitable<ReadResult> {
@@ -80,7 +83,7 @@ export class Reader {
     const planned = tries < OPTIMISTIC_TRIES ? this.#plan(wish) : this.#ledger.exclusively(() => this.#plan(wish));
     return when(planned, (pieces) => {
       if (pieces === undefined) return this.#try(wish, tries + 1);
-      const fetched = wish.sequential ? this.#fetchOnwards(pieces, wish) : this.#fetch(pieces, false);
+      const fetched = wish.steady ? this.#fetchOnwards(pieces, wish) : this.#fetch(pieces, wish.sequential);
       if (!(fetched instanceof Promise)) return fetched;
       return fetched.catch((error: unknown) => {
         if (!(error instanceof BlobGone)) throw error;
@@ -188,11 +191,10 @@ export class Reader {
   /** Begins to fetch what a sequential reader wants next. */
   #readAhead(node: Node, offset: number): void {
     if (offset >= baseEnd(node, Infinity)) return;
-    let units = 0;
+    let extents = 0;
     for (const extent of this.#manifests.known(node, offset)) {
-      if (units >= READ_AHEAD_UNITS) return;
-      const skip = Math.max(0, offset - extent.offset);
-      units += extent.kind === 'blob' ? this.#fetcher.fetchAhead(extent, skip, READ_AHEAD_UNITS - units) : 1;
+      if (++extents > READ_AHEAD_EXTENTS) return;
+      if (extent.kind === 'blob' && extent.offset >= offset && !this.#fetcher.fetchAhead(extent)) return;
     }
   }
 }

@@ -28,13 +28,13 @@ print(len(pages[:]), flush=True)
 sys.stdin.read()
 `;
 
-async function segmentsOf(pool: TestPool): Promise<string[]> {
-  const folders = pool.disks.map((disk) => join(disk, 'segments'));
+async function segmentsOf(disks: readonly string[]): Promise<string[]> {
+  const folders = disks.map((disk) => join(disk, 'segments'));
   return (await Promise.all(folders.map(async (folder) => (await readdir(folder)).map((name) => join(folder, name))))).flat();
 }
 
-async function cachedBytes(pool: TestPool): Promise<number> {
-  const { stdout } = await run('fincore', ['--bytes', '--noheadings', '--output', 'RES', ...(await segmentsOf(pool))]);
+async function cachedBytes(disks: readonly string[]): Promise<number> {
+  const { stdout } = await run('fincore', ['--bytes', '--noheadings', '--output', 'RES', ...(await segmentsOf(disks))]);
   return stdout.split('\n').reduce((sum, line) => sum + Number(line), 0);
 }
 
@@ -80,12 +80,12 @@ for (const fileSystem of ['ext4', 'xfs'] as const) {
     }
     await file.sync();
     await file.close();
-    const written = await cachedBytes(pool);
+    const written = await cachedBytes(pool.disks);
     t.ok(written < long.length, `of ${1.5 * long.length} bytes of shards ${written} are cached`);
     await pool.cutPower();
     await pool.mount();
     t.ok((await readFile(pool.at('long'))).equals(long), 'the long one is whole');
-    const read = await cachedBytes(pool);
+    const read = await cachedBytes(pool.disks);
     t.ok(read < long.length / 2, `after it was read ${read} are`);
     for (const [number, content] of short.entries()) t.ok((await readFile(pool.at(`short${number}`))).equals(content), `short ${number}`);
     t.same(
@@ -93,6 +93,12 @@ for (const fileSystem of ['ext4', 'xfs'] as const) {
       [],
       'nothing had to be reconstructed',
     );
+    await pool.unmount();
+    await pool.pullDisk(0);
+    await pool.mount();
+    t.ok((await readFile(pool.at('long'))).equals(long), 'and without a disk');
+    const rebuilt = await cachedBytes(pool.disks.slice(1));
+    t.ok(rebuilt < long.length / 2, `after which ${rebuilt} are cached`);
   });
 
   t.test(`${fileSystem}: scrub finds and mends what has rotted below the page cache`, async (t) => {

@@ -61,16 +61,15 @@ async function close({ namespace }: Pool, readers: readonly Reader[]): Promise<v
   for (const { ino, handle } of readers) await namespace.release(ino, handle);
 }
 
-t.test('one reader: everything is read once, in halves of blobs, before it is asked for', async (t) => {
+t.test('one reader: everything is read once, in whole blobs, before it is asked for', async (t) => {
   const { pool, readers, reads } = await open(t, 1);
   const [reader] = readers;
   if (reader === undefined) throw new Error('there is one');
   t.ok(await step(pool, reader));
-  t.same(
-    reads,
-    [0, 4, 0, 4].map((offset) => ({ offset: offset * MiB, bytes: 4 * MiB })),
-    'the unit that it is in and three behind it',
-  );
+  const blob = { offset: 0, bytes: 8 * MiB };
+  t.same(reads, [blob], 'who looks at the head of a file gets the first one');
+  while (reader.at < 5 * MiB) t.ok(await step(pool, reader));
+  t.same(reads, [blob, blob, blob], 'who goes on, two behind it');
   let right = true;
   // Reads of an odd length lie across the units' borders.
   while (reader.at < FILE_BYTES) right = (await step(pool, reader, 700_000)) && right;
@@ -92,11 +91,11 @@ t.test('a reader that gave up does not keep others from reading ahead for ever',
   const { pool, readers, reads } = await open(t, 4);
   const last = readers.pop();
   if (last === undefined) throw new Error('there are four');
-  for (const reader of readers) t.ok(await step(pool, reader));
+  for (const reader of readers) while (reader.at < 5 * MiB) t.ok(await step(pool, reader));
   let right = true;
   while (last.at < FILE_BYTES) right = (await step(pool, last, 128 * 1024)) && right;
   t.ok(right, 'every byte');
-  t.equal(reads.at(-1)?.bytes, 4 * MiB, 'by units in the end');
+  t.equal(reads.at(-1)?.bytes, 8 * MiB, 'by units in the end');
   await close(pool, [...readers, last]);
 });
 
