@@ -3,8 +3,22 @@
 
 #include <algorithm>
 #include <ctime>
+#include <utility>
 
 namespace ostraka {
+
+namespace {
+
+// To read the thread's processor time is a system call, too dear for each turn. So much of earlier turns may be charged to a stall.
+constexpr uint64_t kLookUs = 1000;
+
+uint64_t threadMicroseconds() {
+  timespec time{};
+  clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time);
+  return static_cast<uint64_t>(time.tv_sec) * 1000000 + static_cast<uint64_t>(time.tv_nsec) / 1000;
+}
+
+}  // namespace
 
 LoopMeter::LoopMeter(uv_loop_t* loop, uint64_t stallUs) : stallUs_(stallUs) {
   uv_prepare_init(loop, handle_.get());
@@ -18,25 +32,22 @@ LoopMeter::~LoopMeter() {
 }
 
 void LoopMeter::turned() {
-  timespec worked{};
-  clock_gettime(CLOCK_THREAD_CPUTIME_ID, &worked);
-  const uint64_t workedNs = static_cast<uint64_t>(worked.tv_sec) * 1000000000 + static_cast<uint64_t>(worked.tv_nsec);
-  const uint64_t awakeNs = uv_hrtime() - uv_metrics_idle_time(handle_->loop);
-  if (awakeNs_ != 0) {
-    add(figures_.elapsed, awakeNs - awakeNs_);
-    add(figures_.worked, workedNs - workedNs_);
+  const uint64_t nowUs = (uv_hrtime() - uv_metrics_idle_time(handle_->loop)) / 1000;
+  const uint64_t beganUs = std::exchange(turnedUs_, nowUs);
+  const uint64_t workedBeforeUs = workedUs_;
+  if (nowUs - lookedUs_ >= kLookUs) {
+    lookedUs_ = nowUs;
+    workedUs_ = threadMicroseconds();
   }
-  awakeNs_ = awakeNs;
-  workedNs_ = workedNs;
-}
-
-void LoopMeter::add(Turns& turns, uint64_t nanoseconds) const {
-  const uint64_t us = nanoseconds / 1000;
+  if (beganUs == 0) return;
+  const uint64_t us = nowUs - beganUs;
   size_t bucket = 0;
-  while (us >> bucket != 0 && bucket + 1 < turns.buckets.size()) bucket++;
-  turns.buckets[bucket]++;
-  turns.maxUs = std::max(turns.maxUs, static_cast<double>(us));
-  if (us > stallUs_) turns.stalls++;
+  while (us >> bucket != 0 && bucket + 1 < figures_.buckets.size()) bucket++;
+  figures_.buckets[bucket]++;
+  figures_.maxUs = std::max(figures_.maxUs, static_cast<double>(us));
+  if (us <= stallUs_) return;
+  figures_.stalls++;
+  if (workedUs_ - workedBeforeUs > stallUs_) figures_.ownStalls++;
 }
 
 }  // namespace ostraka

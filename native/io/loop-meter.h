@@ -15,15 +15,12 @@ namespace ostraka {
 class LoopMeter {
  public:
   // src/daemon/loop-delay.ts reads these as they lie; the buckets are those of src/base/histogram.ts.
-  struct Turns {
+  struct Figures {
     double stalls = 0;
+    // Those that the thread's processor time alone makes stalls: in the others it waited for a processor, a page or a lock.
+    double ownStalls = 0;
     double maxUs = 0;
     std::array<double, 36> buckets{};
-  };
-  struct Figures {
-    Turns elapsed;
-    // The thread's processor time: without what it waited for a processor, a page or a lock.
-    Turns worked;
   };
 
   // Counts from the next turn on. One of more than `stallUs` is a stall. The loop has UV_METRICS_IDLE_TIME, as Node's have.
@@ -36,14 +33,14 @@ class LoopMeter {
 
  private:
   void turned();
-  void add(Turns& turns, uint64_t nanoseconds) const;
 
   // Apart, since the loop holds on to it for a turn after it is closed.
   std::unique_ptr<uv_prepare_t> handle_ = std::make_unique<uv_prepare_t>();
   const uint64_t stallUs_;
-  // When the last turn ended; 0 before the first.
-  uint64_t awakeNs_ = 0;
-  uint64_t workedNs_ = 0;
+  // By a clock that stands while the loop sleeps: when the last turn ended (0 before the first), and when `workedUs_` was read.
+  uint64_t turnedUs_ = 0;
+  uint64_t lookedUs_ = 0;
+  uint64_t workedUs_ = 0;
   Figures figures_;
 };
 

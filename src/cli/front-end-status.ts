@@ -43,9 +43,9 @@ export function printFrontEnd(output: Output, frontEnd: FrontEndReport | null): 
         `${frontEnd.open_files} open files`,
     ],
   ];
-  const { loop_delay: delay, loop_work: work } = frontEnd;
-  if (work !== undefined)
-    fields.push(['stalls', `${delay.stalls} of over ${STALL_MS} ms in the event loop, ${work.stalls} by its own work`]);
+  const stalls = frontEnd.loop_stalls;
+  if (stalls !== undefined)
+    fields.push(['stalls', `${stalls.count} of over ${STALL_MS} ms in the event loop, ${stalls.own} by its own work`]);
   const refused = frontEnd.refused_replies + frontEnd.refused_notifications;
   if (refused > 0) fields.push(['refused', output.colours.red(`${refused} messages to the kernel, which is a bug`)]);
   for (const [label, text] of fields) output.line(`${label.padStart(10)}  ${text}`);
@@ -60,8 +60,7 @@ export function printFrontEnd(output: Output, frontEnd: FrontEndReport | null): 
     ['OPERATION', 'COUNT', 'FAILED', 'HALF IN', '99 % IN', 'LONGEST', 'FROM 1 µs, DOUBLING'],
     [
       ...frontEnd.operations.map((each) => row(each.operation, each, String(each.failures))),
-      row('event loop delay', delay, '-'),
-      ...(work === undefined ? [] : [row('event loop work', work, '-')]),
+      row('event loop delay', frontEnd.loop_delay, '-'),
     ],
     [1, 2, 3, 4, 5],
   );

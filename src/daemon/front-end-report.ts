@@ -2,7 +2,7 @@
 import type { Durations } from '../base/histogram.js';
 import type { OperationStats } from '../frontend/fuse/meters.js';
 import type { Binding, Mount } from '../frontend/mount.js';
-import type { LoopDelay, Turns } from './loop-delay.js';
+import type { LoopDelay } from './loop-delay.js';
 
 /** Times in microseconds. */
 export interface DurationsReport {
@@ -17,11 +17,6 @@ export interface DurationsReport {
 export interface OperationReport extends DurationsReport {
   readonly operation: string;
   readonly failures: number;
-}
-
-export interface TurnsReport extends DurationsReport {
-  /** So many took over 20 ms. */
-  readonly stalls: number;
 }
 
 export interface FrontEndReport {
@@ -45,17 +40,13 @@ export interface FrontEndReport {
   readonly refused_notifications: number;
   readonly operations: readonly OperationReport[];
   /** Turns of the event loop: a request that comes meanwhile waits so long. */
-  readonly loop_delay: TurnsReport;
-  /** The processor time of the same turns. A daemon of an earlier version does not tell. */
-  readonly loop_work?: TurnsReport;
+  readonly loop_delay: DurationsReport;
+  /** Those of over 20 ms; `own`: by work, not by waiting for a processor. A daemon of an earlier version does not tell. */
+  readonly loop_stalls?: { readonly count: number; readonly own: number };
 }
 
 function durationsReport({ count, p50, p99, max, buckets }: Durations): DurationsReport {
   return { count, p50_us: p50, p99_us: p99, max_us: max, histogram: buckets };
-}
-
-function turnsReport(turns: Turns): TurnsReport {
-  return { ...durationsReport(turns), stalls: turns.stalls };
 }
 
 function operationReport(stats: OperationStats): OperationReport {
@@ -79,7 +70,7 @@ export function reportFrontEnd(mount: Mount, loopDelay: LoopDelay): FrontEndRepo
     refused_replies: stats.replyErrors,
     refused_notifications: stats.notifyErrors,
     operations: mount.operations().map(operationReport),
-    loop_delay: turnsReport(loopDelay.elapsed),
-    loop_work: turnsReport(loopDelay.worked),
+    loop_delay: durationsReport(loopDelay),
+    loop_stalls: { count: loopDelay.stalls, own: loopDelay.ownStalls },
   };
 }

@@ -4,20 +4,13 @@ import { nativeIo } from '../base/native-io.js';
 
 /** A turn that takes longer is a stall. */
 export const STALL_MS = 20;
-const TURNS_NUMBERS = 2 + BUCKETS;
 
-/** Turns of the loop, by one measure of time. */
-export interface Turns extends Durations {
+/** Turns of the loop. */
+export interface LoopDelay extends Durations {
   /** So many took longer than `STALL_MS`. */
   readonly stalls: number;
-}
-
-/** The same turns twice. Where they differ, the daemon waited: for a processor, mostly. */
-export interface LoopDelay {
-  /** By the clock. */
-  readonly elapsed: Turns;
-  /** By the processor time of the loop's thread. */
-  readonly worked: Turns;
+  /** So many of these worked that long. The others waited: for a processor, mostly. */
+  readonly ownStalls: number;
 }
 
 /** Counts anew, from the next turn of this thread's loop on. */
@@ -27,12 +20,8 @@ export function measureLoop(): void {
 
 /** The turns that have ended since `measureLoop`. */
 export function loopDelay(): LoopDelay {
-  const figures = new Float64Array(2 * TURNS_NUMBERS);
+  const figures = new Float64Array(3 + BUCKETS);
   nativeIo().loopFigures(new Uint8Array(figures.buffer));
-  return { elapsed: turnsOf(figures.subarray(0, TURNS_NUMBERS)), worked: turnsOf(figures.subarray(TURNS_NUMBERS)) };
-}
-
-function turnsOf(figures: Float64Array): Turns {
-  const [stalls = 0, maxUs = 0] = figures;
-  return { ...durationsOf(figures.subarray(2), maxUs), stalls };
+  const [stalls = 0, ownStalls = 0, maxUs = 0, ...buckets] = figures;
+  return { ...durationsOf(buckets, maxUs), stalls, ownStalls };
 }

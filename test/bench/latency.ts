@@ -11,7 +11,7 @@ import { parseArgs } from 'node:util';
 import { must } from '../../src/base/assert.js';
 import { durationsOf } from '../../src/base/histogram.js';
 import { packageRoot } from '../../src/base/package-root.js';
-import type { FrontEndReport, TurnsReport } from '../../src/daemon/front-end-report.js';
+import type { FrontEndReport } from '../../src/daemon/front-end-report.js';
 import { STALL_MS } from '../../src/daemon/loop-delay.js';
 import { TestPool } from '../support/pool.js';
 import { run } from '../support/run.js';
@@ -110,17 +110,19 @@ const burdens: Record<string, (pool: TestPool, turn: number) => Burden | Promise
 class Turns {
   readonly #buckets: number[] = [];
   #stalls = 0;
+  #ownStalls = 0;
 
-  /** Those between two reports. */
-  add(before: TurnsReport, after: TurnsReport): void {
-    for (const [at, count] of after.histogram.entries()) this.#buckets[at] = (this.#buckets[at] ?? 0) + count - (before.histogram[at] ?? 0);
-    this.#stalls += after.stalls - before.stalls;
+  /** Adds those that a report tells of, or takes them away. */
+  add({ loop_delay, loop_stalls }: Required<FrontEndReport>, sign: 1 | -1): void {
+    for (const [at, count] of loop_delay.histogram.entries()) this.#buckets[at] = (this.#buckets[at] ?? 0) + sign * count;
+    this.#stalls += sign * loop_stalls.count;
+    this.#ownStalls += sign * loop_stalls.own;
   }
 
   /** `belowMs`: all took less, to a factor of two. */
-  get figures(): { count: number; stalls: number; belowMs: number } {
+  get figures(): { count: number; stalls: number; ownStalls: number; belowMs: number } {
     const { count, buckets } = durationsOf(this.#buckets, Infinity);
-    return { count, stalls: this.#stalls, belowMs: 2 ** (buckets.length - 1) / 1000 };
+    return { count, stalls: this.#stalls, ownStalls: this.#ownStalls, belowMs: 2 ** (buckets.length - 1) / 1000 };
   }
 }
 
@@ -133,38 +135,33 @@ async function main(teardowns: (() => Promise<void> | void)[]): Promise<void> {
   const pool = await TestPool.create({ teardown: (action) => void teardowns.push(action) });
   await pool.mount();
   await dd(pool, 'big', bigMiB);
-  const found = new Map(
-    Object.keys(burdens).map((name) => [name, { sample: { readMs: [], createMs: [] }, delay: new Turns(), work: new Turns() }]),
-  );
+  const found = new Map(Object.keys(burdens).map((name) => [name, { sample: { readMs: [], createMs: [] }, loop: new Turns() }]));
   for (let turn = 0; turn < turns; turn++)
     for (const [name, begin] of Object.entries(burdens)) {
       process.stderr.write(`turn ${turn + 1} of ${turns}: ${name}\n`);
-      const { sample, delay, work } = must(found.get(name), 'made above');
+      const { sample, loop } = must(found.get(name), 'made above');
       const burden = await begin(pool, turn);
-      const before = await frontEnd(pool);
+      loop.add(await frontEnd(pool), -1);
       await load(pool, sample, `turn-${name}-${turn}`, TURN_MS, burden.goesOn);
-      const after = await frontEnd(pool);
+      loop.add(await frontEnd(pool), 1);
       await burden.end();
-      delay.add(before.loop_delay, after.loop_delay);
-      work.add(before.loop_work, after.loop_work);
     }
   await pool.unmount();
-  const rows = [...found].map(([under, { sample, delay, work }]) => ({
+  const rows = [...found].map(([under, { sample, loop }]) => ({
     under,
     samples: sample.readMs.length,
     readMs: { p50: percentile(sample.readMs, 0.5), p99: percentile(sample.readMs, 0.99) },
     createMs: { p50: percentile(sample.createMs, 0.5), p99: percentile(sample.createMs, 0.99) },
-    loopDelay: delay.figures,
-    loopWork: work.figures,
+    loop: loop.figures,
   }));
   const print = (cells: readonly (string | number)[]): boolean => process.stdout.write(`| ${cells.join(' | ')} |\n`);
   const ofLoop = ['turns of the event loop', `over ${STALL_MS} ms`, 'by its own work', 'longest, ms'];
   const heads = ['under', 'read 4 KiB, ms: p50', 'p99', 'create 4 KiB, ms: p50', 'p99', 'samples', ...ofLoop];
   print(heads);
   print(heads.map(() => '---'));
-  for (const { under, samples, readMs, createMs, loopDelay, loopWork } of rows) {
+  for (const { under, samples, readMs, createMs, loop } of rows) {
     const times = [readMs.p50, readMs.p99, createMs.p50, createMs.p99].map((ms) => ms.toFixed(2));
-    print([under, ...times, samples, loopDelay.count, loopDelay.stalls, loopWork.stalls, `< ${Math.ceil(loopDelay.belowMs)}`]);
+    print([under, ...times, samples, loop.count, loop.stalls, loop.ownStalls, `< ${Math.ceil(loop.belowMs)}`]);
   }
   const results = values.json ?? join(packageRoot, 'bench-results', 'latency.json');
   await mkdir(dirname(results), { recursive: true });

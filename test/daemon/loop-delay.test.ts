@@ -25,22 +25,21 @@ function workedMs(): number {
   return (Number(fields[11]) + Number(fields[12])) * 10;
 }
 
-t.test('every turn that works for long is a stall of both kinds', async (t) => {
-  const { elapsed, worked } = await measured(() => {
+t.test('every turn that works for long is a stall by its own work', async (t) => {
+  const { stalls, ownStalls, buckets, max } = await measured(() => {
     const end = workedMs() + 2 * LONG_MS;
     while (workedMs() < end);
   });
-  t.ok(elapsed.stalls >= TURNS && worked.stalls >= TURNS, `${elapsed.stalls} and ${worked.stalls}`);
-  t.equal(elapsed.count, worked.count);
-  t.equal(elapsed.buckets.length, 33 - Math.clz32(elapsed.max), 'the longest is in the last bucket');
+  t.ok(stalls >= TURNS && ownStalls >= TURNS, `${stalls} and ${ownStalls}`);
+  t.equal(buckets.length, 33 - Math.clz32(max), 'the longest is in the last bucket');
 });
 
 t.test('a turn that waits is no work', async (t) => {
-  const { elapsed, worked } = await measured(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, LONG_MS));
-  t.ok(elapsed.stalls >= TURNS && worked.stalls < TURNS, `${elapsed.stalls} and ${worked.stalls}`);
+  const { stalls, ownStalls } = await measured(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, LONG_MS));
+  t.ok(stalls >= TURNS && ownStalls < TURNS, `${stalls} and ${ownStalls}`);
 });
 
 t.test('sleep between turns is neither', async (t) => {
-  const { elapsed } = await measured(() => undefined);
-  t.ok(elapsed.count >= TURNS && elapsed.stalls < TURNS, `${elapsed.stalls} of ${elapsed.count}`);
+  const { count, stalls } = await measured(() => undefined);
+  t.ok(count >= TURNS && stalls < TURNS, `${stalls} of ${count}`);
 });
