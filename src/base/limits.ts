@@ -216,6 +216,8 @@ export const QUOTA_MOVE_INODES_MAX = 256;
 export const CHANGE_STEP_BYTES = 256 * KiB;
 /** Extents that one transaction drops, and parts or rows that one background step handles: a millisecond or two of the event loop. */
 export const CHANGE_STEP_ROWS = 256;
+/** Extents that a commit puts before others have their turn: each takes a look at the index, and up to three rows. */
+export const TURN_EXTENTS = 64;
 /** Extents that SEEK_DATA and SEEK_HOLE look at first. */
 export const SEEK_ROWS = 4;
 /** Small pieces of one commit that ride in its transaction, together; more are gathered into blobs first. Who writes across two of them puts what is left of both into it, too. */

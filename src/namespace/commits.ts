@@ -11,7 +11,7 @@ import { assert, must } from '../base/assert.js';
 import { when, type Awaitable } from '../base/awaitable.js';
 import { asOperatingError } from '../base/errors.js';
 import type { Clock } from '../base/clock.js';
-import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS, COMMIT_INLINE_BYTES_MAX, PACK_EXTENT_BYTES_MIN } from '../base/limits.js';
+import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS, COMMIT_INLINE_BYTES_MAX, PACK_EXTENT_BYTES_MIN, TURN_EXTENTS } from '../base/limits.js';
 import type { Extent } from '../index/schema/extent-row.js';
 import { sliceExtent } from '../index/schema/extent-row.js';
 import { changedInode, type InodeRow } from '../index/schema/inode-row.js';
@@ -402,7 +402,7 @@ export class Committer {
       assert(extent !== undefined && step.offset >= extent.offset, 'cursor behind its extent');
       if (done >= CHANGE_STEP_ROWS * 4 || (done > 0 && change.entryBytes > CHANGE_STEP_BYTES)) return;
       // Others have their turn while the transaction stays open: a commit is one of them (I3).
-      if (done > puts && done % CHANGE_STEP_ROWS === 0)
+      if (done > puts && done % TURN_EXTENTS === 0)
         return this.#options.clock.yield().then(() => this.#putExtents(change, node, prepared, step, done));
       // Nothing lies behind the end of a content.
       const end = extent.offset + extent.bytes;

@@ -271,6 +271,9 @@ class LogFileScan {
   }
 }
 
+/** Records that are read and verified at a time: a few milliseconds of the event loop. */
+const READ_RECORDS_MAX = 1024;
+
 /**
  * Reads records `from`, `from` + 1, … of a log, up to `to` and about `bytesMax` (at least one record).
  * @throws OperatingError EIO where a record is not what the table says (damage since it was read).
@@ -280,7 +283,7 @@ export async function readRecords(disk: Disk, table: EntryTable, from: number, t
   const places = [first];
   // One read: as far as the records lie in order in the same file.
   let end = first.offset + first.bytes;
-  for (let position = from + 1; position <= to && table.has(position); position++) {
+  for (let position = from + 1; position <= to && table.has(position) && places.length < READ_RECORDS_MAX; position++) {
     const place = table.place(position);
     if (compareFiles(place.file, first.file) !== 0 || place.offset < end) break;
     if (place.offset + place.bytes - first.offset > bytesMax) break;
