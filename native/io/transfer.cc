@@ -19,16 +19,16 @@ namespace ostraka {
 
 namespace {
 
-// Those of which it is known, and tested, that they keep both routes to one file coherent, and that a sync by any descriptor covers both.
-bool takesBothRoutes(int fd) {
+// As statfs(2) has it; 0 where that fails.
+uint32_t fileSystemOf(int fd) {
   struct statfs found;
-  return fstatfs(fd, &found) == 0 && (found.f_type == EXT4_SUPER_MAGIC || found.f_type == XFS_SUPER_MAGIC);
+  return fstatfs(fd, &found) == 0 ? static_cast<uint32_t>(found.f_type) : 0;
 }
 
 // The very file, whatever has become of its name. For each task anew: that takes microseconds, and one that is kept would double the descriptors of a pool.
 int openDirect(int fd) {
   const int flags = fcntl(fd, F_GETFL);
-  if (flags < 0 || !takesBothRoutes(fd)) return -1;
+  if (flags < 0) return -1;
   return open(("/proc/self/fd/" + std::to_string(fd)).c_str(), (flags & O_ACCMODE) | O_DIRECT | O_CLOEXEC);
 }
 
@@ -56,7 +56,13 @@ bool isRefusal(int64_t result) { return result == -EINVAL || result == -EFAULT |
 
 }  // namespace
 
-Transfer::Transfer(int fd, Route route) : fd_(fd), direct_(route == Route::kDirect ? openDirect(fd) : -1) {}
+Transfer::Transfer(int fd, Route route) : fd_(fd) {
+  if (route != Route::kDirect) return;
+  const uint32_t type = fileSystemOf(fd);
+  btrfs_ = type == BTRFS_SUPER_MAGIC;
+  // Those of which it is known, and tested, that they keep both routes to one file coherent, and that a sync by any descriptor covers both.
+  if (type == EXT4_SUPER_MAGIC || type == XFS_SUPER_MAGIC || btrfs_) direct_ = openDirect(fd);
+}
 
 void Transfer::endDirect() {
   if (direct()) close(std::exchange(direct_, -1));
@@ -64,6 +70,8 @@ void Transfer::endDirect() {
 
 int64_t Transfer::read(int64_t offset, uint8_t* bytes, size_t count) {
   if (direct()) {
+    // btrfs takes no page fault in a direct read, and may then answer from the cache without saying so (btrfs_direct_read; seen with Linux 7.3).
+    for (size_t at = 0; btrfs_ && at < count; at += kDirectAlignBytes) bytes[at] = 0;
     const int64_t got = readFully(direct_, offset, bytes, count);
     if (!isRefusal(got)) return got;
     endDirect();
@@ -72,7 +80,7 @@ int64_t Transfer::read(int64_t offset, uint8_t* bytes, size_t count) {
 }
 
 int64_t Transfer::write(int64_t offset, std::vector<iovec> parts) {
-  if (direct() && std::all_of(parts.begin(), parts.end(), isAligned) && !needsStablePages(fd_)) {
+  if (direct() && std::all_of(parts.begin(), parts.end(), isAligned) && !btrfs_ && !needsStablePages(fd_)) {
     std::vector<iovec> rest = parts;
     const int64_t status = writeAll(direct_, offset, rest);
     if (!isRefusal(status)) return status;

@@ -34,7 +34,9 @@ class Transfer {
   void endDirect();
 
   const int fd_;
-  int direct_;
+  int direct_ = -1;
+  // Is only read directly: it may make checksums or parity of memory as it lies, like a device that needs stable pages.
+  bool btrfs_ = false;
 };
 
 }  // namespace ostraka

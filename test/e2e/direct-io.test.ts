@@ -100,7 +100,9 @@ for (const fileSystem of ['ext4', 'xfs'] as const) {
     const rebuilt = await cachedBytes(pool.disks.slice(1));
     t.ok(rebuilt < long.length / 2, `after which ${rebuilt} are cached`);
   });
+}
 
+for (const fileSystem of ['ext4', 'xfs', 'btrfs'] as const) {
   t.test(`${fileSystem}: scrub finds and mends what has rotted below the page cache`, async (t) => {
     const pool = await TestPool.create(t, { ...DISKS, fileSystem });
     await pool.mount();
