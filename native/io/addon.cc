@@ -246,7 +246,7 @@ napi_value nextDataOf(const Arguments& args, Environment& environment) {
   return onFile(args, environment, [offset](int fd) { return nextData(fd, offset); });
 }
 
-using Allocate = int64_t (*)(int, int64_t, int64_t);
+using Allocate = std::function<int64_t(int, int64_t, int64_t)>;
 
 napi_value allocate(const Arguments& args, Environment& environment, Allocate function) {
   const int64_t offset = args.integer(1, 0, kSafe);
@@ -254,7 +254,10 @@ napi_value allocate(const Arguments& args, Environment& environment, Allocate fu
   return onFile(args, environment, [offset, count, function](int fd) { return function(fd, offset, count); });
 }
 
-napi_value preallocateRange(const Arguments& args, Environment& environment) { return allocate(args, environment, preallocate); }
+napi_value preallocateRange(const Arguments& args, Environment& environment) {
+  const bool mayGrow = args.boolean(3);
+  return allocate(args, environment, [mayGrow](int fd, int64_t offset, int64_t count) { return preallocate(fd, offset, count, mayGrow); });
+}
 
 napi_value punch(const Arguments& args, Environment& environment) { return allocate(args, environment, punchHole); }
 

@@ -372,15 +372,18 @@ int64_t punchHole(int fd, int64_t offset, int64_t count) {
 // btrfs gives back what one call allocated when all of it was punched out, and not before. So it is allocated in pieces, as small as most records are.
 static constexpr int64_t kBtrfsPieceBytes = 32 * 1024;
 
-int64_t preallocate(int fd, int64_t offset, int64_t count) {
-  const int64_t pieceBytes = isOnBtrfs(fd) ? kBtrfsPieceBytes : count;
+int64_t preallocate(int fd, int64_t offset, int64_t count, bool mayGrow) {
+  const bool btrfs = isOnBtrfs(fd);
+  const int64_t pieceBytes = btrfs ? kBtrfsPieceBytes : count;
+  // For each piece btrfs walks through all that lie between the file's end and it (btrfs_cont_expand): two million steps for 64 MiB.
+  const bool grows = btrfs && mayGrow && fileSize(fd) == offset;
   for (int64_t done = 0; done < count; done += pieceBytes) {
-    const int64_t status = allocate(fd, FALLOC_FL_KEEP_SIZE, offset + done, std::min(pieceBytes, count - done));
+    const int64_t status = allocate(fd, grows ? 0 : FALLOC_FL_KEEP_SIZE, offset + done, std::min(pieceBytes, count - done));
     if (status == 0) continue;
     if (status == kUnsupported) return status;
     if (done > 0) punchHole(fd, offset, done);
     // ext4 keeps the part that it found room for, and punches nothing out behind a file's end. Where all in front of it is written, cutting there gives it back.
-    if (fileSize(fd) == offset && ftruncate(fd, offset) != 0) return -errno;
+    if ((grows || fileSize(fd) == offset) && ftruncate(fd, offset) != 0) return -errno;
     return status;
   }
   return 0;

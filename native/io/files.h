@@ -97,7 +97,8 @@ int64_t nextData(int fd, int64_t offset);
 // What the next two return where the file system cannot do it: nothing has changed then.
 inline constexpr int64_t kUnsupported = 1;
 // Space for what will be written there, in a range that has none yet, nor anything behind it. All or nothing, if the file ends at `offset`.
-int64_t preallocate(int fd, int64_t offset, int64_t count);
+// Its size stays, unless `mayGrow` and it is quicker otherwise.
+int64_t preallocate(int fd, int64_t offset, int64_t count, bool mayGrow);
 int64_t punchHole(int fd, int64_t offset, int64_t count);
 
 }  // namespace ostraka

@@ -100,7 +100,7 @@ export interface NativeIo {
   /** lseek(2) with SEEK_DATA, but the file's size where no data follows, and `offset` where the file system cannot tell. */
   nextData(file: FileHandle, offset: number): Promise<number>;
   /** 1: the file system cannot do that. */
-  preallocate(file: FileHandle, offset: number, bytes: number): Promise<Status>;
+  preallocate(file: FileHandle, offset: number, bytes: number, mayGrow: boolean): Promise<Status>;
   /** The same. */
   punch(file: FileHandle, offset: number, bytes: number): Promise<Status>;
   /** The handle is invalid at once; calls in flight finish. */

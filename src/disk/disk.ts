@@ -39,8 +39,11 @@ export interface DiskFile {
   size(): Promise<number>;
   /** The first byte at or behind `offset` that does not lie in a hole, as far as the file system tells; the size where there is none. */
   nextData(offset: number): Promise<number>;
-  /** Allocates without changing the size (fallocate, FALLOC_FL_KEEP_SIZE). False: this file system cannot, and nothing has changed. */
-  preallocate(offset: number, bytes: number): Promise<boolean>;
+  /**
+   * Allocates without changing the size (fallocate, FALLOC_FL_KEEP_SIZE). False: this file system cannot, and nothing has changed.
+   * @param options `mayGrow`: the file may end with the range afterwards, where that is quicker
+   */
+  preallocate(offset: number, bytes: number, options?: { readonly mayGrow: boolean }): Promise<boolean>;
   /** Gives the range's space back (FALLOC_FL_PUNCH_HOLE). False: this file system cannot, and what was there can still be read. */
   punch(offset: number, bytes: number): Promise<boolean>;
   close(): Promise<void>;

@@ -308,8 +308,8 @@ export class NativeFile implements DiskFile {
     return this.#call<number>('seek in', 'readErrors', (file) => this.#io.nextData(file, offset));
   }
 
-  async preallocate(offset: number, bytes: number): Promise<boolean> {
-    return (await this.#call<number>('preallocate', 'writeErrors', (file) => this.#io.preallocate(file, offset, bytes))) === 0;
+  async preallocate(offset: number, bytes: number, { mayGrow = false } = {}): Promise<boolean> {
+    return (await this.#call<number>('preallocate', 'writeErrors', (file) => this.#io.preallocate(file, offset, bytes, mayGrow))) === 0;
   }
 
   async punch(offset: number, bytes: number): Promise<boolean> {

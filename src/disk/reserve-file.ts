@@ -73,7 +73,7 @@ export class ReserveFile {
   async #take(bytes: number): Promise<void> {
     const file = await this.#disk.open(RESERVE_FILE, { create: true, write: true });
     try {
-      this.#impossible = !(await file.preallocate(0, bytes));
+      this.#impossible = !(await file.preallocate(0, bytes, { mayGrow: true }));
     } catch (error) {
       await this.#remove();
       throw error;

@@ -171,11 +171,11 @@ export class Segment {
     const from = this.#allocatedEnd;
     let length = wanted;
     try {
-      this.#allocates = await this.file.preallocate(from, length);
+      this.#allocates = await this.file.preallocate(from, length, { mayGrow: true });
     } catch (thrown) {
       if (asOperatingError(thrown).code !== 'ENOSPC') throw thrown;
       length = this.#end + bytes - from;
-      await this.file.preallocate(from, length);
+      await this.file.preallocate(from, length, { mayGrow: true });
     }
     // The file's size covers what is allocated: space past the end of a file could not be punched out again.
     await this.file.write(from + length - SHARD_ALIGN_BYTES, [zeroBlock]);

@@ -37,7 +37,8 @@ for (const fileSystem of ['ext4', 'btrfs'] as const)
     };
     const before = await usedBytes();
     const file = await disk.open('folder/file', { create: true, write: true });
-    await file.preallocate(0, FILE_BYTES);
+    await file.preallocate(0, FILE_BYTES / 2, { mayGrow: true });
+    await file.preallocate(FILE_BYTES / 2, FILE_BYTES / 2);
     await fill(file, 0, MiB, MiB);
     const full = (await usedBytes()) - before;
     t.ok(full >= FILE_BYTES && full < FILE_BYTES * 1.1, `${full} bytes for ${FILE_BYTES}`);
@@ -47,9 +48,12 @@ for (const fileSystem of ['ext4', 'btrfs'] as const)
     for (let at = 0; at < FILE_BYTES; at += 512 * KiB) await file.punch(at, 256 * KiB);
     const half = (await usedBytes()) - before;
     t.ok(half < FILE_BYTES * 0.6, `${half} bytes when every other record is gone`);
-    await t.rejects(file.preallocate(FILE_BYTES, 512 * MiB), { code: 'ENOSPC' });
-    const refused = (await usedBytes()) - before;
-    t.ok(refused < half + MiB, `${refused} bytes after there was no room for more`);
+    for (const mayGrow of [false, true]) {
+      await t.rejects(file.preallocate(FILE_BYTES, 512 * MiB, { mayGrow }), { code: 'ENOSPC' });
+      const refused = (await usedBytes()) - before;
+      t.ok(refused < half + MiB, `${refused} bytes after there was no room for more`);
+      t.equal(await file.size(), FILE_BYTES, 'and it is no longer');
+    }
     await file.close();
   });
 
