@@ -7,6 +7,8 @@
 #include <new>
 #include <string>
 
+#include "format.h"
+
 static const sqlite3_api_routines* sqlite3_api;
 
 namespace ostraka {
@@ -150,19 +152,40 @@ void verifiedValue(sqlite3_context* context, sqlite3_value** arguments) {
   sqlite3_result_value(context, arguments[3]);
 }
 
+void packRow(sqlite3_context* context, sqlite3_value** arguments) {
+  auto** packed = static_cast<sqlite3_str**>(sqlite3_aggregate_context(context, sizeof(sqlite3_str*)));
+  if (packed == nullptr) throw std::bad_alloc();
+  if (*packed == nullptr) *packed = sqlite3_str_new(sqlite3_context_db_handle(context));
+  for (const std::string_view bytes : {blobOf(arguments[0]), blobOf(arguments[1])}) {
+    uint8_t length[4];
+    putU32(length, static_cast<uint32_t>(bytes.size()));
+    sqlite3_str_append(*packed, reinterpret_cast<const char*>(length), sizeof length);
+    if (!bytes.empty()) sqlite3_str_append(*packed, bytes.data(), static_cast<int>(bytes.size()));
+  }
+}
+
+// SQLite calls it after an error, too.
+void endPacking(sqlite3_context* context) {
+  auto** packed = static_cast<sqlite3_str**>(sqlite3_aggregate_context(context, 0));
+  if (packed == nullptr) return sqlite3_result_null(context);
+  const int status = sqlite3_str_errcode(*packed);
+  const int length = sqlite3_str_length(*packed);
+  char* const bytes = sqlite3_str_finish(*packed);
+  if (status == SQLITE_OK) return sqlite3_result_blob(context, bytes, length, sqlite3_free);
+  sqlite3_free(bytes);
+  sqlite3_result_error_code(context, status);
+}
+
 template <void (*function)(sqlite3_context*, sqlite3_value**)>
-int define(sqlite3* db, const char* name, int argumentCount) {
-  const auto guarded = [](sqlite3_context* context, int, sqlite3_value** arguments) {
-    try {
-      function(context, arguments);
-    } catch (const Failure& failure) {
-      sqlite3_result_error(context, failure.message.c_str(), -1);
-      sqlite3_result_error_code(context, failure.code);
-    } catch (const std::bad_alloc&) {
-      sqlite3_result_error_nomem(context);
-    }
-  };
-  return sqlite3_create_function(db, name, argumentCount, SQLITE_UTF8 | SQLITE_DIRECTONLY, nullptr, guarded, nullptr, nullptr);
+void guarded(sqlite3_context* context, int, sqlite3_value** arguments) {
+  try {
+    function(context, arguments);
+  } catch (const Failure& failure) {
+    sqlite3_result_error(context, failure.message.c_str(), -1);
+    sqlite3_result_error_code(context, failure.code);
+  } catch (const std::bad_alloc&) {
+    sqlite3_result_error_nomem(context);
+  }
 }
 
 }  // namespace
@@ -176,8 +199,12 @@ extern "C" __attribute__((visibility("default"))) int sqlite3_extension_init(sql
   // Connections are opened by several threads, all of one SQLite.
   static std::once_flag once;
   std::call_once(once, [api] { sqlite3_api = api; });
-  const int status = define<writeRows>(db, "write_rows", 2);
-  return status != SQLITE_OK ? status : define<verifiedValue>(db, "verified_value", 4);
+  constexpr int flags = SQLITE_UTF8 | SQLITE_DIRECTONLY;
+  for (const int status : {sqlite3_create_function(db, "write_rows", 2, flags, nullptr, guarded<writeRows>, nullptr, nullptr),
+                           sqlite3_create_function(db, "verified_value", 4, flags, nullptr, guarded<verifiedValue>, nullptr, nullptr),
+                           sqlite3_create_function(db, "packed_rows", 2, flags, nullptr, nullptr, guarded<packRow>, endPacking)})
+    if (status != SQLITE_OK) return status;
+  return SQLITE_OK;
 }
 
 }  // namespace ostraka

@@ -25,6 +25,8 @@ import { pages } from './pages.js';
 
 /** Rows of one read: the largest there are make some megabytes then. */
 const SCAN_ROWS = 64;
+/** Of a chunk, however small they are: it is made within one turn of the event loop. */
+const CHUNK_ROWS_MAX = 1024;
 
 /** Pieces of the stream, one after the other. @param pause called between chunks with the rows so far */
 export async function* exportRows(
@@ -54,7 +56,7 @@ async function* chunksOf(view: Pick<IndexView, 'scan'>): AsyncGenerator<Row[], v
     for (const row of some) {
       rows.push(row);
       bytes += row.key.length + row.value.length;
-      if (bytes < EXPORT_CHUNK_BYTES) continue;
+      if (bytes < EXPORT_CHUNK_BYTES && rows.length < CHUNK_ROWS_MAX) continue;
       yield rows;
       rows = [];
       bytes = 0;

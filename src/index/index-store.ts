@@ -59,7 +59,7 @@ export interface IndexStore {
    * @throws OperatingError EROFS without a majority, EFBIG when the entry would be too large.
    */
   transact<T>(body: (tx: Transaction) => Awaitable<T>, onCommit?: () => void): Awaitable<Committed<T>>;
-  /** Reads of the committed state. */
+  /** Reads of the committed state. Rows may share their memory with others: who keeps bytes of one for long copies them. */
   get(key: Uint8Array): Awaitable<Buffer | undefined>;
   scan(range: Range): Awaitable<Row[]>;
   /**

@@ -8,7 +8,7 @@
 import { Buffer } from 'node:buffer';
 import Database from 'better-sqlite3';
 import { must } from '../base/assert.js';
-import { DecodeError } from '../base/bytes.js';
+import { DecodeError, getU32 } from '../base/bytes.js';
 import {
   INDEX_FREE_BYTES_MIN,
   INDEX_FREE_SHARE,
@@ -20,6 +20,7 @@ import {
 } from '../base/limits.js';
 import { nativeRows } from '../base/native-rows.js';
 import type { LogPoint } from '../quorum/state-machine.js';
+import type { Row } from './index-store.js';
 import { compareKeys } from './keys.js';
 import { CHAIN_BYTES } from './point.js';
 import { DamagedFileError } from './sqlite-error.js';
@@ -59,12 +60,24 @@ interface MetaRow {
   sum: number | null;
 }
 
-type StoredRow = [key: Buffer, value: Buffer];
+type ScanStatement = Database.Statement<[start: Uint8Array, end: Uint8Array, limit: number], Buffer | null>;
 
-/** A row's value. This function and `write_rows` are ours: native/io/rows.h. */
+/** A row's value. This function, `write_rows` and `packed_rows` are ours: native/io/rows.h. */
 const VALUE = 'verified_value(key, position, checksum, value)';
 /** Rows between two signs of progress. */
 const STEP_ROWS = 512;
+
+/** What `packed_rows` made. */
+function unpackRows(packed: Buffer): Row[] {
+  const rows: Row[] = [];
+  for (let at = 0; at < packed.length;) {
+    const keyEnd = at + 4 + getU32(packed, at);
+    const valueEnd = keyEnd + 4 + getU32(packed, keyEnd);
+    rows.push({ key: packed.subarray(at + 4, keyEnd), value: packed.subarray(keyEnd + 4, valueEnd) });
+    at = valueEnd;
+  }
+  return rows;
+}
 
 function configure(db: Database.Database, use: FileUse): void {
   db.loadExtension(nativeRows().path);
@@ -109,7 +122,7 @@ export class SqliteFile {
   readonly #setMeta: Database.Statement<[number, number, Uint8Array, number | null, number | null]>;
   readonly #begin: Database.Statement<[]>;
   readonly #commit: Database.Statement<[]>;
-  readonly #scans = new Map<string, Database.Statement<[Uint8Array, Uint8Array, number], StoredRow>>();
+  readonly #scans = new Map<string, ScanStatement>();
 
   /**
    * Opens the file, or creates it with `createNew`.
@@ -158,22 +171,24 @@ export class SqliteFile {
     return this.#get.get(key);
   }
 
-  /** Rows of a range in order, verified. */
-  scan(start: Uint8Array, end: Uint8Array, limit: number, reverse: boolean): { key: Buffer; value: Buffer }[] {
-    const rows = this.#scanStatement(reverse).all(start, end, limit);
-    return rows.map((row) => ({ key: row[0], value: row[1] }));
+  /** Rows of a range in order, verified. They share one piece of memory: a piece for each key and value costs more than to find them. */
+  scan(start: Uint8Array, end: Uint8Array, limit: number, reverse: boolean): Row[] {
+    const packed = this.#scanStatement(reverse).get(start, end, limit);
+    return packed instanceof Buffer ? unpackRows(packed) : [];
   }
 
-  #scanStatement(reverse: boolean): Database.Statement<[Uint8Array, Uint8Array, number], StoredRow> {
+  #scanStatement(reverse: boolean): ScanStatement {
     const order = reverse ? 'DESC' : 'ASC';
     let statement = this.#scans.get(order);
     if (statement === undefined) {
       statement = this.#db
-        .prepare<[Uint8Array, Uint8Array, number], StoredRow>(
+        .prepare<[Uint8Array, Uint8Array, number], Buffer | null>(
           // A sum: SQLite prepares a statement anew whenever a limit that is a bare parameter is bound, since its plan may depend on it.
-          `SELECT key, ${VALUE} FROM kv WHERE key >= ? AND key < ? ORDER BY key ${order} LIMIT ? + 0`,
+          // An aggregate gets the rows of such a subquery in their order (sqlite.org/optoverview.html, flattening, rule 16).
+          `SELECT packed_rows(key, verified) FROM
+             (SELECT key, ${VALUE} AS verified FROM kv WHERE key >= ? AND key < ? ORDER BY key ${order} LIMIT ? + 0)`,
         )
-        .raw();
+        .pluck();
       this.#scans.set(order, statement);
     }
     return statement;
