@@ -52,7 +52,7 @@ export const BUDGET_SMALL_BYTES_MAX = 64 * KiB;
 export const BUDGET_SMALL_OVERDRAFT_BYTES_MAX = 4 * MiB;
 /** Blobs that are being encoded and written at one time. Each pins its data and 1/2 as much parity (4+2). */
 export const STORES_IN_FLIGHT_MAX = 2;
-/** Blob contents kept for readers: two sequential readers have the blob that they are in, and the next. */
+/** Blob contents kept for readers: four blobs, of which a sequential reader takes up to three. */
 export const READ_CACHE_BYTES_MAX = 32 * MiB;
 /** Open files of a mount. Each takes three quarters of a KiB of V8's heap, which must not burst whoever opens how many. */
 export const OPEN_FILES_MAX = 100_000;

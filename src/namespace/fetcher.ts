@@ -99,7 +99,7 @@ export class Fetcher {
   /** Begins to fetch an extent that a sequential reader will want, unless it is small. False: there is no room. */
   fetchAhead({ blob, blobOffset, bytes }: Extent & { kind: 'blob' }): boolean {
     const unit = pieceAt(blobOffset, { offset: blobOffset, bytes }, this.#units.bytes);
-    if (!this.#worthUnits(bytes) || this.#cache.has(keyOf(blob, unit))) return true;
+    if (!this.#worthUnits(bytes) || this.#cache.refresh(keyOf(blob, unit)) !== undefined) return true;
     const entry = this.#acquire(blob, unit, this.#units);
     if (entry !== undefined) this.#cache.release(entry);
     return entry !== undefined;

@@ -37,7 +37,7 @@ export interface CacheRequest {
   readonly wanted: boolean;
 }
 
-/** What is wanted and was not asked for during so many requests has been given up: two readers ask for each of their units twenty times, or less. */
+/** What is wanted and was not asked for during so many requests has been given up: a reader asks for all of its units with each read. */
 const GIVEN_UP_REQUESTS = 128;
 
 export class ReadCache {
@@ -62,14 +62,21 @@ export class ReadCache {
     return this.#entries.has(key);
   }
 
+  /** Its reader is still on the way to it. undefined: it is not there. */
+  refresh(key: string): CachedRange | undefined {
+    const entry = this.#entries.get(key);
+    if (entry === undefined) return undefined;
+    entry.usedAt = this.#requests;
+    this.#entries.delete(key);
+    this.#entries.set(key, entry);
+    return entry;
+  }
+
   /** The entry of this key, pinned until `release`. undefined: there is no room. */
   acquire(key: string, { pool, bytes, load, wanted }: CacheRequest): CachedRange | undefined {
     this.#requests++;
-    const known = this.#entries.get(key);
+    const known = this.refresh(key);
     if (known !== undefined) {
-      known.usedAt = this.#requests;
-      this.#entries.delete(key);
-      this.#entries.set(key, known);
       known.pins++;
       return known;
     }

@@ -78,6 +78,17 @@ t.test('one reader: everything is read once, in whole blobs, before it is asked 
   await close(pool, readers);
 });
 
+// As on a mount that is not root's, where the kernel reads 128 KiB ahead.
+for (const bytes of [128 * 1024, 64 * 1024])
+  t.test(`what was fetched ahead stays for who comes to it in steps of ${bytes} bytes`, async (t) => {
+    const { pool, readers, reads } = await open(t, 1);
+    let right = true;
+    for (const reader of readers) while (reader.at < FILE_BYTES) right = (await step(pool, reader, bytes)) && right;
+    t.ok(right, 'every byte');
+    t.equal(bytesOf(reads), FILE_BYTES, 'no byte twice');
+    await close(pool, readers);
+  });
+
 t.test('two readers in turn do not make the disks read more', async (t) => {
   const { pool, readers, reads } = await open(t, 2);
   let right = true;
