@@ -281,9 +281,9 @@ const READ_RECORDS_MAX = 1024;
 export async function readRecords(disk: Disk, table: EntryTable, from: number, to: number, bytesMax: number): Promise<LogRecord[]> {
   const first = table.place(from);
   const places = [first];
-  // One read: as far as the records lie in order in the same file.
+  // As far as the records lie in order in the same file.
   let end = first.offset + first.bytes;
-  for (let position = from + 1; position <= to && table.has(position) && places.length < READ_RECORDS_MAX; position++) {
+  for (let position = from + 1; position <= to && table.has(position); position++) {
     const place = table.place(position);
     if (compareFiles(place.file, first.file) !== 0 || place.offset < end) break;
     if (place.offset + place.bytes - first.offset > bytesMax) break;
@@ -292,19 +292,24 @@ export async function readRecords(disk: Disk, table: EntryTable, from: number, t
   }
   const path = voterPath(logName(first.file));
   const file = await disk.open(path);
-  let bytes: Buffer<ArrayBufferLike>;
+  const records: LogRecord[] = [];
   try {
-    bytes = await file.read(first.offset, end - first.offset);
+    while (records.length < places.length) {
+      const some = places.slice(records.length, records.length + READ_RECORDS_MAX);
+      const start = (some[0] ?? first).offset;
+      const bytes = await file.read(start, (places[records.length + some.length]?.offset ?? end) - start);
+      for (const place of some) {
+        const position = from + records.length;
+        const record = decodeRecord(bytes.subarray(place.offset - start, place.offset - start + place.bytes));
+        if (record === undefined || !table.holds(record.point) || record.position !== position)
+          throw asOperatingError(new Error(`log entry ${position} is damaged`), { disk: disk.directory, path });
+        records.push(record);
+      }
+    }
   } finally {
     await closeQuietly(file);
   }
-  return places.map((place, index) => {
-    const at = place.offset - first.offset;
-    const record = decodeRecord(bytes.subarray(at, at + place.bytes));
-    if (record === undefined || !table.holds(record.point) || record.position !== from + index)
-      throw asOperatingError(new Error(`log entry ${from + index} is damaged`), { disk: disk.directory, path });
-    return record;
-  });
+  return records;
 }
 
 /** Nothing depends on a close that fails. */

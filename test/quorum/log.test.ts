@@ -7,7 +7,7 @@ import { acknowledgementsFor } from '../../src/quorum/acknowledgements.js';
 import { journalMemory, memoryJournal } from '../../src/quorum/journal.js';
 import { initialiseVoters } from '../../src/quorum/open.js';
 import type { QuorumLog } from '../../src/quorum/quorum-log.js';
-import { readVoter } from '../../src/quorum/voter-reader.js';
+import { readRecords, readVoter } from '../../src/quorum/voter-reader.js';
 import { MemoryWorking } from './memory-machine.js';
 import { poolId, put, quiet, settle, World } from './world.js';
 
@@ -206,6 +206,24 @@ void t.test('a voter that fails is taken out and reported; the others go on; it 
   world.crash(true, lose);
   await world.open({ missing: [1] });
   t.same(world.working.state.data, ['a', 'b']);
+});
+
+void t.test('thousands of small entries are read back as one batch: a voter that catches up syncs once for them', async (t) => {
+  const world = await World.fresh(1);
+  const { log } = await world.open();
+  const from = log.head.position + 1;
+  const texts = Array.from({ length: 2500 }, (_, number) => `entry ${number}`);
+  for (const [number, text] of texts.entries()) {
+    put(log, text);
+    if (number % 100 === 99) await log.durable(log.head.position);
+  }
+  const { table } = await image(world, 1);
+  const records = await readRecords(world.openDisk(1), table, from, table.lastPosition, Infinity);
+  t.same(
+    records.filter(({ kind }) => kind === 'data').map(({ payload }) => Buffer.from(payload).toString()),
+    texts,
+  );
+  await log.close();
 });
 
 void t.test('without a majority nothing is acknowledged; when voters return everything goes on', async (t) => {
