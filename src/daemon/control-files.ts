@@ -65,6 +65,7 @@ function statsText(report: StatusReport): string {
   if (frontEnd !== null) {
     counters.push(['requests', frontEnd.requests], ['requests_under_way', frontEnd.under_way], ['requests_failed', frontEnd.failures]);
     counters.push(['open_files', frontEnd.open_files], ['loop_delay_p99_us', frontEnd.loop_delay.p99_us]);
+    counters.push(['loop_stalls', frontEnd.loop_stalls?.count ?? 0]);
     for (const { operation, count, failures, p50_us: p50, p99_us: p99 } of frontEnd.operations) {
       const name = operation.toLowerCase();
       counters.push([`${name}_count`, count], [`${name}_failures`, failures], [`${name}_p50_us`, p50], [`${name}_p99_us`, p99]);
