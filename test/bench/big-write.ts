@@ -65,9 +65,9 @@ const middle = (numbers: readonly number[]): number => must(median(numbers), 'a 
 async function draw(ostraka: Ostraka, client: string, root: string, file: string): Promise<void> {
   const why = await lacking('linux-perf', 'perf');
   if (why !== undefined) throw new Error(why);
-  const [pid] = await ostraka.pids();
+  const pids = await ostraka.pids();
   const data = join(root, 'perf.data');
-  const args = ['record', '-q', '-e', 'cpu-clock', '-F', String(SAMPLES_PER_SECOND), '-g', '-p', String(pid), '-o', data];
+  const args = ['record', '-q', '-e', 'cpu-clock', '-F', String(SAMPLES_PER_SECOND), '-g', '-p', pids.join(), '-o', data];
   const perf = spawn('perf', args, { stdio: 'ignore' });
   const ended = new Promise((resolve) => perf.once('close', resolve));
   await sleep(1000);
