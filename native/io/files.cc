@@ -39,10 +39,7 @@ class Descriptor {
   int fd_;
 };
 
-bool isOnBtrfs(int fd) {
-  struct statfs found;
-  return fstatfs(fd, &found) == 0 && found.f_type == BTRFS_SUPER_MAGIC;
-}
+bool isOnBtrfs(int fd) { return fileSystemOf(fd) == BTRFS_SUPER_MAGIC; }
 
 // Files that are made in this directory from now on are written over in place (chattr +C). btrfs writes elsewhere otherwise, and keeps what was there as long as
 // any of its neighbours: an index takes more room with each page that changes, and a log that is written over needs room on a full disk. Its checksums go with
@@ -347,6 +344,11 @@ int64_t dataSync(int fd) {
 int64_t fileSize(int fd) {
   struct stat status;
   return fstat(fd, &status) != 0 ? -errno : static_cast<int64_t>(status.st_size);
+}
+
+uint32_t fileSystemOf(int fd) {
+  struct statfs found;
+  return fstatfs(fd, &found) == 0 ? static_cast<uint32_t>(found.f_type) : 0;
 }
 
 int64_t nextData(int fd, int64_t offset) {

@@ -92,6 +92,8 @@ int64_t readToEnd(const std::string& path);
 // ENOENT where somebody deleted the file meanwhile: nobody will find again what is in it.
 int64_t dataSync(int fd);
 int64_t fileSize(int fd);
+// Its type, as statfs(2) has it; 0 where that fails.
+uint32_t fileSystemOf(int fd);
 // The first byte at or behind `offset` that is not in a hole; the file's end where there is none.
 int64_t nextData(int fd, int64_t offset);
 // What the next two return where the file system cannot do it: nothing has changed then.

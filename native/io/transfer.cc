@@ -5,7 +5,6 @@
 #include <linux/magic.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
-#include <sys/vfs.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -18,12 +17,6 @@
 namespace ostraka {
 
 namespace {
-
-// As statfs(2) has it; 0 where that fails.
-uint32_t fileSystemOf(int fd) {
-  struct statfs found;
-  return fstatfs(fd, &found) == 0 ? static_cast<uint32_t>(found.f_type) : 0;
-}
 
 // The very file, whatever has become of its name. For each task anew: that takes microseconds, and one that is kept would double the descriptors of a pool.
 int openDirect(int fd) {

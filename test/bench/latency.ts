@@ -15,6 +15,7 @@ import type { FrontEndReport } from '../../src/daemon/front-end-report.js';
 import { STALL_MS } from '../../src/daemon/loop-delay.js';
 import { TestPool } from '../support/pool.js';
 import { run } from '../support/run.js';
+import { markdownTable } from './report.js';
 import { load, percentile } from './user.js';
 
 const { values } = parseArgs({ options: { quick: { type: 'boolean', default: false }, json: { type: 'string' } } });
@@ -154,15 +155,13 @@ async function main(teardowns: (() => Promise<void> | void)[]): Promise<void> {
     createMs: { p50: percentile(sample.createMs, 0.5), p99: percentile(sample.createMs, 0.99) },
     loop: loop.figures,
   }));
-  const print = (cells: readonly (string | number)[]): boolean => process.stdout.write(`| ${cells.join(' | ')} |\n`);
   const ofLoop = ['turns of the event loop', `over ${STALL_MS} ms`, 'by its own work', 'longest, ms'];
   const heads = ['under', 'read 4 KiB, ms: p50', 'p99', 'create 4 KiB, ms: p50', 'p99', 'samples', ...ofLoop];
-  print(heads);
-  print(heads.map(() => '---'));
-  for (const { under, samples, readMs, createMs, loop } of rows) {
+  const cells = rows.map(({ under, samples, readMs, createMs, loop }) => {
     const times = [readMs.p50, readMs.p99, createMs.p50, createMs.p99].map((ms) => ms.toFixed(2));
-    print([under, ...times, samples, loop.count, loop.stalls, loop.ownStalls, `< ${Math.ceil(loop.belowMs)}`]);
-  }
+    return [under, ...times, samples, loop.count, loop.stalls, loop.ownStalls, `< ${Math.ceil(loop.belowMs)}`].map(String);
+  });
+  process.stdout.write(markdownTable(heads, cells));
   const results = values.json ?? join(packageRoot, 'bench-results', 'latency.json');
   await mkdir(dirname(results), { recursive: true });
   await writeFile(results, JSON.stringify({ when: new Date().toISOString(), bigMiB, turns, rows }, null, 1) + '\n');
