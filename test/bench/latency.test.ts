@@ -26,7 +26,7 @@ t.test('five burdens', { skip: noRoot }, async (t) => {
     ['nothing else', 'a big write', 'a scrub', 'a heal', 'a collection'],
   );
   for (const { under, samples, readMs, createMs } of rows) {
-    t.match(stdout, new RegExp(`^\\| ${under} \\| `, 'm'));
+    t.match(stdout, new RegExp(`^\\| ${under} +\\| `, 'm'));
     // A heal of so little may be over before the first of them.
     if (samples > 0) t.ok([readMs, createMs].every(({ p50, p99 }) => p50 > 0 && p99 >= p50));
   }
