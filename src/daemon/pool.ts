@@ -47,6 +47,10 @@ const ROOT_INO = 1;
 /** What an empty journal says is not free. */
 const EMPTY_JOURNAL_BYTES = 64;
 
+const SYNC_BLOCKED =
+  'disks went with data that was not synced yet, and nothing that came after it can be made durable. Bring back those that are out. ' +
+  'If that does not help, unmount, and mount the pool anew: what was synced stays, the changes since that data are given up.';
+
 export interface PoolOptions {
   /** What is real in it: this machine (`nativeEnvironment`), or a simulated one. */
   readonly environment: PoolEnvironment;
@@ -111,7 +115,8 @@ export class Pool {
 
   /** Why nothing can be changed, beside the operator's own wish. */
   get readOnlyReason(): string | undefined {
-    return this.log.writable ? this.damage : (this.log.readOnlyReason ?? 'there is no majority of voters');
+    if (!this.log.writable) return this.log.readOnlyReason ?? 'there is no majority of voters';
+    return this.storage.syncBlocked ? SYNC_BLOCKED : this.damage;
   }
 
   /** Stores changed settings in the index and puts those in force that can change now. Returns the others. */

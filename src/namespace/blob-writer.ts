@@ -69,7 +69,7 @@ export class BlobWriter {
       });
     } catch (thrown) {
       asOperatingError(thrown);
-      this.#storage.leave();
+      this.#storage.leave(this.#ledger.locations.expected(blob) === undefined ? undefined : blob);
     }
   }
 }

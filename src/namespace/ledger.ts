@@ -10,7 +10,7 @@ import { LRUCache } from 'lru-cache';
 import { must } from '../base/assert.js';
 import { when, type Awaitable } from '../base/awaitable.js';
 import { DecodeError } from '../base/bytes.js';
-import { asOperatingError } from '../base/errors.js';
+import { asOperatingError, OperatingError } from '../base/errors.js';
 import { INODE_CACHE_MAX, QUOTAS_MAX } from '../base/limits.js';
 import type { Location } from '../base/location.js';
 import type { Committed, IndexStore } from '../index/index-store.js';
@@ -35,6 +35,11 @@ import { Quotas } from './quotas.js';
 export const ABSENT = 'absent';
 
 const NO_COUNTERS: Counters = { inodes: 0, usedBytes: 0, nextIno: 1 };
+
+/** What a change is refused with. */
+export function readOnlyError(code: IndexStore['refusalCode']): OperatingError {
+  return new OperatingError(code, 'the pool is read-only', { hint: 'see `ostraka status` for the reason' });
+}
 
 export class Ledger {
   readonly index: IndexStore;
@@ -104,6 +109,7 @@ export class Ledger {
   /**
    * One transaction: all or nothing. `body` awaits nothing but its change, or a turn for others, and may run again; what it wants done after the commit it hands to
    * `change.afterwards`. Has the turn as in `exclusively`. Without a promise where the turn is free, the body had to wait for nothing, and there is room.
+   * @throws OperatingError as `IndexStore.transact`; EROFS while nothing can become durable (`Storage.syncBlocked`)
    */
   change<T>(body: (change: Change) => Awaitable<T>): Awaitable<Committed<T>> {
     return this.#turns.run(() => this.#changeInTurn(body));
@@ -113,6 +119,7 @@ export class Ledger {
     let last: Change | undefined;
     return this.index.transact(
       (tx) => {
+        if (this.#storage.syncBlocked) throw readOnlyError('EROFS');
         const change = new Change(this, tx);
         last = change;
         return when(body(change), (value) => when(change.finish(), () => value));

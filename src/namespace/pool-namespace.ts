@@ -4,7 +4,7 @@
  */
 import { when, type Awaitable } from '../base/awaitable.js';
 import { DecodeError } from '../base/bytes.js';
-import { asOperatingError, OperatingError } from '../base/errors.js';
+import { asOperatingError } from '../base/errors.js';
 import type { Location } from '../base/location.js';
 import type { Committed } from '../index/index-store.js';
 import type { InodeRow } from '../index/schema/inode-row.js';
@@ -23,7 +23,7 @@ import { Fetcher } from './fetcher.js';
 import { FileClock } from './file-clock.js';
 import { Files } from './files.js';
 import { Inheritance } from './inheritance.js';
-import { Ledger } from './ledger.js';
+import { Ledger, readOnlyError } from './ledger.js';
 import { Manifests } from './manifest.js';
 import { ChunkMemory } from './memory.js';
 import { fileType, isDirectory, opensForWrite, PERMISSION_BITS, S_IFDIR, S_IFREG } from './modes.js';
@@ -191,10 +191,9 @@ export class PoolNamespace implements Namespace {
   }
 
   #checkWritable(): void {
-    const { readOnly, index } = this.#options;
-    if (!readOnly && index.writable) return;
-    const code = readOnly ? 'EROFS' : index.refusalCode;
-    throw new OperatingError(code, 'the pool is read-only', { hint: 'see `ostraka status` for the reason' });
+    const { readOnly, index, storage } = this.#options;
+    if (readOnly || storage.syncBlocked) throw readOnlyError('EROFS');
+    if (!index.writable) throw readOnlyError(index.refusalCode);
   }
 
   /** With `durability=close`, what was committed must be durable before the caller hears of it. */

@@ -3,7 +3,8 @@
  */
 import { assert } from '../base/assert.js';
 import { lastly } from '../base/awaitable.js';
-import { makeBlobId, type DiskNumber, type SegmentId } from '../base/ids.js';
+import { asOperatingError } from '../base/errors.js';
+import { makeBlobId, type BlobId, type DiskNumber, type SegmentId } from '../base/ids.js';
 import {
   BLOB_BYTES_MAX,
   BLOB_SHARDS_MAX,
@@ -88,6 +89,13 @@ class BlobStorage implements Storage {
       freeing: this.#freeing,
     });
     this.#syncer = new Syncer(this.#pool, this.#reader, this.#writer, this.#moves, this.#freeing);
+    options.diskSet.onChange((_, disk) => {
+      if (disk !== undefined && this.syncBlocked && !this.#closed) this.sync().catch(asOperatingError);
+    });
+  }
+
+  get syncBlocked(): boolean {
+    return this.#syncer.blocked;
   }
 
   get storesInFull(): boolean {
@@ -185,8 +193,9 @@ class BlobStorage implements Storage {
     return this.#freeing.leavesRecords;
   }
 
-  leave(): void {
+  leave(blob?: BlobId): void {
     this.#pool.leavesRecords = true;
+    if (blob !== undefined) this.#syncer.leave(blob);
   }
 
   rebuild(location: Location, shards: readonly number[], options?: RebuildOptions): Promise<StoredBlob> {

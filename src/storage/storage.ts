@@ -140,6 +140,11 @@ export interface Storage {
    * @throws EIO while something that was written can neither be synced nor read back; what `onMoved` and `onDiskOut` threw.
    */
   sync(): Promise<boolean>;
+  /**
+   * Something that was written could neither be synced nor read back. Whatever is committed meanwhile cannot become durable, and the next start would give it
+   * up (I4). Each `sync` tries again, and so does the return of a disk.
+   */
+  readonly syncBlocked: boolean;
   /** Are as many disks in as a new blob has shards? If not, it is stored with fewer. */
   readonly storesInFull: boolean;
   /** Bytes written since the last sync began. */
@@ -165,8 +170,8 @@ export interface Storage {
   discard(location: Location): Promise<void>;
   /** Is something left behind that only a later leadership's `scan` finds? */
   readonly leavesRecords: boolean;
-  /** A blob stays behind that no row ever spoke of. */
-  leave(): void;
+  /** Records stay behind that no row ever spoke of. @param blob they are all of this one's: `sync` need not save it */
+  leave(blob?: BlobId): void;
   /**
    * Writes the shards anew, in other places (on other disks where needed), and resolves with the new location; the old one stays valid. What is good
    * where it is is copied, and keeps its place if there is no other; what is missing, bad, or on a disk that is out is made of the others. `missing`

@@ -5,9 +5,9 @@
  *            └─ suspects (sync failed, disk left) ─▶ rebuild each from its blob's other shards, elsewhere ─▶ tell the index (`onMoved`) ─▶ false
  *
  * A shard that cannot be written elsewhere becomes missing in the blob's location, after its disk was declared out. A blob of which fewer than k
- * shards can be read is kept and tried again by each later round; until then `sync` rejects, for what points to it cannot become durable.
+ * shards can be read is kept and tried again by each later round; until then `sync` rejects, for what points to it cannot become durable (`blocked`).
  */
-import { OperatingError, asOperatingError } from '../base/errors.js';
+import { OperatingError, asOperatingError, isErrno } from '../base/errors.js';
 import type { BlobId } from '../base/ids.js';
 import { MOVES_IN_FLIGHT_MAX, SYNC_PATIENCE_FACTOR, SYNC_PATIENCE_MS_MIN } from '../base/limits.js';
 import type { Location } from '../base/location.js';
@@ -41,6 +41,10 @@ export class Syncer {
   #next: Promise<boolean> | undefined;
   /** Their sync failed, and they are not elsewhere yet. Bounded like all unsynced records. */
   readonly #suspects = new Set<SuspectShard>();
+  /** Those of them whose blobs could not be read when it was tried last. */
+  readonly #unreadable = new Set<SuspectShard>();
+  /** Blobs that nothing points to, until a round has seen all of their records. */
+  readonly #left = new Set<BlobId>();
   /** Blobs that are being moved, and those of them that were freed meanwhile. */
   readonly #moving = new Set<BlobId>();
   readonly #freed = new Set<BlobId>();
@@ -58,6 +62,11 @@ export class Syncer {
   /** Nothing was written that is not synced, and nothing is left from earlier rounds. */
   get clean(): boolean {
     return this.#pool.tally.unsyncedBytes === 0 && !this.#running && this.#suspects.size === 0 && this.#untold.length === 0;
+  }
+
+  /** See `Storage.syncBlocked`. */
+  get blocked(): boolean {
+    return this.#unreadable.size > 0;
   }
 
   /** See `Storage.sync`. Callers that come while a round runs share the next one. */
@@ -87,8 +96,24 @@ export class Syncer {
     for (const suspect of this.#suspects) {
       const { blob, shard } = suspect;
       if (blob.location.blob === location.blob && samePlace(placeOf(blob.location, shard), location.shards[shard] ?? MISSING))
-        this.#suspects.delete(suspect);
+        this.#drop(suspect);
     }
+  }
+
+  /** Nothing ever pointed to this blob, and its records stay where they are: they need not be rescued, now or when their sync fails. */
+  leave(blob: BlobId): void {
+    if (this.clean) return;
+    this.#left.add(blob);
+    this.#dropLeft();
+  }
+
+  #dropLeft(): void {
+    for (const suspect of this.#suspects) if (this.#left.has(suspect.blob.location.blob)) this.#drop(suspect);
+  }
+
+  #drop(suspect: SuspectShard): void {
+    this.#suspects.delete(suspect);
+    this.#unreadable.delete(suspect);
   }
 
   /** Did somebody give these up since they were noted? */
@@ -98,7 +123,10 @@ export class Syncer {
 
   async #round(): Promise<boolean> {
     this.writtenBytes = 0;
+    const left = [...this.#left];
     await this.#syncAll();
+    this.#dropLeft();
+    for (const blob of left) this.#left.delete(blob);
     if (this.#suspects.size === 0 && this.#untold.length === 0) return true;
     await this.#tellAgain();
     await this.#moveAll([...this.#suspects]);
@@ -147,6 +175,18 @@ export class Syncer {
     if (first) throw asOperatingError(first.reason);
   }
 
+  async #readBack(location: Location, suspects: readonly SuspectShard[]): Promise<Buffer> {
+    const shards = suspects.map(({ shard }) => shard);
+    try {
+      const data = await this.#reader.content(location, shards, 'quiet');
+      for (const suspect of suspects) this.#unreadable.delete(suspect);
+      return data;
+    } catch (error) {
+      if (isErrno(error, 'EIO')) for (const suspect of suspects) if (this.#suspects.has(suspect)) this.#unreadable.add(suspect);
+      throw error;
+    }
+  }
+
   /** Writes a blob's suspect shards elsewhere. Whatever throws, the suspects or the news of them stay for the next round. */
   async #move(blob: LiveBlob, suspects: readonly SuspectShard[]): Promise<void> {
     if (this.#forgot(blob.location.blob, suspects)) return;
@@ -154,7 +194,7 @@ export class Syncer {
     const shards = suspects.map(({ shard }) => shard);
     this.#moving.add(old.blob);
     try {
-      const data = await this.#reader.content(old, shards, 'quiet');
+      const data = await this.#readBack(old, suspects);
       // I2: the disks whose sync failed are out of the index before a shard is left out because of them.
       const location = { ...old, shards: old.shards.map((place, shard) => (shards.includes(shard) ? MISSING : place)) };
       const { stripeIo } = this.#pool.options;
@@ -165,14 +205,14 @@ export class Syncer {
       if (this.#forgot(old.blob, suspects)) return;
       const error = asOperatingError(thrown);
       throw new OperatingError(error.code, `blob ${old.blob} cannot be made durable: ${error.message}`, {
-        hint: 'Data that was written but never synced cannot be read back: bring missing disks back.',
+        hint: 'Data that was written but never synced cannot be read back: bring missing disks back, or mount the pool anew, which gives it up.',
         cause: thrown,
       });
     } finally {
       this.#moving.delete(old.blob);
     }
     const forgotten = this.#forgot(old.blob, suspects);
-    for (const suspect of suspects) this.#suspects.delete(suspect);
+    for (const suspect of suspects) this.#drop(suspect);
     // Freed while it was moved: nobody will ask for the shards that were just written.
     if (forgotten) return this.#freeing.discard(replacedShards(blob.location, old));
     const now: StoredBlob = { location: blob.location, missing: missingShards(blob.location) };

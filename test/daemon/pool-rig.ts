@@ -9,6 +9,7 @@ import type { Folders } from '../../src/daemon/folders.js';
 import type { Log } from '../../src/daemon/logger.js';
 import { openPool, type Pool } from '../../src/daemon/pool.js';
 import { readDefinition } from '../../src/daemon/pool-definition.js';
+import { forgetJournals } from '../support/janitor.js';
 import type { Teardown } from '../support/pool.js';
 
 export const caller = { uid: 0, gid: 0, pid: 1 };
@@ -28,6 +29,7 @@ export class PoolRig {
     const rig = new PoolRig(await mkdtemp(join(tmpdir(), 'ostraka-pool-')));
     t.teardown(async () => {
       for (const pool of rig.#open) await pool.close().catch(() => undefined);
+      await forgetJournals(rig.folders.config);
       await rm(rig.root, { recursive: true, force: true });
     });
     const directories = rig.disks(disks);

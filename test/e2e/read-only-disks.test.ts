@@ -7,7 +7,7 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
-import { sleep, TestPool, until } from '../support/pool.js';
+import { exists, sleep, TestPool, until } from '../support/pool.js';
 import { run } from '../support/run.js';
 import { differences, digests, smallTree } from '../support/tree.js';
 
@@ -62,7 +62,9 @@ t.test('disks that turn read-only while the pool is in use', async (t) => {
   const offline = async (): Promise<string[]> =>
     (await pool.status()).disks.filter(({ state }) => state === 'offline').map(({ path }) => path);
   await pool.mount();
-  await run('cp', ['-a', smallTree, pool.at('tree')]);
+  // Too little for a pack, which would be written some time after the sync: with unsynced records lost it is `daemon/lost-unsynced.test.ts`.
+  await writeFile(pool.at('small'), randomBytes(1000));
+  for (let number = 0; number < 20; number++) await writeFile(pool.at(`medium${number}`), randomBytes(MiB / 4));
   await writeFile(pool.at('big'), randomBytes(9 * MiB));
   await pool.ostraka(['sync', pool.name]);
   const want = await digests(pool.mountpoint);
@@ -83,9 +85,11 @@ t.test('disks that turn read-only while the pool is in use', async (t) => {
 
   for (const disk of all) await run('umount', ['-l', must(pool.disks[disk], 'a disk')]);
   await until('the disks are let go', async () => (await offline()).length === all.length);
+  // Until then a mount gets the file system that failed.
+  for (const loop of pool.loops) await until('its file system has ended', async () => !(await exists(`/sys/fs/ext4/${basename(loop)}`)));
   for (const disk of all) await pool.mountDisk(disk);
   await until('it can be written', () => writeFile(pool.at('new'), 'written', { flush: true }).then(() => true));
-  t.same(await offline(), []);
+  await until('all disks are in', async () => (await offline()).length === 0);
   await pool.remount();
   t.equal(await readFile(pool.at('new'), 'utf8'), 'written');
   t.same(

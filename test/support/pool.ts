@@ -303,12 +303,14 @@ export function sleep(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
 
-/** Polls until `condition` holds; throws after `limitMs`. */
+/** Polls until `condition` holds; throws after `limitMs`, with what it threw last. */
 export async function until(what: string, condition: () => Promise<boolean>, limitMs = 30_000, everyMs = 100): Promise<void> {
   const end = performance.now() + limitMs;
   for (;;) {
-    if (await condition().catch(() => false)) return;
-    if (performance.now() > end) throw new Error(`did not come true within ${limitMs} ms: ${what}`);
+    const outcome = await condition().catch(String);
+    if (outcome === true) return;
+    if (performance.now() > end)
+      throw new Error(`did not come true within ${limitMs} ms: ${what}${outcome === false ? '' : ` (${outcome})`}`);
     await sleep(everyMs);
   }
 }
