@@ -155,7 +155,7 @@ function emptiedDisks(pool: Pool, counted: CountedContents | undefined): Readonl
 
 /** @param missed disks that are out, without those that nothing needs */
 function health({ diskSet, storage }: Pool, missed: readonly DiskReport[], endangered: number): PoolHealth {
-  if (storage.syncBlocked || missed.filter(({ role }) => role === 'data').length > diskSet.membership.m) return 'failing';
+  if (storage.syncFailure !== undefined || missed.filter(({ role }) => role === 'data').length > diskSet.membership.m) return 'failing';
   if (endangered > 0) return 'endangered';
   return missed.length > 0 || diskSet.members().some(({ readOnly }) => readOnly) ? 'degraded' : 'good';
 }
@@ -192,6 +192,8 @@ function messages(
   else if (wanted) found.push('The pool was mounted read-only.');
   else if (pool.log.epoch > EPOCH_WARNED)
     found.push(`The pool can be opened ${EPOCH_MAX - pool.log.epoch} times more, then only be read: copy its files to a new one in time.`);
+  const { syncFailure } = pool.storage;
+  if (syncFailure !== undefined) found.push(`No change becomes durable: ${syncFailure.message}.`);
   if (tooManyFiles === true)
     found.push('So many files are open that the mount would end with its daemon, and "ostraka restart" is refused, until fewer are.');
   if (endsBecause !== undefined)

@@ -16,7 +16,7 @@ export type PoolState = 'mounted' | 'read-only' | 'unmounted' | 'dead';
 
 /**
  * good: every disk is there, or holds nothing any more; degraded: some are not, or can only be read, data has less protection; endangered: some blobs have
- * fewer shards than they should; failing: more disks are out than the code has parity, or went with data that was not synced; unknown: not mounted.
+ * fewer shards than they should; failing: more disks are out than the code has parity, or data can neither be synced nor written elsewhere; unknown: not mounted.
  */
 export type PoolHealth = 'good' | 'degraded' | 'endangered' | 'failing' | 'unknown';
 

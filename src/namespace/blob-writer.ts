@@ -4,7 +4,7 @@ import { STORES_IN_FLIGHT_MAX } from '../base/limits.js';
 import { Slots } from '../base/slots.js';
 import type { Storage, StoredBlob } from '../storage/storage.js';
 import type { BufferPool } from '../base/buffers.js';
-import type { Ledger } from './ledger.js';
+import { readOnlyError, type Ledger } from './ledger.js';
 import type { Space } from './space.js';
 
 export class BlobWriter {
@@ -22,7 +22,7 @@ export class BlobWriter {
     this.#buffers = buffers;
   }
 
-  /** Stores `data`, which must not change until then. @param streamed as in `Storage.store` @throws OperatingError ENOSPC, EIO. */
+  /** Stores `data`, which must not change until then. @param streamed as in `Storage.store` @throws OperatingError ENOSPC, EIO, EROFS. */
   store(data: Uint8Array, streamed = false): Promise<StoredBlob> {
     return this.#slots.run(() => this.#store(data, streamed));
   }
@@ -45,6 +45,8 @@ export class BlobWriter {
   }
 
   async #store(data: Uint8Array, streamed: boolean): Promise<StoredBlob> {
+    // No row could name it, and the packer would leave one behind with each try.
+    if (this.#storage.syncBlocked) throw readOnlyError('EROFS');
     const stored = await this.#stored(data, streamed);
     this.#ledger.locations.expect(stored);
     this.#space.stored(data.length);

@@ -3,7 +3,7 @@
  */
 import { assert } from '../base/assert.js';
 import { lastly } from '../base/awaitable.js';
-import { asOperatingError } from '../base/errors.js';
+import type { OperatingError } from '../base/errors.js';
 import { makeBlobId, type BlobId, type DiskNumber, type SegmentId } from '../base/ids.js';
 import {
   BLOB_BYTES_MAX,
@@ -89,9 +89,10 @@ class BlobStorage implements Storage {
       freeing: this.#freeing,
     });
     this.#syncer = new Syncer(this.#pool, this.#reader, this.#writer, this.#moves, this.#freeing);
-    options.diskSet.onChange((_, disk) => {
-      if (disk !== undefined && this.syncBlocked && !this.#closed) this.sync().catch(asOperatingError);
-    });
+  }
+
+  get syncFailure(): OperatingError | undefined {
+    return this.#syncer.failure;
   }
 
   get syncBlocked(): boolean {

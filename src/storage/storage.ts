@@ -140,9 +140,11 @@ export interface Storage {
    * @throws EIO while something that was written can neither be synced nor read back; what `onMoved` and `onDiskOut` threw.
    */
   sync(): Promise<boolean>;
+  /** Why records whose sync failed could not be written elsewhere, as long as they wait for that: nothing becomes durable meanwhile. */
+  readonly syncFailure: OperatingError | undefined;
   /**
    * Something that was written could neither be synced nor read back. Whatever is committed meanwhile cannot become durable, and the next start would give it
-   * up (I4). Each `sync` tries again, and so does the return of a disk.
+   * up (I4). Each `sync` tries again.
    */
   readonly syncBlocked: boolean;
   /** Are as many disks in as a new blob has shards? If not, it is stored with fewer. */

@@ -43,6 +43,7 @@ export class Syncer {
   readonly #suspects = new Set<SuspectShard>();
   /** Those of them whose blobs could not be read when it was tried last. */
   readonly #unreadable = new Set<SuspectShard>();
+  #failure: OperatingError | undefined;
   /** Blobs that nothing points to, until a round has seen all of their records. */
   readonly #left = new Set<BlobId>();
   /** Blobs that are being moved, and those of them that were freed meanwhile. */
@@ -64,6 +65,11 @@ export class Syncer {
     return this.#pool.tally.unsyncedBytes === 0 && !this.#running && this.#suspects.size === 0 && this.#untold.length === 0;
   }
 
+  /** See `Storage.syncFailure`. */
+  get failure(): OperatingError | undefined {
+    return this.#failure;
+  }
+
   /** See `Storage.syncBlocked`. */
   get blocked(): boolean {
     return this.#unreadable.size > 0;
@@ -77,9 +83,11 @@ export class Syncer {
   }
 
   async #afterRunning(): Promise<boolean> {
-    while (this.#running) await this.#running.catch(() => undefined);
+    // What those rounds move comes into the index after the caller asked, too.
+    let unmoved = true;
+    while (this.#running) if (!(await this.#running.catch(() => false))) unmoved = false;
     this.#next = undefined;
-    return this.#start();
+    return (await this.#start()) && unmoved;
   }
 
   #start(): Promise<boolean> {
@@ -114,6 +122,7 @@ export class Syncer {
   #drop(suspect: SuspectShard): void {
     this.#suspects.delete(suspect);
     this.#unreadable.delete(suspect);
+    if (this.#suspects.size === 0) this.#failure = undefined;
   }
 
   /** Did somebody give these up since they were noted? */
@@ -172,7 +181,10 @@ export class Syncer {
     const moves = [...byBlob].map(([blob, shards]) => this.#slots.run(() => this.#move(blob, shards)));
     const failures = (await Promise.allSettled(moves)).filter((result) => result.status === 'rejected');
     const first = failures[0];
-    if (first) throw asOperatingError(first.reason);
+    if (first === undefined) return;
+    const error = asOperatingError(first.reason);
+    if (this.#suspects.size > 0) this.#failure = error;
+    throw error;
   }
 
   async #readBack(location: Location, suspects: readonly SuspectShard[]): Promise<Buffer> {

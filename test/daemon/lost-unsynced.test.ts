@@ -17,11 +17,10 @@ const content = randomBytes(MiB);
 const small = Buffer.from('rides in the log');
 const report = (pool: Pool) => reportPool({ pool, name: 'p', mountpoint: '/m', readOnly: false });
 
-/** With a durable file in segments of the first epoch. The commit interval is longer than the test's patience. */
+/** With a durable file in segments of the first epoch. */
 async function begin(t: Test): Promise<{ rig: PoolRig; pool: Pool }> {
   const rig = await PoolRig.create(t);
   const first = await rig.open();
-  await first.changeSettings({ commitIntervalMs: 60_000 });
   await writeFile(first, 'durable', content);
   await rig.close(first);
   return { rig, pool: await rig.open() };
@@ -55,8 +54,10 @@ async function plugIn(pool: Pool, disks: readonly string[]): Promise<void> {
 t.test('they come back without the records', async (t) => {
   const { rig, pool } = await begin(t);
   const { namespace } = pool;
+  // So that what is written to the open file stays in memory.
+  await pool.changeSettings({ commitIntervalMs: 60_000 });
   const { attributes, handle } = await namespace.create(1, 'open', 0o644, O_RDWR, caller);
-  await namespace.write(attributes.ino, handle, 0, small, caller);
+  await namespace.write(attributes.ino, handle, 0, content, caller);
   const release = holdSyncs(pool);
   await writeFile(pool, 'lost', content);
   await unplug(pool, rig.disks());
@@ -66,7 +67,12 @@ t.test('they come back without the records', async (t) => {
   await t.rejects(pool.index.durable(), { code: 'EIO' });
   await t.rejects(writeFile(pool, 'later', small), { code: 'EROFS' }, 'what the next start would give up is not taken');
   await t.rejects(async () => namespace.flush(attributes.ino, handle), { code: 'EROFS' }, 'nor of a file that was open');
-  t.match(await report(pool), { state: 'read-only', health: 'failing', messages: [/not synced yet.*mount the pool anew/] });
+  t.equal(pool.storage.unsyncedBytes, 0, 'and no space goes to it');
+  t.match(await report(pool), {
+    state: 'read-only',
+    health: 'failing',
+    messages: [/not synced yet.*mount the pool anew/, /^No change becomes durable: blob/],
+  });
   t.ok((await readFile(pool, 'durable')).equals(content));
   await t.rejects(rig.close(pool), { code: 'EIO' });
 
@@ -82,7 +88,7 @@ t.test('they come back with them', async (t) => {
   const { rig, pool } = await begin(t);
   const release = holdSyncs(pool);
   await writeFile(pool, 'kept', content);
-  // A majority of the voters stays, so no flush comes of their return.
+  // A majority of the voters stays.
   const disks = rig.disks().slice(3);
   await unplug(pool, disks);
   release();
@@ -91,6 +97,8 @@ t.test('they come back with them', async (t) => {
   await plugIn(pool, disks);
   await until('it takes changes', async () => pool.readOnlyReason === undefined);
   await writeFile(pool, 'later', small);
+  await pool.index.durable();
+  t.equal(pool.storage.syncFailure, undefined);
   await rig.close(pool);
   const again = await rig.open();
   t.ok((await readFile(again, 'kept')).equals(content));

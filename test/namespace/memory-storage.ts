@@ -21,6 +21,7 @@ export class MemoryStorage implements Storage {
   readonly blobBytesMax: number;
   readonly smallBytesMax: number;
   readonly unsyncedBytes = 0;
+  readonly syncFailure = undefined;
   readonly syncBlocked = false;
   /** Disks are known to be out. */
   lacking = false;

@@ -203,6 +203,19 @@ void t.test('a sync without space, and no other disk: the same disk takes the sh
   t.ok((await rig.get(now)).equals(data), 'the moved shard counts');
 });
 
+void t.test('syncs without space, and none elsewhere: that is known until there is some', async (t) => {
+  const rig = await simulatedRig(shape);
+  const { shards } = await rig.put(rig.content(90_000));
+  for (const { disk } of shards)
+    for (const call of ['sync', 'write'] as const) rig.backend.medium(disk).failNext(call, 'ENOSPC', 1, 'segments/');
+  t.equal(await codeOf(rig.storage.sync()), 'EIO');
+  t.match(rig.storage.syncFailure?.message, /only 0 shards of a blob could be written/);
+  t.equal(rig.storage.syncBlocked, false, 'nothing is lost');
+  await rig.storage.capacity(true);
+  await rig.syncAll();
+  t.equal(rig.storage.syncFailure, undefined);
+});
+
 void t.test('syncs that overlap: each covers what was written before it was asked', async (t) => {
   const rig = await simulatedRig(shape);
   const blobs: Location[] = [];
@@ -217,6 +230,17 @@ void t.test('syncs that overlap: each covers what was written before it was aske
   await powerCut(rig, nothing);
   for (const blob of blobs) t.equal(await codeOf(rig.get(blob)), 'resolved');
 });
+
+void t.test(
+  'who asks during a round that moves shards is told to ask again: the index hears of that behind what they want durable',
+  async (t) => {
+    const rig = await simulatedRig({ ...shape, disks: 7 });
+    const { shards } = await rig.put(rig.content(90_000));
+    rig.backend.medium(must(shards[1], 'shard').disk).failNext('sync', 'EIO', 1, 'segments/');
+    t.same(await Promise.all([rig.storage.sync(), rig.storage.sync()]), [false, false]);
+    t.equal(await rig.storage.sync(), true);
+  },
+);
 
 interface Model {
   readonly data: Map<BlobId, Uint8Array>;
