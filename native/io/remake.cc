@@ -14,30 +14,41 @@ class RemakeJob::SourceTask : public Task {
   SourceTask(std::shared_ptr<RemakeJob> job, size_t index) : Task(job), job_(*job), index_(index) {}
 
   int run(Scratch& scratch) override {
+    if (scratch.get() == nullptr) return ENOMEM;
+    const int fd = job_.records_[index_].file->fd;
+    Transfer wished(fd, job_.shape_.shardBytes >= kDirectBytesMin ? Route::kDirect : Route::kCached);
+    const int error = read(wished, scratch.get());
+    if (error == 0 || !wished.direct()) return error;
+    // The page cache may have the last good copy.
+    Transfer cached(fd, Route::kCached);
+    return read(cached, scratch.get());
+  }
+
+  void finished(int error) override { job_.sourceDone(index_, error); }
+
+ private:
+  int read(Transfer& transfer, uint8_t* header) const {
     const Record& record = job_.records_[index_];
     const size_t shardBytes = job_.shape_.shardBytes;
-    uint8_t* const header = scratch.get();
-    if (header == nullptr) return ENOMEM;
     uint8_t* const bytes = job_.sources_[index_].get();
-    const int fd = record.file->fd;
+    // Out of the page cache in pieces that the processor's cache still has when they are verified.
+    const size_t chunkBytes = transfer.direct() ? shardBytes : kChunkBytes;
     const auto recordBytes = static_cast<off_t>(kHeaderBytes + shardBytes);
-    if (shardBytes > kChunkBytes) posix_fadvise(fd, record.offset, recordBytes, POSIX_FADV_WILLNEED);
-    int64_t got = readFully(fd, record.offset, header, kHeaderBytes);
+    if (shardBytes > chunkBytes) posix_fadvise(record.file->fd, record.offset, recordBytes, POSIX_FADV_WILLNEED);
+    int64_t got = transfer.read(record.offset, header, kHeaderBytes);
     if (got != static_cast<int64_t>(kHeaderBytes)) return got < 0 ? static_cast<int>(-got) : ENODATA;
     if (!headerMatches(header, record.prefix.data())) return EBADMSG;
-    // In pieces that the processor's cache still has when they are verified.
-    for (size_t at = 0; at < shardBytes; at += kChunkBytes) {
-      const size_t count = std::min(kChunkBytes, shardBytes - at);
-      got = readFully(fd, record.offset + static_cast<int64_t>(kHeaderBytes + at), bytes + at, count);
+    for (size_t at = 0; at < shardBytes; at += chunkBytes) {
+      const size_t count = std::min(chunkBytes, shardBytes - at);
+      got = transfer.read(record.offset + static_cast<int64_t>(kHeaderBytes + at), bytes + at, count);
       if (got != static_cast<int64_t>(count)) return got < 0 ? static_cast<int>(-got) : ENODATA;
       if (!framesMatch(header, bytes + at, at, count, record.seed)) return EBADMSG;
     }
     return 0;
   }
 
-  void finished(int error) override { job_.sourceDone(index_, error); }
-
- private:
+  // Smaller records are left to the kernel, which reads their neighbours ahead.
+  static constexpr size_t kDirectBytesMin = 1024 * 1024;
   static constexpr size_t kChunkBytes = 256 * 1024;
   RemakeJob& job_;
   const size_t index_;
