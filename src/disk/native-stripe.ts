@@ -5,15 +5,20 @@
 import { constants } from 'node:os';
 import { assert, must } from '../base/assert.js';
 import { OperatingError } from '../base/errors.js';
-import { BLOB_SHARDS_MAX, MiB, RECORD_PREFIX_BYTES } from '../base/limits.js';
+import { BLOB_SHARDS_MAX, FUSE_IO_BYTES_MAX, RECORD_PREFIX_BYTES } from '../base/limits.js';
 import { nativeIo, RECORD_COLUMNS, type NativeIo } from '../base/native-io.js';
 import { NativeFile } from './native-disk.js';
 import { nativeError } from './native-error.js';
 import type { DiskFile } from './disk.js';
 import type { Patience, Remade, ShardFailure, ShardRecord, StoreWatch, Stretch, StripeGeometry, StripeIo } from './stripe.js';
 
-/** Reads of more than this go past the page cache: more than a request of the kernel's, so these are what is read ahead. */
-export const CACHED_READ_BYTES_MAX = 2 * MiB;
+/**
+ * Does a read go past the page cache? What is read ahead does, which is more than a request of the kernel's. So does one request of the full size, of a reader for whom
+ * there was no room to read ahead; unless data has to be rebuilt, from shards that its next requests want again.
+ */
+function readsDirectly({ k }: StripeGeometry, records: readonly ShardRecord[], bytes: number): boolean {
+  return bytes > FUSE_IO_BYTES_MAX || (bytes === FUSE_IO_BYTES_MAX && records.filter(({ shard }) => shard < k).length === k);
+}
 
 /** The records that a native call takes part in, packed, and those that could not even be tried. */
 interface Packed {
@@ -146,7 +151,7 @@ export class NativeStripeIo implements StripeIo {
     out: Uint8Array,
     patience?: Patience,
   ): Promise<ShardFailure[]> {
-    return this.#fetch(geometry, records, offset, out, patience, out.length > CACHED_READ_BYTES_MAX);
+    return this.#fetch(geometry, records, offset, out, patience, readsDirectly(geometry, records, out.length));
   }
 
   #fetch(

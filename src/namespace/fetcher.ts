@@ -106,7 +106,7 @@ export class Fetcher {
   }
 
   #worthUnits(bytes: number): boolean {
-    return bytes > this.#units.bytes / 4;
+    return bytes > this.#units.bytes / 8;
   }
 
   #acquire(blob: BlobId, range: BlobRange, pool: BufferPool): ReturnType<ReadCache['acquire']> {

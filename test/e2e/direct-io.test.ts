@@ -6,12 +6,12 @@ import t from 'tap';
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { open, readdir, readFile, writeFile } from 'node:fs/promises';
+import { mkdir, open, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Uuid } from '../../src/base/ids.js';
 import { MiB, RECORD_PREFIX_BYTES } from '../../src/base/limits.js';
 import { openNativeDisk } from '../../src/disk/native-disk.js';
-import { CACHED_READ_BYTES_MAX, NativeStripeIo } from '../../src/disk/native-stripe.js';
+import { NativeStripeIo } from '../../src/disk/native-stripe.js';
 import { DIRECT_WRITE_OFFSET_MIN } from '../../src/namespace/uploads.js';
 import { TestPool, until } from '../support/pool.js';
 import { run } from '../support/run.js';
@@ -99,6 +99,15 @@ for (const fileSystem of ['ext4', 'xfs'] as const) {
     t.ok((await readFile(pool.at('long'))).equals(long), 'and without a disk');
     const rebuilt = await cachedBytes(pool.disks.slice(1));
     t.ok(rebuilt < long.length / 2, `after which ${rebuilt} are cached`);
+    const spare = join(pool.root, 'spare');
+    await mkdir(spare);
+    await pool.ostraka(['disk', 'replace', pool.name, '1', spare, '--force', '--watch'], { limitMs: 300_000 });
+    const healed = await cachedBytes(pool.disks.slice(1));
+    t.ok(healed < long.length / 2, `and after a heal ${healed}`);
+    await pool.unmount();
+    await pool.pullDisk(1);
+    await pool.mount();
+    t.ok((await readFile(pool.at('long'))).equals(long), 'what that made is right');
   });
 }
 
@@ -125,7 +134,7 @@ t.test('what the disks have lost is read from the page cache, as long as that ha
   t.teardown(() => disk.close());
   const file = await disk.open('segment', { create: true, write: true });
   const io = new NativeStripeIo();
-  const data = randomBytes(2 * CACHED_READ_BYTES_MAX);
+  const data = randomBytes(4 * MiB);
   const geometry = { k: 1, m: 0, shardBytes: data.length };
   const records = [{ shard: 0, file, offset: 0, prefix: randomBytes(RECORD_PREFIX_BYTES), seed: 1 }];
   await io.store(geometry, data, records);
@@ -139,4 +148,9 @@ t.test('what the disks have lost is read from the page cache, as long as that ha
   const out = Buffer.alloc(data.length);
   t.match(await io.fetch(geometry, records, 0, out), [{ shard: 0, error: { code: 'EBADMSG' } }], 'which a read says, too');
   t.ok(out.equals(data));
+  const errorsOf = async (bytes: number): Promise<number> => (await io.fetch(geometry, records, 0, out.subarray(0, bytes))).length;
+  t.same([await errorsOf(MiB), await errorsOf(MiB / 2)], [1, 0], 'a full request asks the disk, a smaller one the cache');
+  const copies = records.map((record) => ({ ...record, offset: 2 * data.length }));
+  t.same(await io.remake(geometry, records, copies), { sources: [], targets: [], enough: true }, 'heal copies it from there');
+  t.same(await io.verify(geometry, copies), []);
 });

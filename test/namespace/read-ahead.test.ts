@@ -26,7 +26,7 @@ interface Reader {
 }
 
 /** A pool with blobs of the usual size, whose storage notes what is read of it, and so many files. */
-async function open(test: Test, files: number): Promise<{ pool: Pool; readers: Reader[]; reads: Read[] }> {
+async function open(test: Test, files: number, bytes = FILE_BYTES): Promise<{ pool: Pool; readers: Reader[]; reads: Read[] }> {
   const reads: Read[] = [];
   const inner = new MemoryStorage(8 * MiB, 128 * 1024);
   const storage = over<MemoryStorage>(inner, {
@@ -38,7 +38,7 @@ async function open(test: Test, files: number): Promise<{ pool: Pool; readers: R
   const pool = await openPool(test, { storage, settings: { uploadBytesMax: UPLOAD_BYTES_MAX, readCacheBytesMax: READ_CACHE_BYTES_MAX } });
   const readers: Reader[] = [];
   for (let n = 0; n < files; n++) {
-    const content = pattern(FILE_BYTES, n + 1);
+    const content = pattern(bytes, n + 1);
     const ino = await writeFile(pool.namespace, ROOT, `file ${n}`, content);
     readers.push({ ino, handle: await pool.namespace.open(ino, O_RDONLY, root), content, at: 0 });
   }
@@ -75,6 +75,14 @@ t.test('one reader: everything is read once, in whole blobs, before it is asked 
   while (reader.at < FILE_BYTES) right = (await step(pool, reader, 700_000)) && right;
   t.ok(right, 'every byte');
   t.equal(bytesOf(reads), FILE_BYTES, 'no byte twice');
+  await close(pool, readers);
+});
+
+t.test('files of little more than a request are one read each', async (t) => {
+  const bytes = 1.5 * MiB;
+  const { pool, readers, reads } = await open(t, 6, bytes);
+  for (const reader of readers) while (reader.at < bytes) t.ok(await step(pool, reader, MiB / 2));
+  t.same(reads, Array(6).fill({ offset: 0, bytes }));
   await close(pool, readers);
 });
 
