@@ -36,10 +36,10 @@ interface BlobRange {
 
 /** What a reader knows of its next wishes. */
 export interface FetchHint {
-  /** All of this range of the blob will be wanted. */
-  readonly whole: BlobRange | undefined;
-  /** Bytes of the extent, which may be one of many in its blob. */
-  readonly packed?: number;
+  /** The extent that it reads in, which may be one of many in its blob. */
+  readonly extent: BlobRange | undefined;
+  /** All of that will be wanted. */
+  readonly sequential: boolean;
 }
 
 /** Replies kept for reuse; more than ever are under way at one time would be waste. */
@@ -81,14 +81,14 @@ export class Fetcher {
 
   /** At once where the cache has it. Rejects, and does not throw, with BlobGone and OperatingError EIO. */
   fetch(blob: BlobId, offset: number, bytes: number, hint: FetchHint): Awaitable<Fetched> {
-    const { whole } = hint;
-    const units =
-      whole !== undefined && this.#worthUnits(whole.bytes) ? this.#cached(blob, { offset, bytes }, whole, this.#units) : undefined;
+    const { extent, sequential } = hint;
+    const byUnit = extent !== undefined && this.#worthUnits(extent.bytes) && (sequential || this.#hasUnit(blob, extent));
+    const units = byUnit ? this.#cached(blob, { offset, bytes }, extent, this.#units) : undefined;
     return when(units, (cached) => cached ?? this.#fetchSmall(blob, offset, bytes, hint));
   }
 
   #fetchSmall(blob: BlobId, offset: number, bytes: number, hint: FetchHint): Awaitable<Fetched> {
-    if (hint.packed !== undefined && hint.packed < this.#granules.bytes) {
+    if (hint.extent !== undefined && hint.extent.bytes < this.#granules.bytes) {
       if (this.#recentPacks.get(blob))
         return when(this.#fromPack(blob, offset, bytes), (cached) => cached ?? this.#range(blob, offset, bytes));
       this.#recentPacks.set(blob, true);
@@ -103,6 +103,10 @@ export class Fetcher {
     const entry = this.#acquire(blob, unit, this.#units);
     if (entry !== undefined) this.#cache.release(entry);
     return entry !== undefined;
+  }
+
+  #hasUnit(blob: BlobId, extent: BlobRange): boolean {
+    return this.#units.taken > 0 && this.#cache.has(keyOf(blob, extent));
   }
 
   #worthUnits(bytes: number): boolean {

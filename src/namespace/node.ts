@@ -32,7 +32,7 @@ export interface OpenFile {
   lost: OperatingError | undefined;
   /** Where a sequential reader goes on. */
   expectedOffset: number;
-  /** How many of its last reads were each near where the one before ended. */
+  /** How many of its last reads were each near where the one before ended; after many, a few elsewhere only count it down. */
   nearReads: number;
 }
 

@@ -52,6 +52,8 @@ const TRIES_MAX = 64;
 const SEQUENTIAL_START_BYTES = 64 * KiB;
 /** After so many near each other a reader is taken to want what follows; in a small file, one that jumps about is near by chance. */
 const ONWARDS_READS = 4;
+/** So many reads elsewhere do not end that: what the kernel left out of its read-ahead while it was congested, it asks for megabytes later. */
+const STRAY_READS = 4;
 
 export class Reader {
   readonly #ledger: Ledger;
@@ -70,7 +72,7 @@ export class Reader {
   read(file: OpenFile, offset: number, bytes: number): Awaitable<ReadResult> {
     const { node } = file;
     const sequential = this.#noteAccess(file, offset, bytes);
-    const steady = file.nearReads > ONWARDS_READS;
+    const steady = sequential && file.nearReads > ONWARDS_READS;
     const onwards = steady || (sequential && offset === 0);
     return this.#try({ node, offset, bytes, sequential, onwards, steady }, 0);
   }
@@ -103,6 +105,10 @@ export class Reader {
 
   #noteAccess(file: OpenFile, offset: number, bytes: number): boolean {
     const near = Math.abs(offset - file.expectedOffset) <= READ_SEQUENTIAL_SLACK_BYTES;
+    if (!near && file.nearReads > ONWARDS_READS) {
+      file.nearReads = Math.min(file.nearReads, ONWARDS_READS + STRAY_READS) - 1;
+      return false;
+    }
     const sequential = near && (file.nearReads > 0 || (offset === 0 && bytes >= SEQUENTIAL_START_BYTES));
     file.nearReads = near ? file.nearReads + 1 : 0;
     file.expectedOffset = near ? Math.max(file.expectedOffset, offset + bytes) : offset + bytes;
@@ -224,6 +230,5 @@ function chunkPiece(chunk: Chunk, start: number, stop: number): Piece {
 }
 
 function hintOf(extent: Extent | undefined, sequential: boolean): FetchHint {
-  if (extent?.kind !== 'blob') return { whole: undefined };
-  return { whole: sequential ? { offset: extent.blobOffset, bytes: extent.bytes } : undefined, packed: extent.bytes };
+  return { extent: extent?.kind === 'blob' ? { offset: extent.blobOffset, bytes: extent.bytes } : undefined, sequential };
 }

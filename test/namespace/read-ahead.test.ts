@@ -97,6 +97,28 @@ for (const bytes of [128 * 1024, 64 * 1024])
     await close(pool, readers);
   });
 
+t.test('pages that the kernel asks for late neither end the reading ahead nor are read again', async (t) => {
+  const { pool, readers, reads } = await open(t, 1);
+  const reader = must(readers[0], 'there is one');
+  while (reader.at < 8 * MiB) t.ok(await step(pool, reader));
+  while (reader.at < FILE_BYTES) {
+    t.ok(await step(pool, { ...reader, at: reader.at - 5 * MiB }, 4096));
+    t.ok(await step(pool, reader));
+  }
+  t.same(reads, Array(5).fill({ offset: 0, bytes: 8 * MiB }));
+  await close(pool, readers);
+});
+
+t.test('a reader that goes on somewhere else is followed', async (t) => {
+  const { pool, readers, reads } = await open(t, 1, 2 * FILE_BYTES);
+  const reader = must(readers[0], 'there is one');
+  while (reader.at < FILE_BYTES / 2) t.ok(await step(pool, reader));
+  reader.at = 49 * MiB;
+  while (reader.at < 60 * MiB) t.ok(await step(pool, reader));
+  t.equal(reads.filter(({ bytes }) => bytes === 8 * MiB).length, 6, 'five where it was, and one ahead of it in the room that is left');
+  await close(pool, readers);
+});
+
 t.test('two readers in turn do not make the disks read more', async (t) => {
   const { pool, readers, reads } = await open(t, 2);
   let right = true;
