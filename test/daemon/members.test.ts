@@ -19,6 +19,7 @@ import { measureDisks } from '../../src/durability/survey.js';
 import type { Member, Membership } from '../../src/disk/membership.js';
 import { openNativeDirectory } from '../../src/disk/native-disk.js';
 import { promiseName, voterPath } from '../../src/quorum/voter-format.js';
+import { forgetJournals } from '../support/janitor.js';
 import { sleep, until, type Teardown } from '../support/pool.js';
 import { readFile, writeFile } from './pool-rig.js';
 
@@ -36,6 +37,7 @@ class Rig {
     const rig = new Rig(await mkdtemp(join(tmpdir(), 'ostraka-members-')));
     t.teardown(async () => {
       await rig.close().catch(() => undefined);
+      await forgetJournals(rig.folders.config);
       await rm(rig.root, { recursive: true, force: true });
     });
     for (let number = 1; number <= disks; number++) await mkdir(rig.disk(number));
