@@ -18,8 +18,9 @@ class RemakeJob::SourceTask : public Task {
     const int fd = job_.records_[index_].file->fd;
     Transfer wished(fd, job_.shape_.shardBytes >= kDirectBytesMin ? Route::kDirect : Route::kCached);
     const int error = read(wished, scratch.get());
-    if (error == 0 || !wished.direct()) return error;
-    // The page cache may have the last good copy.
+    const bool copied = job_.records_[index_].shard == job_.records_.back().shard && !job_.made_.empty();
+    if (error == 0 || !wished.direct() || !copied) return error;
+    // The page cache may have the last good copy. Of a record that stays where it is the damage has to be told instead (I8).
     Transfer cached(fd, Route::kCached);
     return read(cached, scratch.get());
   }

@@ -112,7 +112,7 @@ class FetchJob : public StripeJob {
  public:
   // What one rebuild holds of each of k shards.
   static constexpr size_t kWindowBytes = 512 * 1024;
-  // Past the page cache nothing is read ahead of a window; and such fetches are few, and mostly have the other data shards in `out`.
+  // Past the page cache nothing is read ahead of a window; and such fetches that rebuild are few, and mostly have the other data shards in `out`.
   static constexpr size_t kDirectWindowBytes = BounceBuffer::kBytes - kHeaderBytes;
 
   FetchJob(std::shared_ptr<Core> core, std::shared_ptr<Queue> codec, const Shape& shape, std::vector<Record> records, size_t offset,

@@ -155,7 +155,8 @@ function emptiedDisks(pool: Pool, counted: CountedContents | undefined): Readonl
 
 /** @param missed disks that are out, without those that nothing needs */
 function health({ diskSet, storage }: Pool, missed: readonly DiskReport[], endangered: number): PoolHealth {
-  if (storage.syncFailure !== undefined || missed.filter(({ role }) => role === 'data').length > diskSet.membership.m) return 'failing';
+  if (storage.syncBlocked || storage.syncFailure !== undefined) return 'failing';
+  if (missed.filter(({ role }) => role === 'data').length > diskSet.membership.m) return 'failing';
   if (endangered > 0) return 'endangered';
   return missed.length > 0 || diskSet.members().some(({ readOnly }) => readOnly) ? 'degraded' : 'good';
 }

@@ -13,8 +13,8 @@ import type { DiskFile } from './disk.js';
 import type { Patience, Remade, ShardFailure, ShardRecord, StoreWatch, Stretch, StripeGeometry, StripeIo } from './stripe.js';
 
 /**
- * Does a read go past the page cache? What is read ahead does, which is more than a request of the kernel's. So does one request of the full size, of a reader for whom
- * there was no room to read ahead; unless data has to be rebuilt, from shards that its next requests want again.
+ * Does a read go past the page cache? What is read ahead does, which is more than a request of the kernel's. So does one request of the full size, as of a reader for whom
+ * there was no room to read ahead; unless a data shard is absent: what that is rebuilt from, the next requests want again.
  */
 function readsDirectly({ k }: StripeGeometry, records: readonly ShardRecord[], bytes: number): boolean {
   return bytes > FUSE_IO_BYTES_MAX || (bytes === FUSE_IO_BYTES_MAX && records.filter(({ shard }) => shard < k).length === k);

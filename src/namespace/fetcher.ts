@@ -34,12 +34,14 @@ interface BlobRange {
   readonly bytes: number;
 }
 
+/** sequential: all of the extent will be wanted; stray: of a sequential reader, out of its order. */
+export type Access = 'sequential' | 'stray' | 'random';
+
 /** What a reader knows of its next wishes. */
 export interface FetchHint {
   /** The extent that it reads in, which may be one of many in its blob. */
   readonly extent: BlobRange | undefined;
-  /** All of that will be wanted. */
-  readonly sequential: boolean;
+  readonly access: Access;
 }
 
 /** Replies kept for reuse; more than ever are under way at one time would be waste. */
@@ -81,8 +83,8 @@ export class Fetcher {
 
   /** At once where the cache has it. Rejects, and does not throw, with BlobGone and OperatingError EIO. */
   fetch(blob: BlobId, offset: number, bytes: number, hint: FetchHint): Awaitable<Fetched> {
-    const { extent, sequential } = hint;
-    const byUnit = extent !== undefined && this.#worthUnits(extent.bytes) && (sequential || this.#hasUnit(blob, extent));
+    const { extent, access } = hint;
+    const byUnit = extent !== undefined && this.#takesUnit(blob, extent, access);
     const units = byUnit ? this.#cached(blob, { offset, bytes }, extent, this.#units) : undefined;
     return when(units, (cached) => cached ?? this.#fetchSmall(blob, offset, bytes, hint));
   }
@@ -105,8 +107,10 @@ export class Fetcher {
     return entry !== undefined;
   }
 
-  #hasUnit(blob: BlobId, extent: BlobRange): boolean {
-    return this.#units.taken > 0 && this.#cache.has(keyOf(blob, extent));
+  /** Never who jumps about: that would keep units from going which their readers have given up. */
+  #takesUnit(blob: BlobId, extent: BlobRange, access: Access): boolean {
+    if (access === 'random' || !this.#worthUnits(extent.bytes)) return false;
+    return access === 'sequential' || this.#cache.has(keyOf(blob, extent));
   }
 
   #worthUnits(bytes: number): boolean {

@@ -8,7 +8,7 @@ import { asOperatingError, OperatingError } from '../base/errors.js';
 import type { BlobId } from '../base/ids.js';
 import { FUSE_IO_BYTES_MAX, KiB, READ_AHEAD_EXTENTS, READ_SEQUENTIAL_SLACK_BYTES } from '../base/limits.js';
 import type { Extent } from '../index/schema/extent-row.js';
-import type { Fetched, Fetcher, FetchHint } from './fetcher.js';
+import type { Access, Fetched, Fetcher, FetchHint } from './fetcher.js';
 import { BlobGone } from './fetcher.js';
 import type { Ledger } from './ledger.js';
 import type { Manifests } from './manifest.js';
@@ -36,7 +36,7 @@ interface Wish {
   readonly node: Node;
   readonly offset: number;
   readonly bytes: number;
-  readonly sequential: boolean;
+  readonly access: Access;
   /** The reader goes on from where it was. */
   readonly onwards: boolean;
   /** It has done so for a while: it is not one who only looks at the head of a file. */
@@ -71,10 +71,11 @@ export class Reader {
   /** @throws OperatingError EIO when fewer than k shards of something are good. */
   read(file: OpenFile, offset: number, bytes: number): Awaitable<ReadResult> {
     const { node } = file;
-    const sequential = this.#noteAccess(file, offset, bytes);
+    const access = this.#noteAccess(file, offset, bytes);
+    const sequential = access === 'sequential';
     const steady = sequential && file.nearReads > ONWARDS_READS;
     const onwards = steady || (sequential && offset === 0);
-    return this.#try({ node, offset, bytes, sequential, onwards, steady }, 0);
+    return this.#try({ node, offset, bytes, access, onwards, steady }, 0);
   }
 
   #try(wish: Wish, tries: number): Awaitable<ReadResult> {
@@ -85,7 +86,7 @@ export class Reader {
     const planned = tries < OPTIMISTIC_TRIES ? this.#plan(wish) : this.#ledger.exclusively(() => this.#plan(wish));
     return when(planned, (pieces) => {
       if (pieces === undefined) return this.#try(wish, tries + 1);
-      const fetched = wish.steady ? this.#fetchOnwards(pieces, wish) : this.#fetch(pieces, wish.sequential);
+      const fetched = wish.steady ? this.#fetchOnwards(pieces, wish) : this.#fetch(pieces, wish.access);
       if (!(fetched instanceof Promise)) return fetched;
       return fetched.catch((error: unknown) => {
         if (!(error instanceof BlobGone)) throw error;
@@ -96,23 +97,23 @@ export class Reader {
 
   #fetchOnwards(pieces: readonly Piece[], { node, offset, bytes }: Wish): Awaitable<ReadResult> {
     return lastly(
-      () => this.#fetch(pieces, true),
+      () => this.#fetch(pieces, 'sequential'),
       () => {
         this.#readAhead(node, offset + bytes);
       },
     );
   }
 
-  #noteAccess(file: OpenFile, offset: number, bytes: number): boolean {
+  #noteAccess(file: OpenFile, offset: number, bytes: number): Access {
     const near = Math.abs(offset - file.expectedOffset) <= READ_SEQUENTIAL_SLACK_BYTES;
     if (!near && file.nearReads > ONWARDS_READS) {
       file.nearReads = Math.min(file.nearReads, ONWARDS_READS + STRAY_READS) - 1;
-      return false;
+      return 'stray';
     }
     const sequential = near && (file.nearReads > 0 || (offset === 0 && bytes >= SEQUENTIAL_START_BYTES));
     file.nearReads = near ? file.nearReads + 1 : 0;
     file.expectedOffset = near ? Math.max(file.expectedOffset, offset + bytes) : offset + bytes;
-    return sequential;
+    return sequential ? 'sequential' : 'random';
   }
 
   /** Pieces of the range, blobs pinned; undefined when a commit came in between. */
@@ -160,14 +161,14 @@ export class Reader {
   }
 
   /** Fetches what is in blobs and unpins them. */
-  #fetch(pieces: readonly Piece[], sequential: boolean): Awaitable<ReadResult> {
+  #fetch(pieces: readonly Piece[], access: Access): Awaitable<ReadResult> {
     const [first] = pieces;
     if (first === undefined) return EMPTY;
-    return pieces.length === 1 ? this.#fetchPiece(first, sequential) : this.#fetchPieces(pieces, sequential);
+    return pieces.length === 1 ? this.#fetchPiece(first, access) : this.#fetchPieces(pieces, access);
   }
 
-  async #fetchPieces(pieces: readonly Piece[], sequential: boolean): Promise<ReadResult> {
-    const results = await Promise.allSettled(pieces.map(async (piece) => this.#fetchPiece(piece, sequential)));
+  async #fetchPieces(pieces: readonly Piece[], access: Access): Promise<ReadResult> {
+    const results = await Promise.allSettled(pieces.map(async (piece) => this.#fetchPiece(piece, access)));
     const fetched: Fetched[] = [];
     let failure: Error | undefined;
     for (const result of results) {
@@ -184,10 +185,10 @@ export class Reader {
     return { pieces: fetched.flatMap((one) => one.pieces), release };
   }
 
-  #fetchPiece(piece: Piece, sequential: boolean): Awaitable<Fetched> {
+  #fetchPiece(piece: Piece, access: Access): Awaitable<Fetched> {
     if (piece instanceof Uint8Array) return { pieces: [piece], release: () => undefined };
     return lastly(
-      () => this.#fetcher.fetch(piece.blob, piece.blobOffset, piece.bytes, hintOf(piece.extent, sequential)),
+      () => this.#fetcher.fetch(piece.blob, piece.blobOffset, piece.bytes, hintOf(piece.extent, access)),
       () => {
         this.#pins.unpin(piece.blob);
       },
@@ -229,6 +230,6 @@ function chunkPiece(chunk: Chunk, start: number, stop: number): Piece {
   return { blob: chunk.stored.location.blob, blobOffset: skip, bytes: stop - start, extent: undefined };
 }
 
-function hintOf(extent: Extent | undefined, sequential: boolean): FetchHint {
-  return { extent: extent?.kind === 'blob' ? { offset: extent.blobOffset, bytes: extent.bytes } : undefined, sequential };
+function hintOf(extent: Extent | undefined, access: Access): FetchHint {
+  return { extent: extent?.kind === 'blob' ? { offset: extent.blobOffset, bytes: extent.bytes } : undefined, access };
 }

@@ -136,7 +136,7 @@ export interface Storage {
   /** Are at least k shards there and good? For recovery. */
   verify(location: Location): Promise<boolean>;
   /**
-   * Makes everything written so far durable. Resolves false when a sync failed and shards were moved (via `onMoved`), so ask again.
+   * Makes everything written so far durable. Resolves false when a sync failed and shards may have been moved since it was asked (via `onMoved`), so ask again.
    * @throws EIO while something that was written can neither be synced nor read back; what `onMoved` and `onDiskOut` threw.
    */
   sync(): Promise<boolean>;

@@ -151,6 +151,8 @@ t.test('what the disks have lost is read from the page cache, as long as that ha
   const errorsOf = async (bytes: number): Promise<number> => (await io.fetch(geometry, records, 0, out.subarray(0, bytes))).length;
   t.same([await errorsOf(MiB), await errorsOf(MiB / 2)], [1, 0], 'a full request asks the disk, a smaller one the cache');
   const copies = records.map((record) => ({ ...record, offset: 2 * data.length }));
+  const parity = copies.map((record) => ({ ...record, shard: 1 }));
+  t.match(await io.remake({ ...geometry, m: 1 }, records, parity), { sources: [{ shard: 0 }] }, 'who makes others of it is told');
   t.same(await io.remake(geometry, records, copies), { sources: [], targets: [], enough: true }, 'heal copies it from there');
   t.same(await io.verify(geometry, copies), []);
 });

@@ -109,13 +109,15 @@ t.test('pages that the kernel asks for late neither end the reading ahead nor ar
   await close(pool, readers);
 });
 
-t.test('a reader that goes on somewhere else is followed', async (t) => {
+t.test('a reader that goes back for good is followed', async (t) => {
   const { pool, readers, reads } = await open(t, 1, 2 * FILE_BYTES);
   const reader = must(readers[0], 'there is one');
-  while (reader.at < FILE_BYTES / 2) t.ok(await step(pool, reader));
-  reader.at = 49 * MiB;
-  while (reader.at < 60 * MiB) t.ok(await step(pool, reader));
-  t.equal(reads.filter(({ bytes }) => bytes === 8 * MiB).length, 6, 'five where it was, and one ahead of it in the room that is left');
+  while (reader.at < 2 * FILE_BYTES) t.ok(await step(pool, reader));
+  reader.at = 0;
+  while (reader.at < 8 * MiB) t.ok(await step(pool, reader));
+  reads.length = 0;
+  while (reader.at < 12 * MiB) t.ok(await step(pool, reader));
+  t.same(reads, Array(3).fill({ offset: 0, bytes: 8 * MiB }));
   await close(pool, readers);
 });
 
