@@ -201,6 +201,8 @@ export class TestPool {
     await sleep(500);
     await run('umount', ['-l', this.disks[i] ?? '']);
     await run('losetup', ['-d', this.loops[i] ?? '']);
+    // Its number may be another test's by the time that this one cleans up.
+    this.loops[i] = '';
   }
 
   /** Runs `ostraka ARGS --json` and returns what it prints. */
@@ -291,7 +293,7 @@ export class TestPool {
     await run('umount', ['-l', this.mountpoint], mayFail);
     for (const [i, device] of this.loops.entries()) {
       await run('umount', ['-l', this.disks[i] ?? ''], mayFail);
-      await run('losetup', ['-d', device], mayFail);
+      if (device !== '') await run('losetup', ['-d', device], mayFail);
     }
     await forgetJournals(join(this.root, 'config'));
     if (this.#memory !== undefined) await rm(this.#memory, { recursive: true, force: true });
