@@ -19,6 +19,7 @@ import { JOB_SAVE_INTERVAL_MS } from '../base/limits.js';
 import { JobEnded, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../durability/job.js';
 import { Progress, type Job, type JobRun } from '../durability/progress.js';
 import type { IndexStore } from '../index/index-store.js';
+import { readOnlyError } from '../namespace/ledger.js';
 import { JobStore } from './job-store.js';
 import { JobTurns } from './job-turns.js';
 import type { Log } from './logger.js';
@@ -110,8 +111,7 @@ export class JobRunner {
   async start(name: string, options: JobOptions = {}): Promise<void> {
     const kind = this.#kind(name);
     kind.check?.(options);
-    if (kind.readsOnly !== true && !this.#mayWrite)
-      throw new OperatingError('EROFS', 'the pool is read-only', { hint: 'see `ostraka status` for the reason' });
+    if (kind.readsOnly !== true && !this.#mayWrite) throw readOnlyError('EROFS');
     let run = this.#runs.get(name);
     // One that is being cancelled takes nothing over any more.
     while (run !== undefined && (run.finished || run.ending === 'cancel')) {
@@ -202,8 +202,7 @@ export class JobRunner {
 
   #kind(name: string): JobKind {
     const kind = this.#kinds.get(name);
-    if (kind === undefined && !this.#mayWrite)
-      throw new OperatingError('EROFS', 'the pool is read-only', { hint: 'see `ostraka status` for the reason' });
+    if (kind === undefined && !this.#mayWrite) throw readOnlyError('EROFS');
     if (kind === undefined) throw new OperatingError('EINVAL', `there is no job called "${name}" here`);
     return kind;
   }

@@ -27,11 +27,13 @@ async function begin(t: Test): Promise<{ rig: PoolRig; pool: Pool }> {
 }
 
 /** Records count as unsynced until this is called, whoever asks for a flush meanwhile: services do, at any time. */
-function holdSyncs({ storage }: Pool): () => void {
+function holdSyncs(t: Test, { storage }: Pool): () => void {
   const sync = storage.sync.bind(storage);
   let release = (): void => undefined;
   const released = new Promise<void>((resolve) => (release = resolve));
   storage.sync = () => released.then(sync);
+  // Or a test that fails before could not close its pool.
+  t.teardown(release);
   return release;
 }
 
@@ -58,7 +60,9 @@ t.test('they come back without the records', async (t) => {
   await pool.changeSettings({ commitIntervalMs: 60_000 });
   const { attributes, handle } = await namespace.create(1, 'open', 0o644, O_RDWR, caller);
   await namespace.write(attributes.ino, handle, 0, content, caller);
-  const release = holdSyncs(pool);
+  const little = await namespace.create(1, 'little', 0o644, O_RDWR, caller);
+  await namespace.write(little.attributes.ino, little.handle, 0, small, caller);
+  const release = holdSyncs(t, pool);
   await writeFile(pool, 'lost', content);
   await unplug(pool, rig.disks());
   await loseNewSegments(pool, rig.disks());
@@ -67,6 +71,7 @@ t.test('they come back without the records', async (t) => {
   await t.rejects(pool.index.durable(), { code: 'EIO' });
   await t.rejects(writeFile(pool, 'later', small), { code: 'EROFS' }, 'what the next start would give up is not taken');
   await t.rejects(async () => namespace.flush(attributes.ino, handle), { code: 'EROFS' }, 'nor of a file that was open');
+  await t.rejects(async () => namespace.flush(little.attributes.ino, little.handle), { code: 'EROFS' }, 'nor what needs no blob');
   t.equal(pool.storage.unsyncedBytes, 0, 'and no space goes to it');
   t.match(await report(pool), {
     state: 'read-only',
@@ -86,7 +91,7 @@ t.test('they come back without the records', async (t) => {
 
 t.test('they come back with them', async (t) => {
   const { rig, pool } = await begin(t);
-  const release = holdSyncs(pool);
+  const release = holdSyncs(t, pool);
   await writeFile(pool, 'kept', content);
   // A majority of the voters stays.
   const disks = rig.disks().slice(3);
@@ -109,7 +114,7 @@ t.test('the records are of a commit that was refused', async (t) => {
   const { rig, pool } = await begin(t);
   const { storage } = pool;
   const store = storage.store.bind(storage);
-  const release = holdSyncs(pool);
+  const release = holdSyncs(t, pool);
   storage.store = async (data) => {
     storage.store = store;
     const stored = await store(data);
