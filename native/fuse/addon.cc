@@ -138,7 +138,7 @@ napi_value throwError(napi_env env, const char* message) {
   return nullptr;
 }
 
-// open(fd, requestBytesMax, batchRequests, batchBytes, outboxBytes, spinMicroseconds, turnMicroseconds, busy | null, onBatch, onGone)
+// open(fd, requestBytesMax, batchRequests, batchBytes, outboxBytes, spinMicroseconds, turnMicroseconds, lingerMicroseconds, busy | null, onBatch, onGone)
 // -> { handle, memory: ArrayBuffer, outboxStart }
 napi_value Open(napi_env env, napi_callback_info info) {
   const Arguments arguments(env, info);
@@ -146,7 +146,7 @@ napi_value Open(napi_env env, napi_callback_info info) {
   binding->env = env;
   binding->descriptor = std::make_shared<Descriptor>(static_cast<int>(arguments.number(0)));
   const DeviceSizes sizes = {arguments.number(1), arguments.number(2), arguments.number(3), arguments.number(4)};
-  const Timing timing = {arguments.number(5), arguments.number(6)};
+  const Timing timing = {arguments.number(5), arguments.number(6), arguments.number(7)};
   std::unique_ptr<Device> device = Device::create(binding->descriptor, sizes);
   if (!device) return throwError(env, "no memory for the channel, or not a descriptor");
   const std::shared_ptr<Region> region = device->region();
@@ -154,19 +154,19 @@ napi_value Open(napi_env env, napi_callback_info info) {
 
   const int32_t* busy = nullptr;
   napi_valuetype type;
-  napi_typeof(env, arguments.values[7], &type);
+  napi_typeof(env, arguments.values[8], &type);
   if (type == napi_object) {
     size_t words = 0;
     void* data = nullptr;
-    napi_get_typedarray_info(env, arguments.values[7], nullptr, &words, &data, nullptr, nullptr);
+    napi_get_typedarray_info(env, arguments.values[8], nullptr, &words, &data, nullptr, nullptr);
     if (words > 0) busy = static_cast<const int32_t*>(data);
-    napi_create_reference(env, arguments.values[7], 1, &binding->busy);
+    napi_create_reference(env, arguments.values[8], 1, &binding->busy);
   }
   napi_value name;
   napi_create_string_utf8(env, "ostraka.fuse", NAPI_AUTO_LENGTH, &name);
   napi_async_init(env, nullptr, name, &binding->context);
-  napi_create_reference(env, arguments.values[8], 1, &binding->onBatch);
-  napi_create_reference(env, arguments.values[9], 1, &binding->onGone);
+  napi_create_reference(env, arguments.values[9], 1, &binding->onBatch);
+  napi_create_reference(env, arguments.values[10], 1, &binding->onGone);
 
   uv_loop_t* loop = nullptr;
   napi_get_uv_event_loop(env, &loop);
@@ -197,7 +197,9 @@ napi_value Open(napi_env env, napi_callback_info info) {
 // flush(handle): writes the outbox now.
 napi_value Flush(napi_env env, napi_callback_info info) {
   const BindingHolder binding = bindingOf(Arguments(env, info));
-  if (binding->channel != nullptr) binding->channel->device().flush();
+  if (binding->channel == nullptr) return nullptr;
+  binding->channel->device().flush();
+  binding->channel->replied();
   return nullptr;
 }
 
@@ -217,6 +219,7 @@ napi_value Reply(napi_env env, napi_callback_info info) {
   }
   const uint64_t unique = arguments.number(1) | static_cast<uint64_t>(arguments.number(2)) << 32;
   binding->channel->device().reply(unique, pieces.data(), count);
+  binding->channel->replied();
   return nullptr;
 }
 

@@ -1,6 +1,8 @@
 #include "channel.h"
 
-#include <algorithm>
+#include <poll.h>
+#include <sched.h>
+
 #include <utility>
 
 namespace ostraka::fuse {
@@ -11,8 +13,10 @@ constexpr int kRelaxesBetweenReads = 8;
 // A request follows closely when it comes this soon after the last answer: several times what a sleep and a wake take, so that a program which
 // asks one thing after the other is recognised though we slept in between, and isolated requests cost nothing.
 constexpr uint64_t kCloseMicroseconds = 1000;
-// Requests that are slept for between two spins in vain, at most.
-constexpr uint32_t kSleepsMax = 64;
+// Who lingers and is kept from the processor for so long shares it with more than the threads of disks: it would not have halted, and others pay for the lingering.
+constexpr uint64_t kDisplacedMicroseconds = 1000;
+// So many waits are slept through then.
+constexpr uint32_t kDisplacedWaits = 512;
 
 void relax() {
   for (int i = 0; i < kRelaxesBetweenReads; i++) {
@@ -40,8 +44,11 @@ Channel* Channel::open(uv_loop_t* loop, std::unique_ptr<Device> device, const Ti
   }
   uv_idle_init(loop, &channel->idle_);
   uv_check_init(loop, &channel->check_);
-  channel->poll_.data = channel->idle_.data = channel->check_.data = channel;
-  channel->handlesOpen_ = 3;
+  uv_prepare_init(loop, &channel->prepare_);
+  channel->poll_.data = channel->idle_.data = channel->check_.data = channel->prepare_.data = channel;
+  channel->handlesOpen_ = 4;
+  uv_prepare_start(&channel->prepare_, [](uv_prepare_t* handle) { static_cast<Channel*>(handle->data)->linger(); });
+  uv_unref(reinterpret_cast<uv_handle_t*>(&channel->prepare_));
   channel->resume();
   return channel;
 }
@@ -66,6 +73,7 @@ void Channel::close() {
   uv_close(reinterpret_cast<uv_handle_t*>(&poll_), closed);
   uv_close(reinterpret_cast<uv_handle_t*>(&idle_), closed);
   uv_close(reinterpret_cast<uv_handle_t*>(&check_), closed);
+  uv_close(reinterpret_cast<uv_handle_t*>(&prepare_), closed);
 }
 
 void Channel::handleClosed() {
@@ -89,15 +97,35 @@ void Channel::setHot(bool hot) {
   }
 }
 
-bool Channel::shallSpin() {
-  if (sleeps_ == 0) return timing_.spinMicroseconds > 0;
-  sleeps_--;
-  return false;
+void Channel::replied() {
+  // A turn sees to its own.
+  if (stopped() || device_->delivering()) return;
+  if (std::exchange(wait_, Wait::kNone) == Wait::kAwake) lingerings_.found();
+  lastAnswer_ = monotonicMicroseconds();
+  if (timing_.spinMicroseconds > 0) setHot(true);
 }
 
-void Channel::spunInVain() {
-  sleeps_ = nextSleeps_;
-  nextSleeps_ = std::min(nextSleeps_ * 2, kSleepsMax);
+// A processor that has nothing to do halts: to wake it, and to fill its caches again, takes as long as a quick disk does.
+void Channel::linger() {
+  if (stopped() || !device_->awaitsBrief() || timing_.lingerMicroseconds == 0) {
+    wait_ = Wait::kNone;
+    return;
+  }
+  if (wait_ == Wait::kNone) {
+    wait_ = lingerings_.shallLook() ? Wait::kAwake : Wait::kAsleep;
+    waitStart_ = monotonicMicroseconds();
+  }
+  if (wait_ == Wait::kAsleep || uv_backend_timeout(prepare_.loop) == 0) return;
+  pollfd anything = {uv_backend_fd(prepare_.loop), POLLIN, 0};
+  for (uint64_t now = monotonicMicroseconds(); now - waitStart_ < timing_.lingerMicroseconds;) {
+    if (poll(&anything, 1, 0) != 0) return;
+    // The thread that is waited for may have been woken on this processor.
+    sched_yield();
+    const uint64_t before = std::exchange(now, monotonicMicroseconds());
+    if (now - before >= kDisplacedMicroseconds) lingerings_.rest(kDisplacedWaits);
+  }
+  wait_ = Wait::kAsleep;
+  lingerings_.inVain();
 }
 
 void Channel::turn() {
@@ -112,7 +140,7 @@ void Channel::turn() {
     uint32_t count = 0;
     const BatchEnd end = device_->readBatch(&count);
     if (count > 0) {
-      if (looked) nextSleeps_ = 1;
+      if (looked) spins_.found();
       events_.deliver(count);
       if (stopped()) return;
     }
@@ -134,8 +162,8 @@ void Channel::turn() {
       spinning = true;
     } else {
       if (!spinning || busy()) return;
-      if (!looked && !shallSpin()) return;
-      if (now - idleSince >= timing_.spinMicroseconds) return spunInVain();
+      if (!looked && (timing_.spinMicroseconds == 0 || !spins_.shallLook())) return;
+      if (now - idleSince >= timing_.spinMicroseconds) return spins_.inVain();
       if (now - turnStart >= timing_.turnMicroseconds) break;
       looked = true;
       relax();

@@ -3,23 +3,27 @@
 //   idle --readable--> turn: read a batch, deliver it, write its replies, again until nothing waits
 //   turn --nothing waits, requests follow closely, nobody else wants the core--> spin, until one comes or none came for so long
 //   turn --total bound--> hot: the loop runs its timers and other I/O once without sleeping, then a new turn
+//   idle --the loop is about to sleep, brief requests wait for a disk--> linger, until the loop has something to do or they took too long
+//   any --a reply outside of a turn--> hot: who has waited asks again at once
 //   any --pause()--> paused (no polling) --resume()--> idle;  any --unmounted, aborted--> gone;  any --close()--> closed, deleted
 //
-// Who asks next may have been woken on this very processor, where it can go on only once we sleep. So after a spin in vain the next requests are slept for:
-// one, two, four …, until a spin finds one again.
+// Who asks next may have been woken on this very processor, where it can go on only once we sleep; and disks may be slow. So spinning and lingering each back off
+// when they were in vain.
 #pragma once
 #include <uv.h>
 
 #include <functional>
 #include <memory>
 
+#include "backoff.h"
 #include "device.h"
 
 namespace ostraka::fuse {
 
 struct Timing {
-  uint32_t spinMicroseconds;  // after the last request; 0: never
-  uint32_t turnMicroseconds;  // one turn, spinning included
+  uint32_t spinMicroseconds;    // after the last request; 0: never
+  uint32_t turnMicroseconds;    // one turn, spinning included
+  uint32_t lingerMicroseconds;  // for the next reply to a brief request; 0: never
 };
 
 class Channel {
@@ -33,6 +37,8 @@ class Channel {
   // `busy`: a word that others set while they want the core; nullptr: nobody. Returns nullptr and a libuv error where polling is not possible.
   static Channel* open(uv_loop_t* loop, std::unique_ptr<Device> device, const Timing& timing, const int32_t* busy, Events events, int* error);
 
+  // Replies were written to the device.
+  void replied();
   void pause();
   void resume();
   // Stops at once (also from within `deliver`) and closes the handles; the descriptor goes with its last user.
@@ -42,9 +48,7 @@ class Channel {
  private:
   Channel(std::unique_ptr<Device> device, const Timing& timing, const int32_t* busy, Events events);
   void turn();
-  // After an answer, when nothing waits.
-  bool shallSpin();
-  void spunInVain();
+  void linger();
   void setHot(bool hot);
   bool stopped() const { return paused_ || gone_ || closing_; }
   bool busy() const { return busy_ != nullptr && __atomic_load_n(busy_, __ATOMIC_RELAXED) != 0; }
@@ -55,11 +59,15 @@ class Channel {
   const int32_t* const busy_;
   Events events_;
   uint64_t lastAnswer_ = 0;
-  uint32_t sleeps_ = 0;      // so many requests are still slept for
-  uint32_t nextSleeps_ = 1;  // and so many after the next spin in vain
+  Backoff spins_;
+  Backoff lingerings_;
+  enum class Wait { kNone, kAwake, kAsleep };
+  Wait wait_ = Wait::kNone;  // for the next reply to a brief request
+  uint64_t waitStart_ = 0;
   uv_poll_t poll_;
-  uv_idle_t idle_;    // active while hot: the loop does not sleep
-  uv_check_t check_;  // active while hot: the next turn, if the poll did not start it
+  uv_prepare_t prepare_;  // before the loop sleeps
+  uv_idle_t idle_;        // active while hot: the loop does not sleep
+  uv_check_t check_;      // active while hot: the next turn, if the poll did not start it
   int handlesOpen_ = 0;
   bool hot_ = false;
   bool paused_ = false;

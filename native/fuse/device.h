@@ -62,7 +62,7 @@ enum class BatchEnd {
 
 // Layout of the region (JavaScript has the same in src/base/native-fuse.ts):
 //   page 0            control words (uint32): [0] bytes in the outbox, [1] 1 while a batch is delivered, [2] device error,
-//                     [16 + 2i], [17 + 2i] start (in the region) and length of request i
+//                     [3] 1 while all requests under way are brief ones, [16 + 2i], [17 + 2i] start (in the region) and length of request i
 //   page 1 …          outbox: replies one behind the other, each padded to 8 bytes, its length in its own header
 //   behind it         requests. Each starts 80 bytes before a page, so that the data of a WRITE is page-aligned: the kernel then copies
 //                     whole pages.
@@ -83,6 +83,8 @@ class Device {
   void reply(uint64_t unique, const iovec* pieces, size_t count);
 
   uint32_t* control() const { return reinterpret_cast<uint32_t*>(region_->data()); }
+  bool delivering() const { return control()[1] != 0; }
+  bool awaitsBrief() const { return control()[3] != 0; }
   const std::shared_ptr<Region>& region() const { return region_; }
   const std::shared_ptr<Descriptor>& descriptor() const { return descriptor_; }
   const DeviceCounters& counters() const { return counters_; }

@@ -31,6 +31,7 @@ interface NativeModule {
     outboxBytes: number,
     spinMicroseconds: number,
     turnMicroseconds: number,
+    lingerMicroseconds: number,
     busyWord: Int32Array | null,
     onBatch: (count: number) => void,
     onGone: (errno: number) => void,
@@ -73,6 +74,7 @@ function native(): NativeModule {
 /** Offsets of the control words in the channel's memory (native/fuse/device.h). */
 const OUTBOX_WORD = 0;
 const DELIVERING_WORD = 1;
+const BRIEF_WORD = 3;
 const BATCH_WORD = 16;
 
 export interface FuseChannelOptions {
@@ -92,6 +94,8 @@ export interface FuseChannelOptions {
   readonly spinMicroseconds: number;
   /** Bound of one turn of the event loop. */
   readonly turnMicroseconds: number;
+  /** How long the event loop stays awake for the next reply while `awaitsBrief`; 0: not at all. */
+  readonly lingerMicroseconds: number;
   /** While word 0 is not 0, others want the core and the channel does not spin. */
   readonly busyWord: Int32Array | undefined;
   /**
@@ -134,6 +138,7 @@ export class FuseChannel {
       options.outboxBytes,
       options.spinMicroseconds,
       options.turnMicroseconds,
+      options.lingerMicroseconds,
       options.busyWord ?? null,
       options.onBatch,
       options.onGone,
@@ -166,6 +171,11 @@ export class FuseChannel {
 
   set outboxUsed(bytes: number) {
     this.#control[OUTBOX_WORD] = bytes;
+  }
+
+  /** Replies are expected in a moment, and nothing else is under way: the event loop is not to sleep meanwhile. */
+  set awaitsBrief(awaits: boolean) {
+    this.#control[BRIEF_WORD] = Number(awaits);
   }
 
   /** Writes the replies that wait in the outbox. */

@@ -7,6 +7,7 @@ export class FakeChannel implements RequestChannel {
   outboxUsed = 0;
   readonly delivering = false;
   paused = false;
+  awaitsBrief = false;
   /** Every reply written, in order. */
   readonly replies: Buffer[] = [];
   #starts: number[] = [];

@@ -2,7 +2,7 @@ import t from 'tap';
 import type { Clock } from '../../src/base/clock.js';
 import { OperatingError } from '../../src/base/errors.js';
 import { FUSE_REQUESTS_MAX, FUSE_WRITE_BYTES_MAX } from '../../src/base/limits.js';
-import { FuseFrontEnd, type FrontEndOptions } from '../../src/frontend/fuse/front-end.js';
+import { BRIEF_REQUESTS_MAX, FuseFrontEnd, type FrontEndOptions } from '../../src/frontend/fuse/front-end.js';
 import { Opcode } from '../../src/frontend/fuse/protocol.js';
 import type { Attributes } from '../../src/namespace/namespace.js';
 import { FakeChannel, settled } from './fake-channel.js';
@@ -217,6 +217,30 @@ t.test('too much under way pauses the channel; the end of it resumes', async (t)
   await settled();
   t.notOk(channel.paused);
   t.equal(channel.replies.length, FUSE_REQUESTS_MAX);
+});
+
+t.test('the channel hears when a few small reads and syncs are all that is under way', async (t) => {
+  const gates: (() => void)[] = [];
+  const held = (): Promise<void> => new Promise((resolve) => gates.push(resolve));
+  const namespace = new MemoryNamespace();
+  namespace.fsync = held;
+  namespace.read = () => held().then(() => ({ pieces: [], release: () => undefined }));
+  const { send, channel } = bench(namespace);
+  const read = (bytes: number): Buffer => message(Opcode.READ, 2, words(1, 0, 0, 0, bytes, 0, 0, 0, 0, 0));
+  const answer = async (count: number): Promise<boolean> => {
+    for (const open of gates.splice(-count)) open();
+    await settled();
+    return channel.awaitsBrief;
+  };
+  await send(message(Opcode.FSYNC, 2, words(1, 0, 0, 0)), read(4096));
+  t.ok(channel.awaitsBrief);
+  await send(read(128 * 1024));
+  t.notOk(channel.awaitsBrief, 'not beside a large read');
+  t.ok(await answer(1));
+  await send(...Array.from({ length: BRIEF_REQUESTS_MAX - 1 }, () => read(4096)));
+  t.notOk(channel.awaitsBrief, 'nor with more of them');
+  t.ok(await answer(1));
+  t.notOk(await answer(BRIEF_REQUESTS_MAX), 'nor with none');
 });
 
 t.test('more seeks than may be under way, each of which the kernel answers only when its write was taken', async (t) => {

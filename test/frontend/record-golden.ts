@@ -75,6 +75,7 @@ const channel: FuseChannel = new FuseChannel({
   outboxBytes: 1 << 16,
   spinMicroseconds: 0,
   turnMicroseconds: 1000,
+  lingerMicroseconds: 0,
   busyWord: undefined,
   onBatch: (count) => {
     for (let i = 0; i < count; i++)

@@ -12,6 +12,7 @@
 #include <string>
 #include <vector>
 
+#include "../backoff.h"
 #include "../device.h"
 #include "../mount.h"
 
@@ -156,9 +157,34 @@ static void notifications(const std::string& waiter) {
   CHECK(startNotifier("/nowhere/at/all", 0, 0).error == ENOENT);
 }
 
+// Chances that are let go by until the next look.
+static uint32_t skipped(Backoff& backoff) {
+  uint32_t count = 0;
+  while (!backoff.shallLook()) count++;
+  return count;
+}
+
+static void backoffs() {
+  Backoff backoff;
+  CHECK(skipped(backoff) == 0);
+  for (const uint32_t expected : {1u, 2u, 4u, 8u, 16u, 32u, 64u, 64u}) {
+    backoff.inVain();
+    CHECK(skipped(backoff) == expected);
+  }
+  backoff.found();
+  CHECK(skipped(backoff) == 0);
+  backoff.inVain();
+  CHECK(skipped(backoff) == 1);
+  backoff.rest(500);
+  backoff.inVain();
+  backoff.found();
+  CHECK(skipped(backoff) == 500);
+}
+
 int main(int, char** arguments) {
   batches();
   replies();
+  backoffs();
   mounts(arguments[1]);
   notifications(arguments[1]);
   printf(failures == 0 ? "ok\n" : "%d failures\n", failures);

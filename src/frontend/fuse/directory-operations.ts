@@ -42,6 +42,7 @@ export function directoryOperations(context: Context): Map<number, Operation> {
 
   async function fsyncdir(request: Request): Promise<void> {
     decodeFsync(request);
+    request.brief = true;
     await namespace.fsyncdir(request.ino);
     outbox.done(request);
   }

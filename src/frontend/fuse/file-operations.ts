@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { lastly, when, type Awaitable } from '../../base/awaitable.js';
 import { isErrno } from '../../base/errors.js';
-import { FUSE_IO_BYTES_MAX } from '../../base/limits.js';
+import { FUSE_IO_BYTES_MAX, READ_ALONE_BYTES_MAX } from '../../base/limits.js';
 import type { Attributes, Handle } from '../../namespace/namespace.js';
 import { modeWithoutPrivileges } from './attribute-operations.js';
 import type { Context, Operation } from './context.js';
@@ -93,6 +93,7 @@ export function fileOperations(context: Context): Map<number, Operation> {
 
   function read(request: Request): Awaitable<void> {
     const { handle, offset, bytes } = decodeRead(request);
+    request.brief = bytes <= READ_ALONE_BYTES_MAX;
     return when(namespace.read(request.ino, handle, offset, Math.min(bytes, FUSE_IO_BYTES_MAX)), (content) => {
       try {
         let total = 0;
@@ -153,6 +154,7 @@ export function fileOperations(context: Context): Map<number, Operation> {
 
   async function fsync(request: Request): Promise<void> {
     const { handle, flags } = decodeFsync(request);
+    request.brief = true;
     await namespace.fsync(request.ino, handle, (flags & FSYNC_DATA_ONLY) !== 0);
     outbox.done(request);
   }

@@ -39,7 +39,7 @@ import { Retries } from './retries.js';
 import type { Describe } from './virtual-attributes.js';
 
 /** What the front end needs of a channel. */
-export type RequestChannel = ReplyChannel & Pick<FuseChannel, 'memory' | 'start' | 'length' | 'pause' | 'resume'>;
+export type RequestChannel = ReplyChannel & Pick<FuseChannel, 'memory' | 'start' | 'length' | 'pause' | 'resume' | 'awaitsBrief'>;
 
 export interface FrontEndOptions {
   readonly namespace: Namespace;
@@ -91,6 +91,8 @@ const ESTALE = errnoNumber('ESTALE');
 const EPROTO = errnoNumber('EPROTO');
 /** Unexpected failures are logged so often at most; a disk that fails answers thousands of requests. */
 const LOG_INTERVAL_MS = 1000;
+/** With more under way the event loop has work enough, and their callers want the processors. */
+export const BRIEF_REQUESTS_MAX = 4;
 
 export class FuseFrontEnd {
   /** Resolves once the kernel agreed; rejects when it is too old. */
@@ -112,6 +114,8 @@ export class FuseFrontEnd {
   #underWay = 0;
   /** Of these, those that wait for the kernel, which may be waiting for us to take more. */
   #forKernel = 0;
+  /** And those that are brief. */
+  #brief = 0;
   #writeBytes = 0;
   #paused = false;
   #suspended = false;
@@ -308,7 +312,7 @@ export class FuseFrontEnd {
 
   /** A request that has to wait for something. */
   async #serveOn(serving: Promise<void>, request: Request, startMs: number): Promise<void> {
-    this.#underWay++;
+    this.#count(request, 1);
     const abandonable = ABANDONABLE.has(request.opcode);
     const number = request.number();
     if (abandonable) this.#waiting.set(number, request);
@@ -323,10 +327,16 @@ export class FuseFrontEnd {
         this.#waiting.delete(number);
         this.#interrupted.done(request);
       }
-      this.#underWay--;
+      this.#count(request, -1);
       if (this.#paused) this.#balance();
       if (this.#underWay === 0) this.#drained?.();
     }
+  }
+
+  #count({ brief }: Request, change: 1 | -1): void {
+    const underWay = (this.#underWay += change);
+    if (brief) this.#brief += change;
+    this.#channel.awaitsBrief = underWay > 0 && underWay <= BRIEF_REQUESTS_MAX && this.#brief === underWay;
   }
 
   /** True when it should not have failed. */

@@ -64,6 +64,8 @@ export interface ChannelMountStats extends MountStats, Omit<FuseChannelCounters,
 const WITHOUT_ROOT_HINT = 'Mounting without root needs the package fuse3 and access to /dev/fuse.';
 const AS_ROOT_HINT = 'Is the fuse module loaded (modprobe fuse), and may this container mount?';
 
+/** The event loop stays awake so long for a brief request: a read or a sync of a disk without moving parts. After more, a wake-up is no share of the wait. */
+const LINGER_MICROSECONDS = 1000;
 /** umount(2) has returned when the connection ends, unless the file system is mounted elsewhere, too. */
 const END_LIMIT_MS = 5000;
 /** While a mount is being handed over its users wait. */
@@ -120,6 +122,7 @@ export class FuseMount implements Mount {
       outboxBytes: FUSE_OUTBOX_BYTES,
       spinMicroseconds: options.spinMicroseconds ?? FUSE_SPIN_MICROSECONDS,
       turnMicroseconds: FUSE_TURN_MICROSECONDS,
+      lingerMicroseconds: LINGER_MICROSECONDS,
       busyWord: options.busyWord,
       mount: entry && mountNumber(entry),
       onBatch: (count) => {

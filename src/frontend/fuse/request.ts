@@ -24,6 +24,8 @@ export class Request implements Caller {
   readonly bodyBytes: number;
   /** Interrupted and answered EINTR; whatever still comes of it is dropped. */
   abandoned = false;
+  /** If it has to wait, then for one short turn of disks, and its caller with it: a small read, a sync. */
+  brief = false;
   /** Of the process, where the operation makes something. */
   umask = 0;
   /** With the write-back cache the kernel does, direct writes included. */
