@@ -246,9 +246,7 @@ napi_value nextDataOf(const Arguments& args, Environment& environment) {
   return onFile(args, environment, [offset](int fd) { return nextData(fd, offset); });
 }
 
-using Allocate = std::function<int64_t(int, int64_t, int64_t)>;
-
-napi_value allocate(const Arguments& args, Environment& environment, Allocate function) {
+napi_value onRange(const Arguments& args, Environment& environment, std::function<int64_t(int, int64_t, int64_t)> function) {
   const int64_t offset = args.integer(1, 0, kSafe);
   const int64_t count = args.integer(2, 1, kSafe);
   return onFile(args, environment, [offset, count, function](int fd) { return function(fd, offset, count); });
@@ -256,10 +254,12 @@ napi_value allocate(const Arguments& args, Environment& environment, Allocate fu
 
 napi_value preallocateRange(const Arguments& args, Environment& environment) {
   const bool mayGrow = args.boolean(3);
-  return allocate(args, environment, [mayGrow](int fd, int64_t offset, int64_t count) { return preallocate(fd, offset, count, mayGrow); });
+  return onRange(args, environment, [mayGrow](int fd, int64_t offset, int64_t count) { return preallocate(fd, offset, count, mayGrow); });
 }
 
-napi_value punch(const Arguments& args, Environment& environment) { return allocate(args, environment, punchHole); }
+napi_value punch(const Arguments& args, Environment& environment) { return onRange(args, environment, punchHole); }
+
+napi_value prefetchRange(const Arguments& args, Environment& environment) { return onRange(args, environment, prefetch); }
 
 napi_value close(const Arguments& args, Environment& environment) {
   std::shared_ptr<File> file = environment.takeFile(handleAt(args, 0));
@@ -426,6 +426,7 @@ void define(napi_env env, napi_value exports) {
       method<nextDataOf>("nextData"),
       method<preallocateRange>("preallocate"),
       method<punch>("punch"),
+      method<prefetchRange>("prefetch"),
       method<close>("close"),
       method<store>("store"),
       method<fetch>("fetch"),

@@ -359,6 +359,18 @@ int64_t nextData(int fd, int64_t offset) {
   return errno == EINVAL || errno == EOPNOTSUPP ? offset : -errno;
 }
 
+// Of one advice the kernel takes no more than it would read ahead, or one request of the device holds (force_page_cache_ra in mm/readahead.c). So in large steps, which
+// make few requests, and for what these left out in those of its default.
+static constexpr int64_t kAdviceSteps[] = {1024 * 1024, 128 * 1024};
+
+int64_t prefetch(int fd, int64_t offset, int64_t count) {
+  for (const int64_t step : kAdviceSteps)
+    for (int64_t done = 0; done < count; done += step)
+      if (const int error = posix_fadvise(fd, offset + done, std::min(step, count - done), POSIX_FADV_WILLNEED)) return -error;
+  uint8_t last;
+  return std::min<int64_t>(0, readFully(fd, offset + count - 1, &last, 1));
+}
+
 static int64_t allocate(int fd, int mode, int64_t offset, int64_t count) {
   int status;
   do status = fallocate(fd, mode, offset, count);

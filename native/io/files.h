@@ -96,6 +96,8 @@ int64_t fileSize(int fd);
 uint32_t fileSystemOf(int fd);
 // The first byte at or behind `offset` that is not in a hole; the file's end where there is none.
 int64_t nextData(int fd, int64_t offset);
+// Has the kernel read a range into its page cache, and waits for the last byte.
+int64_t prefetch(int fd, int64_t offset, int64_t count);
 // What the next two return where the file system cannot do it: nothing has changed then.
 inline constexpr int64_t kUnsupported = 1;
 // Space for what will be written there, in a range that has none yet, nor anything behind it. All or nothing, if the file ends at `offset`.

@@ -99,6 +99,8 @@ export interface NativeIo {
   size(file: FileHandle): Promise<number>;
   /** lseek(2) with SEEK_DATA, but the file's size where no data follows, and `offset` where the file system cannot tell. */
   nextData(file: FileHandle, offset: number): Promise<number>;
+  /** posix_fadvise(2) with POSIX_FADV_WILLNEED; resolves when the range's last byte is there. */
+  prefetch(file: FileHandle, offset: number, bytes: number): Promise<Status>;
   /** 1: the file system cannot do that. */
   preallocate(file: FileHandle, offset: number, bytes: number, mayGrow: boolean): Promise<Status>;
   /** The same. */

@@ -34,6 +34,8 @@ export interface DiskFile {
   writeSynced(offset: number, buffers: readonly Uint8Array[], directory?: string): Promise<string>;
   /** Reads up to `bytes` at `offset`; shorter only at the end of the file. */
   read(offset: number, bytes: number): Promise<Buffer>;
+  /** Advice: the range will be read soon. Resolves when the disk is about done with reading it into the page cache; what came of that, whoever reads it finds out. */
+  prefetch(offset: number, bytes: number): Promise<void>;
   /** fdatasync(2). Rejects with ENOENT where somebody has deleted the file: what is in it does not outlive its last handle. */
   sync(): Promise<void>;
   size(): Promise<number>;

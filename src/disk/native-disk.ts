@@ -268,7 +268,7 @@ export class NativeFile implements DiskFile {
     });
   }
 
-  async #call<T>(action: string, counter: HealthCounter, run: (file: FileHandle) => Promise<T | Status>): Promise<T> {
+  async #call<T>(action: string, counter: HealthCounter | undefined, run: (file: FileHandle) => Promise<T | Status>): Promise<T> {
     const handle = this.usableHandle();
     return this.directory.call(action, this.path, counter, () => run(handle));
   }
@@ -288,6 +288,10 @@ export class NativeFile implements DiskFile {
 
   async read(offset: number, bytes: number): Promise<Buffer> {
     return this.#call('read', 'readErrors', (file) => this.#io.read(file, offset, bytes));
+  }
+
+  async prefetch(offset: number, bytes: number): Promise<void> {
+    await this.#call('prefetch', undefined, (file) => this.#io.prefetch(file, offset, bytes));
   }
 
   async sync(): Promise<void> {

@@ -325,6 +325,9 @@ class SimulatedDiskFile implements DiskFile {
     });
   }
 
+  /** There is no cache. */
+  async prefetch(): Promise<void> {}
+
   async sync(): Promise<void> {
     try {
       await this.#submit(

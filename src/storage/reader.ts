@@ -16,6 +16,7 @@ import type { Location } from '../base/location.js';
 import type { ShardFailure, ShardRecord } from '../disk/stripe.js';
 import type { HeldFile } from './file-cache.js';
 import { placeOf, presentShards, type Pool } from './pool.js';
+import { Prefetcher } from './prefetcher.js';
 import type { Probe, TimedFetch } from './slow-disks.js';
 import { aloneGeometry, encodePrefix, geometryOf, recordSeed } from './record.js';
 
@@ -37,9 +38,11 @@ export class Reader {
   #reported: LRUCache<string, true> | undefined;
   /** Memory of small reads. */
   readonly #own = new BufferPool(READ_ALONE_BYTES_MAX, { keepMax: OWN_BUFFERS_KEPT });
+  readonly #prefetcher: Prefetcher;
 
   constructor(pool: Pool) {
     this.#pool = pool;
+    this.#prefetcher = new Prefetcher(pool);
   }
 
   /** See `Storage.read`. */
@@ -78,10 +81,11 @@ export class Reader {
     const memory = this.#own.take();
     const own = memory.subarray(0, out.length);
     const timed = this.#pool.slowDisks.begin();
+    const skip = offset - shard * geometryOf(location).shardBytes;
     return new Promise<void>((resolve) => {
       let late = false;
       const ended = timed.patience(() => {
-        if (late) return;
+        if (late || this.#prefetcher.excuses(disk)) return;
         late = true;
         resolve(this.#fetchLate(location, alone, offset, out, timed));
       });
@@ -91,11 +95,13 @@ export class Reader {
         if (good && !late) out.set(own);
         this.#own.give(memory);
         if (late) return;
-        if (good) timed.ended([disk], NOBODY);
+        if (good) {
+          timed.ended([disk], NOBODY);
+          this.#prefetcher.read(location, shard, skip);
+        }
         resolve(good ? undefined : this.#fetchFromAll(location, offset, out));
       };
       const record = this.#record(location, alone, 0);
-      const skip = offset - shard * geometryOf(location).shardBytes;
       void this.#pool.options.stripeIo.fetch(aloneGeometry(location), [record], skip, own).then(
         () => {
           over(true);

@@ -134,6 +134,7 @@ async function space(t: Test, disk: Disk): Promise<void> {
   t.equal(await file.nextData(20 << 10), 32 << 10, 'a hole is seen');
   t.equal(await file.nextData(64 << 10), 64 << 10, 'nothing follows');
   const expected = Buffer.alloc(64 << 10, 7).fill(0, 16 << 10, 32 << 10);
+  await file.prefetch(0, 1 << 20);
   t.same(await file.read(0, 64 << 10), expected, 'a hole reads as zeros, and nothing else does');
   await file.write(20 << 10, [Buffer.from('again')]);
   t.equal(String(await file.read(20 << 10, 5)), 'again');

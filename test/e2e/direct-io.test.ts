@@ -6,10 +6,10 @@ import t from 'tap';
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdir, open, readdir, readFile, writeFile } from 'node:fs/promises';
+import { constants, mkdir, open, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Uuid } from '../../src/base/ids.js';
-import { MiB, RECORD_PREFIX_BYTES } from '../../src/base/limits.js';
+import { KiB, MiB, RECORD_PREFIX_BYTES } from '../../src/base/limits.js';
 import { openNativeDisk } from '../../src/disk/native-disk.js';
 import { NativeStripeIo } from '../../src/disk/native-stripe.js';
 import { DIRECT_WRITE_OFFSET_MIN } from '../../src/namespace/uploads.js';
@@ -126,6 +126,30 @@ for (const fileSystem of ['ext4', 'xfs', 'btrfs'] as const) {
     for (const head of heads) t.equal((await placesOf(pool, head)).length, 1, 'it is on a disk again');
   });
 }
+
+t.test('a cold file that is read here and there comes into the page cache record by record', async (t) => {
+  const pool = await TestPool.create(t, DISKS);
+  await pool.mount();
+  const content = randomBytes(8 * MiB);
+  await writeFile(pool.at('image'), content, { flush: true });
+  await pool.cutPower();
+  await pool.mount();
+  const file = await open(pool.at('image'), constants.O_RDONLY | constants.O_DIRECT);
+  const page = Buffer.alloc(4096);
+  // Backwards and far apart, so that nobody takes it for a sequence.
+  const places = Array.from({ length: 16 }, (_, number) => (15 - number) * 256 * KiB).flatMap((at) => [at + 4 * MiB, at]);
+  // Other tests drop the kernel's caches at any time.
+  let cached = 0;
+  let right = 0;
+  for (const at of places) {
+    await file.read(page, 0, page.length, at);
+    if (page.equals(content.subarray(at, at + page.length))) right++;
+    cached = Math.max(cached, await cachedBytes(pool.disks));
+  }
+  await file.close();
+  t.equal(right, places.length);
+  t.ok(cached >= 4 * MiB, `after reads of ${places.length * page.length} bytes ${cached} were cached`);
+});
 
 t.test('what the disks have lost is read from the page cache, as long as that has it', async (t) => {
   const pool = await TestPool.create(t, { ...DISKS, disks: 1, raw: true });

@@ -49,6 +49,7 @@ export class FolderDisk implements Disk {
         },
         sync: () => this.#call(`sync ${path}`, () => handle.datasync()),
         size: async () => (await handle.stat()).size,
+        prefetch: unused,
         nextData: unused,
         preallocate: unused,
         punch: unused,
