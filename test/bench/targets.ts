@@ -34,13 +34,19 @@ const within: readonly { readonly figure: string; readonly of: string; readonly 
 
 const MEMORY_BYTES_MAX = 300 * 1024 ** 2;
 
+/** A ratio that is less than `least`, and is not rounded up to it. */
+function shortOf(ratio: number, least: number): string {
+  const rounded = ratio.toPrecision(2);
+  return Number(rounded) < least ? rounded : (Math.floor(ratio * 100) / 100).toFixed(2);
+}
+
 /** Figure (and `memory`) to `met`, or what was missed. Figures that nothing was measured beside are not in it. */
 export function verdictsOf(report: Report, subject: string): Map<string, string> {
   const verdicts = new Map<string, string>();
   const judge = (figure: string, ratio: number | undefined, least: number, of: string): void => {
     if (ratio === undefined) return;
     const before = verdicts.get(figure) ?? 'met';
-    const missed = ratio < least ? `${ratio.toPrecision(2)} × ${of}, not ${least}` : undefined;
+    const missed = ratio < least ? `${shortOf(ratio, least)} × ${of}, not ${least}` : undefined;
     verdicts.set(figure, missed === undefined ? before : before === 'met' ? missed : `${before}; ${missed}`);
   };
   for (const { figures, against, least } of targets)
