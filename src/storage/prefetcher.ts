@@ -55,9 +55,11 @@ export class Prefetcher {
     if (++heat.count >= PREFETCH_REGIONS_MIN) heat.fetched = this.#fetch(location, shard);
   }
 
-  /** If this disk is late just now, is that our own doing? Then it is not slow, and to go around it would only keep others busy, too. */
-  excuses(disk: DiskNumber): boolean {
-    return this.#pool.options.clock.monotonicMs() - (this.#busy.get(disk) ?? -Infinity) < PREFETCH_EXCUSE_MS;
+  /** If a read of these disks is late just now, after so long, is that our own doing? Then they are not slow, and to go around one would only keep others busy, too. */
+  excuses(disks: readonly DiskNumber[], waitedMs: number): boolean {
+    const sinceMs = this.#pool.options.clock.monotonicMs() - PREFETCH_EXCUSE_MS;
+    // One record may follow the other, while it is another of the disks that hangs.
+    return waitedMs < PREFETCH_EXCUSE_MS && disks.some((disk) => (this.#busy.get(disk) ?? -Infinity) > sinceMs);
   }
 
   #heatOf(record: string): Heat {

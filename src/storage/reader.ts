@@ -80,12 +80,12 @@ export class Reader {
     // Not `out` itself: when we wait no longer, it may still be written to.
     const memory = this.#own.take();
     const own = memory.subarray(0, out.length);
-    const timed = this.#pool.slowDisks.begin();
+    const timed = this.#pool.slowDisks.begin((waitedMs) => this.#prefetcher.excuses([disk], waitedMs));
     const skip = offset - shard * geometryOf(location).shardBytes;
     return new Promise<void>((resolve) => {
       let late = false;
       const ended = timed.patience(() => {
-        if (late || this.#prefetcher.excuses(disk)) return;
+        if (late) return;
         late = true;
         resolve(this.#fetchLate(location, alone, offset, out, timed));
       });
@@ -212,15 +212,16 @@ export class Reader {
   async #fetch(location: Location, shards: readonly number[], offset: number, out: Uint8Array, findings: Findings): Promise<void> {
     const { stripeIo, diskSet } = this.#pool.options;
     const { slowDisks } = this.#pool;
+    const asked = this.#asked(location, offset, out.length);
     for (let attempt = 0; ; attempt++) {
       // Slow disks are gone around at first; if that was one too many, all are waited for.
-      const timed = attempt === 0 ? slowDisks.begin() : undefined;
+      const timed = attempt === 0 ? slowDisks.begin((waitedMs) => this.#prefetcher.excuses(asked, waitedMs)) : undefined;
       const { opened, leftOut } = await this.#open(location, shards, findings, timed ? location.k : shards.length);
       try {
         if (opened.length < location.k) throw this.#tooFew(location, opened.length);
         const failures = await stripeIo.fetch(geometryOf(location), this.#records(location, opened), offset, out, timed?.patience);
         const late = failures.filter(({ error }) => error.code === 'ETIME').map(({ shard }) => shard);
-        timed?.ended(this.#asked(location, offset, out.length), this.#probes(location, [...late, ...leftOut]));
+        timed?.ended(asked, this.#probes(location, [...late, ...leftOut]));
         if (findings === 'report')
           this.#account(
             location,

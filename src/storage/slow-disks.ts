@@ -83,8 +83,8 @@ export class SlowDisks {
     return this.#usual.patienceMs;
   }
 
-  /** A read begins. */
-  begin(): TimedFetch {
+  /** A read begins. @param excused asked when it is late, after so long: is that our own doing? Then nobody is gone around, nor counted as late. */
+  begin(excused: (waitedMs: number) => boolean): TimedFetch {
     const { clock } = this.#options;
     const startedMs = clock.monotonicMs();
     const timed = {
@@ -93,10 +93,12 @@ export class SlowDisks {
         let cancel: Cancel = () => undefined;
         const wait = (): void => {
           cancel = clock.after(this.patienceMs, () => {
-            if (!timed.hurried && this.#hedges < 1) return;
-            if (!timed.hurried) this.#hedges--;
-            timed.hurried = true;
-            hurry();
+            if (!excused(clock.monotonicMs() - startedMs)) {
+              if (!timed.hurried && this.#hedges < 1) return;
+              if (!timed.hurried) this.#hedges--;
+              timed.hurried = true;
+              hurry();
+            }
             wait();
           });
         };

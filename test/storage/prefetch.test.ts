@@ -1,7 +1,7 @@
 /** Which records small reads have fetched into the page cache, and which not. */
 import t from 'tap';
 import { OperatingError } from '../../src/base/errors.js';
-import { KiB, MiB, READ_PATIENCE_MS_MIN } from '../../src/base/limits.js';
+import { KiB, MiB, READ_ALONE_BYTES_MAX, READ_PATIENCE_MS_MIN } from '../../src/base/limits.js';
 import type { Location } from '../../src/base/location.js';
 import type { Disk } from '../../src/disk/disk.js';
 import { placeOf } from '../../src/storage/pool.js';
@@ -47,7 +47,7 @@ async function begin(outcome = (): Promise<void> => Promise.resolve()) {
     }
     await settle();
   };
-  return { rig, backend, advised, put, read };
+  return { rig, backend, advised, data, put, read };
 }
 
 function recordOf(location: Location, shard: number): string {
@@ -106,15 +106,17 @@ t.test('a disk gets one at a time, and one that fails harms no reader', async (t
   t.same(rig.diskSet.failures, []);
 });
 
-t.test('a disk that fetches is waited for, but one that hangs in it is gone around', async (t) => {
-  const { rig, backend, put, read } = await begin(() => new Promise(() => undefined));
-  const location = await put();
-  await read(location, 0, PREFETCH_REGIONS_MIN);
-  backend.medium(placeOf(location, 0).disk).stalledPath = '';
-  let answered = false;
-  const reading = read(location, 0, 1, 20).then(() => (answered = true));
-  await rig.clock.advance(PREFETCH_EXCUSE_MS - 1);
-  t.notOk(answered);
-  await rig.clock.advance(2 * READ_PATIENCE_MS_MIN);
-  t.ok(await reading, 'by the other disks');
-});
+for (const bytes of [4 * KiB, READ_ALONE_BYTES_MAX + 4 * KiB])
+  t.test(`a disk that fetches is waited for, but one that hangs in it is gone around: a read of ${bytes} bytes`, async (t) => {
+    const { rig, backend, data, put, read } = await begin(() => new Promise(() => undefined));
+    const location = await put();
+    await read(location, 0, PREFETCH_REGIONS_MIN);
+    backend.medium(placeOf(location, 0).disk).stalledPath = '';
+    let answered = false;
+    const reading = rig.get(location, 20 * REGION_BYTES, bytes).finally(() => (answered = true));
+    await settle();
+    await rig.clock.advance(PREFETCH_EXCUSE_MS - 1);
+    t.notOk(answered);
+    await rig.clock.advance(2 * READ_PATIENCE_MS_MIN);
+    t.ok((await reading).equals(data.subarray(20 * REGION_BYTES, 20 * REGION_BYTES + bytes)), 'by the other disks');
+  });
