@@ -67,6 +67,8 @@ t.test('medians, ratios, targets, tables', async (t) => {
   t.equal(verdicts.get('memory'), 'over 300');
   const slow = made.samples.map((sample) => (sample.subject === 'bindfs' && sample.figure === 'untar' ? { ...sample, value: 4 } : sample));
   t.equal(verdictsOf({ ...made, samples: slow }, 'ostraka').get('untar'), '2.0 × bindfs, not 3');
+  const nearly = slow.map((sample) => (sample.subject === 'bindfs' && sample.figure === 'untar' ? { ...sample, value: 5.95 } : sample));
+  t.equal(verdictsOf({ ...made, samples: nearly }, 'ostraka').get('untar'), '2.97 × bindfs, not 3', 'not rounded up to the target');
   const table = figuresTable(made, true);
   t.match(table, /^\| create \+ 4K \+ close, \/s +\| +200 ±50% +\| +200 ±0% +\| +– +\| +1\.0 +\| +met +\|$/m);
   t.match(table, /^\| untar, s +\| +~2\.0 +\| +8\.0 +\| +– +\| +4\.0 +\|/m);
