@@ -109,9 +109,9 @@ Channel::Events eventsOf(const BindingHolder& binding) {
   events.deliver = [binding](uint32_t count) {
     if (binding->channel == nullptr) return;
     Device& device = binding->channel->device();
-    device.control()[1] = 1;
+    device.setDelivering(true);
     call(*binding, binding->onBatch, count);
-    device.control()[1] = 0;
+    device.setDelivering(false);
     device.flush();
   };
   events.gone = [binding](int error) {

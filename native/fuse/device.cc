@@ -91,6 +91,8 @@ BatchEnd Device::readBatch(uint32_t* count) {
 }
 
 void Device::written(ssize_t result, uint64_t unique) {
+  // A notification in the outbox is an offer: nobody waits for it.
+  if (unique == 0) return;
   counters_.replies++;
   if (result >= 0 || errno == ENODEV) return;  // gone: reading says so too
   if (errno == ENOENT) {

@@ -84,6 +84,7 @@ class Device {
 
   uint32_t* control() const { return reinterpret_cast<uint32_t*>(region_->data()); }
   bool delivering() const { return control()[1] != 0; }
+  void setDelivering(bool delivering) { control()[1] = delivering; }
   bool awaitsBrief() const { return control()[3] != 0; }
   const std::shared_ptr<Region>& region() const { return region_; }
   const std::shared_ptr<Descriptor>& descriptor() const { return descriptor_; }

@@ -98,6 +98,22 @@ export class Fetcher {
     return this.#range(blob, offset, bytes);
   }
 
+  /** A range of a pack where the cache has all of it. Nothing is fetched, and nothing is pinned. */
+  peek(blob: BlobId, offset: number, bytes: number): Uint8Array[] | undefined {
+    const location = this.#locations.known(blob);
+    if (location === undefined || offset + bytes > location.bytes) return undefined;
+    const pieces: Uint8Array[] = [];
+    for (let at = offset; at < offset + bytes;) {
+      const granule = pieceAt(at, { offset: 0, bytes: location.bytes }, this.#granules.bytes);
+      const entry = this.#cache.refresh(keyOf(blob, granule));
+      if (entry === undefined || entry.ready !== undefined) return undefined;
+      const end = Math.min(granule.offset + granule.bytes, offset + bytes);
+      pieces.push(entry.buffer.subarray(at - granule.offset, end - granule.offset));
+      at = end;
+    }
+    return pieces;
+  }
+
   /** Begins to fetch an extent that a sequential reader will want, unless it is small. False: there is no room. */
   fetchAhead({ blob, blobOffset, bytes }: Extent & { kind: 'blob' }): boolean {
     const unit = pieceAt(blobOffset, { offset: blobOffset, bytes }, this.#units.bytes);

@@ -149,6 +149,14 @@ export class Files {
     return this.#options.reader.read(file, offset, bytes);
   }
 
+  /** See `Namespace.contentAtHand`. */
+  contentAtHand(ino: Ino, handle: Handle, bytesMax: number): readonly Uint8Array[] | undefined {
+    const { handles, top, row } = this.node(ino, handle);
+    const { reader, uploads } = this.#options;
+    if (handles.length > 1 || top !== undefined || uploads.lostEnds.has(ino)) return undefined;
+    return row.size > 0 && row.size <= bytesMax ? reader.atHand(row) : undefined;
+  }
+
   write(ino: Ino, handle: Handle, offset: number, data: Uint8Array, caller: Caller): Awaitable<number> {
     return this.#options.uploads.write(this.#file(ino, handle).node, offset, data, caller);
   }

@@ -152,6 +152,11 @@ export interface Namespace {
    * called, and not to be written to.
    */
   read(ino: Ino, handle: Handle, offset: number, bytes: number): Awaitable<{ pieces: readonly Uint8Array[]; release(): void }>;
+  /**
+   * All that a file holds, verified, where that is 1 … `bytesMax` bytes and no blob has to be read for it. Undefined also where the caller's own cache may know better: the file is open by another
+   * handle, or changes of it are under way or lost. What is wrong with it, `read` says. The pieces are valid until the next call or `await`.
+   */
+  contentAtHand(ino: Ino, handle: Handle, bytesMax: number): readonly Uint8Array[] | undefined;
   /** Takes a copy of `data` before it returns. A promise waits for memory or disks. */
   write(ino: Ino, handle: Handle, offset: number, data: Uint8Array, caller: Caller): Awaitable<number>;
   /** A descriptor was closed: commits; reports a poisoned upload once for each handle. */

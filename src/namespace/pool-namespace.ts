@@ -47,23 +47,20 @@ import { Packer } from './packer.js';
 import { Pins } from './pins.js';
 import { placementOf, type Placement } from './placement.js';
 import { Ranges } from './ranges.js';
-import { Reader } from './reader.js';
+import { Reader, type ReadResult } from './reader.js';
 import { QuotaKeeper, type QuotaLimits } from './quota-keeper.js';
 import { clearDeadSessions, finishCuts, initialiseNamespace, ROOT_INO } from './recovery.js';
 import { Renames } from './rename.js';
 import { CommitScheduler } from './scheduler.js';
-import { Space } from './space.js';
+import { Space, statusOf } from './space.js';
 import { Unsaved } from './unsaved.js';
 import { Uploads } from './uploads.js';
 import { Xattrs } from './xattrs.js';
 
 /** Window buffers kept while little is written. */
 const WINDOWS_KEPT = 1;
-const BLOCK_BYTES = 4096;
 /** When the kernel is asked to forget a file whose length it has wrong, each time after the one before. */
 const FORGET_AFTER_MS = [5, 50, 500];
-/** What statfs calls free: inode numbers do not run out, but some programs want a number. */
-const FILES_FREE = 2 ** 32;
 
 /** How the namespace stands, for status and tests. */
 export interface NamespaceStatus extends Counters {
@@ -364,8 +361,12 @@ export class PoolNamespace implements Namespace {
     return { attributes: attributesOf(value, this.#nodes.get(value.ino)), handle };
   }
 
-  read(ino: Ino, handle: Handle, offset: number, bytes: number): Awaitable<{ pieces: readonly Uint8Array[]; release(): void }> {
+  read(ino: Ino, handle: Handle, offset: number, bytes: number): Awaitable<ReadResult> {
     return this.activity.during(() => this.#files.read(ino, handle, offset, bytes));
+  }
+
+  contentAtHand(ino: Ino, handle: Handle, bytesMax: number): readonly Uint8Array[] | undefined {
+    return this.#files.contentAtHand(ino, handle, bytesMax);
   }
 
   write(ino: Ino, handle: Handle, offset: number, data: Uint8Array, caller: Caller): Awaitable<number> {
@@ -450,16 +451,7 @@ export class PoolNamespace implements Namespace {
   }
 
   async statfs(ino: Ino = ROOT_INO): Promise<FileSystemStatus> {
-    const { usableBytes, usableFreeBytes } = await this.space.capacity();
-    const blocksFree = Math.max(0, Math.floor((usableFreeBytes - this.#budget.usedBytes) / BLOCK_BYTES));
-    const pool: FileSystemStatus = {
-      blockBytes: BLOCK_BYTES,
-      blocks: Math.floor(usableBytes / BLOCK_BYTES),
-      blocksFree,
-      blocksAvailable: blocksFree,
-      files: this.ledger.counters.inodes + FILES_FREE,
-      filesFree: FILES_FREE,
-    };
+    const pool = statusOf(await this.space.capacity(), this.#budget.usedBytes, this.ledger.counters.inodes);
     const { quotas } = this.ledger;
     return quotas.size === 0 ? pool : quotas.statusBelow((await this.#nodes.row(ino)).quota, pool);
   }

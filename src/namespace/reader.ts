@@ -4,10 +4,13 @@
  */
 import { Buffer } from 'node:buffer';
 import { lastly, when, type Awaitable } from '../base/awaitable.js';
+import { DecodeError } from '../base/bytes.js';
 import { asOperatingError, OperatingError } from '../base/errors.js';
 import type { BlobId } from '../base/ids.js';
 import { FUSE_IO_BYTES_MAX, KiB, READ_AHEAD_EXTENTS, READ_SEQUENTIAL_SLACK_BYTES } from '../base/limits.js';
 import type { Extent } from '../index/schema/extent-row.js';
+import type { InodeRow } from '../index/schema/inode-row.js';
+import { onlyExtent } from './content.js';
 import type { Access, Fetched, Fetcher, FetchHint } from './fetcher.js';
 import { BlobGone } from './fetcher.js';
 import type { Ledger } from './ledger.js';
@@ -76,6 +79,25 @@ export class Reader {
     const steady = sequential && file.nearReads > ONWARDS_READS;
     const onwards = steady || (sequential && offset === 0);
     return this.#try({ node, offset, bytes, access, onwards, steady }, 0);
+  }
+
+  /** A committed content that is one extent, where it is a row or its pack is cached. Nothing is pinned. */
+  atHand(row: InodeRow): readonly Uint8Array[] | undefined {
+    const extent = this.#onlyExtentAtHand(row);
+    if (extent?.bytes !== row.size) return undefined;
+    return extent.kind === 'inline' ? [extent.data] : this.#fetcher.peek(extent.blob, extent.blobOffset, extent.bytes);
+  }
+
+  /** What is wrong with the index, who reads finds out. */
+  #onlyExtentAtHand(row: InodeRow): Extent | undefined {
+    try {
+      const only = onlyExtent(this.#ledger.index, row);
+      if (!(only instanceof Promise)) return only;
+      only.catch(asOperatingError);
+    } catch (thrown) {
+      if (!(thrown instanceof OperatingError || thrown instanceof DecodeError)) throw thrown;
+    }
+    return undefined;
   }
 
   #try(wish: Wish, tries: number): Awaitable<ReadResult> {

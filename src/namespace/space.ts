@@ -6,6 +6,24 @@ import type { Clock } from '../base/clock.js';
 import type { OperatingError } from '../base/errors.js';
 import { CAPACITY_AGE_MS } from '../base/limits.js';
 import type { PoolCapacity, Storage } from '../storage/storage.js';
+import type { FileSystemStatus } from './namespace.js';
+
+const BLOCK_BYTES = 4096;
+/** What statfs calls free: inode numbers do not run out, but some programs want a number. */
+const FILES_FREE = 2 ** 32;
+
+/** A pool as statfs(2) shows it. @param dirtyBytes written and not stored yet */
+export function statusOf({ usableBytes, usableFreeBytes }: PoolCapacity, dirtyBytes: number, inodes: number): FileSystemStatus {
+  const blocksFree = Math.max(0, Math.floor((usableFreeBytes - dirtyBytes) / BLOCK_BYTES));
+  return {
+    blockBytes: BLOCK_BYTES,
+    blocks: Math.floor(usableBytes / BLOCK_BYTES),
+    blocksFree,
+    blocksAvailable: blocksFree,
+    files: inodes + FILES_FREE,
+    filesFree: FILES_FREE,
+  };
+}
 
 export class Space {
   /** Gives back what was deleted and still takes space; says whether that was anything. The collector's, while one runs. */

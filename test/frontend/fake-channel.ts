@@ -1,5 +1,6 @@
 /** A channel without a kernel: requests are put in, replies come out as bytes. */
 import type { RequestChannel } from '../../src/frontend/fuse/front-end.js';
+import { Notify } from '../../src/frontend/fuse/protocol.js';
 
 export class FakeChannel implements RequestChannel {
   readonly memory = Buffer.alloc(2 * 1024 * 1024);
@@ -62,6 +63,11 @@ export class FakeChannel implements RequestChannel {
   resume(): void {
     this.paused = false;
   }
+}
+
+/** False of content that is offered to the kernel's cache. */
+export function isAnswer(message: Buffer): boolean {
+  return message.readInt32LE(4) !== Notify.STORE;
 }
 
 /** Lets promise jobs and nextTicks run. */

@@ -2,68 +2,13 @@ import t from 'tap';
 import type { Clock } from '../../src/base/clock.js';
 import { OperatingError } from '../../src/base/errors.js';
 import { FUSE_REQUESTS_MAX, FUSE_WRITE_BYTES_MAX } from '../../src/base/limits.js';
-import { BRIEF_REQUESTS_MAX, FuseFrontEnd, type FrontEndOptions } from '../../src/frontend/fuse/front-end.js';
+import { BRIEF_REQUESTS_MAX } from '../../src/frontend/fuse/front-end.js';
 import { Opcode } from '../../src/frontend/fuse/protocol.js';
 import type { Attributes } from '../../src/namespace/namespace.js';
-import { FakeChannel, settled } from './fake-channel.js';
+import { settled } from './fake-channel.js';
+import { bench, errno, message, name, words } from './front-end-bench.js';
 import { MemoryNamespace } from './memory-namespace.js';
 import { standingClock } from './session.js';
-
-let unique = 100;
-
-function message(opcode: number, ino: number, body: Buffer = Buffer.alloc(0)): Buffer {
-  const header = Buffer.alloc(40);
-  header.writeUInt32LE(40 + body.length, 0);
-  header.writeUInt32LE(opcode, 4);
-  header.writeUInt32LE((unique += 2), 8);
-  header.writeUInt32LE(ino, 16);
-  return Buffer.concat([header, body]);
-}
-
-function words(...values: number[]): Buffer {
-  return Buffer.from(Uint32Array.from(values).buffer);
-}
-
-const name = (text: string): Buffer => Buffer.from(`${text}\0`, 'latin1');
-
-interface Bench {
-  readonly channel: FakeChannel;
-  readonly frontEnd: FuseFrontEnd;
-  readonly invalidated: number[];
-  readonly logs: string[];
-  readonly send: (...messages: Buffer[]) => Promise<Buffer[]>;
-}
-
-function bench(namespace: MemoryNamespace, more: Partial<FrontEndOptions> = {}): Bench {
-  const channel = new FakeChannel();
-  const invalidated: number[] = [];
-  const logs: string[] = [];
-  const frontEnd = new FuseFrontEnd({
-    namespace,
-    channel,
-    validity: { entrySeconds: 60, attributeSeconds: 60 },
-    clock: standingClock,
-    log: (level, text) => logs.push(`${level} ${text}`),
-    invalidate: (ino) => invalidated.push(ino),
-    ...more,
-  });
-  frontEnd.ready.catch(() => undefined);
-  return {
-    channel,
-    frontEnd,
-    invalidated,
-    logs,
-    async send(...messages) {
-      const before = channel.replies.length;
-      frontEnd.deliver(channel.put(messages));
-      channel.memory.fill(0xee); // the batch's memory is not theirs any more
-      await settled();
-      return channel.replies.slice(before);
-    },
-  };
-}
-
-const errno = (reply: Buffer | undefined): number => -(reply?.readInt32LE(4) ?? 1);
 
 t.test('a negative lookup may be remembered', async (t) => {
   const { send } = bench(new MemoryNamespace());

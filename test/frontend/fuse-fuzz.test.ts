@@ -8,7 +8,7 @@ import { packageRoot } from '../../src/base/package-root.js';
 import { FuseFrontEnd } from '../../src/frontend/fuse/front-end.js';
 import { Opcode } from '../../src/frontend/fuse/protocol.js';
 import { describeRequest, describedOpcodes } from './describe-request.js';
-import { FakeChannel, settled } from './fake-channel.js';
+import { FakeChannel, isAnswer, settled } from './fake-channel.js';
 import { MemoryNamespace } from './memory-namespace.js';
 import { standingClock } from './session.js';
 
@@ -90,7 +90,7 @@ t.test('the front end answers each well-framed request once, whatever is in it',
     const before = channel.replies.length;
     frontEnd.deliver(channel.put([bytes]));
     await settled();
-    const replies = channel.replies.slice(before);
+    const replies = channel.replies.slice(before).filter(isAnswer);
     const extensions = bytes.readUInt16LE(36) * 8;
     const framed = bytes.readUInt32LE(0) === bytes.length && 40 + extensions <= bytes.length;
     const due = framed && !unanswered.has(bytes.readUInt32LE(4)) ? 1 : 0;

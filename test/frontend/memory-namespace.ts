@@ -360,6 +360,12 @@ export class MemoryNamespace implements Namespace {
     return { pieces: hole === 0 ? [stored] : [stored, Buffer.alloc(hole)], release: () => undefined };
   }
 
+  contentAtHand(ino: Ino, _handle: Handle, bytesMax: number): Uint8Array[] | undefined {
+    const { handles, size, data } = this.#node(ino);
+    const atHand = this.gate === undefined && handles === 1 && size > 0 && size <= Math.min(bytesMax, data.length);
+    return atHand ? [data.subarray(0, size)] : undefined;
+  }
+
   async write(ino: Ino, handle: Handle, offset: number, data: Uint8Array): Promise<number> {
     const node = this.#node(ino);
     if (this.#open.get(handle) !== ino) fail('EBADF');

@@ -1,7 +1,7 @@
 /** Plays recorded requests to a front end over an in-memory namespace whose clock stands still. */
 import type { Clock } from '../../src/base/clock.js';
 import { FuseFrontEnd } from '../../src/frontend/fuse/front-end.js';
-import { FakeChannel, settled } from './fake-channel.js';
+import { FakeChannel, isAnswer, settled } from './fake-channel.js';
 import { MemoryNamespace } from './memory-namespace.js';
 
 /** 2001-09-09 01:46:40.123456789 UTC, always. */
@@ -30,8 +30,9 @@ export async function play(requests: readonly Buffer[]): Promise<(Buffer | undef
     const before = channel.replies.length;
     frontEnd.deliver(channel.put([request]));
     await settled();
-    if (channel.replies.length > before + 1) throw new Error('two replies to one request');
-    replies.push(channel.replies[before]);
+    const answers = channel.replies.slice(before).filter(isAnswer);
+    if (answers.length > 1) throw new Error('two replies to one request');
+    replies.push(answers[0]);
   }
   return replies;
 }

@@ -4,6 +4,7 @@ import type { Ino, Namespace } from '../../namespace/namespace.js';
 import type { Validity } from './encode.js';
 import type { MountState } from './mount-state.js';
 import type { Outbox } from './outbox.js';
+import type { Priming } from './priming.js';
 import type { Request } from './request.js';
 import type { Retries } from './retries.js';
 import type { Describe } from './virtual-attributes.js';
@@ -22,6 +23,8 @@ export interface Context {
   readonly state: MountState;
   /** Who looks a name up again. */
   readonly retries: Retries;
+  /** Is told of files that are opened. */
+  readonly priming: Priming;
   /** Values of attributes that the file system makes. */
   readonly describe: Describe | undefined;
   /** SETXATTR_EXT was negotiated. */

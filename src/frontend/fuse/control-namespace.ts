@@ -137,6 +137,10 @@ export class ControlNamespace implements Namespace {
     return isControlInode(ino) ? this.#read(handle, offset, bytes) : this.#below.read(ino, handle, offset, bytes);
   }
 
+  contentAtHand(ino: Ino, handle: Handle, bytesMax: number): readonly Uint8Array[] | undefined {
+    return isControlInode(ino) ? undefined : this.#below.contentAtHand(ino, handle, bytesMax);
+  }
+
   #read(handle: Handle, offset: number, bytes: number): { pieces: readonly Uint8Array[]; release(): void } {
     const piece = this.#control.content(handle).subarray(offset, offset + bytes);
     return { pieces: piece.length === 0 ? [] : [piece], release: () => undefined };

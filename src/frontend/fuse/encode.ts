@@ -20,6 +20,7 @@ import {
   STATFS_OUT_BYTES,
   STATX_OUT_BYTES,
   StatxBit,
+  STORE_OUT_BYTES,
   WRITE_OUT_BYTES,
   INVALIDATE_EXPIRE_ONLY,
 } from './protocol.js';
@@ -35,7 +36,7 @@ export interface Validity {
   readonly attributeSeconds: number;
 }
 
-/** `errno`: positive, or 0. */
+/** `errno`: positive, or 0; of a notification its kind, negated. */
 export function encodeHeader(out: Buffer, at: number, bytes: number, errno: number, uniqueLow: number, uniqueHigh: number): number {
   putU32(out, at, bytes);
   putU32(out, at + 4, 0 - errno);
@@ -235,6 +236,16 @@ export function encodeInvalidateInode(ino: Ino, offset: number, bytes: number): 
   putU64(out, 24, offset);
   putU64(out, 32, bytes);
   return out;
+}
+
+/** Notification: the `bytes` that the caller puts at the returned offset are the beginning of an inode's content, and go into the page cache. */
+export function encodeStore(out: Buffer, at: number, ino: Ino, bytes: number): number {
+  const body = encodeHeader(out, at, OUT_HEADER_BYTES + STORE_OUT_BYTES + bytes, -Notify.STORE, 0, 0);
+  putU64(out, body, ino);
+  putU64(out, body + 8, 0);
+  putU32(out, body + 16, bytes);
+  putU32(out, body + 20, 0);
+  return body + STORE_OUT_BYTES;
 }
 
 /** Notification: a NOTIFY_REPLY with this number is to bring what is cached of an inode's content, as far as it is without a gap. @param offset of a page */

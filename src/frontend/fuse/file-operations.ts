@@ -29,7 +29,7 @@ async function clearPrivileges({ namespace }: Context, request: Request): Promis
 
 /** Where handles come from, and where they go. */
 export function openOperations(context: Context): Map<number, Operation> {
-  const { namespace, outbox, validity, state } = context;
+  const { namespace, outbox, validity, state, priming } = context;
 
   function open(request: Request): Awaitable<void> {
     const { flags, openFlags } = decodeOpen(request);
@@ -37,6 +37,7 @@ export function openOperations(context: Context): Map<number, Operation> {
     return when(cleared, () =>
       when(namespace.open(request.ino, flags, request), (handle) => {
         state.opened(handle, request.ino, flags, false, request.number());
+        priming.opened(request.ino, handle, flags);
         // Nobody writes behind the kernel's back: what it has cached stays good.
         const caching = isControlInode(request.ino) ? OpenReplyFlag.DIRECT_IO : OpenReplyFlag.KEEP_CACHE;
         encodeOpen(outbox.memory, outbox.reserve(request, OPEN_OUT_BYTES), handle, caching);
@@ -61,6 +62,7 @@ export function openOperations(context: Context): Map<number, Operation> {
   function made(request: Request, flags: number, unnamed: boolean, file: Made): Awaitable<void> {
     return when(file, ({ attributes, handle }) => {
       state.opened(handle, attributes.ino, flags, unnamed, request.number());
+      priming.created(attributes.ino);
       const at = outbox.reserve(request, ENTRY_OUT_BYTES + OPEN_OUT_BYTES);
       encodeOpen(outbox.memory, encodeEntry(outbox.memory, at, attributes, validity), handle, OpenReplyFlag.KEEP_CACHE);
     });

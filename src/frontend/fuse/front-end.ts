@@ -31,6 +31,7 @@ import { RequestMeters, type OperationStats } from './meters.js';
 import { MountState } from './mount-state.js';
 import { negotiate, type Negotiated } from './negotiate.js';
 import { Outbox, type ReplyChannel } from './outbox.js';
+import { Priming } from './priming.js';
 import { rangeOperations } from './range-operations.js';
 import { FUSE_MAJOR, INIT_OUT_BYTES, Opcode, opcodeName } from './protocol.js';
 import { Request, requestNumber } from './request.js';
@@ -105,6 +106,7 @@ export class FuseFrontEnd {
   readonly #waiting = new Map<number, Request>();
   readonly #interrupted: Interrupts;
   readonly #retries: Retries;
+  readonly #priming: Priming;
   readonly #state: MountState;
   readonly #resent: Map<number, Operation>;
   #negotiated: Negotiated | undefined;
@@ -135,6 +137,7 @@ export class FuseFrontEnd {
       this.#outbox.error(request, EINTR);
     });
     this.#retries = new Retries(options.namespace, options.clock, options.log);
+    this.#priming = new Priming(options.namespace, this.#outbox);
     this.ready = new Promise((agree, refuse) => {
       this.#agree = agree;
       this.#refuse = refuse;
@@ -145,6 +148,7 @@ export class FuseFrontEnd {
       validity: options.validity,
       state: this.#state,
       retries: this.#retries,
+      priming: this.#priming,
       describe: options.describe,
       setxattrExtended: () => this.#negotiated?.setxattrExtended ?? false,
       expiresNames: () => this.#negotiated?.expiresNames ?? false,
@@ -244,14 +248,13 @@ export class FuseFrontEnd {
 
   /** Requests of the protocol itself; none waits. */
   #control(request: Request): void {
-    const { namespace } = this.#options;
     switch (request.opcode) {
       case Opcode.FORGET:
-        namespace.forget(request.ino, decodeForget(request));
+        this.#forget(request.ino, decodeForget(request));
         break;
       case Opcode.BATCH_FORGET:
         decodeBatchForget(request, (ino, count) => {
-          namespace.forget(ino, count);
+          this.#forget(ino, count);
         });
         break;
       case Opcode.INTERRUPT:
@@ -269,6 +272,11 @@ export class FuseFrontEnd {
         // The kernel then does it by other means, or tells its caller, and mostly does not ask again.
         this.#outbox.error(request, ENOSYS);
     }
+  }
+
+  #forget(ino: Ino, count: number): void {
+    this.#priming.forgotten(ino);
+    this.#options.namespace.forget(ino, count);
   }
 
   #init(request: Request): void {

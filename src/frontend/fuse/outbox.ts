@@ -4,8 +4,9 @@
  */
 import { assert } from '../../base/assert.js';
 import type { FuseChannel } from '../../base/native-fuse.js';
-import { encodeHeader } from './encode.js';
-import { OUT_HEADER_BYTES } from './protocol.js';
+import type { Ino } from '../../namespace/namespace.js';
+import { encodeHeader, encodeStore } from './encode.js';
+import { OUT_HEADER_BYTES, STORE_OUT_BYTES } from './protocol.js';
 import type { Request } from './request.js';
 
 /** What the outbox needs of the channel; tests put their own in its place. */
@@ -27,9 +28,9 @@ export class Outbox {
     this.#channel.flush();
   };
 
-  #header(request: Request, bodyBytes: number, errno: number): number {
+  /** Where a message of so many bytes goes. */
+  #place(bytes: number): number {
     const channel = this.#channel;
-    const bytes = OUT_HEADER_BYTES + bodyBytes;
     const padded = (bytes + 7) & ~7;
     assert(padded <= this.memory.length, 'reply larger than the outbox');
     if (channel.outboxUsed + padded > this.memory.length) {
@@ -43,7 +44,12 @@ export class Outbox {
       this.#scheduled = true;
       process.nextTick(this.#flush);
     }
-    return encodeHeader(this.memory, at, bytes, errno, request.uniqueLow, request.uniqueHigh);
+    return at;
+  }
+
+  #header(request: Request, bodyBytes: number, errno: number): number {
+    const bytes = OUT_HEADER_BYTES + bodyBytes;
+    return encodeHeader(this.memory, this.#place(bytes), bytes, errno, request.uniqueLow, request.uniqueHigh);
   }
 
   /** Answers with a body of `bodyBytes` bytes, which the caller writes at the returned offset of `memory` before anything else happens. */
@@ -59,6 +65,17 @@ export class Outbox {
   /** Answers with a positive errno. */
   error(request: Request, errno: number): void {
     this.#header(request, 0, errno);
+  }
+
+  /** Has the kernel cache an inode's content before it gets the answers that follow. The pieces are copied. */
+  store(ino: Ino, pieces: readonly Uint8Array[]): void {
+    let bytes = 0;
+    for (const piece of pieces) bytes += piece.length;
+    let at = encodeStore(this.memory, this.#place(OUT_HEADER_BYTES + STORE_OUT_BYTES + bytes), ino, bytes);
+    for (const piece of pieces) {
+      this.memory.set(piece, at);
+      at += piece.length;
+    }
   }
 
   /** Answers with these bytes; they are free again when this returns. */

@@ -173,8 +173,11 @@ export const FSXATTR_BYTES = 28;
 /** Extensions of a request that makes something: up to this type a number of security contexts. */
 export const SECURITY_CONTEXTS_MAX = 31;
 
+/** fuse_notify_store_out. */
+export const STORE_OUT_BYTES = 24;
+
 /** Notifications to the kernel; they stand where a reply has its error. */
-export const Notify = { INVAL_INODE: 2, INVAL_ENTRY: 3, RETRIEVE: 5, RESEND: 7, PRUNE: 9 } as const;
+export const Notify = { INVAL_INODE: 2, INVAL_ENTRY: 3, STORE: 4, RETRIEVE: 5, RESEND: 7, PRUNE: 9 } as const;
 /** In the upper half of a request's number: it is sent again (FUSE_UNIQUE_RESEND). */
 export const UNIQUE_RESENT = 1 << 31;
 /** From this minor version on the kernel knows PRUNE. */
