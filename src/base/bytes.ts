@@ -58,6 +58,13 @@ export function viewOf(bytes: Uint8Array, start: number, end: number): Buffer {
   return Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start);
 }
 
+/** Bytes in all of them. */
+export function lengthOf(pieces: readonly Uint8Array[]): number {
+  let bytes = 0;
+  for (const piece of pieces) bytes += piece.length;
+  return bytes;
+}
+
 /** Of keys and rows, a dozen for a new file: they are gone with their transaction. */
 const arena = new Arena();
 

@@ -88,14 +88,13 @@ export class Reader {
     return extent.kind === 'inline' ? [extent.data] : this.#fetcher.peek(extent.blob, extent.blobOffset, extent.bytes);
   }
 
-  /** What is wrong with the index, who reads finds out. */
   #onlyExtentAtHand(row: InodeRow): Extent | undefined {
     try {
       const only = onlyExtent(this.#ledger.index, row);
       if (!(only instanceof Promise)) return only;
-      only.catch(asOperatingError);
+      only.catch(leaveToRead);
     } catch (thrown) {
-      if (!(thrown instanceof OperatingError || thrown instanceof DecodeError)) throw thrown;
+      leaveToRead(thrown);
     }
     return undefined;
   }
@@ -254,4 +253,9 @@ function chunkPiece(chunk: Chunk, start: number, stop: number): Piece {
 
 function hintOf(extent: Extent | undefined, access: Access): FetchHint {
   return { extent: extent?.kind === 'blob' ? { offset: extent.blobOffset, bytes: extent.bytes } : undefined, access };
+}
+
+/** What is wrong with the index, who reads finds out. Anything else is a fault of ours, and goes on. */
+function leaveToRead(thrown: unknown): void {
+  if (!(thrown instanceof OperatingError || thrown instanceof DecodeError)) throw thrown;
 }

@@ -129,6 +129,33 @@ static void replies() {
   }
 }
 
+// What the kernel does not take is here a message that is too long for the socket.
+static void refusals() {
+  Pair pair(4, 20000);
+  Device& device = *pair.device;
+  const int least = 1;
+  CHECK(setsockopt(device.descriptor()->get(), SOL_SOCKET, SO_SNDBUF, &least, sizeof least) == 0);
+  const auto flushBeforeAnother = [&device](uint64_t unique) {
+    const Header refused = {8000, 0, unique}, next = {sizeof(Header), 0, 9};
+    char* outbox = device.region()->data() + device.outboxStart();
+    memcpy(outbox, &refused, sizeof refused);
+    memcpy(outbox + refused.length, &next, sizeof next);
+    device.control()[0] = refused.length + next.length;
+    device.flush();
+  };
+  const auto arrives = [&pair](const Header& header) {
+    return received(pair.kernel) == std::string(reinterpret_cast<const char*>(&header), sizeof header);
+  };
+  flushBeforeAnother(0);
+  CHECK(arrives({sizeof(Header), 0, 9}));
+  CHECK(device.counters().replyErrors == 0);
+  // Unlike a notification, a reply is waited for.
+  flushBeforeAnother(7);
+  CHECK(arrives({sizeof(Header), -EIO, 7}));
+  CHECK(arrives({sizeof(Header), 0, 9}));
+  CHECK(device.counters().replyErrors == 1);
+}
+
 static void mounts(const std::string& waiter) {
   CHECK(probe(waiter, "/nowhere/at/all").error == ENOENT);
   CHECK(probe(waiter, "/").error == 0);
@@ -184,6 +211,7 @@ static void backoffs() {
 int main(int, char** arguments) {
   batches();
   replies();
+  refusals();
   backoffs();
   mounts(arguments[1]);
   notifications(arguments[1]);

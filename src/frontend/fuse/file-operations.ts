@@ -1,6 +1,7 @@
 /** Operations on open files. */
 import { Buffer } from 'node:buffer';
 import { lastly, when, type Awaitable } from '../../base/awaitable.js';
+import { lengthOf } from '../../base/bytes.js';
 import { isErrno } from '../../base/errors.js';
 import { FUSE_IO_BYTES_MAX, READ_ALONE_BYTES_MAX } from '../../base/limits.js';
 import type { Attributes, Handle } from '../../namespace/namespace.js';
@@ -98,8 +99,7 @@ export function fileOperations(context: Context): Map<number, Operation> {
     request.brief = bytes <= READ_ALONE_BYTES_MAX;
     return when(namespace.read(request.ino, handle, offset, Math.min(bytes, FUSE_IO_BYTES_MAX)), (content) => {
       try {
-        let total = 0;
-        for (const piece of content.pieces) total += piece.length;
+        const total = lengthOf(content.pieces);
         if (total > bytes) throw new Error(`read of ${bytes} bytes gave ${total}`);
         outbox.pieces(request, content.pieces);
       } finally {

@@ -3,6 +3,7 @@
  * come later (a disk answered) are written together at the end of the tick. Large ones go at once, in pieces, without being copied.
  */
 import { assert } from '../../base/assert.js';
+import { lengthOf } from '../../base/bytes.js';
 import type { FuseChannel } from '../../base/native-fuse.js';
 import type { Ino } from '../../namespace/namespace.js';
 import { encodeHeader, encodeStore } from './encode.js';
@@ -69,8 +70,7 @@ export class Outbox {
 
   /** Has the kernel cache an inode's content before it gets the answers that follow. The pieces are copied. */
   store(ino: Ino, pieces: readonly Uint8Array[]): void {
-    let bytes = 0;
-    for (const piece of pieces) bytes += piece.length;
+    const bytes = lengthOf(pieces);
     let at = encodeStore(this.memory, this.#place(OUT_HEADER_BYTES + STORE_OUT_BYTES + bytes), ino, bytes);
     for (const piece of pieces) {
       this.memory.set(piece, at);
