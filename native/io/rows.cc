@@ -3,6 +3,9 @@
 
 #include <sqlite3ext.h>
 
+#include <cinttypes>
+#include <cstdio>
+#include <memory>
 #include <mutex>
 #include <new>
 #include <string>
@@ -18,6 +21,8 @@ namespace {
 // A row that gets shorter by more is put in anew: SQLite puts a page together with its neighbours when a row is deleted, but not when one gets shorter. Where a small
 // file's content was, the page would stay empty.
 constexpr int64_t kShorterBytes = 128;
+// SUM_MODULUS of src/index/sqlite-file.ts.
+constexpr uint64_t kSumModulus = uint64_t{1} << 48;
 
 // Ends a function with SQLite's extended code, by which callers tell a full disk from a damaged file.
 struct Failure {
@@ -145,16 +150,53 @@ std::string_view blobOf(sqlite3_value* value) {
   return {bytes, static_cast<size_t>(sqlite3_value_bytes(value))};
 }
 
-void verifiedValue(sqlite3_context* context, sqlite3_value** arguments) {
-  if (sqlite3_value_type(arguments[1]) != SQLITE_INTEGER || sqlite3_value_type(arguments[2]) != SQLITE_INTEGER) impossible();
-  if (rowChecksum(blobOf(arguments[0]), sqlite3_value_int64(arguments[1]), blobOf(arguments[3])) != sqlite3_value_int64(arguments[2]))
-    throw Failure{SQLITE_CORRUPT, "a row does not match its checksum"};
-  sqlite3_result_value(context, arguments[3]);
+// Of a row given as key, position, checksum and value.
+uint32_t verifiedChecksum(sqlite3_value** row) {
+  if (sqlite3_value_type(row[1]) != SQLITE_INTEGER || sqlite3_value_type(row[2]) != SQLITE_INTEGER) impossible();
+  const uint32_t checksum = rowChecksum(blobOf(row[0]), sqlite3_value_int64(row[1]), blobOf(row[3]));
+  if (checksum != sqlite3_value_int64(row[2])) throw Failure{SQLITE_CORRUPT, "a row does not match its checksum"};
+  return checksum;
+}
+
+void verifiedValue(sqlite3_context* context, sqlite3_value** row) {
+  verifiedChecksum(row);
+  sqlite3_result_value(context, row[3]);
+}
+
+// Where an aggregate keeps its state from row to row; null at first.
+template <typename State>
+State** stateOf(sqlite3_context* context) {
+  auto** state = static_cast<State**>(sqlite3_aggregate_context(context, sizeof(State*)));
+  if (state == nullptr) throw std::bad_alloc();
+  return state;
+}
+
+struct Tally {
+  std::string lastKey;
+  int64_t rows = 0;
+  uint64_t sum = 0;
+};
+
+void tallyRow(sqlite3_context* context, sqlite3_value** row) {
+  Tally*& tally = *stateOf<Tally>(context);
+  if (tally == nullptr) tally = new Tally;
+  tally->sum += verifiedChecksum(row);
+  const std::string_view key = blobOf(row[0]);
+  if (tally->rows++ > 0 && key <= tally->lastKey) throw Failure{SQLITE_CORRUPT, "rows are out of order"};
+  tally->lastKey = key;
+}
+
+// SQLite calls it after an error, too.
+void endTally(sqlite3_context* context) {
+  auto** state = static_cast<Tally**>(sqlite3_aggregate_context(context, 0));
+  const std::unique_ptr<Tally> tally(state == nullptr ? nullptr : *state);
+  char text[48] = "0 0";
+  if (tally) snprintf(text, sizeof text, "%" PRId64 " %" PRIu64, tally->rows, tally->sum % kSumModulus);
+  sqlite3_result_text(context, text, -1, SQLITE_TRANSIENT);
 }
 
 void packRow(sqlite3_context* context, sqlite3_value** arguments) {
-  auto** packed = static_cast<sqlite3_str**>(sqlite3_aggregate_context(context, sizeof(sqlite3_str*)));
-  if (packed == nullptr) throw std::bad_alloc();
+  sqlite3_str** const packed = stateOf<sqlite3_str>(context);
   if (*packed == nullptr) *packed = sqlite3_str_new(sqlite3_context_db_handle(context));
   for (const std::string_view bytes : {blobOf(arguments[0]), blobOf(arguments[1])}) {
     uint8_t length[4];
@@ -202,6 +244,7 @@ extern "C" __attribute__((visibility("default"))) int sqlite3_extension_init(sql
   constexpr int flags = SQLITE_UTF8 | SQLITE_DIRECTONLY;
   for (const int status : {sqlite3_create_function(db, "write_rows", 2, flags, nullptr, guarded<writeRows>, nullptr, nullptr),
                            sqlite3_create_function(db, "verified_value", 4, flags, nullptr, guarded<verifiedValue>, nullptr, nullptr),
+                           sqlite3_create_function(db, "verified_rows", 4, flags, nullptr, nullptr, guarded<tallyRow>, endTally),
                            sqlite3_create_function(db, "packed_rows", 2, flags, nullptr, nullptr, guarded<packRow>, endPacking)})
     if (status != SQLITE_OK) return status;
   return SQLITE_OK;

@@ -21,7 +21,6 @@ import {
 import { nativeRows } from '../base/native-rows.js';
 import type { LogPoint } from '../quorum/state-machine.js';
 import type { Row } from './index-store.js';
-import { compareKeys } from './keys.js';
 import { CHAIN_BYTES } from './point.js';
 import { DamagedFileError } from './sqlite-error.js';
 
@@ -62,7 +61,7 @@ interface MetaRow {
 
 type ScanStatement = Database.Statement<[start: Uint8Array, end: Uint8Array, limit: number], Buffer | null>;
 
-/** A row's value. This function, `write_rows` and `packed_rows` are ours: native/io/rows.h. */
+/** A row's value. This function, `write_rows`, `verified_rows` and `packed_rows` are ours: native/io/rows.h. */
 const VALUE = 'verified_value(key, position, checksum, value)';
 /** Rows between two signs of progress. */
 const STEP_ROWS = 512;
@@ -202,8 +201,7 @@ export class SqliteFile {
   writeStaged(rows: number, contents: Contents, progress: () => void): void {
     const write = this.#db.prepare<[number, number], string>('SELECT write_rows(?, ?)').pluck();
     for (let from = 0; from < rows; from += STEP_ROWS) {
-      const [moreRows, moreSum] = must(write.get(from, Math.min(rows, from + STEP_ROWS)), 'it answers').split(' ');
-      count(contents, Number(moreRows), Number(moreSum));
+      count(contents, write.get(from, Math.min(rows, from + STEP_ROWS)));
       progress();
     }
   }
@@ -232,21 +230,20 @@ export class SqliteFile {
 
   /**
    * Reads every row by way of the key index and checks order, checksums and, where they are kept, number and sum.
-   * @param progress called every few hundred rows.
+   * @param progress called every few dozen rows.
    * @throws DamagedFileError, SQLite's errors.
    */
   verify(progress: () => void): void {
+    this.#db.function('progress', { directOnly: true }, () => {
+      progress();
+      return 1;
+    });
+    // All rows pass; one in 32, picked by its checksum, is a sign of progress.
+    const all = this.#db.prepare<[], string>(
+      `SELECT verified_rows(key, position, checksum, value) FROM kv INDEXED BY sqlite_autoindex_kv_1 WHERE checksum & 31 OR progress()`,
+    );
     const found: Contents = { rows: 0, sum: 0 };
-    let last: Buffer | undefined;
-    const all = this.#db
-      .prepare<[], [Buffer, number]>(`SELECT key, checksum, length(${VALUE}) FROM kv INDEXED BY sqlite_autoindex_kv_1 ORDER BY key`)
-      .raw();
-    for (const [key, checksum] of all.iterate()) {
-      if (last !== undefined && compareKeys(last, key) >= 0) throw new DamagedFileError(`${this.path}: rows are out of order`);
-      last = key;
-      count(found, 1, checksum);
-      if (found.rows % STEP_ROWS === 0) progress();
-    }
+    count(found, all.pluck().get());
     const { contents } = this.meta();
     if (contents !== undefined && (contents.rows !== found.rows || contents.sum !== found.sum))
       throw new DamagedFileError(`${this.path}: ${found.rows} rows found, ${contents.rows} written, or some are old`);
@@ -326,8 +323,9 @@ function whole(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0;
 }
 
-/** Counts rows in, or (negative) out. */
-function count(contents: Contents, rows: number, sum: number): void {
-  contents.rows += rows;
-  contents.sum = (contents.sum + sum + SUM_MODULUS) % SUM_MODULUS;
+/** Counts rows in, or (negative) out. @param answer "ROWS SUM", of one of our functions */
+function count(contents: Contents, answer: string | undefined): void {
+  const [rows, sum] = must(answer, 'it answers').split(' ');
+  contents.rows += Number(rows);
+  contents.sum = (contents.sum + Number(sum) + SUM_MODULUS) % SUM_MODULUS;
 }

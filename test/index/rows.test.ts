@@ -1,4 +1,5 @@
 /** Rows as native code writes and verifies them, against a map: new ones, old ones and both by turns; what the file says that it holds is what it does hold. */
+import { readFileSync, writeFileSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { crc32 } from 'node:zlib';
@@ -6,6 +7,7 @@ import Database from 'better-sqlite3';
 import t, { type Test } from 'tap';
 import { DecodeError } from '../../src/base/bytes.js';
 import { seededRandom } from '../../src/base/clock.js';
+import { INDEX_PAGE_BYTES } from '../../src/base/limits.js';
 import { decodeWrites } from '../../src/index/entry.js';
 import { SqliteFile, stageRows } from '../../src/index/sqlite-file.js';
 import { temporaryFolder } from './engines.js';
@@ -149,6 +151,38 @@ for (const change of ["value = x'0c0c0d'", 'value = CAST(value AS TEXT)', 'posit
     test.throws(() => file.verify(() => undefined), DAMAGE);
     test.same(file.get(keyOf(3)), Buffer.alloc(3, 3), 'its neighbours are');
   });
+
+/** The key index of so few rows is one leaf: its cells are counted at byte 3, and pointed to from byte 8 on (https://www.sqlite.org/fileformat2.html#b_tree_pages). */
+function changeKeyIndex(path: string, change: (page: Buffer) => void): void {
+  const db = new Database(path);
+  const root = Number(db.prepare("SELECT rootpage FROM sqlite_schema WHERE type = 'index'").pluck().get());
+  db.close();
+  const bytes = readFileSync(path);
+  change(bytes.subarray((root - 1) * INDEX_PAGE_BYTES, root * INDEX_PAGE_BYTES));
+  writeFileSync(path, bytes);
+}
+
+const keyDamage: readonly [name: string, change: (page: Buffer) => void, found: RegExp][] = [
+  ['two keys changed places', (page) => Buffer.concat([page.subarray(10, 12), page.subarray(8, 10)]).copy(page, 8), /out of order/],
+  ['a key is there twice', (page) => page.copyWithin(10, 8, 10), /out of order/],
+  ['a key is gone', (page) => page.writeUInt16BE(page.readUInt16BE(3) - 1, 3), /31 rows found, 32 written/],
+];
+
+for (const [name, change, found] of keyDamage)
+  t.test(`every row is whole, but ${name}`, async (test) => {
+    const { file } = await damagedFile(test, (path) => changeKeyIndex(path, change));
+    test.throws(() => file.verify(() => undefined), found);
+  });
+
+t.test('a verification shows that it goes on, or a slow disk would be taken for a dead one', async (test) => {
+  const { file } = await newFile(test);
+  let signs = 0;
+  file.verify(() => signs++);
+  test.equal(signs, 0, 'no rows are in order, too');
+  write(file, 1, new Map(Array.from({ length: 10_000 }, (_, number) => [number, Buffer.alloc(1)])));
+  file.verify(() => signs++);
+  test.ok(signs > 100 && signs < 1000, `${signs} times in 10,000 rows`);
+});
 
 t.test("a row's checksum is zlib's CRC-32 of key and value, from its position on", async (test) => {
   const { path, file } = await newFile(test);
