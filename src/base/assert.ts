@@ -1,13 +1,20 @@
 /**
- * Assertions for what must hold whatever the world does. A failed one is a bug of ours: it is never caught and handled, the
- * process ends (crash recovery is safe, going on is not).
+ * Assertions for what must hold whatever the input and the disks do. A failed assertion ends the process even if its exception is caught
+ * (bugs.ts), because crash recovery is safe and continuing is not.
  */
+import { reportIfBug } from './bugs.js';
+
 export class AssertionError extends Error {
   override readonly name = 'AssertionError';
+
+  constructor(message: string) {
+    super(message);
+    reportIfBug(this);
+  }
 }
 
 /**
- * Ends the process (by an uncaught exception) unless `condition` holds.
+ * Ends the process unless `condition` holds.
  * @param message as a function where it is put together of numbers, on paths where that would take longer than the rest of it
  */
 export function assert(condition: unknown, message: string | (() => string)): asserts condition {

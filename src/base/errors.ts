@@ -1,8 +1,10 @@
 /**
  * Operating errors: what a disk, a kernel or a user can do to us. They are values with a code, the disk and path
- * concerned and a hint for the operator. Programmer errors are assertions (`assert.ts`) and end the process.
+ * concerned and a hint for the operator. Programmer errors end the process (`bugs.ts`), so code that handles an error
+ * first passes it to one of the functions at the end of this file. A lint rule checks that.
  */
 import { constants } from 'node:os';
+import { isBug, reportIfBug } from './bugs.js';
 
 /** Symbolic errno names as in errno(3). */
 export type ErrnoName = keyof typeof constants.errno | 'ENOTSUP' | 'EDQUOT' | 'ENODATA' | 'ESTALE';
@@ -63,9 +65,40 @@ export function errnoName(number: number): ErrnoName {
   return names.get(number) ?? 'EIO';
 }
 
-/** Wraps whatever was thrown by a system call (Node's or native errors carry `code`) as an operating error. */
+/** Ends the process if `thrown` is a programmer error, and throws it again so that the caller does not continue meanwhile. */
+export function crashOnBug(thrown: unknown): void {
+  if (!isBug(thrown)) return;
+  reportIfBug(thrown);
+  throw thrown;
+}
+
+/** A rejection handler that ignores operating errors. */
+export function ignoreFailure(thrown: unknown): undefined {
+  crashOnBug(thrown);
+}
+
+/** Returns a rejection handler that replaces an operating error with `fallback`. */
+export function orElse<T>(fallback: T): (thrown: unknown) => T {
+  return (thrown) => {
+    crashOnBug(thrown);
+    return fallback;
+  };
+}
+
+/** Works like `Promise.allSettled`, but a programmer error in any of the promises ends the process at once. */
+export function allSettled<T>(promises: Iterable<Promise<T>>): Promise<PromiseSettledResult<T>[]> {
+  const all = [...promises];
+  for (const promise of all) promise.catch(reportIfBug);
+  return Promise.allSettled(all);
+}
+
+/**
+ * Wraps what a system call, a library or a decoder threw as an operating error. Errors without an errno in `code` become EIO.
+ * @throws `thrown` itself if it is a programmer error, which ends the process
+ */
 export function asOperatingError(thrown: unknown, detail: ErrorDetail = {}): OperatingError {
   if (thrown instanceof OperatingError) return thrown;
+  crashOnBug(thrown);
   const code = (thrown as { code?: unknown } | null)?.code;
   const message = thrown instanceof Error ? thrown.message : String(thrown);
   const name = typeof code === 'string' && code in numbers ? (code as ErrnoName) : 'EIO';

@@ -8,7 +8,7 @@
  */
 import { constants } from 'node:os';
 import { join } from 'node:path';
-import { OperatingError } from './errors.js';
+import { crashOnBug, OperatingError } from './errors.js';
 import { packageRoot } from './package-root.js';
 
 /** A disk's queue and threads, made by `createDisk`. Never given again. */
@@ -241,6 +241,7 @@ export function loadNative(path: string): unknown {
     process.dlopen(module, path, constants.dlopen.RTLD_LAZY | constants.dlopen.RTLD_DEEPBIND);
     return module.exports;
   } catch (cause) {
+    crashOnBug(cause);
     throw new OperatingError('ENOENT', `the native I/O module cannot be loaded: ${path}`, {
       path,
       hint: 'Run "npm run build" in the package folder (it needs g++, make and libisal-dev).',

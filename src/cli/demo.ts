@@ -3,7 +3,7 @@ import { lstat, mkdir } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { isAbsolute, join, resolve } from 'node:path';
 import type { Command } from 'commander';
-import { OperatingError } from '../base/errors.js';
+import { crashOnBug, OperatingError } from '../base/errors.js';
 import { createPool } from '../daemon/create-pool.js';
 import { importPool } from '../daemon/import-pool.js';
 import { findDefinition } from '../daemon/pool-definition.js';
@@ -82,6 +82,7 @@ async function existing(paths: readonly string[]): Promise<string[]> {
       await lstat(path);
       found.push(path);
     } catch (error) {
+      crashOnBug(error);
       if ((error as NodeJS.ErrnoException).code !== 'ENOENT')
         throw new OperatingError('EIO', `cannot look at ${path}`, { path, cause: error });
     }

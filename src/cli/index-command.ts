@@ -3,7 +3,7 @@ import { open, rm, type FileHandle } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import type { Command } from 'commander';
-import { asOperatingError, OperatingError } from '../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError } from '../base/errors.js';
 import type { ControlClient } from '../daemon/control-client.js';
 import type { ExportResult, SnapshotResult } from '../daemon/snapshot-job.js';
 import type { Context } from './context.js';
@@ -82,7 +82,7 @@ async function exportAndUnlink(client: ControlClient, path: string): Promise<Fil
   let interrupted = false;
   const cancel = (): void => {
     interrupted = true;
-    requestJob(client, 'export', 'cancel').catch(() => undefined);
+    requestJob(client, 'export', 'cancel').catch(ignoreFailure);
   };
   for (const signal of SIGNALS) process.once(signal, cancel);
   try {

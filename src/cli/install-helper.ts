@@ -6,7 +6,7 @@ import { chmod, mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Command } from 'commander';
-import { OperatingError, asOperatingError } from '../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError } from '../base/errors.js';
 import type { Context } from './context.js';
 
 /** Where mount(8) looks. */
@@ -65,7 +65,7 @@ export async function installHelpers(folder: string): Promise<string[]> {
       await chmod(temporary, 0o755);
       await rename(temporary, path);
     } catch (error) {
-      await rm(temporary, { force: true }).catch(() => undefined);
+      await rm(temporary, { force: true }).catch(ignoreFailure);
       throw asOperatingError(error, { path });
     }
     paths.push(path);

@@ -3,11 +3,12 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Command, CommanderError } from 'commander';
+import { isBug, onBug, reportIfBug } from '../base/bugs.js';
 import { asOperatingError, OperatingError } from '../base/errors.js';
 import { packageRoot } from '../base/package-root.js';
 import { ownFolders } from '../daemon/folders.js';
 import type { Context } from './context.js';
-import { exitCodeHelp, exitCodeOf } from './exit-codes.js';
+import { exitCodeHelp, exitCodeOf, exitCodes } from './exit-codes.js';
 import { Output } from './output.js';
 
 type Add = (program: Command, context: Context) => void;
@@ -59,6 +60,12 @@ async function program(context: Context, verb: string | undefined): Promise<Comm
 
 async function main(): Promise<void> {
   const output = new Output();
+  const crash = (thrown: unknown): never => {
+    output.error(thrown);
+    process.exit(exitCodes.internal.code);
+  };
+  onBug(crash);
+  for (const event of ['uncaughtException', 'unhandledRejection'] as const) process.on(event, crash);
   for (const stream of [process.stdout, process.stderr])
     stream.on('error', (error: NodeJS.ErrnoException) => {
       // Whoever reads our output may stop reading, as head(1) does.
@@ -72,8 +79,9 @@ async function main(): Promise<void> {
     const command = await program({ folders: ownFolders(), output }, process.argv[2]);
     await command.parseAsync();
   } catch (error) {
-    // commander has said what is wrong with the command line itself.
-    if (!(error instanceof CommanderError)) output.error(error);
+    reportIfBug(error);
+    // commander prints its own errors, and `crash` prints a programmer error.
+    if (!(error instanceof CommanderError) && !isBug(error)) output.error(error);
     process.exitCode = exitCodeOf(error);
   }
 }

@@ -8,7 +8,7 @@
  */
 import { basename, resolve } from 'node:path';
 import type { Command } from 'commander';
-import { OperatingError } from '../base/errors.js';
+import { crashOnBug, OperatingError } from '../base/errors.js';
 import { isKnownMountOption } from '../daemon/mount-options.js';
 import { definedPools, readDefinition } from '../daemon/pool-definition.js';
 import { poolStatus } from '../daemon/pool-status.js';
@@ -80,6 +80,7 @@ async function asMountProgram({ output }: Context, work: () => Promise<void>): P
   try {
     await work();
   } catch (error) {
+    crashOnBug(error);
     output.error(error);
     process.exitCode = EXIT_MOUNT_FAILED;
   }

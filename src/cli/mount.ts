@@ -2,7 +2,7 @@
 import { readdir, realpath, stat } from 'node:fs/promises';
 import { join, resolve, sep } from 'node:path';
 import type { Command } from 'commander';
-import { OperatingError, asOperatingError } from '../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../base/errors.js';
 import type { Folders } from '../daemon/folders.js';
 import { becomeDaemon, launchDaemon, type Launched } from '../daemon/launch.js';
 import { mountOptionNames, parseMountOptions } from '../daemon/mount-options.js';
@@ -97,10 +97,10 @@ export async function mountPool(
 
 /** A mount hides what is below it: disks that are there would be out from then on, and one that is away could not come back. */
 async function refuseOverDisks(folders: Folders, path: string): Promise<void> {
-  const inside = [path, await realpath(path).catch(() => path)].map((name) => join(name, sep));
+  const inside = [path, await realpath(path).catch(orElse(path))].map((name) => join(name, sep));
   for (const name of await definedPools(folders)) {
     // A definition that is damaged keeps no other pool from being mounted.
-    const definition = await findDefinition(folders, name).catch(() => undefined);
+    const definition = await findDefinition(folders, name).catch(ignoreFailure);
     // Compared by name: a disk that hangs would not tell its real path.
     const hidden = definition?.members.find(({ directory }) => inside.some((above) => join(directory, sep).startsWith(above)));
     if (hidden !== undefined)

@@ -1,6 +1,6 @@
 /** From a path on a mounted pool to the daemon that serves it. */
 import { stat } from 'node:fs/promises';
-import { asOperatingError, OperatingError } from '../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError } from '../base/errors.js';
 import { reachDaemon, type ControlClient } from '../daemon/control-client.js';
 import type { Folders } from '../daemon/folders.js';
 import { findDefinition } from '../daemon/pool-definition.js';
@@ -49,5 +49,5 @@ export async function withPath<T>(
 
 async function serves(client: ControlClient, device: number): Promise<boolean> {
   const { mountpoint } = (await client.request({ verb: 'status' })) as StatusReport;
-  return mountpoint !== null && (await stat(mountpoint).catch(() => undefined))?.dev === device;
+  return mountpoint !== null && (await stat(mountpoint).catch(ignoreFailure))?.dev === device;
 }

@@ -1,7 +1,7 @@
 /** `ostraka restart`: the daemon of a mounted pool is replaced by the one that is installed now; the mount stays, and so does all that is open there. */
 import type { Command } from 'commander';
 import { systemClock } from '../base/clock.js';
-import { OperatingError } from '../base/errors.js';
+import { crashOnBug, OperatingError } from '../base/errors.js';
 import { ControlClient, reachDaemon } from '../daemon/control-client.js';
 import { daemonPaths } from '../daemon/folders.js';
 import { daemonCommand } from '../daemon/launch.js';
@@ -20,7 +20,8 @@ async function serves(socket: string): Promise<boolean> {
   try {
     if (client === undefined) return false;
     return ((await client.request({ verb: 'status' })) as StatusReport).front_end !== null;
-  } catch {
+  } catch (thrown) {
+    crashOnBug(thrown);
     return false;
   } finally {
     client?.close();

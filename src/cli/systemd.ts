@@ -3,7 +3,7 @@ import { mkdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
 import type { Command } from 'commander';
-import { OperatingError, asOperatingError } from '../base/errors.js';
+import { asOperatingError, crashOnBug, OperatingError, orElse } from '../base/errors.js';
 import { ownUid, type Folders } from '../daemon/folders.js';
 import { parseMountOptions } from '../daemon/mount-options.js';
 import { checkPoolName, readDefinition } from '../daemon/pool-definition.js';
@@ -103,7 +103,7 @@ async function mountpoints(): Promise<Set<string>> {
 }
 
 async function fstab(): Promise<ReadonlyMap<string, readonly string[]>> {
-  return fstabEntries(await readFile('/etc/fstab', 'utf8').catch(() => ''));
+  return fstabEntries(await readFile('/etc/fstab', 'utf8').catch(orElse('')));
 }
 
 function unitFolder(given: string | undefined): string {
@@ -149,6 +149,7 @@ async function install(context: Context, name: string, mountpoint: string, given
 
 async function checkDirectory(path: string): Promise<void> {
   const found = await stat(path).catch((error: unknown) => {
+    crashOnBug(error);
     throw new OperatingError('ENOENT', 'the mount point is not there', { path, hint: `Make it first: mkdir -p ${path}`, cause: error });
   });
   if (!found.isDirectory()) throw new OperatingError('ENOTDIR', 'the mount point is not a directory', { path });
@@ -172,7 +173,7 @@ async function uninstall({ output }: Context, name: string, unitDir: string | un
   const { service, scrub, timer } = unitNames(name);
   const there: string[] = [];
   for (const unit of [timer, scrub, service])
-    if (await stat(join(folder, unit)).then(() => true, () => false)) there.push(unit); // prettier-ignore
+    if (await stat(join(folder, unit)).then(() => true, orElse(false))) there.push(unit); // prettier-ignore
   if (there.length === 0)
     throw new OperatingError('ENOENT', `no units of pool "${name}" are installed`, {
       path: folder,
@@ -190,10 +191,7 @@ async function uninstall({ output }: Context, name: string, unitDir: string | un
 
 /** sd_booted(3). */
 async function isManaged(): Promise<boolean> {
-  return stat('/run/systemd/system').then(
-    (found) => found.isDirectory(),
-    () => false,
-  );
+  return stat('/run/systemd/system').then((found) => found.isDirectory(), orElse(false));
 }
 
 function scope(): string[] {

@@ -1,7 +1,7 @@
 /** `ostraka unmount`: returns when all is durable, the mount is gone and the daemon has ended. */
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
-import { OperatingError } from '../base/errors.js';
+import { ignoreFailure, OperatingError } from '../base/errors.js';
 import { ControlClient, reachDaemon } from '../daemon/control-client.js';
 import type { StopProgress } from '../daemon/control-protocol.js';
 import { daemonPaths, type Folders } from '../daemon/folders.js';
@@ -64,7 +64,7 @@ function showProgress(observer: ControlClient, output: Output): () => void {
         said = text;
       },
       // It has ended, or does not know the question.
-      () => undefined,
+      ignoreFailure,
     );
   }, PROGRESS_INTERVAL_MS);
   return () => {
@@ -101,7 +101,7 @@ export async function findMounted(folders: Folders, path: string): Promise<PoolD
 async function find(folders: Folders, which: string): Promise<PoolDefinition> {
   // A name comes first; a folder may be meant, too, as umount(8) takes it.
   if (!which.includes('/') && !which.startsWith('.')) {
-    const found = (await findDefinition(folders, which)) ?? (await findMounted(folders, which).catch(() => undefined));
+    const found = (await findDefinition(folders, which)) ?? (await findMounted(folders, which).catch(ignoreFailure));
     return found ?? readDefinition(folders, which);
   }
   const found = await findMounted(folders, which);

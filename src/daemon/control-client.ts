@@ -4,7 +4,7 @@ import { createConnection, type Socket } from 'node:net';
 import { dirname } from 'node:path';
 import * as v from 'valibot';
 import { limitWait, systemClock } from '../base/clock.js';
-import { OperatingError, asOperatingError } from '../base/errors.js';
+import { asOperatingError, crashOnBug, ignoreFailure, OperatingError, orElse } from '../base/errors.js';
 import { CONTROL_LINE_BYTES_MAX, answerSchema, errorFrom, type ControlRequest } from './control-protocol.js';
 import { daemonPaths, ownUid, type Folders, type PoolIdentity } from './folders.js';
 import { LineReader } from './line-reader.js';
@@ -49,7 +49,7 @@ export class ControlClient {
    */
   static async connect(path: string): Promise<ControlClient | undefined> {
     const folder = dirname(path);
-    const owner = (await lstat(folder).catch(() => undefined))?.uid ?? ownUid();
+    const owner = (await lstat(folder).catch(ignoreFailure))?.uid ?? ownUid();
     if (owner !== ownUid())
       throw new OperatingError('EACCES', `this directory belongs to user ${owner}`, {
         path: folder,
@@ -113,7 +113,7 @@ export async function reachDaemon(folders: Folders, pool: PoolIdentity): Promise
   const client = await ControlClient.connect(paths.socket);
   if (client === undefined || (await lives(client))) return client;
   client.close();
-  const pid = (await readFile(paths.pid, 'utf8').catch(() => '?')).trim();
+  const pid = (await readFile(paths.pid, 'utf8').catch(orElse('?'))).trim();
   throw new OperatingError('ETIMEDOUT', `the daemon of pool "${pool.name}", process ${pid}, does not answer`, {
     hint: `Try again in a moment. If it stays so: kill -9 ${pid}. Another one takes its place, and what was saved is not lost.`,
   });
@@ -124,7 +124,8 @@ function lives(client: ControlClient): Promise<boolean> {
     const cancel = limitWait(systemClock, SIGN_OF_LIFE_MS, () => {
       resolve(false);
     });
-    const answered = (): void => {
+    const answered = (outcome: unknown): void => {
+      crashOnBug(outcome);
       cancel();
       resolve(true);
     };

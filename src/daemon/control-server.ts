@@ -8,7 +8,7 @@ import { createServer, type Server, type Socket } from 'node:net';
 import { dirname } from 'node:path';
 import * as v from 'valibot';
 import { systemClock } from '../base/clock.js';
-import { OperatingError, asOperatingError } from '../base/errors.js';
+import { asOperatingError, crashOnBug, ignoreFailure, OperatingError } from '../base/errors.js';
 import {
   CONTROL_CONNECTIONS_MAX,
   CONTROL_LINE_BYTES_MAX,
@@ -80,7 +80,7 @@ export class ControlServer {
 
   /** Listens anew where the socket's file is gone, with its folder perhaps; open connections stay. True: it was. @throws OperatingError as `open` */
   async restore(): Promise<boolean> {
-    const there = (await lstat(this.#path).catch(() => undefined)) !== undefined;
+    const there = (await lstat(this.#path).catch(ignoreFailure)) !== undefined;
     if (there || !this.#listening) return false;
     await ensureFolder(dirname(this.#path), true);
     // First, for this removes whatever has the name.
@@ -106,7 +106,8 @@ export class ControlServer {
       let lines: string[];
       try {
         lines = reader.add(String(text));
-      } catch {
+      } catch (thrown) {
+        crashOnBug(thrown);
         socket.destroy();
         return;
       }
@@ -126,7 +127,7 @@ export class ControlServer {
 
   async #answer(line: string): Promise<ControlAnswer> {
     try {
-      const request = v.safeParse(requestSchema, JSON.parse(line));
+      const request = v.safeParse(requestSchema, JSON.parse(line, refuseNul));
       if (!request.success)
         throw new OperatingError('EPROTO', 'the daemon does not understand this request', {
           hint: 'Command and daemon are of different versions: "ostraka restart" has the installed one take over.',
@@ -173,4 +174,10 @@ export class ControlServer {
       ),
     );
   }
+}
+
+/** Node throws a TypeError for a path with a NUL byte, which the daemon would take for a programmer error. No request needs that byte. */
+function refuseNul(_key: string, value: unknown): unknown {
+  if (typeof value === 'string' && value.includes('\0')) throw new OperatingError('EINVAL', 'the request contains a NUL byte');
+  return value;
 }

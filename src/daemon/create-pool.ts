@@ -4,7 +4,7 @@
  */
 import { lstat, mkdir, rm, rmdir } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { asOperatingError, OperatingError } from '../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../base/errors.js';
 import { newUuid } from '../base/ids.js';
 import { POOL_DISKS_MAX } from '../base/limits.js';
 import type { Membership } from '../disk/membership.js';
@@ -117,11 +117,8 @@ function parseZones(given: readonly string[], disks: readonly Candidate[]): Map<
 
 /** The witness of an earlier pool of this name that is no longer known here must not be taken over; an empty directory is none. */
 async function checkOwnWitness(path: string): Promise<void> {
-  await rmdir(path).catch(() => undefined);
-  const there = await lstat(path).then(
-    () => true,
-    () => false,
-  );
+  await rmdir(path).catch(ignoreFailure);
+  const there = await lstat(path).then(() => true, orElse(false));
   if (there)
     throw new OperatingError('ENOTEMPTY', 'there is a witness of another pool of this name already', {
       path,
@@ -188,7 +185,7 @@ async function write(
     await addDefinition(folders, definition);
   } catch (error) {
     // All or nothing: a definition that could not be removed again keeps its disks.
-    const known = await findDefinition(folders, definition.name).catch(() => undefined);
+    const known = await findDefinition(folders, definition.name).catch(ignoreFailure);
     if (known?.poolId === definition.poolId) {
       const { code, message } = asOperatingError(error);
       throw new OperatingError(code, `the pool was made, but its definition may be gone after a power cut: ${message}`, {
@@ -197,7 +194,7 @@ async function write(
       });
     }
     // Last made, first removed. What cannot be removed is told by the error that came first.
-    for (const action of undo.reverse()) await action().catch(() => undefined);
+    for (const action of undo.reverse()) await action().catch(ignoreFailure);
     throw error;
   }
 }

@@ -14,7 +14,7 @@ import { closeSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { must } from '../base/assert.js';
 import { systemClock, type Cancel } from '../base/clock.js';
-import { asOperatingError, OperatingError } from '../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../base/errors.js';
 import { probePath } from '../base/native-fuse.js';
 import { nativeIo } from '../base/native-io.js';
 import { mountBy } from '../frontend/bindings.js';
@@ -124,7 +124,7 @@ export class Daemon {
       await this.#open();
       measureLoop();
     } catch (error) {
-      await this.#close().catch(() => undefined);
+      await this.#close().catch(ignoreFailure);
       throw error;
     }
   }
@@ -153,10 +153,10 @@ export class Daemon {
     await writePid(folders, definition.name);
     // The disks are locked: mounts of a dead daemon of this pool, here or where it was mounted last, are nobody's.
     for (const path of new Set([mountpoint, definition.lastMountpoint]))
-      if (typeof path === 'string' && this.#succession === undefined && (await cleanStaleMount(path).catch(() => 0)) > 0)
+      if (typeof path === 'string' && this.#succession === undefined && (await cleanStaleMount(path).catch(orElse(0))) > 0)
         log('info', 'the mount of a dead daemon was removed', { path });
     this.#control = await ControlServer.open(paths.socket, (request) => this.#handle(request));
-    await linkSocket(folders, definition).catch(() => undefined);
+    await linkSocket(folders, definition).catch(ignoreFailure);
     this.#stayReachable();
     if (mountpoint === undefined) log('info', `open without a mount, for "ostraka ${this.#work}"`, { epoch: pool.log.epoch });
     else await this.#mountAt(mountpoint, pool);
@@ -182,7 +182,7 @@ export class Daemon {
       // Of changes that are gone the kernel would go on to tell for a week.
       log('error', 'the mount of the last daemon cannot be gone on with, and is made anew', { cutEntries });
       for (const path of new Set([this.#options.mountpoint, definition.lastMountpoint]))
-        if (typeof path === 'string') await removeWaitingMount(path, definition.name).catch(() => undefined);
+        if (typeof path === 'string') await removeWaitingMount(path, definition.name).catch(ignoreFailure);
       closeSync(this.#succession.connection);
       this.#succession = undefined;
       this.#options.mountLost?.();
@@ -200,7 +200,7 @@ export class Daemon {
   #stayReachable(): void {
     this.#cancelLook = systemClock.after(REACH_INTERVAL_MS, () => {
       void this.#restoreRun()
-        .catch(() => undefined)
+        .catch(ignoreFailure)
         .finally(() => {
           if (this.#closing === undefined) this.#stayReachable();
         });
@@ -264,7 +264,7 @@ export class Daemon {
     // What the kernel has cached of these is lost, whoever has them open.
     for (const ino of this.#lost) mount.forget(ino);
     // Unmounted by us or by somebody else: nothing is left to serve.
-    void mount.closed.then(() => this.#close().catch(() => undefined));
+    void mount.closed.then(() => this.#close().catch(ignoreFailure));
   }
 
   /** Why the pool can only be read, beside the operator's own wish. */
@@ -307,7 +307,7 @@ export class Daemon {
   release(): void {
     if (this.#released || this.#options.mountpoint !== undefined) return;
     this.#released = true;
-    void this.#control?.idle().then(() => this.#close().catch(() => undefined));
+    void this.#control?.idle().then(() => this.#close().catch(ignoreFailure));
   }
 
   /**
@@ -318,7 +318,7 @@ export class Daemon {
   async stop(lazy: boolean): Promise<void> {
     if (this.handsOver) throw new OperatingError('EBUSY', 'the daemon is being replaced', { hint: 'Try again in a moment.' });
     // A plain one that is under way may be refused.
-    if (lazy) await this.#stopping?.catch(() => undefined);
+    if (lazy) await this.#stopping?.catch(ignoreFailure);
     this.#stopping ??= this.#unmount(lazy).finally(() => {
       this.#stopping = undefined;
     });
@@ -368,7 +368,7 @@ export class Daemon {
     }
     // Files without a name, too: whoever has them open goes on with them.
     const { namespace } = must(this.#pool, 'it is mounted');
-    await namespace.syncAll(true).catch(() => undefined);
+    await namespace.syncAll(true).catch(ignoreFailure);
     await keepGhosts(this.#options.folders, this.#options.definition.poolId, namespace.ghosts());
     await this.#close();
   }
@@ -410,7 +410,7 @@ export class Daemon {
         await unlinkSocket(folders, definition);
         // Where it did not come to serving the last daemon's mount, the next one may.
         if (this.#succession === undefined || this.#mount !== undefined)
-          await removeMountState(folders, definition.poolId).catch(() => undefined);
+          await removeMountState(folders, definition.poolId).catch(ignoreFailure);
       }
     }
   }
@@ -418,7 +418,7 @@ export class Daemon {
   /** Sends what was answered, and ends the connections. */
   async endControl(): Promise<void> {
     // The connection to the kernel ends before umount(2) does, on a busy machine by seconds; who asked for the stop waits for both.
-    await this.#stopping?.catch(() => undefined);
+    await this.#stopping?.catch(ignoreFailure);
     await this.#control?.close();
   }
 

@@ -1,7 +1,7 @@
 /** What `ostraka disk` asks of the daemon: checks of directories, the change itself, and the jobs that follow from it. */
 import { stat } from 'node:fs/promises';
 import { systemClock, type Clock } from '../base/clock.js';
-import { OperatingError } from '../base/errors.js';
+import { ignoreFailure, OperatingError } from '../base/errors.js';
 import type { Member } from '../disk/membership.js';
 import { checkCandidate, checkZone, fileSystemWarnings } from './candidates.js';
 import type { ControlRequest } from './control-protocol.js';
@@ -93,7 +93,7 @@ async function checkNew(pool: Pool, path: string): Promise<string[]> {
   const shared: string[] = [];
   for (const { member, disk } of pool.diskSet.members()) {
     const other = disk?.directory ?? member.directory;
-    const found = member.role === 'data' ? await stat(other).catch(() => undefined) : undefined;
+    const found = member.role === 'data' ? await stat(other).catch(ignoreFailure) : undefined;
     if (found?.dev === device && other !== directory) shared.push(other);
   }
   const warnings = fileSystemWarnings([candidate]);

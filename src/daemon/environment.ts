@@ -6,6 +6,7 @@
 import { mkdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { systemClock, systemRandom, type Clock, type Random } from '../base/clock.js';
+import { ignoreFailure } from '../base/errors.js';
 import type { DiskNumber } from '../base/ids.js';
 import { JOURNAL_BYTES, KiB } from '../base/limits.js';
 import type { DiskOpener } from '../disk/disk-opener.js';
@@ -111,7 +112,7 @@ export function nativeEnvironment(
     },
     async openJournal() {
       // A daemon of another version may have died with a journal of another size: what is in it counts.
-      const found = await stat(await journalPath()).catch(() => undefined);
+      const found = await stat(await journalPath()).catch(ignoreFailure);
       const foundBytes = (found?.size ?? 0) - JOURNAL_HEADER_BYTES;
       const bytes = foundBytes > 0 && Number.isInteger(Math.log2(foundBytes)) ? foundBytes : JOURNAL_BYTES;
       return openSharedJournal({ directory: await journalFolder(folders), poolId, bootId: await currentBootId(), bytes });

@@ -8,7 +8,7 @@ import { chmod, lstat, mkdir, open, readlink, rename, rm, statfs, symlink, write
 import { homedir } from 'node:os';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
 import { systemRandom } from '../base/clock.js';
-import { OperatingError, asOperatingError } from '../base/errors.js';
+import { asOperatingError, crashOnBug, ignoreFailure, OperatingError, orElse } from '../base/errors.js';
 import { newUuid } from '../base/ids.js';
 
 /** statfs(2)'s f_type of tmpfs. */
@@ -36,6 +36,7 @@ function homeOf(uid: number): string {
   try {
     return homedir();
   } catch (cause) {
+    crashOnBug(cause);
     throw new OperatingError('ENOENT', `user ${uid} has no home directory`, {
       hint: 'Set HOME, or OSTRAKA_CONFIG_DIR and OSTRAKA_STATE_DIR.',
       cause,
@@ -117,21 +118,18 @@ export async function renameDurably(from: string, to: string): Promise<void> {
 
 /** Shared memory is open to all: whoever had made root's folder there first would keep its pools from being opened until the next boot. */
 async function putForeignAside(path: string): Promise<void> {
-  const ownerOf = async (name: string): Promise<number | undefined> => (await lstat(name).catch(() => undefined))?.uid;
+  const ownerOf = async (name: string): Promise<number | undefined> => (await lstat(name).catch(ignoreFailure))?.uid;
   if (ownUid() !== 0 || ((await ownerOf(path)) ?? 0) === 0) return;
   const aside = `${path}-${newUuid(systemRandom)}`;
   // Where that cannot be, `ensureFolder` says whose it is.
-  await rename(path, aside).catch(() => undefined);
+  await rename(path, aside).catch(ignoreFailure);
   // Another daemon of ours was quicker: this is what it made, with its journal.
   if ((await ownerOf(aside)) === 0) await rename(aside, path);
 }
 
 /** Makes and returns the folder for journals: in shared memory where the machine has it, else the run folder. */
 export async function journalFolder(folders: Folders): Promise<string> {
-  const inMemory = await statfs('/dev/shm').then(
-    (found) => found.type === TMPFS_MAGIC,
-    () => false,
-  );
+  const inMemory = await statfs('/dev/shm').then((found) => found.type === TMPFS_MAGIC, orElse(false));
   const path = inMemory ? `/dev/shm/ostraka-${ownUid()}` : folders.run;
   if (inMemory) await putForeignAside(path);
   await ensureFolder(path, true, inMemory ? 'See that /dev/shm can be written to: mount -o remount,rw /dev/shm' : undefined);
@@ -190,15 +188,15 @@ export async function linkSocket(folders: Folders, pool: PoolIdentity): Promise<
 
 /** Called by the daemon when it ends. A link that cannot be removed leads nowhere, and is not followed. */
 export async function unlinkSocket(folders: Folders, pool: PoolIdentity): Promise<void> {
-  await rm(socketLink(folders, pool), { force: true }).catch(() => undefined);
+  await rm(socketLink(folders, pool), { force: true }).catch(ignoreFailure);
 }
 
 /** The paths as the daemon of the pool has them. In cron(8) and after su(1) there is no $XDG_RUNTIME_DIR, and so another run folder. */
 export async function daemonPaths(folders: Folders, pool: PoolIdentity): Promise<PoolPaths> {
   const own = poolPaths(folders, pool.name);
-  const socket = await readlink(socketLink(folders, pool)).catch(() => own.socket);
+  const socket = await readlink(socketLink(folders, pool)).catch(orElse(own.socket));
   const run = dirname(socket);
   // A daemon that was killed leaves the link; after a reboot the folder may be anybody's.
-  const [folder, there] = await Promise.all([run, socket].map((path) => lstat(path).catch(() => undefined)));
+  const [folder, there] = await Promise.all([run, socket].map((path) => lstat(path).catch(ignoreFailure)));
   return folder?.uid === ownUid() && there !== undefined ? poolPaths({ ...folders, run }, pool.name) : own;
 }

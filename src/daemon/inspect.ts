@@ -1,6 +1,6 @@
 /** Looks at directories that are or may be disks, without locking or changing anything. Called while the pool need not be open. */
 import { readFile } from 'node:fs/promises';
-import { asOperatingError, type OperatingError } from '../base/errors.js';
+import { asOperatingError, ignoreFailure, type OperatingError } from '../base/errors.js';
 import type { Capacity } from '../disk/disk.js';
 import { isNewer, type Membership } from '../disk/membership.js';
 import { LOCK_FILE, openNativeDirectory } from '../disk/native-disk.js';
@@ -39,7 +39,7 @@ export function newestMembership(found: readonly Inspected[]): Membership | unde
 
 /** The process that has this disk of a pool locked, as far as that can be seen without trying. Undefined: none, or no such disk is there. */
 export async function lockOwner(directory: string, poolId: string): Promise<number | undefined> {
-  const opened = await openNativeDirectory(directory).catch(() => undefined);
+  const opened = await openNativeDirectory(directory).catch(ignoreFailure);
   try {
     if (opened === undefined || (await readSuperblock(opened)).membership.poolId !== poolId) return undefined;
     const file = await opened.open(LOCK_FILE);

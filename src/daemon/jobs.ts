@@ -12,9 +12,8 @@
  *
  * The daemon makes one for each open pool and stops it before the services' ground is taken away.
  */
-import { AssertionError } from '../base/assert.js';
 import type { Clock } from '../base/clock.js';
-import { OperatingError, asOperatingError } from '../base/errors.js';
+import { asOperatingError, crashOnBug, OperatingError } from '../base/errors.js';
 import { JOB_SAVE_INTERVAL_MS } from '../base/limits.js';
 import { JobEnded, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../durability/job.js';
 import { Progress, type Job, type JobRun } from '../durability/progress.js';
@@ -259,7 +258,7 @@ export class JobRunner {
       await clock.yield();
       ended = { outcome: 'done', message: null, result: (await this.#inTurn(run, () => run.kind.run(context))) ?? null };
     } catch (thrown) {
-      if (thrown instanceof AssertionError) throw thrown;
+      crashOnBug(thrown);
       const { code, message } = asOperatingError(thrown);
       if (thrown instanceof JobEnded) ended = { outcome: 'cancelled', message: null, result: null };
       else ended = { outcome: 'failed', message, result: thrown instanceof JobUnfinished ? thrown.result : null };

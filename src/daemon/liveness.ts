@@ -7,6 +7,7 @@
  *                            └──no answer: it stays here, no sign is sent, and no second probe is started
  */
 import type { Cancel, Clock } from '../base/clock.js';
+import { ignoreFailure } from '../base/errors.js';
 import { SERVICE_STATUS_INTERVAL_MS, SIGNS_OF_LIFE_PER_LIMIT } from '../base/limits.js';
 import type { ServiceManager } from './service-manager.js';
 
@@ -38,7 +39,7 @@ export function showLife(watched: Watched, manager: Pick<ServiceManager, 'watchd
   const { watchdogMs } = manager;
   const status = async (): Promise<void> => {
     // What cannot be told now is told next time.
-    const summary = await watched.summary().catch(() => undefined);
+    const summary = await watched.summary().catch(ignoreFailure);
     if (summary !== undefined) manager.status(summary);
   };
   const sign = async (): Promise<void> => {

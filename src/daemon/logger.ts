@@ -4,6 +4,7 @@ import { closeSync, fstatSync, ftruncateSync, openSync, readSync, rmSync, statSy
 import { stat } from 'node:fs/promises';
 import pino from 'pino';
 import { systemClock } from '../base/clock.js';
+import { crashOnBug, ignoreFailure } from '../base/errors.js';
 import { KiB, MiB } from '../base/limits.js';
 
 /** How every floor reports what the operator should see. */
@@ -56,7 +57,7 @@ export function journalLine(level: keyof typeof PRIORITIES, message: string, det
 /** Does standard error lead into the journal? $JOURNAL_STREAM is device:inode of the stream that the service manager made. */
 async function isJournal(env: NodeJS.ProcessEnv): Promise<boolean> {
   if (env.JOURNAL_STREAM === undefined) return false;
-  const found = await stat('/proc/self/fd/2').catch(() => undefined);
+  const found = await stat('/proc/self/fd/2').catch(ignoreFailure);
   return found !== undefined && env.JOURNAL_STREAM === `${found.dev}:${found.ino}`;
 }
 
@@ -84,7 +85,8 @@ function keepShort(path: string): void {
     rmSync(`${path}.1`, { force: true });
     writeFileSync(`${path}.1`, lastBytes(path, found.size), { mode: 0o600 });
     ftruncateSync(2);
-  } catch {
+  } catch (thrown) {
+    crashOnBug(thrown);
     // It stays as it is until the next look.
   }
 }

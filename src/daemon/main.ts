@@ -4,6 +4,7 @@
  * clean stop (SIGTERM, SIGINT, the control socket, an unmount from outside), 1 when something could not be made durable, 70 after a bug: then the
  * next mount recovers, which is safe, and going on would not be. As a service it speaks to systemd (`service-manager.ts`).
  */
+import { onBug } from '../base/bugs.js';
 import { systemClock } from '../base/clock.js';
 import { asOperatingError } from '../base/errors.js';
 import { DAEMON_NICE_STEPS } from '../base/limits.js';
@@ -125,8 +126,9 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
   const log = await stderrLog(name, poolPaths(folders, name).log);
   const succession = successionOf(process.env, process.pid);
   const stops = new Stops(succession, log);
-  for (const event of ['uncaughtException', 'unhandledRejection'] as const)
-    process.on(event, (thrown: unknown) => die(log, 'internal error', { error: thrown instanceof Error ? thrown.stack : String(thrown) }));
+  const crash = (thrown: unknown): never => die(log, 'internal error', { error: thrown instanceof Error ? thrown.stack : String(thrown) });
+  onBug(crash);
+  for (const event of ['uncaughtException', 'unhandledRejection'] as const) process.on(event, crash);
   let daemon: Daemon;
   keepMemory(systemClock);
   nativeIo().goBefore(DAEMON_NICE_STEPS);

@@ -11,7 +11,7 @@
  */
 import { must } from '../base/assert.js';
 import type { Cancel, Clock, Random } from '../base/clock.js';
-import { asOperatingError, OperatingError } from '../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError } from '../base/errors.js';
 import { newUuid, type DiskNumber } from '../base/ids.js';
 import { MEMBERS_RETRY_MS, POOL_DISKS_MAX } from '../base/limits.js';
 import { takesWrites, type DiskSet, type SetMember } from '../disk/disk-set.js';
@@ -152,7 +152,7 @@ export class MembershipChanger {
         await this.#removeIfEmpty(number);
       } catch (error) {
         // It stays, as it was. What fails now is told by what failed first.
-        if (inUse) await this.#setState(number, 'active').catch(() => undefined);
+        if (inUse) await this.#setState(number, 'active').catch(ignoreFailure);
         throw error;
       }
       return !this.membership.members.some((member) => member.number === number);
@@ -309,7 +309,7 @@ export class MembershipChanger {
       if (this.#stopped) throw new OperatingError('ECONNRESET', 'the daemon is about to end');
       return work();
     });
-    this.#turn = result.catch(() => undefined);
+    this.#turn = result.catch(ignoreFailure);
     return result;
   }
 }

@@ -2,7 +2,7 @@
  * Of several commands that find a pool closed at one moment one starts its daemon, and the others wait for that and work through it. As many daemons would keep the
  * machine busy for a minute, to be refused in the end. Saves work, and no more: who owns the pool is decided by the locks of its disks (I9).
  */
-import { isErrno } from '../base/errors.js';
+import { crashOnBug, isErrno } from '../base/errors.js';
 import { openNativeDirectory } from '../disk/native-disk.js';
 import { ensureFolder, poolPaths, type Folders } from './folders.js';
 
@@ -19,7 +19,10 @@ export async function inOpeningTurn<T>(folders: Folders, pool: string, open: () 
     // Where it cannot be locked for another reason, it is done without.
     const free = await turn.lock().then(
       () => true,
-      (error: unknown) => !isErrno(error, 'EBUSY'),
+      (error: unknown) => {
+        crashOnBug(error);
+        return !isErrno(error, 'EBUSY');
+      },
     );
     return free ? await open() : undefined;
   } finally {

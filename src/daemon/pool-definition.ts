@@ -6,7 +6,7 @@ import { link, lstat, open, readFile, readdir, rename, rm } from 'node:fs/promis
 import { basename, isAbsolute, join } from 'node:path';
 import * as v from 'valibot';
 import { systemClock } from '../base/clock.js';
-import { OperatingError, asOperatingError } from '../base/errors.js';
+import { asOperatingError, crashOnBug, ignoreFailure, OperatingError } from '../base/errors.js';
 import { POOL_DISKS_MAX } from '../base/limits.js';
 import { integer, uuid } from '../base/schemas.js';
 import type { Membership } from '../disk/membership.js';
@@ -70,6 +70,7 @@ export async function findDefinition(folders: Folders, name: string): Promise<Po
   try {
     json = JSON.parse(text);
   } catch (cause) {
+    crashOnBug(cause);
     throw new OperatingError('EINVAL', 'this pool definition is not JSON', { path: file, hint, cause });
   }
   const parsed = v.safeParse(definitionSchema, json);
@@ -127,7 +128,7 @@ let turn: Promise<unknown> = Promise.resolve();
 
 function inTurn<T>(action: () => Promise<T>): Promise<T> {
   const done = turn.then(action);
-  turn = done.catch(() => undefined);
+  turn = done.catch(ignoreFailure);
   return done;
 }
 
@@ -141,7 +142,7 @@ export function addDefinition(folders: Folders, definition: PoolDefinition): Pro
     try {
       await syncFolder(folders.config);
     } catch (error) {
-      await rm(file).catch(() => undefined);
+      await rm(file).catch(ignoreFailure);
       throw error;
     }
   };
@@ -220,7 +221,7 @@ export function changeDefinition(
 
 /** Holds the lock of the configuration folder meanwhile. @throws OperatingError EBUSY another process has it, and keeps it */
 async function alone<T>(folders: Folders, action: () => Promise<T>): Promise<T> {
-  const folder = await openNativeDirectory(folders.config).catch(() => undefined);
+  const folder = await openNativeDirectory(folders.config).catch(ignoreFailure);
   try {
     // A folder that is not there, or cannot be written, needs none: the action says so if it matters.
     if (folder !== undefined) await takeLock(folder);

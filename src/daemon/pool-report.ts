@@ -1,6 +1,7 @@
 /** Fills in the status of an open pool. */
 import { DecodeError } from '../base/bytes.js';
 import { systemClock } from '../base/clock.js';
+import { ignoreFailure } from '../base/errors.js';
 import { EPOCH_MAX, EPOCH_WARNED, type DiskNumber } from '../base/ids.js';
 import type { DrainResult } from '../durability/drain.js';
 import type { HealResult } from '../durability/heal.js';
@@ -82,7 +83,7 @@ type Member = ReturnType<Pool['diskSet']['members']>[number];
 async function diskReport(each: Member, endangered: boolean, counted: CountedContents | undefined): Promise<DiskReport> {
   const { member, state, disk, reason, errors, returned, reservedBytes } = each;
   // A disk that does not answer now is about to be taken out: its space is unknown.
-  const capacity = await disk?.capacity().catch(() => undefined);
+  const capacity = await disk?.capacity().catch(ignoreFailure);
   const usedBytes = capacity === undefined ? 0 : capacity.totalBytes - capacity.freeBytes;
   // A witness has none, and a disk that is out keeps what it had.
   const content =

@@ -2,6 +2,7 @@
  * Settings of an open pool. They stand in the pool definition (which can be changed while the pool is not mounted) and in rows of the index (so that
  * the disks carry them to another machine). What the definition says wins; what it does not say is taken from the index.
  */
+import { crashOnBug } from '../base/errors.js';
 import type { IndexStore } from '../index/index-store.js';
 import { decodeSetting, encodeSetting, parseSettingKey, settingKey as rowKey, settingRange } from '../index/schema/pool-rows.js';
 import type { Log } from './logger.js';
@@ -17,6 +18,7 @@ export async function storedInIndex(index: IndexStore, log: Log): Promise<Stored
     try {
       Object.assign(settings, settingKeys.find((each) => each.key === name)?.parse(decodeSetting(value)));
     } catch (error) {
+      crashOnBug(error);
       log('warn', `the setting ${name} in the index cannot be used`, { error: String(error) });
     }
   }

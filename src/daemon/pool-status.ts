@@ -5,7 +5,7 @@
 import { readFile } from 'node:fs/promises';
 import { systemClock } from '../base/clock.js';
 import { describeProcess } from '../base/describe-process.js';
-import { isErrno, OperatingError } from '../base/errors.js';
+import { crashOnBug, isErrno, OperatingError, orElse } from '../base/errors.js';
 import { cleanStaleMount, isStaleMount, isWaitingMount } from '../frontend/fuse/stale-mount.js';
 import { reachDaemon } from './control-client.js';
 import type { Folders } from './folders.js';
@@ -153,7 +153,7 @@ async function offlineStatus(definition: PoolDefinition): Promise<StatusReport> 
 
 /** Between two daemons of a mount nobody else may take the pool: the mount would be lost. @throws OperatingError EBUSY */
 export async function refuseWaitingMount({ name, lastMountpoint }: PoolDefinition): Promise<void> {
-  if (lastMountpoint === null || !(await isWaitingMount(lastMountpoint, name).catch(() => false))) return;
+  if (lastMountpoint === null || !(await isWaitingMount(lastMountpoint, name).catch(orElse(false)))) return;
   throw new OperatingError('EBUSY', `pool "${name}" is mounted, and its daemon is being replaced`, {
     path: lastMountpoint,
     hint: `Try again in a moment. If this stays so, nobody serves the mount any more: umount -f -l ${lastMountpoint}`,
@@ -177,7 +177,7 @@ export async function refuseOpenPool({ name, poolId, members }: PoolDefinition):
 
 /** A mount point whose folder is gone is not mounted. */
 function isStale(mountpoint: string): Promise<boolean> {
-  return isStaleMount(mountpoint).catch(() => false);
+  return isStaleMount(mountpoint).catch(orElse(false));
 }
 
 /** Removes the mount that a dead daemon of this pool left behind. The caller knows that none is alive. True when there was one. */
@@ -196,7 +196,8 @@ export async function runs(pid: number): Promise<boolean> {
     const stat = await readFile(`/proc/${pid}/stat`, 'latin1');
     // The name before it may hold anything, parentheses too.
     return !/^ [ZX]/.test(stat.slice(stat.lastIndexOf(')') + 1));
-  } catch {
+  } catch (thrown) {
+    crashOnBug(thrown);
     return false;
   }
 }

@@ -9,7 +9,7 @@
  */
 import { must } from '../base/assert.js';
 import { DecodeError } from '../base/bytes.js';
-import { OperatingError, asOperatingError } from '../base/errors.js';
+import { asOperatingError, crashOnBug, ignoreFailure, OperatingError } from '../base/errors.js';
 import type { DiskNumber } from '../base/ids.js';
 import type { Location } from '../base/location.js';
 import type { DiskSet } from '../disk/disk-set.js';
@@ -140,6 +140,7 @@ async function closeAll(closing: readonly Closing[]): Promise<void> {
     try {
       await close();
     } catch (error) {
+      crashOnBug(error);
       errors.push(error);
     }
   if (errors.length > 0) throw errors[0];
@@ -155,7 +156,7 @@ export async function openPool(options: PoolOptions): Promise<Pool> {
     return await new Opening(options, closing).open();
   } catch (error) {
     // What fails now is told by what failed first.
-    await closeAll(closing).catch(() => undefined);
+    await closeAll(closing).catch(ignoreFailure);
     throw error;
   }
 }

@@ -13,7 +13,7 @@ import { createReadStream } from 'node:fs';
 import { rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { assert, must } from '../base/assert.js';
-import { asOperatingError, isErrno, OperatingError } from '../base/errors.js';
+import { asOperatingError, isErrno, OperatingError, orElse } from '../base/errors.js';
 import { EPOCH_MAX, segmentEpoch } from '../base/ids.js';
 import { checkRoom } from '../base/room.js';
 import type { Disk } from '../disk/disk.js';
@@ -435,10 +435,7 @@ function withVoters(membership: Membership, present: ReadonlySet<number>): Membe
 }
 
 function exists(path: string): Promise<boolean> {
-  return stat(path).then(
-    () => true,
-    () => false,
-  );
+  return stat(path).then(() => true, orElse(false));
 }
 
 /** Gives up what a recovery kept although no row knows it. True when there was something. @throws OperatingError EROFS without a majority */

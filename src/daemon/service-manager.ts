@@ -4,7 +4,7 @@
  */
 import { readFileSync } from 'node:fs';
 import type { Clock } from '../base/clock.js';
-import { errnoNumber } from '../base/errors.js';
+import { crashOnBug, errnoNumber } from '../base/errors.js';
 import { SERVICE_STATUS_CHARACTERS_MAX } from '../base/limits.js';
 import { nativeIo, type Status } from '../base/native-io.js';
 
@@ -93,7 +93,8 @@ function mayBeTold(socket: string): boolean {
   if (!KEEPER_SOCKET.test(socket)) return true;
   try {
     return readFileSync(`/proc/${process.ppid}/comm`, 'latin1') === 'ostraka-keeper\n';
-  } catch {
+  } catch (thrown) {
+    crashOnBug(thrown);
     return false;
   }
 }

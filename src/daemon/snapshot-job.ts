@@ -5,7 +5,7 @@
 import { open, readdir, rm, stat } from 'node:fs/promises';
 import { basename, dirname, isAbsolute, join } from 'node:path';
 import type { Cancel, Clock } from '../base/clock.js';
-import { asOperatingError, OperatingError } from '../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../base/errors.js';
 import { SNAPSHOT_LOOK_MS } from '../base/limits.js';
 import type { Disk } from '../disk/disk.js';
 import { takesWrites, type DiskSet } from '../disk/disk-set.js';
@@ -178,7 +178,7 @@ function exportPath({ path }: JobOptions): string {
 
 /** What is there is replaced: a device, say, must not be. @throws OperatingError EINVAL */
 async function checkReplaceable(path: string): Promise<void> {
-  const found = await stat(path).catch(() => undefined);
+  const found = await stat(path).catch(ignoreFailure);
   if (found !== undefined && !found.isFile())
     throw new OperatingError('EINVAL', `${path} is there and is no file: give the name of one, or "-" for standard output`, { path });
 }
@@ -218,7 +218,7 @@ async function removeLeftovers(path: string): Promise<void> {
   const folder = dirname(path);
   const begun = `${basename(path)}.`;
   // A folder that cannot be listed may take the file all the same.
-  for (const name of await readdir(folder).catch(() => [])) {
+  for (const name of await readdir(folder).catch(orElse<string[]>([]))) {
     const pid = name.startsWith(begun) ? /^([1-9]\d{0,9})\.new$/.exec(name.slice(begun.length))?.[1] : undefined;
     if (pid !== undefined && !lives(Number(pid))) await rm(join(folder, name), { force: true });
   }

@@ -7,7 +7,7 @@ import { Buffer } from 'node:buffer';
 import { closeSync } from 'node:fs';
 import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { errnoName, OperatingError } from '../base/errors.js';
+import { errnoName, ignoreFailure, OperatingError, orElse } from '../base/errors.js';
 import { nativeIo } from '../base/native-io.js';
 import { MOUNT_STATE_BYTES, MOUNT_STATE_BYTES_MIN, MountState, WRITTEN_BYTES } from '../frontend/fuse/mount-state.js';
 import { decodeInode, encodeInode, type InodeRow } from '../index/schema/inode-row.js';
@@ -105,13 +105,13 @@ async function ghostsPath(folders: Folders, poolId: string): Promise<string> {
 /** Writes down what somebody holds on to that is gone (`PoolNamespace.ghosts`): an inode's number and its row, in base64, a line. After a crash nobody knows of them: ESTALE. */
 export async function keepGhosts(folders: Folders, poolId: string, ghosts: readonly InodeRow[]): Promise<void> {
   const lines = ghosts.slice(0, GHOSTS_MAX).map((row) => `${row.ino} ${encodeInode(row).toString('base64')}\n`);
-  await writeFile(await ghostsPath(folders, poolId), lines.join(''), { mode: 0o600 }).catch(() => undefined);
+  await writeFile(await ghostsPath(folders, poolId), lines.join(''), { mode: 0o600 }).catch(ignoreFailure);
 }
 
 /** What the last daemon wrote down, once. */
 export async function takeGhosts(folders: Folders, poolId: string): Promise<InodeRow[]> {
   const path = await ghostsPath(folders, poolId);
-  const lines = (await readFile(path, 'latin1').catch(() => '')).split('\n').slice(0, -1);
+  const lines = (await readFile(path, 'latin1').catch(orElse(''))).split('\n').slice(0, -1);
   await rm(path, { force: true });
   return lines.map((line) => {
     const [ino = '', row = ''] = line.split(' ');

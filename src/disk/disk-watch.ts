@@ -10,7 +10,7 @@
  * life begins only when all calls of the last one have ended, so no failure of the last one can be taken for one of the new.
  */
 import { limitWait, type Clock } from '../base/clock.js';
-import { OperatingError, asOperatingError, type ErrnoName } from '../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError, type ErrnoName } from '../base/errors.js';
 import {
   DISK_PROBE_INTERVAL_MS,
   DISK_RETRY_MS_MAX,
@@ -169,7 +169,7 @@ export class DiskWatch implements SetMember {
     this.#reserve = undefined;
     this.slow = false;
     this.#failed(error);
-    this.#closing = this.#limit(disk.close(), 'closing it').catch(() => undefined);
+    this.#closing = this.#limit(disk.close(), 'closing it').catch(ignoreFailure);
     this.#host.changed(this);
   }
 
@@ -201,7 +201,7 @@ export class DiskWatch implements SetMember {
     this.#earlierErrors = this.errors;
     this.#disk = undefined;
     this.#reserve?.end();
-    if (disk) this.#closing = this.#limit(disk.close(), 'closing it').catch(() => undefined);
+    if (disk) this.#closing = this.#limit(disk.close(), 'closing it').catch(ignoreFailure);
     await this.#checking;
     await this.#closing;
   }
@@ -240,7 +240,7 @@ export class DiskWatch implements SetMember {
       return;
     }
     if (this.#closed) {
-      this.#closing = this.#limit(disk.close(), 'closing it').catch(() => undefined);
+      this.#closing = this.#limit(disk.close(), 'closing it').catch(ignoreFailure);
       return;
     }
     // One that failed shall prove itself first; one that was merely away need not.
@@ -270,7 +270,7 @@ export class DiskWatch implements SetMember {
       return true;
     } catch (error) {
       if (asOperatingError(error).code === 'EROFS' && this.#host.wantsReadOnly) return false;
-      this.#closing = this.#limit(disk.close(), 'closing it').catch(() => undefined);
+      this.#closing = this.#limit(disk.close(), 'closing it').catch(ignoreFailure);
       throw error;
     }
   }

@@ -3,7 +3,7 @@
  * superblock; for `init` and the disk set's `changeMembership` alone.
  */
 import { isAbsolute } from 'node:path';
-import { OperatingError } from '../base/errors.js';
+import { crashOnBug, OperatingError } from '../base/errors.js';
 import type { DiskOpener, OpenDirectory } from './disk-opener.js';
 import type { Membership } from './membership.js';
 import { UNFINISHED_FILE, UNFINISHED_MARK, checkUnused, createSuperblock, holdsOnlySuperblock, readSuperblock } from './superblock-file.js';
@@ -91,7 +91,8 @@ async function removeSuperblock(directory: OpenDirectory): Promise<void> {
     try {
       await directory.unlink(name);
       await directory.syncDirectory('');
-    } catch {
+    } catch (thrown) {
+      crashOnBug(thrown);
       // It was not made, or the disk fails: what failed first is reported.
     }
 }

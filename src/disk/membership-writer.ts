@@ -7,7 +7,7 @@
  *   away is older then. A change that failed may be on some disk, so the stamp is renewed at once where that can be, and before the next one.
  */
 import { assert } from '../base/assert.js';
-import { asOperatingError, OperatingError } from '../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError } from '../base/errors.js';
 import type { DiskNumber } from '../base/ids.js';
 import type { Disk } from './disk.js';
 import type { Membership } from './membership.js';
@@ -93,7 +93,7 @@ export class MembershipWriter {
       await this.#write(stamped, fence);
     } catch (error) {
       // Where it landed the next start would believe it: what is in force shall be newer there. What fails now is told by what failed first.
-      await this.#write(this.#stamp(this.#current), fence).catch(() => undefined);
+      await this.#write(this.#stamp(this.#current), fence).catch(ignoreFailure);
       throw error;
     }
     this.#current = stamped;

@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import { assert, must } from '../base/assert.js';
 import { systemClock, type Cancel, type Clock } from '../base/clock.js';
 import { describeProcess } from '../base/describe-process.js';
-import { OperatingError } from '../base/errors.js';
+import { crashOnBug, OperatingError } from '../base/errors.js';
 import type { Uuid } from '../base/ids.js';
 import { DISK_STALL_CHECK_MS, DISK_STALL_MS } from '../base/limits.js';
 import { nativeIo, type DiskHandle, type FileHandle, type NativeIo, type Status } from '../base/native-io.js';
@@ -327,7 +327,8 @@ export class NativeFile implements DiskFile {
     if (handle === undefined) return;
     try {
       this.directory.checkUsable();
-    } catch {
+    } catch (thrown) {
+      crashOnBug(thrown);
       return;
     }
     await this.#io.close(handle);

@@ -3,7 +3,7 @@
  * and completes when that runs it, so a test chooses the order of all completions. The faults are listed in simulated-machine.ts.
  */
 import { Buffer } from 'node:buffer';
-import { OperatingError, type ErrnoName } from '../base/errors.js';
+import { crashOnBug, OperatingError, type ErrnoName } from '../base/errors.js';
 import type { Uuid } from '../base/ids.js';
 import type { Identify } from './disk-opener.js';
 import type { Capacity, Disk, DiskFile, DiskHealth, OpenMode } from './disk.js';
@@ -143,7 +143,8 @@ export class SimulatedDisk implements Disk {
         while (units < call.units && survives(units)) units++;
         try {
           if (units > 0) call.effect(units);
-        } catch {
+        } catch (thrown) {
+          crashOnBug(thrown);
           // It failed, as it would have.
         }
       }

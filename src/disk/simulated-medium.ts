@@ -6,7 +6,7 @@
 import { Buffer } from 'node:buffer';
 import { assert, must } from '../base/assert.js';
 import type { Random } from '../base/clock.js';
-import { OperatingError, type ErrnoName } from '../base/errors.js';
+import { crashOnBug, OperatingError, type ErrnoName } from '../base/errors.js';
 import type { Uuid } from '../base/ids.js';
 import type { OperationKind } from './simulated-disk.js';
 import { SimulatedFile, type Survival } from './simulated-file.js';
@@ -143,7 +143,8 @@ export class SimulatedMedium {
     try {
       this.#find(path);
       return true;
-    } catch {
+    } catch (thrown) {
+      crashOnBug(thrown);
       return false;
     }
   }

@@ -4,7 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../base/assert.js';
-import { OperatingError, asOperatingError } from '../base/errors.js';
+import { allSettled, asOperatingError, OperatingError } from '../base/errors.js';
 import { FRAME_BYTES, RECORD_FRAMES_MAX, RECORD_HEADER_BYTES, RECORD_PREFIX_BYTES, SHARD_ALIGN_BYTES } from '../base/limits.js';
 import { crc32c, encodeShard, reconstructShard } from './reference-codec.js';
 import type { DiskFile } from './disk.js';
@@ -248,7 +248,7 @@ export class SimulatedStripeIo implements StripeIo {
       position += bytes;
     }
     // All must have ended before `out` is the caller's again.
-    for (const piece of await Promise.allSettled(pieces)) if (piece.status === 'rejected') throw asOperatingError(piece.reason);
+    for (const piece of await allSettled(pieces)) if (piece.status === 'rejected') throw asOperatingError(piece.reason);
     return failuresOf(readers.values());
   }
 

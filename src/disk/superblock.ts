@@ -7,7 +7,7 @@ import * as v from 'valibot';
 import { assert } from '../base/assert.js';
 import { ByteReader, ByteWriter } from '../base/bytes.js';
 import { CHECKSUM_BYTES, checksum, sameBytes } from '../base/checksums.js';
-import { OperatingError } from '../base/errors.js';
+import { crashOnBug, OperatingError } from '../base/errors.js';
 import { EPOCH_MAX, type DiskNumber, type Uuid } from '../base/ids.js';
 import { BLOB_SHARDS_MAX, KiB, POOL_DISKS_MAX } from '../base/limits.js';
 import { integer, uuid } from '../base/schemas.js';
@@ -130,6 +130,7 @@ export function decodeSlot(bytes: Uint8Array): Slot {
     const lastNumber = Math.max(found.lastNumber ?? 0, ...members.map(({ number }) => number));
     return { state: 'good', sequence, superblock: { ...rest, membership: { ...found, lastNumber, members } } };
   } catch (error) {
+    crashOnBug(error);
     return { state: 'damaged', why: `its content is not valid: ${String(error)}` };
   }
 }

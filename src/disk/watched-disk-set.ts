@@ -7,7 +7,7 @@
  */
 import type { Cancel, Clock } from '../base/clock.js';
 import { must } from '../base/assert.js';
-import { asOperatingError, OperatingError, type ErrnoName } from '../base/errors.js';
+import { allSettled, asOperatingError, ignoreFailure, OperatingError, type ErrnoName } from '../base/errors.js';
 import type { DiskNumber, Uuid } from '../base/ids.js';
 import { DISK_PROBE_INTERVAL_MS, DISK_SEARCH_INTERVAL_MS, MEMBERSHIP_TRIES_MAX } from '../base/limits.js';
 import type { Disk } from './disk.js';
@@ -139,7 +139,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
   }
 
   async #startAll(watches: readonly DiskWatch[]): Promise<void> {
-    const outcomes = await Promise.allSettled(watches.map((watch) => watch.start()));
+    const outcomes = await allSettled(watches.map((watch) => watch.start()));
     const refused = outcomes.find((outcome) => outcome.status === 'rejected');
     if (!refused) return;
     await this.close();
@@ -164,7 +164,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
 
   changeMembership(next: Membership, fence: Fence): Promise<Membership> {
     const changed = this.#changing.then(() => this.#change(next, fence));
-    this.#changing = changed.catch(() => undefined);
+    this.#changing = changed.catch(ignoreFailure);
     return changed;
   }
 

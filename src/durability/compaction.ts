@@ -9,7 +9,7 @@
  * orphans.ts finds those. So much a round, slower while the pool is used, never a pause of the mount. Run by the daemon's services.
  */
 import type { Clock } from '../base/clock.js';
-import { asOperatingError, type OperatingError } from '../base/errors.js';
+import { asOperatingError, crashOnBug, type OperatingError } from '../base/errors.js';
 import type { DiskNumber } from '../base/ids.js';
 import {
   COMPACT_BYTES_MAX,
@@ -101,6 +101,7 @@ export class Compactor {
       try {
         await this.#compactDisk(member.number, report);
       } catch (thrown) {
+        crashOnBug(thrown);
         failed ??= thrown;
       }
     }

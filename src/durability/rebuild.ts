@@ -3,7 +3,7 @@
  * them back when the swap is durable and nobody reads there (I5). The step that heal, drain and rebalance repeat; and a few of them at a time.
  */
 import type { Clock } from '../base/clock.js';
-import { asOperatingError } from '../base/errors.js';
+import { allSettled, asOperatingError, crashOnBug, ignoreFailure } from '../base/errors.js';
 import { PACE_SLEEP_MS, REBUILDS_IN_FLIGHT_MAX, REBUILT_UNSYNCED_BYTES_MAX } from '../base/limits.js';
 import type { Location } from '../base/location.js';
 import type { PoolNamespace } from '../namespace/pool-namespace.js';
@@ -86,7 +86,10 @@ export class Rebuilder {
       if (this.#flush === undefined) {
         this.#flush = namespace.ledger.index
           .durable()
-          .catch((error: unknown) => (this.#failure = error))
+          .catch((error: unknown) => {
+            crashOnBug(error);
+            return (this.#failure = error);
+          })
           .finally(() => (this.#flush = undefined));
         break;
       }
@@ -116,7 +119,7 @@ export class Rebuilder {
     let ended = false;
     const next = (): Promise<IteratorResult<T, unknown>> => {
       const got = turn.then(() => (ended ? { done: true as const, value: undefined } : source.next()));
-      turn = got.catch(() => undefined);
+      turn = got.catch(ignoreFailure);
       return got;
     };
     const worker = async (_: unknown, index: number): Promise<void> => {
@@ -136,7 +139,7 @@ export class Rebuilder {
         ended = true;
       }
     };
-    const outcomes = await Promise.allSettled(Array.from({ length: REBUILDS_IN_FLIGHT_MAX }, worker));
+    const outcomes = await allSettled(Array.from({ length: REBUILDS_IN_FLIGHT_MAX }, worker));
     await source.return?.();
     for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
   }

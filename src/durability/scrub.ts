@@ -12,9 +12,8 @@
  * Fails closed: an index that cannot answer ends it with an error. Rows that cannot be read are counted, and what they may name is left alone. A disk that cannot be read is left out and named in the result.
  * Where it stands, with what it found, is saved every few seconds; a restart repeats no more than that. Run by the daemon's job runner.
  */
-import { AssertionError } from '../base/assert.js';
 import type { Clock } from '../base/clock.js';
-import { asOperatingError, OperatingError } from '../base/errors.js';
+import { allSettled, asOperatingError, crashOnBug, OperatingError } from '../base/errors.js';
 import type { BlobId, DiskNumber } from '../base/ids.js';
 import { PACE_SHARE, SCRUB_BYTES_PER_MS, SCRUB_DISKS_IN_FLIGHT_MAX, SCRUB_DOUBTS_MAX, SCRUB_SETTLE_MS } from '../base/limits.js';
 import type { Location } from '../base/location.js';
@@ -126,7 +125,7 @@ export class Scrub implements JobKind {
       for (let disk = waiting.shift(); disk !== undefined; disk = waiting.shift())
         await new DiskScrub(this.#options, context, cursor, disk, pace).run();
     };
-    const outcomes = await Promise.allSettled(Array.from({ length: SCRUB_DISKS_IN_FLIGHT_MAX }, worker));
+    const outcomes = await allSettled(Array.from({ length: SCRUB_DISKS_IN_FLIGHT_MAX }, worker));
     for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
     const { counts } = cursor;
     context.progress.message = 'waiting for heal';
@@ -220,7 +219,7 @@ class DiskScrub {
         await this.#context.checkpoint();
         const beginMs = clock.monotonicMs();
         const next = await items.next().catch((error: unknown) => {
-          if (error instanceof AssertionError) throw error;
+          crashOnBug(error);
           throw new DiskUnreadable(error);
         });
         if (next.done === true) break;

@@ -3,6 +3,7 @@
  * count of all blobs asks them. Damage inside of files is scrub's to find. How much is left in each file shows on the way, and compaction needs it.
  */
 import type { Awaitable } from '../base/awaitable.js';
+import { crashOnBug } from '../base/errors.js';
 import type { DiskNumber, SegmentId } from '../base/ids.js';
 import type { Location } from '../base/location.js';
 import type { IndexStore } from '../index/index-store.js';
@@ -42,6 +43,7 @@ export class SegmentFiles {
         const segments = await options.storage.segmentFiles(member.number);
         listed.set(member.number, new Map(segments.map((segment) => [segment, 0])));
       } catch (error) {
+        crashOnBug(error);
         // Out by now: that is known of a disk as a whole.
         if (options.disks.members().some((now) => now.disk === disk)) throw error;
       }

@@ -3,7 +3,7 @@
  * disks are lost. Small data is in it, since it lives in rows; other data stays in records. A snapshot pins nothing: what was freed since it was made
  * is gone, and recovery names it. A file gets its name only when it is whole and synced.
  */
-import { asOperatingError, OperatingError } from '../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError } from '../base/errors.js';
 import { MiB, SNAPSHOT_READ_BYTES } from '../base/limits.js';
 import type { Disk, DiskFile } from '../disk/disk.js';
 
@@ -138,9 +138,9 @@ async function writeCopies(
     if (file !== undefined) writing.push({ disk, file });
   }
   const give = async ({ disk, file }: Writing): Promise<void> => {
-    await file.close().catch(() => undefined);
+    await file.close().catch(ignoreFailure);
     // It failed already, or is about to: what is left of it is removed by the next one.
-    await disk.unlink(temporary).catch(() => undefined);
+    await disk.unlink(temporary).catch(ignoreFailure);
   };
   try {
     let at = 0;

@@ -58,7 +58,8 @@ export function headerRestBytes(preamble: Buffer): number {
 export function decodeHeader(preamble: Buffer, rest: Buffer): ExportAbout {
   const body = rest.subarray(0, rest.length - CHECKSUM_BYTES);
   if (!sameBytes(checksum(preamble, body), rest.subarray(body.length))) throw new DecodeError('the header does not match its checksum');
-  const about = JSON.parse(body.toString()) as ExportAbout;
+  const about = JSON.parse(body.toString()) as ExportAbout | null;
+  if (about === null) throw new DecodeError('the header is empty');
   const { poolId, poolName, code, position, epoch, created } = about;
   for (const text of [poolId, poolName, code, created]) if (typeof text !== 'string') throw new DecodeError('the header lacks something');
   for (const number of [position, epoch]) if (!Number.isSafeInteger(number)) throw new DecodeError('the header lacks something');

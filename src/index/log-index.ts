@@ -13,6 +13,7 @@
  * The turn is given up while waiting for room, because the flush that makes room may itself have to commit (shards that moved).
  */
 import { assert } from '../base/assert.js';
+import { reportedBug } from '../base/bugs.js';
 import { lastly, when, type Awaitable } from '../base/awaitable.js';
 import { OperatingError } from '../base/errors.js';
 import type { QuorumLog } from '../quorum/quorum-log.js';
@@ -167,6 +168,8 @@ class LogIndex implements IndexStore {
   }
 
   #append(writes: WriteSet, onCommit: (() => void) | undefined): number {
+    // A handler may have caught a programmer error. Nothing is committed between that and the end of the process.
+    assert(reportedBug() === undefined, 'no commit follows a programmer error');
     this.#commits++;
     const position = this.#log.append(writes.encode());
     onCommit?.();

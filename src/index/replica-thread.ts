@@ -4,6 +4,7 @@
  */
 import { Worker } from 'node:worker_threads';
 import { assert, AssertionError } from '../base/assert.js';
+import { isBug, reportIfBug } from '../base/bugs.js';
 import { OperatingError, type ErrorDetail } from '../base/errors.js';
 import type { Job, JobAnswers, JobFailure, Reply, Request } from './worker-jobs.js';
 
@@ -46,6 +47,7 @@ export class ReplicaThread {
       this.#take(reply);
     });
     this.#worker.on('error', (error) => {
+      reportIfBug(error);
       this.#end(error);
     });
     this.#worker.on('exit', () => {
@@ -114,6 +116,8 @@ export class ReplicaThread {
   }
 }
 
-function ended(why: Error, detail: ErrorDetail): OperatingError {
-  return new OperatingError('EIO', `a replica's thread ended: ${why.message}`, { ...detail, cause: why });
+function ended(why: Error, detail: ErrorDetail): Error {
+  const { message } = why;
+  if (isBug(why)) return why;
+  return new OperatingError('EIO', `a replica's thread ended: ${message}`, { ...detail, cause: why });
 }

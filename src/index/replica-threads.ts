@@ -13,7 +13,7 @@
  */
 import { assert } from '../base/assert.js';
 import { limitWait, type Cancel, type Clock } from '../base/clock.js';
-import { OperatingError, type ErrorDetail } from '../base/errors.js';
+import { allSettled, ignoreFailure, OperatingError, type ErrorDetail } from '../base/errors.js';
 import { REPLICA_CALLS_MAX, REPLICA_PATIENCE_MS, REPLICA_REST_MS, REPLICA_STALL_MS } from '../base/limits.js';
 import { ReplicaThread } from './replica-thread.js';
 import type { Job, JobAnswers } from './worker-jobs.js';
@@ -153,7 +153,7 @@ export class ReplicaThreads {
 /** Closes the thread's file, so that nobody meets it open, and ends the thread. */
 async function retire(thread: ReplicaThread, detail: ErrorDetail): Promise<void> {
   // A close that fails changes nothing: what was applied was durable before.
-  await thread.run<'close'>({ kind: 'close' }, detail, () => undefined).catch(() => undefined);
+  await thread.run<'close'>({ kind: 'close' }, detail, () => undefined).catch(ignoreFailure);
   await thread.end();
 }
 
@@ -204,7 +204,7 @@ export class ReplicaClient {
   async end(): Promise<void> {
     if (this.#ended) return;
     this.#ended = true;
-    await Promise.allSettled(this.#pending);
+    await allSettled(this.#pending);
     await this.#threads.left();
   }
 }

@@ -8,10 +8,11 @@ import { dirname } from 'node:path';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { parentPort } from 'node:worker_threads';
-import { AssertionError, must } from '../base/assert.js';
+import { must } from '../base/assert.js';
+import { isBug } from '../base/bugs.js';
 import { DecodeError } from '../base/bytes.js';
 import { systemClock } from '../base/clock.js';
-import { OperatingError } from '../base/errors.js';
+import { crashOnBug, OperatingError } from '../base/errors.js';
 import {
   REPLICA_CHECK_BYTES_MAX,
   REPLICA_REWRITE_BYTES_MAX,
@@ -147,7 +148,8 @@ async function copy(from: string, to: string, alive: () => void): Promise<LogPoi
 function discard(path: string): void {
   try {
     rmSync(path, { force: true });
-  } catch {
+  } catch (thrown) {
+    crashOnBug(thrown);
     // The next copy begins by removing it.
   }
 }
@@ -159,6 +161,7 @@ function isDamaged(path: string, alive: () => void): boolean {
     file.verify(alive);
     return false;
   } catch (error) {
+    crashOnBug(error);
     return isDamage(error);
   } finally {
     file?.close();
@@ -217,6 +220,7 @@ function write({ path, entries: { memory, bytes }, point }: Extract<Job, { kind:
     file.shrink(WORKING_SHRINK_BYTES);
     file.commit();
   } catch (error) {
+    crashOnBug(error);
     if (spoilsWorking(error)) close();
     else file.rollback();
     throw isRefusal(error) ? new OperatingError('EROFS', 'the disk takes no writes', { cause: error }) : error;
@@ -287,12 +291,12 @@ async function serve({ id, job }: Request): Promise<void> {
     });
     reply({ id, type: 'done', answer });
   } catch (error) {
-    const message = error instanceof Error ? error.message : String(error);
     // The log verified its entries' checksums: one that cannot be read was made by a program that we are not.
-    const bug = error instanceof AssertionError || error instanceof DecodeError;
+    const bug = isBug(error) || error instanceof DecodeError;
+    const message = error instanceof Error ? ((bug ? error.stack : undefined) ?? error.message) : String(error);
     const damaged =
       error instanceof DamagedLogError ? 'log' : error instanceof DamagedSourceError ? 'source' : isDamage(error) ? 'own' : 'none';
-    reply({ id, type: 'failed', failure: { code: errnoOf(error), message, damaged, bug } });
+    reply({ id, type: 'failed', failure: { code: bug ? 'EIO' : errnoOf(error), message, damaged, bug } });
   }
 }
 

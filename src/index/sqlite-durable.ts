@@ -12,7 +12,7 @@ import { Buffer } from 'node:buffer';
 import { posix } from 'node:path';
 import { assert } from '../base/assert.js';
 import type { Clock } from '../base/clock.js';
-import { isErrno, OperatingError, type ErrorDetail } from '../base/errors.js';
+import { crashOnBug, ignoreFailure, isErrno, OperatingError, type ErrorDetail } from '../base/errors.js';
 import { REPLICA_CALLS_MAX } from '../base/limits.js';
 import type { Disk, DiskFile } from '../disk/disk.js';
 import type { DurableReplica, LogPoint, LogRun, ReplicaStore } from '../quorum/state-machine.js';
@@ -154,6 +154,7 @@ export class SqliteDurableReplica implements DurableReplica {
     try {
       await this.#letGo();
     } catch (error) {
+      crashOnBug(error);
       // What was applied was durable before; a disk that fails now takes nothing away.
       this.#log('warn', 'a replica did not close', { disk: this.#voter.directory, error: String(error) });
     }
@@ -223,7 +224,7 @@ export class SqliteDurableReplica implements DurableReplica {
     const done = this.#last.then(call).finally(() => {
       this.#calls--;
     });
-    this.#last = done.catch(() => undefined);
+    this.#last = done.catch(ignoreFailure);
     return done;
   }
 

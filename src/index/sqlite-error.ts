@@ -1,5 +1,5 @@
 /** SQLite's errors as operating errors. The one place that knows SQLite's codes. */
-import { OperatingError, type ErrnoName, type ErrorDetail } from '../base/errors.js';
+import { crashOnBug, OperatingError, type ErrnoName, type ErrorDetail } from '../base/errors.js';
 
 /** The bytes are not what was written: no call will bring them back. */
 export class DamagedFileError extends Error {
@@ -33,6 +33,7 @@ export function isRefusal(thrown: unknown): boolean {
 /** errno of whatever SQLite or a file call threw. */
 export function errnoOf(thrown: unknown): ErrnoName {
   if (thrown instanceof OperatingError) return thrown.code;
+  crashOnBug(thrown);
   const code = codeOf(thrown);
   if (code === 'SQLITE_FULL' || code === 'ENOSPC') return 'ENOSPC';
   if (code.startsWith('SQLITE_READONLY') || code === 'EROFS') return 'EROFS';
@@ -42,7 +43,7 @@ export function errnoOf(thrown: unknown): ErrnoName {
   return 'EIO';
 }
 
-/** Wraps it. Assertions and other bugs must not get here. */
+/** Wraps an error of SQLite or of a file call. A programmer error ends the process. */
 export function asIndexError(thrown: unknown, detail: ErrorDetail): OperatingError {
   if (thrown instanceof OperatingError) return thrown;
   return new OperatingError(errnoOf(thrown), thrown instanceof Error ? thrown.message : String(thrown), { ...detail, cause: thrown });

@@ -6,7 +6,7 @@
  * rows and the sum of their checksums, changed in the transaction that changes the rows: a page that was lost or came from an older time breaks them.
  */
 import { Buffer } from 'node:buffer';
-import Database from 'better-sqlite3';
+import type Database from 'better-sqlite3';
 import { must } from '../base/assert.js';
 import { DecodeError, getU32 } from '../base/bytes.js';
 import {
@@ -22,6 +22,7 @@ import { nativeRows } from '../base/native-rows.js';
 import type { LogPoint } from '../quorum/state-machine.js';
 import type { Row } from './index-store.js';
 import { CHAIN_BYTES } from './point.js';
+import { openDatabase } from './open-database.js';
 import { DamagedFileError } from './sqlite-error.js';
 
 /** "OSTI": an index of Ostraka. */
@@ -132,7 +133,7 @@ export class SqliteFile {
     use: FileUse,
     createNew: boolean,
   ) {
-    const db = new Database(path, { fileMustExist: !createNew, readonly: use === 'reading', timeout: BUSY_TIMEOUT_MS });
+    const db = openDatabase(path, { fileMustExist: !createNew, readonly: use === 'reading', timeout: BUSY_TIMEOUT_MS });
     this.#db = db;
     try {
       if (createNew) layOut(db);

@@ -17,10 +17,10 @@
 import { mkdir, readdir, readFile, rename, rm } from 'node:fs/promises';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { assert, AssertionError, must } from '../base/assert.js';
+import { assert, must } from '../base/assert.js';
 import { DecodeError } from '../base/bytes.js';
 import type { Cancel, Clock } from '../base/clock.js';
-import { OperatingError, type ErrnoName } from '../base/errors.js';
+import { ignoreFailure, OperatingError, type ErrnoName } from '../base/errors.js';
 import { WORKING_VIEW_WAL_BYTES_MAX, WORKING_WRITE_BYTES, WORKING_WRITE_MS, WORKING_WRITE_ROWS } from '../base/limits.js';
 import type { DurableReplica, LogEntry, LogPoint } from '../quorum/state-machine.js';
 import type { Range, Row } from './index-store.js';
@@ -323,9 +323,9 @@ export class SqliteWorkingReplica implements ReadableReplica {
 
   async close(): Promise<void> {
     // What cannot be written comes from the logs.
-    if (this.#point !== undefined) await this.flush().catch(() => undefined);
+    if (this.#point !== undefined) await this.flush().catch(ignoreFailure);
     this.#letGo();
-    await this.#worker.request<'close'>({ kind: 'close', path: this.#path }).catch(() => undefined);
+    await this.#worker.request<'close'>({ kind: 'close', path: this.#path }).catch(ignoreFailure);
     await this.#worker.end();
   }
 
@@ -336,7 +336,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
 
   /** Gives the replica up, loudly, and removes what cannot be trusted, so that the next start does not meet it again. */
   #fail(error: unknown): Error {
-    if (error instanceof AssertionError || error instanceof DecodeError) return error;
+    if (error instanceof DecodeError) return error;
     const failure = asIndexError(error, { path: this.#path, hint: HINT });
     this.#options.log('error', 'the working replica failed', { path: this.#path, error: failure.message });
     this.#letGo();

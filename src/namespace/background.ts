@@ -1,5 +1,5 @@
 /** Work that nobody waits for, except `close`. Its failures are logged here, never lost. */
-import { asOperatingError } from '../base/errors.js';
+import { allSettled, asOperatingError, crashOnBug } from '../base/errors.js';
 import type { Log } from './options.js';
 
 export class Background {
@@ -15,7 +15,10 @@ export class Background {
     this.#running.add(work);
     work.then(
       () => this.#running.delete(work),
-      () => this.#running.delete(work),
+      (thrown: unknown) => {
+        crashOnBug(thrown);
+        return this.#running.delete(work);
+      },
     );
   }
 
@@ -30,6 +33,6 @@ export class Background {
 
   /** Resolves when nothing is running. */
   async idle(): Promise<void> {
-    while (this.#running.size > 0) await Promise.allSettled(this.#running);
+    while (this.#running.size > 0) await allSettled(this.#running);
   }
 }

@@ -9,7 +9,7 @@
 import { Buffer } from 'node:buffer';
 import { assert, must } from '../base/assert.js';
 import { when, type Awaitable } from '../base/awaitable.js';
-import { asOperatingError } from '../base/errors.js';
+import { allSettled, asOperatingError } from '../base/errors.js';
 import type { Clock } from '../base/clock.js';
 import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS, COMMIT_INLINE_BYTES_MAX, PACK_EXTENT_BYTES_MIN, TURN_EXTENTS } from '../base/limits.js';
 import type { Extent } from '../index/schema/extent-row.js';
@@ -247,7 +247,7 @@ export class Committer {
   /** Waits for blobs that are being stored, and gives the extents that are in them to `extents`. */
   async #stored(stores: readonly Stores[], extents: Extent[]): Promise<StoredBlob[]> {
     // All of them settle before anything else happens to their memory.
-    const settled = await Promise.allSettled(stores.map(({ stored }) => stored));
+    const settled = await allSettled(stores.map(({ stored }) => stored));
     const blobs: StoredBlob[] = [];
     let failure: Error | undefined;
     settled.forEach((result, at) => {

@@ -4,7 +4,7 @@
  * These were in that process's memory alone. But the kernel mostly has the pages still cached from which it wrote them, so they are asked for and written once more, before anybody is served.
  * A file of which a page is gone (memory was short, or it was written past the cache) loses all that was not committed, and who has it open is told so.
  */
-import { OperatingError } from '../base/errors.js';
+import { crashOnBug, OperatingError } from '../base/errors.js';
 import type { Files } from './files.js';
 import type { Ledger } from './ledger.js';
 import type { Caller, Ino } from './namespace.js';
@@ -81,7 +81,8 @@ export class Inheritance {
         await this.#write(file, node, cached);
         this.#forget(file);
         restored.push(file.ino);
-      } catch {
+      } catch (thrown) {
+        crashOnBug(thrown);
         await this.#lose(file, node);
       } finally {
         node.restoring = false;

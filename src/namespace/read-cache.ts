@@ -6,6 +6,7 @@
  */
 import { assert } from '../base/assert.js';
 import type { Cancel, Clock } from '../base/clock.js';
+import { ignoreFailure } from '../base/errors.js';
 import { READ_CACHE_REST_MS } from '../base/limits.js';
 import type { BufferPool } from '../base/buffers.js';
 
@@ -110,7 +111,7 @@ export class ReadCache {
       },
     );
     // Whoever awaits it gets the error; a read-ahead that nobody awaits has nobody to tell.
-    entry.ready.catch(() => undefined);
+    entry.ready.catch(ignoreFailure);
     return entry;
   }
 

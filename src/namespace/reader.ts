@@ -5,7 +5,7 @@
 import { Buffer } from 'node:buffer';
 import { lastly, when, type Awaitable } from '../base/awaitable.js';
 import { DecodeError } from '../base/bytes.js';
-import { asOperatingError, OperatingError } from '../base/errors.js';
+import { allSettled, asOperatingError, OperatingError } from '../base/errors.js';
 import type { BlobId } from '../base/ids.js';
 import { FUSE_IO_BYTES_MAX, KiB, READ_AHEAD_EXTENTS, READ_SEQUENTIAL_SLACK_BYTES } from '../base/limits.js';
 import type { Extent } from '../index/schema/extent-row.js';
@@ -189,7 +189,7 @@ export class Reader {
   }
 
   async #fetchPieces(pieces: readonly Piece[], access: Access): Promise<ReadResult> {
-    const results = await Promise.allSettled(pieces.map(async (piece) => this.#fetchPiece(piece, access)));
+    const results = await allSettled(pieces.map(async (piece) => this.#fetchPiece(piece, access)));
     const fetched: Fetched[] = [];
     let failure: Error | undefined;
     for (const result of results) {

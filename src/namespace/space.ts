@@ -3,7 +3,7 @@
  * waits, so every write can.
  */
 import type { Clock } from '../base/clock.js';
-import type { OperatingError } from '../base/errors.js';
+import { ignoreFailure, type OperatingError } from '../base/errors.js';
 import { CAPACITY_AGE_MS } from '../base/limits.js';
 import type { PoolCapacity, Storage } from '../storage/storage.js';
 import type { FileSystemStatus } from './namespace.js';
@@ -86,7 +86,7 @@ export class Space {
 
   /** User data for which there is room, as known; less than nothing when more was stored. */
   get freeBytes(): number {
-    if (this.#clock.monotonicMs() - this.#askedMs > CAPACITY_AGE_MS) this.refresh().catch(() => undefined);
+    if (this.#clock.monotonicMs() - this.#askedMs > CAPACITY_AGE_MS) this.refresh().catch(ignoreFailure);
     return this.#knownFreeBytes;
   }
 

@@ -6,7 +6,7 @@
  *
  * Called by the process that leads the log alone, one change at a time. README.md ("Members") argues why it is right.
  */
-import { OperatingError } from '../base/errors.js';
+import { ignoreFailure, OperatingError } from '../base/errors.js';
 import type { DiskNumber } from '../base/ids.js';
 import type { Disk } from '../disk/disk.js';
 import type { DiskSet } from '../disk/disk-set.js';
@@ -47,7 +47,7 @@ export async function changeMembers({ log, disks }: ChangingPool, members: reado
   await disks.changeMembership(next, (disk) => checkLeads(disk, log.epoch));
   if (same) return;
   const changed = log.changeVoters(votersOf(next));
-  if (mutations.skipChangeEntry === true) changed.catch(() => undefined);
+  if (mutations.skipChangeEntry === true) changed.catch(ignoreFailure);
   else await changed;
 }
 

@@ -10,7 +10,7 @@
  * below its mark counts for no majority. Where a voter fails in the midst, all begins anew without it.
  */
 import { AssertionError, must } from '../base/assert.js';
-import { asOperatingError, OperatingError } from '../base/errors.js';
+import { asOperatingError, crashOnBug, ignoreFailure, OperatingError } from '../base/errors.js';
 import { EPOCH_MAX } from '../base/ids.js';
 import { LOG_BATCH_BYTES_MAX, RECOVERY_ATTEMPTS_MAX } from '../base/limits.js';
 import type { Disk } from '../disk/disk.js';
@@ -70,7 +70,7 @@ class Attempt {
           const value = await call(voter);
           return value === undefined ? [] : [{ ...voter, value }];
         } catch (thrown) {
-          if (thrown instanceof AssertionError) throw thrown;
+          crashOnBug(thrown);
           this.reasons.set(voter.number, asOperatingError(thrown).message);
           return [];
         }
@@ -86,7 +86,7 @@ class Attempt {
       if (names === undefined) this.reasons.set(voter.number, 'its quorum files are gone');
       return names;
     });
-    const others = await Promise.all((this.options.others ?? []).map((disk) => surveyVoter(disk).catch(() => undefined)));
+    const others = await Promise.all((this.options.others ?? []).map((disk) => surveyVoter(disk).catch(ignoreFailure)));
     const seen = [...surveyed.map((voter) => voter.value), ...others.flatMap((names) => names ?? [])];
     this.highest = Math.max(0, ...seen.map(highestEpoch));
     if (surveyed.filter((voter) => hasBasics(voter.value)).length < this.majority) return undefined;
@@ -121,7 +121,7 @@ class Attempt {
       log = new LeadingLog(this.options, this.mutations, epoch, recovered.history, this.reasons);
       if (await this.take(log, recovered.history, read, holders)) return { log, cutEntries, journalEntries };
     } catch (thrown) {
-      if (thrown instanceof AssertionError) throw thrown;
+      crashOnBug(thrown);
       this.options.log('warn', `recovery failed and begins anew: ${asOperatingError(thrown).message}`);
     }
     for (const { number, reason } of log?.voters() ?? []) if (reason !== undefined) this.reasons.set(number, reason);

@@ -1,7 +1,7 @@
 /**
  * A voter's durable replica with a lock: while it is copied from, nothing is applied to it. Held by `VoterLink`.
  */
-import { OperatingError } from '../base/errors.js';
+import { ignoreFailure, OperatingError } from '../base/errors.js';
 import type { Disk } from '../disk/disk.js';
 import type { History } from './history.js';
 import type { DurableReplica, LogPoint, ReplicaStore } from './state-machine.js';
@@ -29,7 +29,7 @@ export class ReplicaHolder {
   run<T>(task: () => Promise<T>): Promise<T> {
     if (this.#closed !== undefined) return Promise.reject(new OperatingError('EIO', 'the replica was closed: its voter is out'));
     const result = this.#last.then(task);
-    this.#last = result.catch(() => undefined);
+    this.#last = result.catch(ignoreFailure);
     return result;
   }
 

@@ -11,9 +11,9 @@
  * after it was synced and, after that, no promise of a higher epoch was seen on the voter (I9): a new leader promises first and reads
  * then, so either it sees the write or we see the promise.
  */
-import { AssertionError, must } from '../base/assert.js';
+import { must } from '../base/assert.js';
 import type { Clock } from '../base/clock.js';
-import { asOperatingError, OperatingError } from '../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError } from '../base/errors.js';
 import { LOG_BATCH_BYTES_MAX, LOG_KEPT_BYTES_MAX, LOG_STRETCH_BYTES } from '../base/limits.js';
 import type { Disk } from '../disk/disk.js';
 import { EntryTable } from './entry-table.js';
@@ -256,7 +256,7 @@ export class VoterLink {
     this.#writer = undefined;
     this.#holder = undefined;
     this.#tenure++;
-    if (writer?.markBehind === true) await writer.note().catch(() => undefined);
+    if (writer?.markBehind === true) await writer.note().catch(ignoreFailure);
     await Promise.all([this.#closing, writer?.close(), holder?.close()]);
   }
 
@@ -460,7 +460,6 @@ export class VoterLink {
   /** An error of the present tenure takes the voter out until its disk returns, or a retry. */
   #lose(tenure: number, thrown: unknown): void {
     if (tenure !== this.#tenure || thrown instanceof TenureEnded) return;
-    if (thrown instanceof AssertionError) throw thrown;
     const error = asOperatingError(thrown);
     const disk = this.#disk;
     this.#full = error.code === 'ENOSPC' || error.code === 'EDQUOT';

@@ -8,7 +8,7 @@
  * the marked point is broken, not behind.
  */
 import { Buffer } from 'node:buffer';
-import { asOperatingError, OperatingError } from '../base/errors.js';
+import { asOperatingError, crashOnBug, OperatingError } from '../base/errors.js';
 import { MiB } from '../base/limits.js';
 import type { Disk, DiskFile } from '../disk/disk.js';
 import { EntryTable } from './entry-table.js';
@@ -213,7 +213,8 @@ class ImageReader {
   #decode<T>(decode: () => T): T | undefined {
     try {
       return decode();
-    } catch {
+    } catch (thrown) {
+      crashOnBug(thrown);
       return undefined;
     }
   }
@@ -316,7 +317,8 @@ export async function readRecords(disk: Disk, table: EntryTable, from: number, t
 export async function closeQuietly(file: { close(): Promise<void> }): Promise<void> {
   try {
     await file.close();
-  } catch {
+  } catch (thrown) {
+    crashOnBug(thrown);
     // The disk may have gone.
   }
 }

@@ -4,7 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import type { Cancel, Clock } from '../base/clock.js';
-import { asOperatingError, type ErrnoName, type OperatingError } from '../base/errors.js';
+import { asOperatingError, ignoreFailure, type ErrnoName, type OperatingError } from '../base/errors.js';
 import { LOG_PREALLOCATE_BYTES, VOTER_RETRY_MS } from '../base/limits.js';
 import type { Disk } from '../disk/disk.js';
 import { BLOCK_BYTES, voterPath } from './voter-format.js';
@@ -69,7 +69,7 @@ export class VoterRetry {
 /** Would the disk take the beginning of a log file? Whatever else is wrong with it, who brings the voter up will find. */
 async function takesMore(disk: Disk): Promise<boolean> {
   try {
-    await disk.unlink(TRIAL_FILE).catch(() => undefined);
+    await disk.unlink(TRIAL_FILE).catch(ignoreFailure);
     const file = await disk.open(TRIAL_FILE, { create: true, write: true });
     try {
       // Nothing of it is left, then, whatever happens.

@@ -4,7 +4,7 @@
  */
 import { LRUCache } from 'lru-cache';
 import { must } from '../base/assert.js';
-import { asOperatingError } from '../base/errors.js';
+import { asOperatingError, crashOnBug, ignoreFailure } from '../base/errors.js';
 import type { SegmentId } from '../base/ids.js';
 import { OPEN_SEGMENTS_MAX } from '../base/limits.js';
 import type { Disk, DiskFile } from '../disk/disk.js';
@@ -25,7 +25,7 @@ interface Entry {
 
 /** Closing a read handle loses nothing, whatever the disk says. */
 function closeQuietly(file: DiskFile | undefined): void {
-  file?.close().catch(() => undefined);
+  file?.close().catch(ignoreFailure);
 }
 
 async function openFile(disk: Disk, path: string): Promise<DiskFile> {
@@ -77,7 +77,8 @@ export class FileCache {
       (file) => {
         entry.file = file;
       },
-      () => {
+      (thrown: unknown) => {
+        crashOnBug(thrown);
         if (this.#entries.peek(segment) === entry) this.#entries.delete(segment);
       },
     );

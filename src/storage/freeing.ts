@@ -4,8 +4,8 @@
  * Keeps I1 (space is given back, never written again), I5 together with its callers (waits for reads in flight) and I10 (what nothing points to is found). How
  * many records are left in a segment is a hint; before it is unlinked it is walked over once more, and by then nothing can be added to it.
  */
-import { assert, AssertionError } from '../base/assert.js';
-import { asOperatingError } from '../base/errors.js';
+import { assert } from '../base/assert.js';
+import { allSettled, asOperatingError, crashOnBug } from '../base/errors.js';
 import { segmentEpoch, type DiskNumber, type SegmentId } from '../base/ids.js';
 import { COMPACT_LIVE_SHARE, DISCARDED_BLOBS_MAX, RECORD_HEADER_BYTES, SMALL_SEGMENT_BYTES } from '../base/limits.js';
 import type { Location } from '../base/location.js';
@@ -62,7 +62,7 @@ export class Freeing {
     await this.#pool.pins.idle(location.blob);
     const bytes = recordBytesOf(location.bytes, location.k);
     const places = location.shards.filter(({ disk }) => disk !== 0);
-    const outcomes = await Promise.allSettled(places.map(({ disk, segment, offset }) => this.#give(disk, segment, offset, bytes)));
+    const outcomes = await allSettled(places.map(({ disk, segment, offset }) => this.#give(disk, segment, offset, bytes)));
     for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
   }
 
@@ -207,7 +207,7 @@ export class Freeing {
       this.#large.delete(key);
     } catch (thrown) {
       // It was accounted for. What cannot be read to its end is left alone.
-      if (thrown instanceof AssertionError) throw thrown;
+      crashOnBug(thrown);
     } finally {
       this.#checking.delete(key);
     }
@@ -250,7 +250,7 @@ export class Freeing {
       try {
         for (const segment of await this.#olderSegments(shelf)) yield* this.#scanSegment(shelf, segment);
       } catch (thrown) {
-        if (thrown instanceof AssertionError) throw thrown;
+        crashOnBug(thrown);
         failed ??= thrown;
       }
     }

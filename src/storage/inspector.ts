@@ -5,9 +5,8 @@
  * Keeps I6: frames and headers are verified by `StripeIo`, off the main thread. What is found bad is looked at once more, since a record may be freed, or
  * its blob moved, while it is being read (I5 protects readers of blobs, not us).
  */
-import { AssertionError } from '../base/assert.js';
 import { DecodeError } from '../base/bytes.js';
-import { asOperatingError, OperatingError, type ErrnoName } from '../base/errors.js';
+import { allSettled, asOperatingError, crashOnBug, ignoreFailure, OperatingError, type ErrnoName } from '../base/errors.js';
 import type { DiskNumber, SegmentId } from '../base/ids.js';
 import { RECORD_HEADER_BYTES, RECORD_PREFIX_BYTES, SCAN_STRETCH_BYTES, SCAN_VERIFIES_IN_FLIGHT_MAX } from '../base/limits.js';
 import type { Location } from '../base/location.js';
@@ -135,7 +134,7 @@ export class Inspector {
       if (at >= to) return undefined;
       // What cannot be read is found out about block by block.
       return stripeIo.scan(file, at, Math.min(SCAN_STRETCH_BYTES, to - at), identity).catch((error: unknown) => {
-        if (error instanceof AssertionError) throw error;
+        crashOnBug(error);
         return undefined;
       });
     };
@@ -183,7 +182,7 @@ export class Inspector {
         if ('shardBytes' in item) {
           const verified = this.#verified(scan, file, item);
           // Whoever waits for it hears of it; if the reader goes away, nobody does.
-          verified.catch(() => undefined);
+          verified.catch(ignoreFailure);
           pending.push(verified);
           const alone = !scan.frames || item.shardBytes >= SCAN_STRETCH_BYTES / 4;
           if (alone && pending.length < SCAN_VERIFIES_IN_FLIGHT_MAX) continue;
@@ -201,7 +200,7 @@ export class Inspector {
       for (const record of await drained(pending)) yield record;
       return to;
     } finally {
-      await Promise.allSettled(pending);
+      await allSettled(pending);
     }
   }
 
@@ -235,7 +234,8 @@ export class Inspector {
       const block = await file.read(header.offset, RECORD_HEADER_BYTES);
       // Freed: a hole now, or marked. Anything else in its place is damage.
       return !block.every((byte) => byte === 0) && freedBytesAt(block, header.offset, header) === 0;
-    } catch {
+    } catch (thrown) {
+      crashOnBug(thrown);
       return true;
     }
   }

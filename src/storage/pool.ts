@@ -2,7 +2,7 @@
  * What the parts of the data plane share: the disks' shelves, what is free on them, which were declared out, and how errors of disks are
  * sorted. Made once by create-storage.ts.
  */
-import { AssertionError, must } from '../base/assert.js';
+import { must } from '../base/assert.js';
 import type { Clock, Random } from '../base/clock.js';
 import { asOperatingError, OperatingError, type ErrnoName } from '../base/errors.js';
 import { makeSegmentId, type DiskNumber, type Uuid } from '../base/ids.js';
@@ -223,7 +223,6 @@ export class Pool {
    * @param disk the object that the call was made on; nothing is said of its successor
    */
   ioFailed(number: DiskNumber, disk: unknown, kind: 'read' | 'write' | 'sync', thrown: unknown): OperatingError {
-    if (thrown instanceof AssertionError) throw thrown;
     const error = asOperatingError(thrown, { disk: String(number) });
     const { diskSet, log } = this.options;
     if (disk === undefined || diskSet.disk(number) !== disk) return error;

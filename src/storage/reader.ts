@@ -9,7 +9,7 @@ import { LRUCache } from 'lru-cache';
 import { assert } from '../base/assert.js';
 import { BufferPool } from '../base/buffers.js';
 import type { Cancel } from '../base/clock.js';
-import { OperatingError, type ErrnoName } from '../base/errors.js';
+import { crashOnBug, OperatingError, type ErrnoName } from '../base/errors.js';
 import type { DiskNumber } from '../base/ids.js';
 import { DAMAGE_REPORTS_MAX, FRAME_BYTES, READ_ALONE_BYTES_MAX } from '../base/limits.js';
 import type { Location } from '../base/location.js';
@@ -106,7 +106,8 @@ export class Reader {
         () => {
           over(true);
         },
-        () => {
+        (thrown: unknown) => {
+          crashOnBug(thrown);
           over(false);
         },
       );
@@ -144,6 +145,7 @@ export class Reader {
       try {
         await this.#fetch(location, rest, 0, out, findings);
       } catch (error) {
+        crashOnBug(error);
         if (rest.length === all.length) throw error;
         // Those to avoid are verified like all others: where they are good, they are good enough.
         await this.#fetch(location, all, 0, out, findings);

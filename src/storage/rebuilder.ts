@@ -7,7 +7,7 @@
  *     └────good where it is──▶ copied elsewhere
  */
 import { must } from '../base/assert.js';
-import { OperatingError, type ErrnoName } from '../base/errors.js';
+import { crashOnBug, OperatingError, type ErrnoName } from '../base/errors.js';
 import type { DiskNumber } from '../base/ids.js';
 import type { Location, ShardPlace } from '../base/location.js';
 import type { ShardFailure, ShardRecord } from '../disk/stripe.js';
@@ -99,6 +99,7 @@ export class Rebuilder {
       progress.placed++;
       return true;
     } catch (error) {
+      crashOnBug(error);
       if (bad === undefined) throw error;
       if (bad !== 'ENODATA') await damaged.setAside(recordOf(from, shard));
       return false;

@@ -8,7 +8,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../base/assert.js';
-import { asOperatingError } from '../base/errors.js';
+import { asOperatingError, ignoreFailure } from '../base/errors.js';
 import type { DiskNumber, SegmentId } from '../base/ids.js';
 import { MiB, SEGMENT_PREALLOCATE_BYTES, SHARD_ALIGN_BYTES, SMALL_SEGMENT_BYTES } from '../base/limits.js';
 import type { Location } from '../base/location.js';
@@ -90,8 +90,8 @@ export class Segment {
     try {
       await file.write(0, [encodeSegmentHeader(header)]);
     } catch (error) {
-      await file.close().catch(() => undefined);
-      await disk.unlink(path).then(onRemoved, () => undefined);
+      await file.close().catch(ignoreFailure);
+      await disk.unlink(path).then(onRemoved, ignoreFailure);
       throw error;
     }
     return new Segment(header, file, disk, options);
@@ -240,7 +240,7 @@ export class Segment {
   async retire(): Promise<void> {
     if (this.retired) return;
     this.retired = true;
-    if (this.trusted) await this.trim(this.file).catch(() => undefined);
+    if (this.trusted) await this.trim(this.file).catch(ignoreFailure);
   }
 
   /** Bytes that are allocated for records which will not come. */
@@ -265,6 +265,6 @@ export class Segment {
   async closeIfDone(): Promise<void> {
     if (this.#closed || !this.retired || this.#extending || this.#writing.size > 0 || this.#unsynced.size > 0) return;
     this.#closed = true;
-    await this.file.close().catch(() => undefined);
+    await this.file.close().catch(ignoreFailure);
   }
 }

@@ -3,7 +3,7 @@
  * for reading. When the disk leaves, nothing unsynced on it is trusted any more, also after it returns: it goes on with a new segment.
  */
 import { assert } from '../base/assert.js';
-import { asOperatingError, OperatingError } from '../base/errors.js';
+import { allSettled, asOperatingError, crashOnBug, OperatingError } from '../base/errors.js';
 import type { DiskNumber, SegmentId, Uuid } from '../base/ids.js';
 import { COMPACT_LIVE_SHARE, COMPACT_SEGMENT_BYTES_MIN } from '../base/limits.js';
 import type { Disk } from '../disk/disk.js';
@@ -170,6 +170,7 @@ export class Shelf {
     try {
       await segment.extend(bytes, diskBytes);
     } catch (thrown) {
+      crashOnBug(thrown);
       // A sync failed meanwhile, and has its own say about the disk: the next growth makes another segment.
       if (segment.trusted || disk !== this.#disk) throw thrown;
     }
@@ -208,7 +209,7 @@ export class Shelf {
     const waiting = [...this.unfinished].filter((segment) => segment.unsyncedRecords > 0);
     const good = waiting.filter((segment) => segment.trusted);
     const covered = good.map((segment) => segment.covered());
-    const syncs = Promise.allSettled([...good.map((segment) => segment.file.sync()), this.#syncNames(good.length > 0)]);
+    const syncs = allSettled([...good.map((segment) => segment.file.sync()), this.#syncNames(good.length > 0)]);
     // When the disk leaves, all its segments lose their trust, whatever their syncs will say.
     const results = (await this.#whileIn(syncs)) ?? [];
     for (const result of results)

@@ -9,6 +9,7 @@
  * may (HEDGE_SHARE), and more than m disks are never suspect at one time. Owned by pool.ts; reader.ts and writer.ts ask it.
  */
 import type { Cancel, Clock } from '../base/clock.js';
+import { crashOnBug } from '../base/errors.js';
 import type { DiskNumber } from '../base/ids.js';
 import { READ_PATIENCE_MS_MIN, SLOW_PROBE_INTERVAL_MS, TRIAL_MS } from '../base/limits.js';
 import type { Patience } from '../disk/stripe.js';
@@ -175,7 +176,8 @@ export class SlowDisks {
       await suspect.writeProbe?.();
       inTime &&= clock.monotonicMs() - startedMs <= TRIAL_MS;
       suspect.good = inTime ? suspect.good + 1 : 0;
-    } catch {
+    } catch (thrown) {
+      crashOnBug(thrown);
       suspect.good = 0;
     }
     if (this.#suspects.get(disk) !== suspect) return;

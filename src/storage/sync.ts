@@ -7,7 +7,7 @@
  * A shard that cannot be written elsewhere becomes missing in the blob's location, after its disk was declared out. A blob of which fewer than k
  * shards can be read is kept and tried again by each later round; until then `sync` rejects, for what points to it cannot become durable (`blocked`).
  */
-import { OperatingError, asOperatingError, isErrno } from '../base/errors.js';
+import { allSettled, asOperatingError, crashOnBug, isErrno, OperatingError, orElse } from '../base/errors.js';
 import type { BlobId } from '../base/ids.js';
 import { MOVES_IN_FLIGHT_MAX, SYNC_PATIENCE_FACTOR, SYNC_PATIENCE_MS_MIN } from '../base/limits.js';
 import type { Location } from '../base/location.js';
@@ -85,7 +85,7 @@ export class Syncer {
   async #afterRunning(): Promise<boolean> {
     // What those rounds move comes into the index after the caller asked, too.
     let unmoved = true;
-    while (this.#running) if (!(await this.#running.catch(() => false))) unmoved = false;
+    while (this.#running) if (!(await this.#running.catch(orElse(false)))) unmoved = false;
     this.#next = undefined;
     return (await this.#start()) && unmoved;
   }
@@ -156,7 +156,10 @@ export class Syncer {
         for (const suspect of outcome.suspects) this.#suspects.add(suspect);
         if (outcome.error) this.#pool.ioFailed(shelf.number, object, 'sync', outcome.error);
       };
-      const done = sync().catch((thrown: unknown) => failures.push(thrown));
+      const done = sync().catch((thrown: unknown) => {
+        crashOnBug(thrown);
+        return failures.push(thrown);
+      });
       return { disk: shelf.number, object, done };
     });
     const patience = { lateAfterMs: () => Math.max(SYNC_PATIENCE_MS_MIN, SYNC_PATIENCE_FACTOR * othersMs) };
@@ -179,7 +182,7 @@ export class Syncer {
     for (const suspect of suspects) byBlob.set(suspect.blob, [...(byBlob.get(suspect.blob) ?? []), suspect]);
     this.#pool.options.log('warn', `${suspects.length} shards of ${byBlob.size} blobs are written anew: their sync failed`);
     const moves = [...byBlob].map(([blob, shards]) => this.#slots.run(() => this.#move(blob, shards)));
-    const failures = (await Promise.allSettled(moves)).filter((result) => result.status === 'rejected');
+    const failures = (await allSettled(moves)).filter((result) => result.status === 'rejected');
     const first = failures[0];
     if (first === undefined) return;
     const error = asOperatingError(first.reason);

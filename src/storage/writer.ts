@@ -6,7 +6,7 @@
  * is no reason to leave a shard out of a new blob: unless another can take it, the blob is refused with ENOSPC.
  */
 import { assert, must } from '../base/assert.js';
-import { OperatingError } from '../base/errors.js';
+import { crashOnBug, OperatingError } from '../base/errors.js';
 import type { DiskNumber } from '../base/ids.js';
 import { POOL_DISKS_MAX } from '../base/limits.js';
 import type { Location, ShardPlace } from '../base/location.js';
@@ -331,7 +331,8 @@ export class Writer {
   /** Space that was taken for a record that will not come. Whole or torn, it may be there: where it cannot be punched out, a search finds it. */
   #giveBack({ segment, offset }: Place, bytes: number): void {
     segment.gaveUp(offset, bytes);
-    const leave = (): void => {
+    const leave = (thrown?: unknown): void => {
+      crashOnBug(thrown);
       this.#pool.leavesRecords = true;
     };
     const here = { pool: this.#pool.options.poolId, disk: segment.number, segment: segment.id };

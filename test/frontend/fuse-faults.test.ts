@@ -117,21 +117,25 @@ t.test('an exception in a handler is EIO and a line in the log, and all goes on'
   const failed = await run('stat', ['-f', daemon.mountpoint], { mayFail: true, limitMs: LIMIT_MS });
   t.match(failed.stderr, /Input\/output error/);
   await until('the log says so', async () => daemon.logs.length > 0);
-  t.match(daemon.logs[0], { level: 'error', message: 'STATFS failed', reason: /undefined is not a function/ });
+  t.match(daemon.logs[0], { level: 'error', message: 'STATFS failed', reason: /an error without a code/ });
   await fs.writeFile(daemon.at('f'), 'all goes on');
   await daemon.ask('bug 0');
   await run('stat', ['-f', daemon.mountpoint]);
   t.match(await daemon.ask('stats'), { underWay: 0, failures: 1, replyErrors: 0 });
 });
 
-t.test('a failed assertion is answered EIO, and then the process ends: going on would not be safe', { skip }, async (t) => {
-  const daemon = await MemoryDaemon.start(t);
-  await daemon.ask('bug 2');
-  const failed = await run('stat', ['-f', daemon.mountpoint], { mayFail: true, limitMs: LIMIT_MS });
-  t.match(failed.stderr, /Input\/output error/);
-  t.not(await daemon.exited, 0);
-  t.ok(await isStaleMount(daemon.mountpoint));
-});
+for (const [kind, name] of [
+  [2, 'a failed assertion'],
+  [3, 'a TypeError'],
+] as const)
+  t.test(`${name} is answered EIO, and then the process ends: going on would not be safe`, { skip }, async (t) => {
+    const daemon = await MemoryDaemon.start(t);
+    await daemon.ask(`bug ${kind}`);
+    const failed = await run('stat', ['-f', daemon.mountpoint], { mayFail: true, limitMs: LIMIT_MS });
+    t.match(failed.stderr, /Input\/output error/);
+    t.not(await daemon.exited, 0);
+    t.ok(await isStaleMount(daemon.mountpoint));
+  });
 
 t.test('the kernel cuts the connection while requests are under way', { skip }, async (t) => {
   const daemon = await MemoryDaemon.start(t);

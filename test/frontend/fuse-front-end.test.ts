@@ -23,13 +23,13 @@ t.test('errors become errnos; an unexpected exception is EIO and a line in the l
   class Broken extends MemoryNamespace {
     override async getattr(ino: number): Promise<Attributes> {
       if (ino === 2) throw new OperatingError('EROFS', 'read-only');
-      if (ino === 3) throw new TypeError('undefined is not a function');
+      if (ino === 3) throw new Error('an error without a code');
       // eslint-disable-next-line @typescript-eslint/only-throw-error
       if (ino === 4) throw 'just words';
       return super.getattr(ino);
     }
     override statfs(): never {
-      throw new RangeError('thrown before any promise');
+      throw new Error('thrown before any promise');
     }
   }
   const { send, logs } = bench(new Broken());

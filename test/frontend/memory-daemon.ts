@@ -94,7 +94,12 @@ try {
       return {};
     },
     bug: (kind) => {
-      namespace.bug = [undefined, new TypeError('undefined is not a function'), new AssertionError('a broken promise')][kind];
+      namespace.bug = [
+        undefined,
+        new Error('an error without a code'),
+        new AssertionError('a broken promise'),
+        new TypeError('no function'),
+      ][kind];
       return {};
     },
     unmount: (lazy) =>

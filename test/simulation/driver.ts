@@ -1,6 +1,7 @@
 /**
  * Runs a history: a world, its clients, and what goes wrong, step by step, and checks what must hold after each crash, in each calm, and at the end.
  */
+import { onBug, reportedBug } from '../../src/base/bugs.js';
 import { must } from '../../src/base/assert.js';
 import { OperatingError } from '../../src/base/errors.js';
 import { seededRandom } from '../../src/base/clock.js';
@@ -38,11 +39,15 @@ export interface Result {
 export async function run(history: History, mutation: Mutation = {}): Promise<Result> {
   const driver = new Driver(history, mutation);
   let error: Error | undefined;
+  // A programmer error fails the history even if the pool catches it.
+  onBug(() => undefined);
   try {
     await driver.run();
   } catch (thrown) {
     error = asError(thrown);
   }
+  error = reportedBug() ?? error;
+  onBug(undefined);
   const { world, clients, lines } = driver;
   const answered = clients.reduce((sum, client) => sum + client.answered, 0);
   const failed = clients.reduce((sum, client) => sum + client.failed, 0);

@@ -5,7 +5,7 @@
 import { Buffer } from 'node:buffer';
 import { readdir, readlink } from 'node:fs/promises';
 import { systemClock, type Clock } from '../../base/clock.js';
-import { OperatingError } from '../../base/errors.js';
+import { crashOnBug, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { fuseUnmount } from '../../base/native-fuse.js';
 import { NATIVE_END_INTERVAL_MS, NATIVE_END_SOON_MS, NATIVE_OPTION_BYTES_MAX } from '../../base/limits.js';
 import type { OperationStats } from '../fuse/meters.js';
@@ -48,7 +48,7 @@ async function connections(): Promise<string[]> {
 }
 
 async function isConnection(fd: string): Promise<boolean> {
-  return (await readlink(`${DESCRIPTORS}/${fd}`).catch(() => '')) === DEVICE;
+  return (await readlink(`${DESCRIPTORS}/${fd}`).catch(orElse(''))) === DEVICE;
 }
 
 /** What there is once libfuse has mounted. */
@@ -200,6 +200,7 @@ export async function mountFuseNative(request: MountRequest): Promise<Mount> {
   try {
     library.fuse_native_mount(mountpoint, text, thread, memory, allocate, handlers, implemented);
   } catch (thrown) {
+    crashOnBug(thrown);
     throw new OperatingError('EIO', 'libfuse did not mount; its message stands before this one', {
       path: mountpoint,
       hint: 'Is the fuse module loaded (modprobe fuse), and is fusermount installed (Debian: fuse3)?',
@@ -213,6 +214,6 @@ export async function mountFuseNative(request: MountRequest): Promise<Mount> {
   };
   const mount = new NativeMount(request, { mountpoint, entry, fd, server, files, options, end });
   if ((await Promise.race([server.connected, mount.ended.then(() => 'ended')])) !== 'ended') return mount;
-  await fuseUnmount(mountpoint, true, request.byHelper ?? !mayMount()).catch(() => undefined);
+  await fuseUnmount(mountpoint, true, request.byHelper ?? !mayMount()).catch(ignoreFailure);
   throw new OperatingError('EPROTO', `${mountpoint}: the connection ended before it was used`, { path: mountpoint });
 }

@@ -4,9 +4,9 @@
  *
  *   serving --stop()--> refusing --nothing under way, handles released--> drained
  */
-import { AssertionError } from '../../base/assert.js';
+import { isBug } from '../../base/bugs.js';
 import type { Clock } from '../../base/clock.js';
-import { errnoNumber } from '../../base/errors.js';
+import { crashOnBug, errnoNumber } from '../../base/errors.js';
 import type { Log } from '../fuse/context.js';
 import { failureOf } from '../fuse/errors.js';
 import { RequestMeters, type OperationStats } from '../fuse/meters.js';
@@ -268,7 +268,7 @@ export class Server {
 
   #report(operation: Operation, errno: number, thrown: unknown): void {
     const nowMs = this.#clock.monotonicMs();
-    if (nowMs - this.#loggedMs < LOG_INTERVAL_MS && !(thrown instanceof AssertionError)) {
+    if (nowMs - this.#loggedMs < LOG_INTERVAL_MS && !isBug(thrown)) {
       this.#unlogged++;
       return;
     }
@@ -295,6 +295,7 @@ export class Server {
       try {
         await namespace.release(ino, handle);
       } catch (thrown) {
+        crashOnBug(thrown);
         this.#log('warn', 'release after the end of the mount failed', { reason: String(thrown) });
       }
   }

@@ -1,5 +1,5 @@
 /** The one place that turns what a handler threw into an errno for the kernel. */
-import { AssertionError } from '../../base/assert.js';
+import { isBug, reportIfBug } from '../../base/bugs.js';
 import { DecodeError } from '../../base/bytes.js';
 import { errnoNumber, OperatingError } from '../../base/errors.js';
 import { ERRNO_MAX } from './protocol.js';
@@ -23,5 +23,6 @@ export function failureOf(thrown: unknown): Failure {
     return { errno: errno > 0 && errno <= ERRNO_MAX ? errno : EIO, expected: thrown.code !== 'EIO', fatal: false };
   }
   if (thrown instanceof DecodeError) return { errno: EINVAL, expected: false, fatal: false };
-  return { errno: EIO, expected: false, fatal: thrown instanceof AssertionError };
+  reportIfBug(thrown);
+  return { errno: EIO, expected: false, fatal: isBug(thrown) };
 }

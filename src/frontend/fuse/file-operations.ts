@@ -1,4 +1,5 @@
 /** Operations on open files. */
+import { assert } from '../../base/assert.js';
 import { Buffer } from 'node:buffer';
 import { lastly, when, type Awaitable } from '../../base/awaitable.js';
 import { lengthOf } from '../../base/bytes.js';
@@ -100,7 +101,7 @@ export function fileOperations(context: Context): Map<number, Operation> {
     return when(namespace.read(request.ino, handle, offset, Math.min(bytes, FUSE_IO_BYTES_MAX)), (content) => {
       try {
         const total = lengthOf(content.pieces);
-        if (total > bytes) throw new Error(`read of ${bytes} bytes gave ${total}`);
+        assert(total <= bytes, 'a read returned more bytes than were requested');
         outbox.pieces(request, content.pieces);
       } finally {
         content.release();

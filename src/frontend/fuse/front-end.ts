@@ -10,7 +10,7 @@
  *   serving --suspend()--> suspended, for another process to go on
  */
 import { Buffer } from 'node:buffer';
-import { AssertionError } from '../../base/assert.js';
+import { isBug, reportedBug, reportIfBug } from '../../base/bugs.js';
 import type { Awaitable } from '../../base/awaitable.js';
 import { errnoNumber } from '../../base/errors.js';
 import type { Clock } from '../../base/clock.js';
@@ -218,6 +218,7 @@ export class FuseFrontEnd {
     try {
       request = new Request(memory, start, length);
     } catch (thrown) {
+      reportIfBug(thrown);
       // Without a header that can be trusted there is nobody to answer.
       this.#options.log('error', 'not a request', { reason: String(thrown) });
       return;
@@ -233,6 +234,7 @@ export class FuseFrontEnd {
     try {
       this.#control(request);
     } catch (thrown) {
+      reportIfBug(thrown);
       // FORGET and INTERRUPT have no answer, INIT must have one.
       this.#options.log('error', `malformed ${opcodeName(request.opcode)}`, { reason: String(thrown) });
       if (request.opcode === Opcode.INIT) this.#outbox.error(request, EPROTO);
@@ -350,6 +352,8 @@ export class FuseFrontEnd {
   /** True when it should not have failed. */
   #fail(request: Request, thrown: unknown): boolean {
     const failure = failureOf(thrown);
+    // The process is ending because of another request. The next daemon answers this one.
+    if (failure.fatal && (reportedBug() ?? thrown) !== thrown) return true;
     if (!failure.expected) this.#failures++;
     if (failure.errno === ESTALE) this.#retries.expect(request.pid);
     if (!request.abandoned) this.#outbox.error(request, failure.errno);
@@ -366,7 +370,7 @@ export class FuseFrontEnd {
 
   #report(request: Request, thrown: unknown): void {
     const nowMs = this.#options.clock.monotonicMs();
-    if (nowMs - this.#loggedMs < LOG_INTERVAL_MS && !(thrown instanceof AssertionError)) {
+    if (nowMs - this.#loggedMs < LOG_INTERVAL_MS && !isBug(thrown)) {
       this.#unlogged++;
       return;
     }
@@ -432,6 +436,7 @@ export class FuseFrontEnd {
       try {
         await action();
       } catch (thrown) {
+        reportIfBug(thrown);
         log('warn', 'release after the end of the mount failed', { reason: String(thrown) });
       }
     };

@@ -5,6 +5,7 @@
  */
 import { readFile } from 'node:fs/promises';
 import type { Cancel, Clock } from '../../base/clock.js';
+import { crashOnBug } from '../../base/errors.js';
 import type { Request } from './request.js';
 
 /** Callers that had a signal are looked at again so often: for the kernel says nothing of a second one. */
@@ -19,7 +20,8 @@ export async function isDying(thread: number): Promise<boolean> {
     for (const [, signals] of status.matchAll(/^(?:SigPnd|ShdPnd):\s*([0-9a-f]+)$/gm))
       if ((BigInt(`0x${signals ?? '0'}`) & KILLED) !== 0n) return true;
     return false;
-  } catch {
+  } catch (thrown) {
+    crashOnBug(thrown);
     // It is gone, or in a container of which we see nothing.
     return false;
   }

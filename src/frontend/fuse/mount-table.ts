@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { readFile, realpath } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
-import { OperatingError } from '../../base/errors.js';
+import { crashOnBug, OperatingError } from '../../base/errors.js';
 
 export interface MountEntry {
   /** No other mount has it meanwhile, whatever becomes of the path. */
@@ -44,6 +44,7 @@ export async function tablePath(path: string): Promise<string> {
   try {
     return absolute === '/' ? absolute : join(await realpath(dirname(absolute)), basename(absolute));
   } catch (thrown) {
+    crashOnBug(thrown);
     throw new OperatingError('ENOENT', `no folder ${dirname(absolute)}`, { path, cause: thrown });
   }
 }

@@ -4,7 +4,7 @@
  */
 import { writeFile } from 'node:fs/promises';
 import { systemClock, type Clock } from '../../base/clock.js';
-import { errnoNumber, OperatingError } from '../../base/errors.js';
+import { crashOnBug, errnoNumber, ignoreFailure, OperatingError } from '../../base/errors.js';
 import {
   FUSE_BATCH_BYTES,
   FUSE_IO_BYTES_MAX,
@@ -94,8 +94,8 @@ export class FuseMount implements Mount {
   readonly #byHelper: boolean;
   readonly #invalidations = new Invalidations(async (ino) => {
     // A mount that has ended has nothing cached.
-    await this.invalidateInode(ino, true).catch(() => undefined);
-    if ((this.negotiated?.minor ?? 0) >= FUSE_MINOR_PRUNE) await this.#notifications.send(encodePrune(ino)).catch(() => undefined);
+    await this.invalidateInode(ino, true).catch(ignoreFailure);
+    if ((this.negotiated?.minor ?? 0) >= FUSE_MINOR_PRUNE) await this.#notifications.send(encodePrune(ino)).catch(ignoreFailure);
   });
   readonly #gone: () => void;
   #isClosed = false;
@@ -144,8 +144,8 @@ export class FuseMount implements Mount {
         this.forget(ino);
       },
       // The kernel writes back before it forgets; there is no other way to ask for it.
-      dropPages: (ino) => this.invalidateInode(ino, true).catch(() => undefined),
-      dropName: (parent, name) => void this.invalidateEntry(parent, name).catch(() => undefined),
+      dropPages: (ino) => this.invalidateInode(ino, true).catch(ignoreFailure),
+      dropName: (parent, name) => void this.invalidateEntry(parent, name).catch(ignoreFailure),
       protocolMinorMax: options.protocolMinorMax,
       ...(options.state !== undefined && { state: options.state }),
       loseWrite: options.loseWrite,
@@ -273,8 +273,8 @@ export class FuseMount implements Mount {
   async tune(readAheadBytes: number, dirtyBytesMax: number): Promise<void> {
     if (this.#entry === undefined || !mayMount()) return;
     const folder = `/sys/class/bdi/${this.#entry.device}`;
-    if (readAheadBytes > 0) await writeFile(`${folder}/read_ahead_kb`, String(readAheadBytes / KiB)).catch(() => undefined);
-    if (dirtyBytesMax > 0) await writeFile(`${folder}/max_bytes`, String(dirtyBytesMax)).catch(() => undefined);
+    if (readAheadBytes > 0) await writeFile(`${folder}/read_ahead_kb`, String(readAheadBytes / KiB)).catch(ignoreFailure);
+    if (dirtyBytesMax > 0) await writeFile(`${folder}/max_bytes`, String(dirtyBytesMax)).catch(ignoreFailure);
   }
 
   connection(): Connection {
@@ -336,7 +336,8 @@ export async function mountFuse(options: MountOptions): Promise<FuseMount> {
   try {
     await mount.ready;
   } catch (thrown) {
-    await fuseUnmount(mountpoint, true, byHelper).catch(() => undefined);
+    crashOnBug(thrown);
+    await fuseUnmount(mountpoint, true, byHelper).catch(ignoreFailure);
     mount.abort();
     throw new OperatingError('EPROTO', `${mountpoint}: ${String(thrown)}`, { path: mountpoint, cause: thrown });
   }

@@ -1,6 +1,6 @@
 /** Operations on names: looking up, making, removing, renaming, linking. */
 import { when, type Awaitable } from '../../base/awaitable.js';
-import { isErrno, OperatingError } from '../../base/errors.js';
+import { isErrno, OperatingError, orElse } from '../../base/errors.js';
 import { NAME_BYTES_MAX, SYMLINK_BYTES_MAX } from '../../base/limits.js';
 import type { Attributes, Ino, RenameFlags } from '../../namespace/namespace.js';
 import type { Context, Operation } from './context.js';
@@ -55,7 +55,7 @@ export function unsure<T>(
   if (!(change instanceof Promise)) return change;
   return change.catch(async (thrown: unknown) => {
     const mayBeMade = isErrno(thrown, 'EROFS') || isErrno(thrown, 'EIO') || isErrno(thrown, 'ENOSPC');
-    if (mayBeMade && (wasMade === undefined || context.expiresNames() || (await wasMade().catch(() => false))))
+    if (mayBeMade && (wasMade === undefined || context.expiresNames() || (await wasMade().catch(orElse(false)))))
       for (const [parent, name] of names) context.dropName(parent, name);
     throw thrown;
   });

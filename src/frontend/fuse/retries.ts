@@ -9,7 +9,7 @@ import type { Cancel, Clock } from '../../base/clock.js';
 import { isDirectory } from '../../namespace/modes.js';
 import type { Attributes, Ino, Namespace } from '../../namespace/namespace.js';
 import type { Log } from './context.js';
-import { isErrno } from '../../base/errors.js';
+import { crashOnBug, isErrno } from '../../base/errors.js';
 
 /** From the answer to the end of the system call: some requests of one thread. */
 const HOLD_MS = 1000;
@@ -110,6 +110,7 @@ export class Retries {
     try {
       await release?.();
     } catch (thrown) {
+      crashOnBug(thrown);
       this.#log('warn', 'an inode that is gone could not be removed; the next mount does it', { reason: String(thrown) });
     }
   }
