@@ -393,6 +393,7 @@ void define(napi_env env, napi_value exports) {
   check(napi_create_typedarray(env, napi_int32_array, 1, memory, 0, &word));
   const napi_property_descriptor properties[] = {
       method<rebuild>("rebuild"),
+      method<checkCodecOf>("checkCodec"),
       method<encodeBaselineMs>("encodeBaselineMs"),
       method<crc32cOf>("crc32c"),
       method<putXxh128>("putXxh128"),

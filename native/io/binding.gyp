@@ -28,6 +28,7 @@
         "loop-meter.cc",
         "process-exports.cc",
         "codec.cc",
+        "codec-check.cc",
         "engine.cc",
         "environment.cc",
         "fetch.cc",

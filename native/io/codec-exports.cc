@@ -5,6 +5,8 @@
 #include <chrono>
 #include <vector>
 
+#include "codec-check.h"
+
 namespace ostraka {
 
 const Code& codeAt(const Arguments& args) {
@@ -37,6 +39,13 @@ napi_value rebuild(const Arguments& args, Environment&) {
   shardsAt(args, 3, places, true, targets, &length);
   if (!code.rebuild(static_cast<size_t>(length < 0 ? 0 : length), sources, targets)) throwType(args.env, "fewer than k shards are there");
   return undefined(args.env);
+}
+
+napi_value checkCodecOf(const Arguments& args, Environment&) {
+  const std::string failure = checkCodec(codeAt(args));
+  napi_value result;
+  check(napi_create_string_utf8(args.env, failure.data(), failure.size(), &result));
+  return result;
 }
 
 napi_value encodeBaselineMs(const Arguments& args, Environment&) {

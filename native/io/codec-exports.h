@@ -12,6 +12,7 @@ namespace ostraka {
 const Code& codeAt(const Arguments& args);
 
 napi_value rebuild(const Arguments& args, Environment&);
+napi_value checkCodecOf(const Arguments& args, Environment&);
 napi_value encodeBaselineMs(const Arguments& args, Environment&);
 napi_value crc32cOf(const Arguments& args, Environment&);
 napi_value putXxh128(const Arguments& args, Environment&);

@@ -81,8 +81,8 @@ bool framesMatch(const uint8_t* header, const uint8_t* bytes, size_t at, size_t 
   return true;
 }
 
-// Arithmetic on single elements of the field is our own. ISA-L has it too, but node exports a `gf_mul` of OpenSSL's, and the loader gives that to
-// ISA-L's calls of its own: gf_mul, gf_invert_matrix and all `_base` functions would crash. What we do call of ISA-L does not use it.
+// Arithmetic on single elements of the field is our own. ISA-L has it too, but node exports OpenSSL's `gf_mul`, which crashes ISA-L's gf_invert_matrix
+// and `_base` functions unless the module is loaded with RTLD_DEEPBIND (see README.md).
 static uint8_t multiply(unsigned a, unsigned b) {
   unsigned product = 0;
   for (; b != 0; b >>= 1) {
@@ -125,9 +125,17 @@ static bool invert(uint8_t* matrix, uint8_t* inverse, int n) {
   return true;
 }
 
-Code::Code(int k, int m) : k(k), m(m), matrix_(static_cast<size_t>(k + m) * k), tables_(static_cast<size_t>(32) * k * m) {
+// ISA-L's tables for `rows` rows of k coefficients. They are opaque: ISA-L documents their size alone, and their layout depends on its version and on the
+// processor. Tables are therefore only passed to ec_encode_data whole, with the k and the rows that they were made for.
+static std::vector<uint8_t> tablesOf(int k, int rows, const uint8_t* coefficients) {
+  std::vector<uint8_t> tables(static_cast<size_t>(32) * k * rows);
+  if (rows > 0) ec_init_tables(k, rows, const_cast<uint8_t*>(coefficients), tables.data());
+  return tables;
+}
+
+Code::Code(int k, int m) : k(k), m(m), matrix_(static_cast<size_t>(k + m) * k) {
   gf_gen_cauchy1_matrix(matrix_.data(), k + m, k);
-  if (m > 0) ec_init_tables(k, m, matrix_.data() + k * k, tables_.data());
+  tables_ = tablesOf(k, m, matrix_.data() + k * k);
 }
 
 const Code& Code::get(int k, int m) {
@@ -141,17 +149,18 @@ const Code& Code::get(int k, int m) {
 }
 
 int Code::parityTables(uint8_t* const* parity, uint8_t** outputs, std::vector<uint8_t>& own, const uint8_t** tables) const {
-  const size_t row = static_cast<size_t>(32) * k;
+  uint8_t coefficients[kShardsMax * kShardsMax];
   int count = 0;
-  for (int i = 0; i < m; i++)
-    if (parity[i] != nullptr) outputs[count++] = parity[i];
+  for (int i = 0; i < m; i++) {
+    if (parity[i] == nullptr) continue;
+    std::memcpy(coefficients + count * k, matrix_.data() + (k + i) * k, k);
+    outputs[count++] = parity[i];
+  }
   if (count == m) {
     *tables = tables_.data();
     return count;
   }
-  own.clear();
-  for (int i = 0; i < m; i++)
-    if (parity[i] != nullptr) own.insert(own.end(), tables_.begin() + i * row, tables_.begin() + (i + 1) * row);
+  own = tablesOf(k, count, coefficients);
   *tables = own.data();
   return count;
 }
@@ -214,7 +223,7 @@ bool Code::rebuild(size_t bytes, const uint8_t* const* sources, uint8_t* const* 
   for (int i = 0; i < k; i++) dataWanted = dataWanted || targets[i] != nullptr;
   uint8_t* outputs[kShardsMax];
   std::vector<uint8_t> own;
-  if (chosen[k - 1] == k - 1 && !dataWanted) {  // plain encoding: the cached tables will do
+  if (chosen[k - 1] == k - 1 && !dataWanted) {  // plain encoding needs no inverse
     const uint8_t* tables;
     const int rows = parityTables(targets + k, outputs, own, &tables);
     run(bytes, k, rows, tables, inputs, outputs);
@@ -238,9 +247,7 @@ bool Code::rebuild(size_t bytes, const uint8_t* const* sources, uint8_t* const* 
     outputs[rows++] = targets[target];
   }
   if (rows == 0) return true;
-  own.resize(static_cast<size_t>(32) * k * rows);
-  ec_init_tables(k, rows, wanted, own.data());
-  run(bytes, k, rows, own.data(), inputs, outputs);
+  run(bytes, k, rows, tablesOf(k, rows, wanted).data(), inputs, outputs);
   return true;
 }
 

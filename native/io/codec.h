@@ -70,7 +70,7 @@ class Code {
   int parityTables(uint8_t* const* parity, uint8_t** outputs, std::vector<uint8_t>& own, const uint8_t** tables) const;
 
   std::vector<uint8_t> matrix_;  // (k+m) rows of k coefficients, the first k rows the identity
-  std::vector<uint8_t> tables_;  // ISA-L's multiplication tables of the parity rows: 32 bytes a coefficient
+  std::vector<uint8_t> tables_;  // ISA-L's tables for all m parity rows; opaque
 };
 
 // `count` zeros at most, for padding.

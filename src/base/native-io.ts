@@ -30,6 +30,8 @@ export interface NativeIo {
    * @throws TypeError on fewer than k sources, lengths that differ, k outside 1…32 or k+m over 32.
    */
   rebuild(k: number, m: number, sources: readonly (Uint8Array | undefined)[], targets: readonly (Uint8Array | undefined)[]): void;
+  /** Runs the known-answer test of CRC32C and of the k+m code. Returns a description of the first wrong result, or '' if all are right. */
+  checkCodec(k: number, m: number): string;
   /** CRC32C without pre- or post-inversion (ISA-L's crc32_iscsi), chainable: crc(ab, s) = crc(b, crc(a, s)). */
   crc32c(bytes: Uint8Array, seed: number): number;
   /** Writes the XXH3-128 (16 bytes, canonical order) of up to six parts one after the other into `target` at `at`. */

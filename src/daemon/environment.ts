@@ -89,7 +89,7 @@ export function makingEnvironment(log: Log, threads = new ReplicaThreads(systemC
 /** This machine, for one pool. @param workingFailed the working index cannot be used any more; a new process makes a new one */
 export function nativeEnvironment(
   folders: Folders,
-  { name, poolId }: PoolDefinition,
+  { name, poolId, code }: PoolDefinition,
   log: Log,
   workingFailed?: () => void,
 ): PoolEnvironment {
@@ -97,7 +97,7 @@ export function nativeEnvironment(
   const threads = new ReplicaThreads(systemClock);
   return {
     ...makingEnvironment(log, threads),
-    stripeIo: new NativeStripeIo(),
+    stripeIo: new NativeStripeIo(code),
     owner: { uid: process.geteuid?.() ?? 0, gid: process.getegid?.() ?? 0, pid: process.pid },
     async makeWitness(number) {
       // An earlier pool of this name may have left one with this number.

@@ -120,6 +120,29 @@ function tooFew({ k, m }: StripeGeometry, records: readonly ShardRecord[], failu
 
 export class NativeStripeIo implements StripeIo {
   readonly #io: NativeIo = nativeIo();
+  /** Codes that passed the known-answer test. */
+  readonly #tested = new Set<number>();
+
+  /**
+   * @param code the pool's code, such as "4+2", which is tested at once. Any other code is tested before its first use.
+   * @throws OperatingError ENOTSUP: ISA-L computes wrong results on this machine
+   */
+  constructor(code = '4+2') {
+    const [k = 0, m = 0] = code.split('+').map(Number);
+    // A definition with an impossible code is harmless: the superblocks decide which code is used.
+    if (k >= 1 && k + m <= BLOB_SHARDS_MAX) this.#test(k, m);
+  }
+
+  #test(k: number, m: number): void {
+    const code = k * BLOB_SHARDS_MAX + m;
+    if (this.#tested.has(code)) return;
+    const failure = this.#io.checkCodec(k, m);
+    if (failure !== '')
+      throw new OperatingError('ENOTSUP', `the ISA-L library failed the self-test of the ${k}+${m} erasure code: ${failure}`, {
+        hint: 'Ostraka would store or return wrong data with this library. Install another version of ISA-L (libisal2).',
+      });
+    this.#tested.add(code);
+  }
 
   async store(
     geometry: StripeGeometry,
@@ -128,9 +151,10 @@ export class NativeStripeIo implements StripeIo {
     watch?: StoreWatch,
     streamed = false,
   ): Promise<ShardFailure[]> {
+    const { k, m, shardBytes } = geometry;
+    this.#test(k, m);
     const packed = pack(records, true);
     if (packed.records.length === 0) return packed.failures;
-    const { k, m, shardBytes } = geometry;
     const token = ++lastToken;
     const storing = this.#io.store(k, m, shardBytes, packed.table, packed.prefixes, data, token, streamed);
     const ended = watch?.({
@@ -162,8 +186,9 @@ export class NativeStripeIo implements StripeIo {
     patience: Patience | undefined,
     direct: boolean,
   ): Promise<ShardFailure[]> {
-    const packed = pack(records, false);
     const { k, m, shardBytes } = geometry;
+    this.#test(k, m);
+    const packed = pack(records, false);
     const token = ++lastToken;
     const fetching = this.#io.fetch(k, m, shardBytes, packed.table, packed.prefixes, offset, out, token, direct);
     const ended = patience?.(() => {
@@ -183,6 +208,7 @@ export class NativeStripeIo implements StripeIo {
     const read = pack(sources, false);
     const written = pack(targets, true);
     const { k, m, shardBytes } = geometry;
+    this.#test(k, m);
     const statuses = await this.#io.remake(k, m, shardBytes, read.table, read.prefixes, written.table, written.prefixes);
     const targetsAt = read.records.length;
     return {
