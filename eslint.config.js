@@ -1,6 +1,34 @@
 import js from '@eslint/js';
 import tseslint from 'typescript-eslint';
 
+/** Passing an error to one of these does not examine it for a programmer error. */
+const NO_HANDLERS = new Set(['String', 'push', 'isErrno']);
+
+/** A handler must throw what it caught or pass it to a function, so that a programmer error reaches src/base/bugs.ts. */
+const keepBugs = {
+  meta: {
+    messages: {
+      lost: 'This handler would swallow a programmer error. Call crashOnBug(error) first, or use ignoreFailure or orElse (src/base/errors.ts).',
+      settled: 'Promise.allSettled would swallow a programmer error. Use allSettled from src/base/errors.ts.',
+    },
+  },
+  create(context) {
+    const passesOn = ({ identifier: { parent } }) =>
+      parent.type === 'ThrowStatement' ||
+      (parent.type === 'CallExpression' && !NO_HANDLERS.has(parent.callee.name ?? parent.callee.property?.name));
+    const check = (node) => {
+      const [caught] = context.sourceCode.getDeclaredVariables(node);
+      if (!caught?.references.some(passesOn)) context.report({ node, messageId: 'lost' });
+    };
+    return {
+      CatchClause: check,
+      'CallExpression[callee.property.name="catch"] > ArrowFunctionExpression': check,
+      'CallExpression[callee.property.name="then"] > ArrowFunctionExpression:nth-child(2)': check,
+      'MemberExpression[object.name="Promise"][property.name="allSettled"]': (node) => context.report({ node, messageId: 'settled' }),
+    };
+  },
+};
+
 export default tseslint.config(
   { ignores: ['dist/', 'node_modules/', 'native/*/build/', '.build-*/', '.tap/', 'eslint.config.js'] },
   js.configs.recommended,
@@ -28,6 +56,12 @@ export default tseslint.config(
         { allowForKnownSafePromises: [{ from: 'package', name: 'PromiseWithSubtest', package: '@tapjs/core' }] },
       ],
     },
+  },
+  {
+    files: ['src/**/*.ts'],
+    ignores: ['src/base/errors.ts'],
+    plugins: { local: { rules: { 'keep-bugs': keepBugs } } },
+    rules: { 'local/keep-bugs': 'error' },
   },
   // Only these may read the real clock, set real timers or draw real randomness; everything else gets them from base/.
   {

@@ -6,6 +6,7 @@ import { Buffer } from 'node:buffer';
 import { deflateSync, inflateSync } from 'node:zlib';
 import { assert } from '../base/assert.js';
 import { ByteReader, ByteWriter, DecodeError } from '../base/bytes.js';
+import { crashOnBug } from '../base/errors.js';
 import { checksum, CHECKSUM_BYTES, sameBytes } from '../base/checksums.js';
 import { EXPORT_CHUNK_BYTES_MAX, INDEX_KEY_BYTES_MAX, KiB } from '../base/limits.js';
 import type { Row } from './index-store.js';
@@ -151,6 +152,8 @@ function unpack(stored: Buffer, rawBytes: number): Buffer {
   try {
     return inflateSync(stored, { maxOutputLength: rawBytes });
   } catch (cause) {
+    // zlib reports a stated length that is too small or impossible as a RangeError.
+    if (!(cause instanceof RangeError)) crashOnBug(cause);
     throw new DecodeError(`a chunk cannot be unpacked: ${cause instanceof Error ? cause.message : String(cause)}`);
   }
 }

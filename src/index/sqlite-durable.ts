@@ -12,7 +12,8 @@ import { Buffer } from 'node:buffer';
 import { posix } from 'node:path';
 import { assert } from '../base/assert.js';
 import type { Clock } from '../base/clock.js';
-import { crashOnBug, ignoreFailure, isErrno, OperatingError, type ErrorDetail } from '../base/errors.js';
+import { reportIfBug } from '../base/bugs.js';
+import { crashOnBug, isErrno, OperatingError, type ErrorDetail } from '../base/errors.js';
 import { REPLICA_CALLS_MAX } from '../base/limits.js';
 import type { Disk, DiskFile } from '../disk/disk.js';
 import type { DurableReplica, LogPoint, LogRun, ReplicaStore } from '../quorum/state-machine.js';
@@ -224,7 +225,7 @@ export class SqliteDurableReplica implements DurableReplica {
     const done = this.#last.then(call).finally(() => {
       this.#calls--;
     });
-    this.#last = done.catch(ignoreFailure);
+    this.#last = done.catch(reportIfBug);
     return done;
   }
 

@@ -1,5 +1,6 @@
 /** Work that nobody waits for, except `close`. Its failures are logged here, never lost. */
-import { allSettled, asOperatingError, crashOnBug } from '../base/errors.js';
+import { reportIfBug } from '../base/bugs.js';
+import { allSettled, asOperatingError } from '../base/errors.js';
 import type { Log } from './options.js';
 
 export class Background {
@@ -16,8 +17,8 @@ export class Background {
     work.then(
       () => this.#running.delete(work),
       (thrown: unknown) => {
-        crashOnBug(thrown);
-        return this.#running.delete(work);
+        reportIfBug(thrown);
+        this.#running.delete(work);
       },
     );
   }

@@ -1,7 +1,8 @@
 /**
  * A voter's durable replica with a lock: while it is copied from, nothing is applied to it. Held by `VoterLink`.
  */
-import { ignoreFailure, OperatingError } from '../base/errors.js';
+import { reportIfBug } from '../base/bugs.js';
+import { OperatingError } from '../base/errors.js';
 import type { Disk } from '../disk/disk.js';
 import type { History } from './history.js';
 import type { DurableReplica, LogPoint, ReplicaStore } from './state-machine.js';
@@ -29,7 +30,7 @@ export class ReplicaHolder {
   run<T>(task: () => Promise<T>): Promise<T> {
     if (this.#closed !== undefined) return Promise.reject(new OperatingError('EIO', 'the replica was closed: its voter is out'));
     const result = this.#last.then(task);
-    this.#last = result.catch(ignoreFailure);
+    this.#last = result.catch(reportIfBug);
     return result;
   }
 

@@ -4,7 +4,6 @@
  * (`records`), and by inspector.ts, which steps over what cannot be read (`items`).
  */
 import { Buffer } from 'node:buffer';
-import { AssertionError } from '../base/assert.js';
 import { DecodeError } from '../base/bytes.js';
 import { asOperatingError, type ErrnoName, type OperatingError } from '../base/errors.js';
 import { KiB, RECORD_HEADER_BYTES, SCAN_READ_BYTES_MAX, SHARD_ALIGN_BYTES } from '../base/limits.js';
@@ -30,7 +29,7 @@ export function recordAt(block: Buffer, offset: number, { pool, disk, segment }:
     return here ? header : undefined;
   } catch (error) {
     if (error instanceof DecodeError) return undefined;
-    throw error instanceof Error ? error : new AssertionError('not an error');
+    throw error;
   }
 }
 

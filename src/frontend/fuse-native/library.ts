@@ -82,6 +82,7 @@ export function loadLibrary(): Library {
     const package_ = require.resolve('fuse-native/package.json');
     const load = createRequire(package_)('node-gyp-build') as (folder: string) => Library;
     return load(dirname(package_));
+    // eslint-disable-next-line local/keep-bugs -- Any error from loading an optional package means that it is not installed properly.
   } catch (thrown) {
     const reason = thrown instanceof Error ? (thrown.message.split('\n')[0] ?? '') : String(thrown);
     throw new OperatingError('ENOSYS', `the binding fuse-native cannot be loaded: ${reason}`, { hint: HINT, cause: thrown });
