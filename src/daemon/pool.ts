@@ -15,7 +15,6 @@ import type { Location } from '../base/location.js';
 import type { DiskSet } from '../disk/disk-set.js';
 import type { Membership } from '../disk/membership.js';
 import { clearMark } from '../disk/unfinished.js';
-import { openWatchedDiskSet } from '../disk/watched-disk-set.js';
 import { blobsThatNeed, namesDisk } from '../durability/disk-use.js';
 import { isRestoring } from '../durability/recover/restore.js';
 import { recordEndangered } from '../durability/survey.js';
@@ -34,7 +33,7 @@ import { DiskContents } from './disk-contents.js';
 import { JobRunner } from './jobs.js';
 import type { Log } from './logger.js';
 import { OutDisks } from './out-disks.js';
-import { findMembership } from './find-membership.js';
+import { openPoolDisks, type PoolDisks } from './pool-disks.js';
 import type { PoolDefinition } from './pool-definition.js';
 import { storeInIndex, storedInIndex } from './pool-settings.js';
 import { openRecoveredData, type RecoveredData } from './recovered-data.js';
@@ -207,10 +206,11 @@ class Opening {
   async open(): Promise<Pool> {
     const { definition, environment, log, readOnly } = this.#options;
     const { clock, random, stripeIo } = environment;
-    const diskSet = await this.#openDisks();
+    const disks = await this.#openDisks();
+    const { diskSet } = disks;
     if (this.#options.restoring !== true && diskSet.membership.recovering === true) throw cutOff(definition.name);
     const wires = new Wires(diskSet);
-    const { quorum, working, doubtful } = await this.#openLog(diskSet, wires);
+    const { quorum, working, doubtful } = await this.#openLog(disks, wires);
     const index = this.#floors.createIndexStore(quorum, working);
     if (this.#options.restoring !== true && (await isRestoring(index))) throw cutOff(definition.name);
     // Before anything else is appended: the next barrier says that nobody need look at these again.
@@ -320,17 +320,10 @@ class Opening {
   }
 
   /** Finds who belongs to the pool, locks what is there, and syncs it: what recovery reads must not be lost by a later power cut. */
-  async #openDisks(): Promise<DiskSet> {
+  async #openDisks(): Promise<PoolDisks> {
     const { definition, environment, log, progress } = this.#options;
-    const { clock, opener } = environment;
     progress(`Looking for the disks of pool "${definition.name}"…`);
-    const diskSet = await openWatchedDiskSet({
-      opener,
-      clock,
-      membership: await findMembership(opener, definition),
-      searchDirectories: definition.members.map(({ directory }) => directory),
-      log,
-    });
+    const { diskSet, lineage } = await openPoolDisks(environment, definition, log);
     this.#closing.push(() => diskSet.close());
     await Promise.all(
       diskSet.members().map(async ({ member, disk }) => {
@@ -349,10 +342,10 @@ class Opening {
         diskSet.reportFailure(number, asOperatingError(error));
       });
     });
-    return diskSet;
+    return { diskSet, lineage };
   }
 
-  async #openLog(diskSet: DiskSet, wires: Wires): Promise<Recovered> {
+  async #openLog({ diskSet, lineage }: PoolDisks, wires: Wires): Promise<Recovered> {
     const { environment, definition, log, progress, onCut } = this.#options;
     const working = await environment.openWorkingReplica();
     this.#closing.push(() => working.close());
@@ -368,6 +361,7 @@ class Opening {
         .filter(({ member }) => member.voter)
         .map(({ member, disk }) => ({ number: member.number, disk }));
       const opened = await this.#floors.openQuorumLog({
+        lineage,
         membershipStands: () => diskSet.membershipStands(),
         voterFailed: (number, error) => {
           voterFailed(diskSet, number, error);

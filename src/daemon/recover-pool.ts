@@ -20,7 +20,6 @@ import type { Disk } from '../disk/disk.js';
 import { takesWrites, type DiskSet } from '../disk/disk-set.js';
 import { compareMemberships, type Membership } from '../disk/membership.js';
 import { readSuperblock } from '../disk/superblock-file.js';
-import { openWatchedDiskSet } from '../disk/watched-disk-set.js';
 import { filesOfBlobs } from '../durability/check/files.js';
 import { isActive } from '../durability/progress.js';
 import { relocate, type RelocateReport } from '../durability/recover/relocate.js';
@@ -31,13 +30,13 @@ import type { ExportAbout } from '../index/export-format.js';
 import { highestEpochOn, initialiseVoters, setVoterAside } from '../quorum/open.js';
 import { listSegments } from '../storage/segment-list.js';
 import { nativeEnvironment, type PoolEnvironment } from './environment.js';
-import { findMembership } from './find-membership.js';
 import { ensureFolder, renameDurably, type Folders } from './folders.js';
 import { pathsByInode } from './inode-paths.js';
 import { GivenUp } from './given-up.js';
 import type { Log } from './logger.js';
 import { openPool, type Pool, type PoolOptions } from './pool.js';
 import type { PoolDefinition } from './pool-definition.js';
+import { findMembership, openPoolDisks } from './pool-disks.js';
 import { aboutView, writeFileDurably } from './snapshot-job.js';
 import { nextVoterStep } from './voter-placement.js';
 
@@ -278,11 +277,9 @@ export class Recovery {
     return findMembership(this.#environment.opener, this.#options.definition);
   }
 
-  #openDisks(membership: Membership): Promise<DiskSet> {
-    const { opener, clock } = this.#environment;
+  async #openDisks(membership: Membership): Promise<DiskSet> {
     const { log, definition } = this.#options;
-    const searchDirectories = definition.members.map(({ directory }) => directory);
-    return openWatchedDiskSet({ opener, clock, membership, searchDirectories, log });
+    return (await openPoolDisks(this.#environment, definition, log, membership)).diskSet;
   }
 
   /**

@@ -7,6 +7,7 @@
 import { assert } from '../base/assert.js';
 import { OperatingError } from '../base/errors.js';
 import type { Disk, DiskFile } from './disk.js';
+import { checkFeatures } from './features.js';
 import { isNewer, type Membership } from './membership.js';
 import { RESERVE_FILE } from './reserve-file.js';
 import { SLOT_BYTES, SLOT_HEADER_BYTES, SUPERBLOCK_FILE, SUPERBLOCK_VERSION, decodeSlot, encodeSlot, slotLength } from './superblock.js';
@@ -53,6 +54,7 @@ async function readCurrent(file: DiskFile, directory: string): Promise<Found> {
     if (slot.state !== 'good') reasons.push(slot.state === 'empty' ? 'it is empty' : slot.why);
     else if (!best || slot.sequence > best.sequence) best = slot;
   }
+  checkFeatures(best?.superblock.features ?? [], directory);
   if (best) return best;
   throw new OperatingError('EBADMSG', `both copies in ${directory}/${SUPERBLOCK_FILE} are damaged (${reasons.join('; ')})`, {
     disk: directory,
@@ -63,7 +65,7 @@ async function readCurrent(file: DiskFile, directory: string): Promise<Found> {
 
 /**
  * Reads the superblock.
- * @throws OperatingError ENOENT: there is none; EBADMSG: both copies are damaged; ENOTSUP: made by a newer version; or what reading gave.
+ * @throws OperatingError ENOENT: there is none; EBADMSG: both copies are damaged; ENOTSUP: a newer version made it, or it requires an unknown feature; or what reading gave.
  */
 export async function readSuperblock(directory: SuperblockDirectory): Promise<Superblock> {
   return (await readFound(directory)).superblock;
@@ -152,7 +154,32 @@ export async function createSuperblock(directory: SuperblockDirectory, superbloc
  * The file is made anew each time: a slot whose sync failed once may look good in the cache and not be there, and would be built upon.
  */
 export async function updateSuperblock(directory: SuperblockDirectory, membership: Membership): Promise<void> {
-  const { superblock, sequence } = await readFound(directory);
-  assert(superblock.membership.poolId === membership.poolId, 'a disk stays in its pool');
-  if (isNewer(membership, superblock.membership)) await replaceFile(directory, { ...superblock, membership }, sequence + 1);
+  await changeSuperblock(directory, (superblock) => {
+    assert(superblock.membership.poolId === membership.poolId, 'a disk stays in its pool');
+    return isNewer(membership, superblock.membership) ? { ...superblock, membership } : undefined;
+  });
+}
+
+/** Adds required features, durably. The caller holds the disk's lock. */
+export async function addFeatures(directory: SuperblockDirectory, features: readonly string[]): Promise<void> {
+  await changeSuperblock(directory, (superblock) => ({
+    ...superblock,
+    features: [...new Set([...(superblock.features ?? []), ...features])].sort(),
+  }));
+}
+
+/** The last change of each open directory's superblock. Changes wait for each other, because they share the temporary file. */
+const lastChanges = new WeakMap<SuperblockDirectory, Promise<unknown>>();
+
+/** @param change returns the next superblock, or undefined to leave the file as it is */
+async function changeSuperblock(directory: SuperblockDirectory, change: (current: Superblock) => Superblock | undefined): Promise<void> {
+  const before = lastChanges.get(directory);
+  const changed = (async (): Promise<void> => {
+    await before;
+    const { superblock, sequence } = await readFound(directory);
+    const next = change(superblock);
+    if (next !== undefined) await replaceFile(directory, next, sequence + 1);
+  })();
+  lastChanges.set(directory, Promise.allSettled([changed]));
+  await changed;
 }

@@ -19,8 +19,9 @@ export const SUPERBLOCK_FILE = 'ostraka.superblock';
 export const SLOT_BYTES = 256 * KiB;
 /** The header of every version, now and later: magic, version, body length, sequence, checksum, zeros. */
 export const SLOT_HEADER_BYTES = 64;
-/** What this program writes; it reads this and older ones. 2: members have a state, memberships an epoch and the last number given. */
-export const SUPERBLOCK_VERSION = 2;
+/** The newest version that this program reads. Version 3 adds required features; a superblock without any is written as version 2. */
+export const SUPERBLOCK_VERSION = 3;
+const VERSION_WITHOUT_FEATURES = 2;
 const SUPERBLOCK_MAGIC = Buffer.from('OSTRAKSB', 'latin1');
 const BODY_BYTES_MAX = SLOT_BYTES - SLOT_HEADER_BYTES;
 /** Bytes of the header that the checksum covers, before the body: magic, version, length, sequence. */
@@ -36,6 +37,8 @@ export interface Superblock {
   readonly created: string;
   readonly settings: PoolSettings;
   readonly membership: Membership;
+  /** What a program must understand to open the pool (features.ts). Left out while there are none. */
+  readonly features?: readonly string[] | undefined;
 }
 
 /** One slot as found. empty: never written; newer: intact, but of a later version of the format. */
@@ -78,6 +81,7 @@ const body = v.object({
   created: v.pipe(v.string(), v.isoTimestamp()),
   settings: v.record(v.pipe(v.string(), v.maxLength(255)), v.union([v.string(), v.number(), v.boolean()])),
   membership,
+  features: v.optional(v.pipe(v.array(text(255)), v.minLength(1))),
 });
 
 /** The bytes of a slot: header and body, without the zeros behind them. @throws OperatingError E2BIG: paths and zones are too long. */
@@ -90,7 +94,8 @@ export function encodeSlot(superblock: Superblock, sequence: number): Buffer {
     throw new OperatingError('E2BIG', `the pool's description takes ${text.length} bytes, a superblock holds ${BODY_BYTES_MAX}`, {
       hint: 'Use shorter paths for the disks.',
     });
-  const head = new ByteWriter(SLOT_HEADER_BYTES).bytes(SUPERBLOCK_MAGIC).u32(SUPERBLOCK_VERSION).u32(text.length).u64(sequence).copy();
+  const version = superblock.features === undefined ? VERSION_WITHOUT_FEATURES : SUPERBLOCK_VERSION;
+  const head = new ByteWriter(SLOT_HEADER_BYTES).bytes(SUPERBLOCK_MAGIC).u32(version).u32(text.length).u64(sequence).copy();
   return new ByteWriter(SLOT_HEADER_BYTES + text.length)
     .bytes(head)
     .bytes(checksum(head, text))

@@ -11,6 +11,7 @@ import { allSettled, asOperatingError, ignoreFailure, OperatingError, type Errno
 import type { DiskNumber, Uuid } from '../base/ids.js';
 import { DISK_PROBE_INTERVAL_MS, DISK_SEARCH_INTERVAL_MS, MEMBERSHIP_TRIES_MAX } from '../base/limits.js';
 import type { Disk } from './disk.js';
+import type { DiskGate } from './disk-gate.js';
 import { forEachBounded, withDirectory, type DiskOpener, type OpenDirectory } from './disk-opener.js';
 import { takesWrites, type DiskChange, type DiskSet, type DiskState, type SetMember } from './disk-set.js';
 import { DiskWatch, shortageCodes, type WatchHost } from './disk-watch.js';
@@ -27,6 +28,8 @@ export interface WatchedDiskSetOptions {
   readonly membership: Membership;
   /** Where disks may be beside the directories that the membership names. */
   readonly searchDirectories?: readonly string[];
+  /** Refuses disks from another history. A pool that is being created has none. */
+  readonly gate?: DiskGate;
   readonly log: (level: 'info' | 'warn' | 'error', message: string, detail?: Record<string, unknown>) => void;
 }
 
@@ -225,16 +228,22 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
       throw new OperatingError('ENODEV', `disk ${member.number} was given up by "ostraka disk replace" or "disk remove --force"`, {
         disk: directory,
       });
-    const disk = await this.#options.opener.openDisk(
+    const { opener, gate } = this.#options;
+    // Every probe identifies the disk again. The gate is asked only once, before the lock is taken.
+    let admitted = false;
+    const disk = await opener.openDisk(
       directory,
       async (opened) => {
         const superblock = await readSuperblock(opened);
         this.#checkIdentity(member, directory, superblock);
+        if (!admitted) await gate?.admit(opened, superblock);
+        admitted = true;
         return superblock.diskId;
       },
       forReading,
     );
     try {
+      await gate?.enter(disk);
       await this.update(disk);
       return disk;
     } catch (error) {
@@ -252,7 +261,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     if (isNewer(seen, this.membership)) {
       // Of a change that never came into force. Once the log is led, the next change puts it right: see `#change`.
       if (isNewer(seen, this.#newerSeen)) this.#newerSeen = seen;
-    } else if (isNewer(this.membership, seen)) await updateSuperblock(disk, this.membership);
+    } else if (isNewer(this.membership, seen) && this.#options.gate?.contested !== true) await updateSuperblock(disk, this.membership);
   }
 
   changed(watch: DiskWatch): void {
@@ -290,7 +299,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
   /** A directory becomes a disk of this pool. It stays locked until the change is written. */
   async #makeDisk(member: Member, membership: Membership): Promise<OpenDirectory> {
     const other = this.members().find(({ disk }) => disk !== undefined)?.disk;
-    const { settings } = await readSuperblock(must(other, 'a pool that is led has a disk'));
+    const { settings, features } = await readSuperblock(must(other, 'a pool that is led has a disk'));
     const { seconds } = this.clock.now();
     const created = new Date(seconds * 1000).toISOString();
     return makeDisk(this.#options.opener, member.directory, {
@@ -299,6 +308,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
       created,
       settings,
       membership,
+      features,
     });
   }
 
@@ -336,6 +346,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
       if (this.#closed) return;
       this.#arm();
       this.#arrangeReadOnly();
+      this.#options.gate?.retry();
       for (const watch of this.#watches.values()) {
         void watch.check();
         void watch.checkReserve();
@@ -358,7 +369,12 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
   async #look(directories: readonly string[]): Promise<Map<Uuid, { directory: string; superblock: Superblock }>> {
     const superblocks = await forEachBounded(directories, async (directory) => {
       try {
-        return await withDirectory(this.#options.opener, directory, readSuperblock);
+        return await withDirectory(this.#options.opener, directory, async (opened) => {
+          const superblock = await readSuperblock(opened);
+          // The membership of another history must not be adopted.
+          if (superblock.membership.poolId === this.membership.poolId) await this.#options.gate?.admit(opened, superblock);
+          return superblock;
+        });
       } catch (error) {
         // What is wrong with a place shows when the disk that belongs there is opened.
         if (error instanceof OperatingError) return undefined;

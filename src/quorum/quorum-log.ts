@@ -25,7 +25,21 @@ export interface VoterStatus {
   readonly reason: string | undefined;
 }
 
+/** Gives each leadership an identity that a copy of the pool cannot repeat, and records it on the disks (lineage.ts). */
+export interface LeadershipRecorder {
+  /** Why the pool must not be led: its disks hold conflicting histories. */
+  readonly conflict: string | undefined;
+  /** Draws the identity of the leadership of this epoch. */
+  begin(epoch: number): void;
+  /** Records on a voter, durably, that the leadership exists. @throws OperatingError */
+  promise(disk: Disk): Promise<void>;
+  /** Records on every disk that it follows the leadership. The caller has the promises of a majority, and has written no entry yet. */
+  establish(): Promise<void>;
+}
+
 export interface QuorumOptions {
+  /** Left out by tests of the log alone. */
+  readonly lineage?: LeadershipRecorder;
   readonly poolId: string;
   readonly clock: Clock;
   readonly voters: readonly Voter[];

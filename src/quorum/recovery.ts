@@ -2,8 +2,8 @@
  * Opens the quorum log: leads it where a majority of the voters can be read, otherwise opens it read-only. Called once by the daemon, after
  * it has locked and synced all disks (`syncAll`): what a process that died had written and not synced is then on the disks, as far as it is there.
  *
- *   survey ─▶ promise a higher epoch (synced, on a majority) ─▶ read ─▶ choose the history ─▶ bring voters to it
- *          ─▶ working replica ─▶ first entry of the own epoch, synced on a majority ─▶ serve
+ *   survey ─▶ promise a higher epoch (synced, on a majority) ─▶ read ─▶ choose the history ─▶ record the leadership
+ *          ─▶ bring voters to it ─▶ working replica ─▶ first entry of the own epoch, synced on a majority ─▶ serve
  *
  * The order is what makes it safe (I4, I9): logs are read after the promise, so whatever an earlier leader acknowledges is seen, or its
  * acknowledgement fails; nothing is served before an entry of the own epoch is on a majority, so what was recovered stays. A voter that is damaged
@@ -89,6 +89,8 @@ class Attempt {
     const others = await Promise.all((this.options.others ?? []).map((disk) => surveyVoter(disk).catch(ignoreFailure)));
     const seen = [...surveyed.map((voter) => voter.value), ...others.flatMap((names) => names ?? [])];
     this.highest = Math.max(0, ...seen.map(highestEpoch));
+    this.#waitsFor = this.options.lineage?.conflict;
+    if (this.#waitsFor !== undefined) return undefined;
     if (surveyed.filter((voter) => hasBasics(voter.value)).length < this.majority) return undefined;
     const epoch = this.highest + 1;
     if (epoch > EPOCH_MAX) {
@@ -118,6 +120,7 @@ class Attempt {
         await Promise.all([...holders.values()].map((holder) => holder.close()));
         return undefined;
       }
+      await this.recordLeadership(epoch, good);
       log = new LeadingLog(this.options, this.mutations, epoch, recovered.history, this.reasons);
       if (await this.take(log, recovered.history, read, holders)) return { log, cutEntries, journalEntries };
     } catch (thrown) {
@@ -128,6 +131,17 @@ class Attempt {
     await log?.abandon();
     await Promise.all([...holders.values()].map((holder) => holder.close()));
     return 'again';
+  }
+
+  /** A majority must know of the leadership before any disk follows it: a later start would otherwise take that disk for a foreign one. */
+  async recordLeadership(epoch: number, voters: readonly Present[]): Promise<void> {
+    const { lineage } = this.options;
+    if (lineage === undefined) return;
+    lineage.begin(epoch);
+    const promised = await this.each(voters, ({ disk }) => lineage.promise(disk).then(() => true));
+    if (promised.length < this.majority)
+      throw new OperatingError('EIO', `only ${promised.length} voters recorded the leadership, and ${this.majority} are needed`);
+    await lineage.establish();
   }
 
   /** Brings the voters and the working replica to the history and appends the first entry. */
@@ -210,7 +224,7 @@ class Attempt {
     const out = voters.filter((voter) => !isUsable(voter)).map((voter) => `voter ${voter.number} is ${voter.state}: ${voter.reason ?? ''}`);
     return (
       `${usable} of ${this.options.voters.length} voters can be used, ${this.majority} are needed (${out.join('; ')}). ` +
-      'Bring back their disks and mount the pool again'
+      'Bring back their disks: a mounted pool then becomes writable by itself'
     );
   }
 }

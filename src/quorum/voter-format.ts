@@ -92,12 +92,12 @@ export function highestEpoch(names: VoterNames): number {
 
 /** A promise not to take part under a lower epoch. One sector. */
 export function encodePromise(identity: VoterIdentity, epoch: number): Buffer {
-  return seal(start('OSTRAPRO', identity).u32(epoch).u32(0), 512);
+  return sealStructure(startStructure('OSTRAPRO', identity).u32(epoch).u32(0), 512);
 }
 
 /** @throws DecodeError */
 export function decodePromise(bytes: Buffer, identity: VoterIdentity): number {
-  const reader = open(bytes, 'OSTRAPRO', identity, 512);
+  const reader = openStructure(bytes, 'OSTRAPRO', identity, 512);
   const epoch = reader.u32();
   reader.u32();
   return epoch;
@@ -105,14 +105,14 @@ export function decodePromise(bytes: Buffer, identity: VoterIdentity): number {
 
 /** One slot of a mark file: a block. */
 export function encodeMark(identity: VoterIdentity, mark: Mark): Buffer {
-  const writer = start('OSTRAMRK', identity).u32(mark.id.epoch).u32(mark.id.sequence).u64(mark.version);
+  const writer = startStructure('OSTRAMRK', identity).u32(mark.id.epoch).u32(mark.id.sequence).u64(mark.version);
   writer.u32(mark.first.epoch).u32(mark.first.sequence);
-  return seal(putPoint(writer, mark.point), BLOCK_BYTES);
+  return sealStructure(putPoint(writer, mark.point), BLOCK_BYTES);
 }
 
 /** @throws DecodeError */
 export function decodeMark(bytes: Buffer, identity: VoterIdentity): Mark {
-  const reader = open(bytes, 'OSTRAMRK', identity, BLOCK_BYTES);
+  const reader = openStructure(bytes, 'OSTRAMRK', identity, BLOCK_BYTES);
   const id = { epoch: reader.u32(), sequence: reader.u32() };
   const version = reader.u64();
   const first = { epoch: reader.u32(), sequence: reader.u32() };
@@ -121,18 +121,19 @@ export function decodeMark(bytes: Buffer, identity: VoterIdentity): Mark {
 
 /** The first block of a log file. */
 export function encodeLogHeader(identity: VoterIdentity, header: LogFileHeader): Buffer {
-  const writer = start('OSTRALOG', identity).u32(header.id.epoch).u32(header.id.sequence);
-  return seal(putPoint(writer, header.base), BLOCK_BYTES);
+  const writer = startStructure('OSTRALOG', identity).u32(header.id.epoch).u32(header.id.sequence);
+  return sealStructure(putPoint(writer, header.base), BLOCK_BYTES);
 }
 
 /** @throws DecodeError */
 export function decodeLogHeader(bytes: Buffer, identity: VoterIdentity): LogFileHeader {
-  const reader = open(bytes, 'OSTRALOG', identity, BLOCK_BYTES);
+  const reader = openStructure(bytes, 'OSTRALOG', identity, BLOCK_BYTES);
   const id = { epoch: reader.u32(), sequence: reader.u32() };
   return { id, base: takePoint(reader) };
 }
 
-function start(magic: string, identity: VoterIdentity): ByteWriter {
+/** Begins a structure with its magic, the version and the identity. */
+export function startStructure(magic: string, identity: VoterIdentity): ByteWriter {
   return new ByteWriter().bytes(Buffer.from(magic, 'latin1')).u32(VERSION).u32(identity.voter).bytes(poolBytes(identity.poolId));
 }
 
@@ -148,7 +149,7 @@ function takePoint(reader: ByteReader): LogPoint {
 }
 
 /** Zero-fills to `bytes`, the checksum of all before it in the last 16. */
-function seal(writer: ByteWriter, bytes: number): Buffer {
+export function sealStructure(writer: ByteWriter, bytes: number): Buffer {
   const out = Buffer.alloc(bytes);
   assert(writer.length <= bytes - CHECKSUM_BYTES, 'a structure does not fit into its block');
   out.set(writer.view());
@@ -156,7 +157,8 @@ function seal(writer: ByteWriter, bytes: number): Buffer {
   return out;
 }
 
-function open(bytes: Buffer, magic: string, identity: VoterIdentity, length: number): ByteReader {
+/** Checks what `startStructure` and `sealStructure` wrote, and returns a reader of the rest. @throws DecodeError */
+export function openStructure(bytes: Buffer, magic: string, identity: VoterIdentity, length: number): ByteReader {
   if (bytes.length !== length) throw new DecodeError(`${bytes.length} bytes instead of ${length}`);
   const reader = new ByteReader(bytes);
   if (reader.bytes(8).toString('latin1') !== magic) throw new DecodeError(`not ${magic}`);

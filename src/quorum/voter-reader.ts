@@ -40,6 +40,9 @@ import {
 const READ_BYTES = 2 * MiB;
 const zeros = Buffer.alloc(BLOCK_BYTES);
 
+/** The part of a disk that reading needs. A directory that is not locked has it too. */
+type VoterDirectory = Pick<Disk, 'list' | 'open'>;
+
 /** What a voter's directory holds. */
 export interface VoterImage {
   readonly voter: number;
@@ -57,7 +60,7 @@ export interface VoterImage {
  * The names in a voter's directory; undefined when there is no such directory.
  * @throws OperatingError when the disk cannot be read.
  */
-export async function surveyVoter(disk: Disk): Promise<VoterNames | undefined> {
+export async function surveyVoter(disk: VoterDirectory): Promise<VoterNames | undefined> {
   try {
     return parseNames(await disk.list(QUORUM_DIRECTORY));
   } catch (thrown) {
@@ -72,13 +75,19 @@ export async function surveyVoter(disk: Disk): Promise<VoterNames | undefined> {
  * @param mutations rules to leave out, for tests alone
  * @throws OperatingError when the disk has gone; damage of files makes the image broken instead.
  */
-export async function readVoter(disk: Disk, identity: VoterIdentity, mutations: Mutations = {}): Promise<VoterImage> {
+export async function readVoter(disk: VoterDirectory, identity: VoterIdentity, mutations: Mutations = {}): Promise<VoterImage> {
   const names = (await surveyVoter(disk)) ?? { promises: [], marks: [], logs: [] };
   const promised = highestEpoch({ ...names, marks: [], logs: [] });
   const reader = new ImageReader(disk, identity, names, mutations);
   await reader.read();
   const broken = mutations.ignoreMark === true ? reader.missing : reader.broken;
   return { voter: identity.voter, names, promised, broken, mark: reader.mark, table: reader.table };
+}
+
+/** Reads only a voter's mark. @throws OperatingError when the disk has gone. */
+export async function readMark(disk: VoterDirectory, identity: VoterIdentity): Promise<Mark | undefined> {
+  const names = await surveyVoter(disk);
+  return names === undefined ? undefined : new ImageReader(disk, identity, names, {}).readMark();
 }
 
 class ImageReader {
@@ -89,7 +98,7 @@ class ImageReader {
   #damage: string | undefined;
 
   constructor(
-    readonly disk: Disk,
+    readonly disk: VoterDirectory,
     readonly identity: VoterIdentity,
     readonly names: VoterNames,
     readonly mutations: Mutations,
@@ -101,7 +110,7 @@ class ImageReader {
 
   async read(): Promise<void> {
     if (!(await this.#anyPromise())) this.missing ??= 'it has no promise: its quorum files are gone or damaged';
-    this.mark = await this.#readMark();
+    this.mark = await this.readMark();
     if (this.mark === undefined) this.missing ??= 'it has no mark: its quorum files are gone or damaged';
     const first = this.mark?.first ?? { epoch: 0, sequence: 0 };
     const files = this.names.logs.filter((id) => compareFiles(id, first) >= 0);
@@ -135,7 +144,7 @@ class ImageReader {
   }
 
   /** The mark of the last writer that has an intact one: a file that was being made at a crash has none yet. */
-  async #readMark(): Promise<Mark | undefined> {
+  async readMark(): Promise<Mark | undefined> {
     for (const id of [...this.names.marks].reverse()) {
       const bytes = (await this.#readAll(markName(id), 2 * BLOCK_BYTES)) ?? Buffer.alloc(0);
       let best: Mark | undefined;
