@@ -4,6 +4,7 @@
 #include <dirent.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <linux/btrfs.h>
 #include <linux/fs.h>
 #include <linux/magic.h>
 #include <sys/file.h>
@@ -15,6 +16,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <cstdio>
 #include <cstdlib>
 #include <cstring>
 #include <utility>
@@ -149,6 +151,21 @@ void Disk::abandon() const {
   syncs->abandon();
 }
 
+// Names the file system that holds `fd`. Each btrfs subvolume has a device number of its own but shares its space with
+// the others, so btrfs is named by its UUID, in the form that /sys/fs/btrfs uses.
+static std::string fileSystemName(int fd, dev_t device) {
+  btrfs_ioctl_fs_info_args info = {};
+  if (fileSystemOf(fd) != BTRFS_SUPER_MAGIC || ioctl(fd, BTRFS_IOC_FS_INFO, &info) != 0) return std::to_string(device);
+  std::string name = "btrfs";
+  for (size_t i = 0; i < BTRFS_FSID_SIZE; i++) {
+    if (i == 0 || i == 4 || i == 6 || i == 8 || i == 10) name += '-';
+    char digits[3];
+    snprintf(digits, sizeof digits, "%02x", info.fsid[i]);
+    name += digits;
+  }
+  return name;
+}
+
 int64_t Disk::open(const std::string& path, std::string* identity) {
   if (fd_ >= 0) return -EALREADY;
   Descriptor fd(openRetrying(AT_FDCWD, path.c_str(), O_RDONLY | O_DIRECTORY));
@@ -157,7 +174,7 @@ int64_t Disk::open(const std::string& path, std::string* identity) {
   device_ = status.st_dev;
   inode_ = status.st_ino;
   fd_ = fd.release();
-  *identity = std::to_string(device_) + ":" + std::to_string(inode_);
+  *identity = fileSystemName(fd_, device_) + ":" + std::to_string(inode_);
   return 0;
 }
 

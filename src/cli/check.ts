@@ -2,8 +2,10 @@
 import type { Command } from 'commander';
 import type { ControlClient } from '../daemon/control-client.js';
 import type { CheckResult, FindingList, FindingReport } from '../daemon/check-job.js';
+import type { ProblemCode } from '../daemon/status-report.js';
 import type { Context } from './context.js';
 import { exitCodes } from './exit-codes.js';
+import { printHealth, requestHealth } from './health.js';
 import { typedPaths, type Output } from './output.js';
 import { requestJob, resultOf, watchJob } from './watch-job.js';
 import { withPool } from './with-pool.js';
@@ -15,6 +17,20 @@ interface CheckArguments {
   readonly quick?: boolean;
   readonly json?: boolean;
 }
+
+/** Problems with which the check could not examine the whole pool, or that no service of the pool resolves by itself. */
+const FAILS_CHECK: ReadonlySet<ProblemCode> = new Set([
+  'disks-missing',
+  'disk-offline',
+  'disk-failed',
+  'disk-read-only',
+  'too-few-disks',
+  'read-only',
+  'no-quorum',
+  'sync-failed',
+  'blobs-lost',
+  'scrub-damage',
+]);
 
 const HELP = `
 What is checked:
@@ -34,6 +50,9 @@ What --repair does:
 Exit codes:
   0 nothing is wrong; 7 something is wrong, and still so; 8 something was wrong,
   and all of it was repaired. Others as "ostraka --help" has them.
+  A disk that is unavailable or read-only, and a pool that has become read-only,
+  give 7. Lack of space and shards that wait for heal are reported but do not
+  change the exit code; "ostraka status --check" covers them too.
 
 Example:
   ostraka check photos
@@ -72,8 +91,15 @@ async function runCheck(context: Context, name: string, options: CheckArguments)
       const found = await all(client, 'found');
       const repaired = await all(client, 'repaired');
       const left = mends ? await all(client, 'left') : found;
-      if (options.json === true) output.json({ ...result, findings: found, repairs: repaired, findings_left: left });
-      else print(output, name, result, found, repaired, left, options);
+      const summary = await requestHealth(client);
+      if (options.json === true) output.json({ ...result, findings: found, repairs: repaired, findings_left: left, ...summary });
+      else if (result.total === 0 && summary.health === 'good')
+        output.line(output.colours.green(`Pool "${name}" is as it should be: ${scopeOf(result)}.`));
+      else {
+        print(output, name, result, found, repaired, left, options);
+        printHealth(output, summary);
+      }
+      if (summary.problems.some(({ code }) => FAILS_CHECK.has(code))) return exitCodes.found.code;
       if (result.total === 0) return exitCodes.ok.code;
       return result.left === 0 ? exitCodes.repaired.code : exitCodes.found.code;
     },
@@ -110,6 +136,10 @@ async function all(client: ControlClient, list: FindingList, first = 0): Promise
   }
 }
 
+function scopeOf({ rows, position, records }: CheckResult): string {
+  return `${rows} rows of the index (log position ${position})${!records ? '' : `, ${records.blobs} blobs on the disks`}`;
+}
+
 function print(
   output: Output,
   name: string,
@@ -120,10 +150,9 @@ function print(
   options: CheckArguments,
 ): void {
   const { colours } = output;
-  const scope = !result.records ? '' : `, ${result.records.blobs} blobs on the disks`;
-  const looked = `${result.rows} rows of the index (log position ${result.position})${scope}`;
+  const looked = scopeOf(result);
   if (result.total === 0) {
-    output.line(colours.green(`Pool "${name}" is as it should be: ${looked}.`));
+    output.line(`Checked ${looked}. The check found no new fault, but the pool has problems:`);
     return;
   }
   const mends = options.repair === true;

@@ -5,6 +5,7 @@ import { isActive } from '../durability/progress.js';
 import type { JobAnswer } from '../daemon/jobs.js';
 import { jobReport } from '../daemon/status-report.js';
 import type { Context } from './context.js';
+import { printHealth, requestHealth, type HealthSummary } from './health.js';
 import type { Output } from './output.js';
 import { describeJob, formatSince, nowSeconds, refuseFailed, requestJob, watchJob } from './watch-job.js';
 import { withPool } from './with-pool.js';
@@ -43,28 +44,30 @@ export function addHeal(program: Command, context: Context): void {
       const { output } = context;
       await withPool(context, name, 'heal', async (client, { unmounted }) => {
         if (options.cancel === true) {
-          report(output, await requestJob(client, 'heal', 'cancel'), options.json === true);
+          report(output, await requestJob(client, 'heal', 'cancel'), await requestHealth(client), options.json === true);
           return;
         }
         const started = await requestJob(client, 'heal', 'start');
         // Nobody else keeps an unmounted pool open.
         const stays = options.watch === true || unmounted;
         const answer = stays ? await watchJob(client, 'heal') : started;
-        report(output, answer, options.json === true);
+        report(output, answer, await requestHealth(client), options.json === true);
         if (stays) refuseFailed(answer);
       });
     });
 }
 
-function report(output: Output, { job, history }: JobAnswer, asJson: boolean): void {
+function report(output: Output, { job, history }: JobAnswer, summary: HealthSummary, asJson: boolean): void {
   if (asJson) {
-    output.json({ job: jobReport(job), history });
+    output.json({ job: jobReport(job), history, ...summary });
     return;
   }
   if (isActive(job)) output.line(`heal: ${describeJob(job)}`);
   else if (job.state === 'cancelled') output.line('The heal was cancelled.');
-  const found = job.result as HealResult | null;
+  // While a heal runs, `result` is that of the previous one.
+  const found = isActive(job) ? null : (job.result as HealResult | null);
   if (found !== null) output.line(countText(found));
+  printHealth(output, summary);
 }
 
 /** "All 12345 blobs are whole, counted 3 min ago." */

@@ -3,8 +3,9 @@ import type { Command } from 'commander';
 import { asOperatingError, type OperatingError } from '../base/errors.js';
 import { definedPools, readDefinition, type PoolDefinition } from '../daemon/pool-definition.js';
 import { poolStatus } from '../daemon/pool-status.js';
-import type { StatusReport } from '../daemon/status-report.js';
+import type { PoolHealth, StatusReport } from '../daemon/status-report.js';
 import type { Context } from './context.js';
+import { healthWord } from './health.js';
 
 interface Listed {
   readonly pool: string;
@@ -13,6 +14,7 @@ interface Listed {
   readonly code: string;
   readonly disks: number;
   readonly mountpoint: string | null;
+  readonly health: PoolHealth;
 }
 
 interface KnownPool {
@@ -29,22 +31,23 @@ export function addList(program: Command, { folders, output }: Context): void {
     .action(async (options: { json?: boolean }) => {
       const listed: Listed[] = [];
       for (const { definition, report } of (await allPools({ folders, output })).pools) {
-        const { pool, state, work, code, mountpoint } = report;
+        const { pool, state, work, code, mountpoint, health } = report;
         const disks = definition.members.filter(({ role }) => role === 'data').length;
-        listed.push({ pool, state, work, code, disks, mountpoint });
+        listed.push({ pool, state, work, code, disks, mountpoint, health });
       }
       if (options.json === true) output.json(listed);
       else if (listed.length === 0)
         output.line(`No pools are known here (${folders.config}). "ostraka init" makes one, "ostraka import" takes one over.`);
       else
         output.table(
-          ['POOL', 'STATE', 'CODE', 'DISKS', 'MOUNTED AT'],
+          ['POOL', 'STATE', 'CODE', 'DISKS', 'MOUNTED AT', 'HEALTH'],
           listed.map((pool) => [
             pool.pool,
             pool.work === null ? pool.state : `${pool.state} (${pool.work} running)`,
             pool.code,
             String(pool.disks),
             pool.mountpoint ?? '-',
+            healthWord(output, pool.health),
           ]),
           [3],
         );

@@ -6,6 +6,7 @@ import type { ScrubResult } from '../durability/scrub.js';
 import type { JobAction, JobAnswer } from '../daemon/jobs.js';
 import { jobReport } from '../daemon/status-report.js';
 import type { Context } from './context.js';
+import { printHealth, requestHealth } from './health.js';
 import { formatBytes, type Output } from './output.js';
 import { describeJob, formatDuration, formatSince, nowSeconds, parseRate, refuseFailed, requestJob, watchJob } from './watch-job.js';
 import { withPool } from './with-pool.js';
@@ -74,8 +75,13 @@ export function addScrub(program: Command, context: Context): void {
         let answer = await requestJob(client, 'scrub', action, action === 'start' ? rate : undefined);
         const stays = (action === 'start' || action === 'resume') && (options.watch === true || unmounted);
         if (stays || (options.watch === true && isActive(answer.job))) answer = await watchJob(client, 'scrub');
-        if (options.json === true) output.json({ job: jobReport(answer.job), history: answer.history });
-        else print(output, answer);
+        const summary = await requestHealth(client);
+        if (options.json === true) output.json({ job: jobReport(answer.job), history: answer.history, ...summary });
+        else {
+          print(output, answer);
+          output.line();
+          printHealth(output, summary);
+        }
         if (stays) refuseFailed(answer);
       });
     });
@@ -117,7 +123,9 @@ function printResult(output: Output, found: ScrubResult): void {
     `${found.disks} disks read: ${formatBytes(found.bytes)} in ${found.records} records of ${found.segments} segments, every frame verified.`,
   );
   const damaged = found.badRecords + found.missingRecords;
-  if (damaged === 0) output.line(colours.green('Nothing is damaged or missing.'));
+  const complete = found.skippedDisks.length === 0 && found.damagedRows === 0;
+  if (damaged === 0)
+    output.line(complete ? colours.green('Nothing is damaged or missing.') : 'The records that could be checked are intact.');
   else {
     const text = `${found.badRecords} records were damaged and ${found.missingRecords} missing; ${found.repairedRecords} are repaired.`;
     output.line(found.repairedRecords >= damaged ? colours.yellow(text) : colours.red(text));

@@ -5,12 +5,30 @@ import { poolStatus } from '../daemon/pool-status.js';
 import { jobOf, type JobReport, type StatusReport } from '../daemon/status-report.js';
 import { isActive } from '../durability/progress.js';
 import type { Context } from './context.js';
-import { exitCodeOf } from './exit-codes.js';
+import { exitCodeOf, exitCodes } from './exit-codes.js';
 import { printFrontEnd } from './front-end-status.js';
 import { countText } from './heal.js';
+import { healthWord } from './health.js';
 import { allPools } from './list.js';
 import { formatBytes, formatLevel, type Output } from './output.js';
-import { describeJob, lastRunText } from './watch-job.js';
+import { describeJob, formatSince, lastRunText, nowSeconds } from './watch-job.js';
+
+const HELP = `
+The disks are probed before the answer is given. Health is one of:
+  good        no problem was found
+  degraded    redundancy is reduced, or a fault needs attention
+  endangered  some data is damaged or incomplete, but can be read
+  failing     writes fail, or some data cannot be read
+  unknown     the pool is not mounted, and its disks show no problem
+
+With --check the exit code is 0 only if the health of every pool shown is good.
+It is 7 for any other health, and if no pool is known.
+
+Example:
+  ostraka status photos
+  ostraka status photos --check >/dev/null || echo 'the pool needs attention'
+  ostraka status photos --json | jq .problems
+`;
 
 export function addStatus(program: Command, { folders, output }: Context): void {
   program
@@ -18,9 +36,10 @@ export function addStatus(program: Command, { folders, output }: Context): void 
     .description('show the disks, health and space of a pool, or of all pools known here')
     .argument('[NAME]', 'the pool')
     .option('-v, --verbose', 'also what was agreed with the kernel, requests by operation, and how long they took')
+    .option('--check', 'exit with a non-zero code unless all is healthy')
     .option('--json', 'as JSON with stable names; a list unless a pool is named')
-    .addHelpText('after', '\nExample:\n  ostraka status photos\n  ostraka status photos --json | jq .endangered_blobs\n')
-    .action(async (name: string | undefined, options: { json?: boolean; verbose?: boolean }) => {
+    .addHelpText('after', HELP)
+    .action(async (name: string | undefined, options: { json?: boolean; verbose?: boolean; check?: boolean }) => {
       const reports: StatusReport[] = [];
       if (name === undefined) {
         const { pools, failure } = await allPools({ folders, output });
@@ -28,6 +47,8 @@ export function addStatus(program: Command, { folders, output }: Context): void 
         // Whoever watches pools by this command must not take one that is missing for one that is well.
         if (failure !== undefined) process.exitCode = exitCodeOf(failure);
       } else reports.push(await poolStatus(folders, await readDefinition(folders, name)));
+      const healthy = reports.length > 0 && reports.every(({ health }) => health === 'good');
+      if (options.check === true && !healthy) process.exitCode ??= exitCodes.found.code;
       if (options.json === true) output.json(name === undefined ? reports : reports[0]);
       else if (reports.length === 0) output.line('No pools are known here. "ostraka init" makes one, "ostraka import" takes one over.');
       else
@@ -41,13 +62,12 @@ export function addStatus(program: Command, { folders, output }: Context): void 
 
 function print(output: Output, report: StatusReport): void {
   const { colours } = output;
-  const good = report.health === 'good';
   const mark = (text: string, fine: boolean): string => (fine ? colours.green(text) : colours.red(text));
   const fields: [string, string][] = [
     ['pool', colours.bold(report.pool)],
     ['state', report.state === 'mounted' ? `mounted at ${report.mountpoint ?? '?'}` : stateText(report)],
   ];
-  if (report.health !== 'unknown') fields.push(['health', mark(report.health, good)]);
+  fields.push(['health', report.health === 'unknown' ? 'unknown (the pool is not open)' : healthWord(output, report.health)]);
   fields.push(['code', report.code]);
   if (report.log !== null) {
     fields.push(
@@ -56,8 +76,8 @@ function print(output: Output, report: StatusReport): void {
         `${formatBytes(report.used_bytes)} used, ${formatBytes(report.free_bytes)} free of ${formatBytes(report.usable_bytes)} usable`,
       ],
       ['objects', String(report.objects)],
-      ['endangered', report.endangered_blobs === 0 ? 'nothing' : colours.red(`${report.endangered_blobs} blobs lack shards`)],
-      ['counted', report.last_count === null ? 'not yet ("ostraka heal" counts all blobs)' : lastCountText(report.last_count)],
+      ['endangered', endangeredText(output, report)],
+      ['counted', lastCountText(report)],
       ['log', `position ${report.log.position}, durable to ${report.log.durable_position}, epoch ${report.log.epoch}`],
       ['daemon', `process ${report.daemon_pid ?? '?'}`],
     );
@@ -85,13 +105,30 @@ function print(output: Output, report: StatusReport): void {
     }),
     [2, 3, 4, 5, 6],
   );
-  const reasons = report.disks.filter((disk) => disk.reason !== null);
-  if (reasons.length > 0) output.line();
-  for (const disk of reasons) output.line(`${disk.path}: ${disk.reason ?? ''}`);
+  const untold = report.disks.filter(({ reason }) => reason !== null && !report.messages.some((message) => message.includes(reason)));
+  const footer = [
+    ...untold.map(({ path, reason }) => `${path}: ${reason ?? ''}`),
+    ...report.warnings.map((warning) => `${colours.yellow('warning:')} ${warning}`),
+  ];
+  if (footer.length > 0) output.line();
+  for (const line of footer) output.line(line);
 }
 
-function lastCountText(count: NonNullable<StatusReport['last_count']>): string {
+function hasMissingDisks({ problems }: StatusReport): boolean {
+  return problems.some(({ code }) => code === 'disks-missing');
+}
+
+function endangeredText({ colours }: Output, report: StatusReport): string {
+  if (report.endangered_blobs > 0) return colours.red(`${report.endangered_blobs} blobs lack shards`);
+  return hasMissingDisks(report) ? colours.red('every blob with a shard on an unavailable disk') : 'nothing';
+}
+
+function lastCountText(report: StatusReport): string {
+  const count = report.last_count;
+  if (count === null) return 'not yet ("ostraka heal" counts all blobs)';
   const { whole, blobs, endangered_blobs: endangeredBlobs, out_blobs: outBlobs, damaged_rows: damagedRows, counted_at: countedAt } = count;
+  // An old count must not contradict what is known now.
+  if (whole && report.health !== 'good') return `${blobs} blobs, ${formatSince(countedAt, nowSeconds())}`;
   return countText({ whole, blobs, endangeredBlobs, outBlobs, damagedRows, countedAt });
 }
 

@@ -22,6 +22,8 @@ export interface Candidate {
   readonly role: 'data' | 'witness';
   readonly device: number;
   readonly inode: number;
+  /** As `Capacity.fileSystem` names it. */
+  readonly fileSystem: string | undefined;
   /** Its file system gives back a part of a file. Not looked at on a witness, which deletes whole files. */
   readonly freesParts: boolean;
   /** It is gone after a reboot. */
@@ -68,6 +70,7 @@ export async function checkCandidate(path: string, role: 'data' | 'witness'): Pr
       role,
       device: found.dev,
       inode: found.ino,
+      fileSystem: await fileSystemOf(directory),
       freesParts: role === 'witness' || (await tryParts(directory)),
       inMemory: space.type === TMPFS_MAGIC,
     };
@@ -84,6 +87,15 @@ export async function checkCandidate(path: string, role: 'data' | 'witness'): Pr
         hint: 'Give the directory to this user (chown), or run this as root.',
       });
     throw asOperatingError(error, where);
+  }
+}
+
+async function fileSystemOf(path: string): Promise<string | undefined> {
+  const directory = await openNativeDirectory(path);
+  try {
+    return (await directory.capacity()).fileSystem;
+  } finally {
+    await directory.close();
   }
 }
 

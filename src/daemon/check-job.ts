@@ -86,6 +86,7 @@ export class CheckJob {
       kind: 'check',
       turn: undefined,
       readsOnly: true,
+      alwaysRecorded: true,
       check: (options, running) => {
         const { depth, repair: mends } = this.#checkOptions(options);
         if (running === undefined) return;

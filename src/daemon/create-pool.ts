@@ -20,6 +20,7 @@ import { checkCandidate, checkZone, fileSystemWarnings, refuseTwice, type Candid
 import { checkCode, defaultCode, formatCode, planVoters, type Code, type VoterPlan } from './code.js';
 import { makingEnvironment, type MakingEnvironment } from './environment.js';
 import { ensureFolder, poolPaths, type Folders } from './folders.js';
+import { sharedDeviceWarnings } from './health/devices.js';
 import { initialisePool } from './initialise-pool.js';
 import { addDefinition, checkPoolName, findDefinition, nameTaken, type PoolDefinition } from './pool-definition.js';
 
@@ -77,6 +78,7 @@ export async function createPool(options: CreateOptions): Promise<Created> {
   };
   await write(environment, membership, definition, folders, plan.ownWitness ? own : undefined);
   const { warnings, notes } = remarks(code, plan, disks, options.witnesses.length, own);
+  warnings.push(...(await sharedDeviceWarnings(disks.map((disk) => ({ ...disk, zone: zones.get(disk.directory) })))));
   if (removed.length > 0) notes.unshift(`Making a pool of ${removed.join(', ')} was cut off once; what that had left was removed.`);
   return { definition, membership, warnings, notes };
 }
@@ -209,11 +211,6 @@ function remarks(
   const warnings: string[] = [];
   const notes: string[] = [];
   if (code.m === 0) warnings.push(`code ${formatCode(code)} protects from nothing: losing one disk loses data. Use two disks or more.`);
-  const shared = new Map<number, string[]>();
-  for (const { device, directory } of disks) shared.set(device, [...(shared.get(device) ?? []), directory]);
-  for (const directories of shared.values())
-    if (directories.length > 1)
-      warnings.push(`these are on one file system and fail together: ${directories.join(', ')}. Use a disk of its own for each.`);
   warnings.push(...fileSystemWarnings(disks));
   if (plan.ownWitness)
     notes.push(

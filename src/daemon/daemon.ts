@@ -280,6 +280,7 @@ export class Daemon {
       name: definition.name,
       mountpoint: (await this.#mount?.place()) ?? mountpoint,
       ...(mountpoint === undefined && { work: this.#work }),
+      stateFolder: this.#options.folders.state,
       readOnly: mountOptions.readOnly,
       tooManyFiles: this.#state?.overfull,
       endsBecause: this.#state === undefined ? this.#endsBecause : undefined,

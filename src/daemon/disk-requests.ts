@@ -1,10 +1,11 @@
 /** What `ostraka disk` asks of the daemon: checks of directories, the change itself, and the jobs that follow from it. */
-import { stat } from 'node:fs/promises';
 import { systemClock, type Clock } from '../base/clock.js';
-import { ignoreFailure, OperatingError } from '../base/errors.js';
+import { OperatingError } from '../base/errors.js';
 import type { Member } from '../disk/membership.js';
 import { checkCandidate, checkZone, fileSystemWarnings } from './candidates.js';
 import type { ControlRequest } from './control-protocol.js';
+import { sharedDeviceWarnings, type PlacedDisk } from './health/devices.js';
+import { probeDisk } from './health/probe.js';
 import { findMember, type MembershipChanger } from './membership-changer.js';
 import type { Pool } from './pool.js';
 
@@ -21,11 +22,18 @@ export interface DiskAnswer {
   readonly warnings: readonly string[];
 }
 
+/** How a new disk joins the pool. */
+interface Joining {
+  readonly zone: string | undefined;
+  /** The number of the disk that it replaces. */
+  readonly replaces?: number;
+}
+
 /** What is real in a request: this machine, or a simulated one. */
 export interface DiskRequestGround {
   readonly clock: Pick<Clock, 'sleep'>;
   /** Looks at a directory that is to become a disk. Resolves with warnings. @throws OperatingError what is wrong with it */
-  readonly checkNew: (pool: Pool, directory: string) => Promise<readonly string[]>;
+  readonly checkNew: (pool: Pool, directory: string, joining: Joining) => Promise<readonly string[]>;
 }
 
 const thisMachine: DiskRequestGround = { clock: systemClock, checkNew };
@@ -48,7 +56,7 @@ export async function handleDiskRequest(pool: Pool, request: DiskRequest, ground
       return answer(pool, member);
     }
     case 'disk-replace': {
-      const warnings = await ground.checkNew(pool, request.directory);
+      const warnings = await ground.checkNew(pool, request.directory, { zone: found.zone, replaces: found.number });
       const member = await members.replace(found.number, { directory: request.directory, zone: undefined }, request.force);
       await startJob(pool, 'heal');
       if (diskSet.membership.members.some(({ state }) => state === 'draining')) await startDrain(pool, ground);
@@ -70,7 +78,7 @@ async function add(
   ground: DiskRequestGround,
 ): Promise<DiskAnswer> {
   if (zone !== null) checkZone(zone);
-  const warnings = await ground.checkNew(pool, directory);
+  const warnings = await ground.checkNew(pool, directory, { zone: zone ?? undefined });
   const member = await members.add({ directory, zone: zone ?? undefined });
   // What found no place before finds one now.
   await startJob(pool, 'heal');
@@ -87,18 +95,18 @@ function answer(pool: Pool, { number, id, role, state, voter, directory }: Membe
 }
 
 /** @throws OperatingError what is wrong with the directory */
-async function checkNew(pool: Pool, path: string): Promise<string[]> {
+async function checkNew(pool: Pool, path: string, { zone, replaces }: Joining): Promise<string[]> {
   const candidate = await checkCandidate(path, 'data');
-  const { directory, device } = candidate;
-  const shared: string[] = [];
-  for (const { member, disk } of pool.diskSet.members()) {
-    const other = disk?.directory ?? member.directory;
-    const found = member.role === 'data' ? await stat(other).catch(ignoreFailure) : undefined;
-    if (found?.dev === device && other !== directory) shared.push(other);
-  }
-  const warnings = fileSystemWarnings([candidate]);
-  if (shared.length > 0) warnings.push(`${directory} is on one file system with ${shared.join(', ')}: they fail together.`);
-  return warnings;
+  const staying = pool.diskSet.members().filter(({ member }) => member.role === 'data' && member.number !== replaces);
+  const others = await Promise.all(
+    staying.map(async ({ member, disk }): Promise<PlacedDisk> => {
+      const probe = disk && (await probeDisk(disk));
+      const fileSystem = probe?.outcome === 'answered' ? probe.capacity.fileSystem : undefined;
+      return { directory: disk?.directory ?? member.directory, fileSystem, zone: member.zone };
+    }),
+  );
+  const shared = await sharedDeviceWarnings([...others, { ...candidate, zone }], { involving: candidate.directory });
+  return [...fileSystemWarnings([candidate]), ...shared];
 }
 
 async function startDrain(pool: Pool, { clock }: DiskRequestGround): Promise<void> {

@@ -277,7 +277,8 @@ export class JobRunner {
       else {
         run.finished = true;
         const times = { startedAt: run.startedAt, finishedAt: clock.now().seconds };
-        await this.#store.end(kind, { ...ended, ...times, doneBytes, doneItems }, this.#mayWrite);
+        const recorded = this.#mayWrite || (run.kind.alwaysRecorded === true && this.#options.index.writable);
+        await this.#store.end(kind, { ...ended, ...times, doneBytes, doneItems }, recorded);
       }
     } catch (thrown) {
       log('warn', `how ${kind} ended could not be written down: ${asOperatingError(thrown).message}`);

@@ -1,27 +1,25 @@
 /** Fills in the status of an open pool. */
 import { DecodeError } from '../base/bytes.js';
 import { systemClock } from '../base/clock.js';
-import { ignoreFailure } from '../base/errors.js';
 import { EPOCH_MAX, EPOCH_WARNED, type DiskNumber } from '../base/ids.js';
+import type { SetMember } from '../disk/disk-set.js';
+import { shortageCodes } from '../disk/disk-watch.js';
 import type { DrainResult } from '../durability/drain.js';
 import type { HealResult } from '../durability/heal.js';
 import { keepsUnknown } from '../durability/orphans.js';
-import { countEndangered, diskLevel } from '../durability/survey.js';
+import { diskLevel } from '../durability/survey.js';
+import { votersOf } from '../quorum/change-membership.js';
 import { formatCode } from './code.js';
 import type { StopProgress } from './control-protocol.js';
 import type { CountedContents } from './disk-contents.js';
 import type { FrontEndReport } from './front-end-report.js';
+import { sharedDeviceWarnings, type PlacedDisk } from './health/devices.js';
+import { countDamagedBlobs, scrubDamage, unresolvedFindings } from './health/known-damage.js';
+import { fileSystemState, probeDisk, type Probe } from './health/probe.js';
+import { deriveHealth, type DiskFacts } from './health/verdict.js';
 import type { MountOptions } from './mount-options.js';
 import type { Pool } from './pool.js';
-import {
-  jobReport,
-  shownState,
-  type CountReport,
-  type DiskReport,
-  type PoolHealth,
-  type StatusReport,
-  type VoterReport,
-} from './status-report.js';
+import { jobReport, shownState, type CountReport, type DiskReport, type StatusReport, type VoterReport } from './status-report.js';
 
 export interface ReportOptions {
   readonly pool: Pool;
@@ -29,6 +27,8 @@ export interface ReportOptions {
   readonly mountpoint: string | undefined;
   /** Open without a mount for this verb. */
   readonly work?: string | undefined;
+  /** The folder on this machine that holds the working replica. */
+  readonly stateFolder?: string;
   /** Mounted read-only because the operator wanted it so. */
   readonly readOnly: boolean;
   /** Until fewer files are open no other daemon can go on with the mount. */
@@ -39,35 +39,67 @@ export interface ReportOptions {
   readonly endsBecause?: string | undefined;
 }
 
+/** Probes the disks, and reports the pool as it is afterwards. A disk that hangs delays the report by a few seconds. */
 export async function reportPool(options: ReportOptions): Promise<StatusReport> {
-  const { pool, name, mountpoint, work } = options;
+  const { pool, name, mountpoint, work, stateFolder } = options;
+  const [probed, capacity, counted, keptUnknown, state] = await Promise.all([
+    probeMembers(pool),
+    pool.storage.capacity(),
+    pool.contents.current(),
+    keepsUnknownSurely(pool.index),
+    stateFolder === undefined ? undefined : fileSystemState(stateFolder).then((found) => found && { ...found, path: stateFolder }),
+  ]);
+  const { log, jobs } = pool;
   const { membership } = pool.diskSet;
+  const { endangered, lost } = await countDamagedBlobs(pool.index, systemClock, membership.m);
   const status = pool.namespace.status();
-  const capacity = await pool.storage.capacity();
-  const endangered = await countEndangered(pool.index, systemClock);
-  const counted = await pool.contents.current();
-  const disks = await Promise.all(pool.diskSet.members().map((each) => diskReport(each, endangered > 0, counted)));
   const emptied = emptiedDisks(pool, counted);
-  const missed = disks.filter(({ number, state }) => state === 'offline' && !emptied.has(number));
-  const { log } = pool;
+  const examined = probed.map((each) => examine(each, endangered > 0, counted, emptied));
+  const disks = examined.map(({ report }) => report);
+  const voters = voterReports(pool);
+  const troubles = (pool.services?.troubles() ?? []).map(({ service, error }) => ({ service, code: error.code, message: error.message }));
+  // Only heal's count knows which endangered blobs also have shards on the disks that are offline.
+  const lastHeal = endangered > 0 && disks.some(({ present }) => !present) ? jobs.lastResult('heal') : undefined;
+  const { health, problems } = deriveHealth({
+    code: membership,
+    disks: examined,
+    voters,
+    votersNeeded: votersOf(membership).acknowledgements,
+    stateFolder: state,
+    deadMount: undefined,
+    open: {
+      readOnlyReason: pool.readOnlyReason,
+      syncFailure: pool.storage.syncFailure?.message,
+      writeRefusal: capacity.refusal?.message,
+      freeBytes: capacity.usableFreeBytes,
+      endangeredBlobs: endangered,
+      lostBlobs: Math.max(lost, (lastHeal?.result as HealResult | undefined)?.unreadableBlobs ?? 0),
+      damagedRows: counted?.damagedRows ?? 0,
+      scrubDamage: scrubDamage(jobs.history('scrub')),
+      checkFindings: unresolvedFindings(jobs.history('check'), jobs.history('scrub')),
+      troubles,
+    },
+  });
   return {
     pool: name,
     pool_id: membership.poolId,
     state: mountpoint === undefined ? 'unmounted' : options.readOnly || pool.readOnlyReason !== undefined ? 'read-only' : 'mounted',
-    health: health(pool, missed, endangered),
-    messages: messages(options, missed, emptied, endangered, await keepsUnknownSurely(pool.index)),
+    health,
+    problems,
+    warnings: await sharedDeviceWarnings(examined.filter(({ report }) => report.role === 'data')),
+    messages: [...problems.map(({ message }) => message), ...notes(options, emptied, keptUnknown)],
     code: formatCode(membership),
     mountpoint: mountpoint ?? null,
     work: work ?? null,
     disks,
-    voters: voterReports(pool),
+    voters,
     usable_bytes: capacity.usableBytes,
     used_bytes: status.usedBytes,
     free_bytes: capacity.usableFreeBytes,
     endangered_blobs: endangered,
     last_count: lastCount(pool),
-    troubles: (pool.services?.troubles() ?? []).map(({ service, error }) => ({ service, code: error.code, message: error.message })),
-    jobs: pool.jobs
+    troubles,
+    jobs: jobs
       .all()
       .filter(({ state }) => state !== 'idle')
       .map(jobReport),
@@ -78,12 +110,56 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
   };
 }
 
-type Member = ReturnType<Pool['diskSet']['members']>[number];
+interface ProbedMember extends SetMember {
+  /** Undefined for a disk that is offline. */
+  readonly probe: Probe | undefined;
+}
 
-async function diskReport(each: Member, endangered: boolean, counted: CountedContents | undefined): Promise<DiskReport> {
-  const { member, state, disk, reason, errors, returned, reservedBytes } = each;
-  // A disk that does not answer now is about to be taken out: its space is unknown.
-  const capacity = await disk?.capacity().catch(ignoreFailure);
+interface ExaminedDisk extends DiskFacts, PlacedDisk {
+  readonly report: DiskReport;
+}
+
+/** Returns the members as their probes found them. The disk set may need another second to notice that a disk is gone. */
+async function probeMembers({ diskSet }: Pool): Promise<ProbedMember[]> {
+  return Promise.all(
+    diskSet.members().map(async (each): Promise<ProbedMember> => {
+      const probed = each.disk;
+      const probe = probed && (await probeDisk(probed));
+      const { member, state, disk, reason, readOnly, errors, returned, reservedBytes } = each;
+      const now = { member, state, disk, reason, readOnly, errors, returned, reservedBytes };
+      if (disk === undefined) return { ...now, probe: undefined };
+      // The disk went offline and came back while the probe ran.
+      if (disk !== probed) return { ...now, probe: await probeDisk(disk) };
+      if (probe?.outcome === 'failed' && !shortageCodes.has(probe.error.code))
+        return { ...now, state: 'offline', disk: undefined, reason: probe.error, probe: undefined };
+      return { ...now, state: probe?.outcome === 'late' ? 'suspect' : state, probe };
+    }),
+  );
+}
+
+function examine(
+  each: ProbedMember,
+  endangered: boolean,
+  counted: CountedContents | undefined,
+  emptied: ReadonlySet<DiskNumber>,
+): ExaminedDisk {
+  const { member, probe } = each;
+  const answer = probe?.outcome === 'answered' ? probe : undefined;
+  const report = diskReport(each, endangered, counted);
+  return {
+    report,
+    readOnly: each.readOnly || answer?.fileSystem?.readOnly === true,
+    unanswered: probe?.outcome === 'failed' ? probe.error.message : probe?.outcome === 'late' ? 'it did not answer in time' : undefined,
+    emptied: emptied.has(member.number),
+    directory: report.path,
+    zone: member.zone,
+    fileSystem: answer?.capacity.fileSystem,
+  };
+}
+
+function diskReport(each: ProbedMember, endangered: boolean, counted: CountedContents | undefined): DiskReport {
+  const { member, state, disk, reason, errors, returned, reservedBytes, probe } = each;
+  const { capacity, fileSystem } = probe?.outcome === 'answered' ? probe : {};
   const usedBytes = capacity === undefined ? 0 : capacity.totalBytes - capacity.freeBytes;
   // A witness has none, and a disk that is out keeps what it had.
   const content =
@@ -101,6 +177,7 @@ async function diskReport(each: Member, endangered: boolean, counted: CountedCon
     size_bytes: capacity?.totalBytes ?? 0,
     used_bytes: usedBytes,
     free_bytes: capacity?.freeBytes ?? 0,
+    free_inodes: fileSystem?.freeInodes ?? null,
     shards: content?.shards ?? null,
     shard_bytes: content?.bytes ?? null,
     reserve_bytes: reservedBytes,
@@ -154,14 +231,6 @@ function emptiedDisks(pool: Pool, counted: CountedContents | undefined): Readonl
   return new Set(drainingDisks(pool).filter((number) => (drained.has(number) && !filledAgain(number)) || holdsNothing(number)));
 }
 
-/** @param missed disks that are out, without those that nothing needs */
-function health({ diskSet, storage }: Pool, missed: readonly DiskReport[], endangered: number): PoolHealth {
-  if (storage.syncBlocked || storage.syncFailure !== undefined) return 'failing';
-  if (missed.filter(({ role }) => role === 'data').length > diskSet.membership.m) return 'failing';
-  if (endangered > 0) return 'endangered';
-  return missed.length > 0 || diskSet.members().some(({ readOnly }) => readOnly) ? 'degraded' : 'good';
-}
-
 /** Nothing is given up while nobody can say. */
 async function keepsUnknownSurely(index: Pool['index']): Promise<boolean> {
   try {
@@ -180,43 +249,23 @@ function drainMessages(pool: Pool, emptied: ReadonlySet<DiskNumber>): string[] {
   );
 }
 
-function messages(
-  { pool, readOnly: wanted, tooManyFiles, endsBecause }: ReportOptions,
-  missed: readonly DiskReport[],
+/** Returns what the operator should know although it does not affect the pool's health. */
+function notes(
+  { pool, mountpoint, readOnly: wanted, tooManyFiles, endsBecause }: ReportOptions,
   emptied: ReadonlySet<DiskNumber>,
-  endangered: number,
   keptUnknown: boolean,
 ): string[] {
-  const { m } = pool.diskSet.membership;
-  const out = missed.filter(({ role }) => role === 'data').length;
   const found: string[] = [];
-  if (pool.readOnlyReason !== undefined) found.push(`The pool is read-only: ${pool.readOnlyReason}`);
-  else if (wanted) found.push('The pool was mounted read-only.');
-  else if (pool.log.epoch > EPOCH_WARNED)
+  if (pool.readOnlyReason === undefined && wanted && mountpoint !== undefined) found.push('The pool was mounted read-only.');
+  if (pool.readOnlyReason === undefined && pool.log.epoch > EPOCH_WARNED)
     found.push(`The pool can be opened ${EPOCH_MAX - pool.log.epoch} times more, then only be read: copy its files to a new one in time.`);
-  const { syncFailure } = pool.storage;
-  if (syncFailure !== undefined) found.push(`No change becomes durable: ${syncFailure.message}.`);
   if (tooManyFiles === true)
     found.push('So many files are open that the mount would end with its daemon, and "ostraka restart" is refused, until fewer are.');
   if (endsBecause !== undefined)
     found.push(`The mount will end with its daemon: ${endsBecause}. Make room in /dev/shm, unmount the pool and mount it again.`);
-  if (out > m) found.push(`${out} disks are out and the code makes up for ${m}: some files give EIO until disks return.`);
-  else if (out > 0) found.push(`${out} of ${m} tolerable disks are out: bring them back or replace them.`);
-  const readOnly = pool.diskSet.members().flatMap((each) => (each.readOnly ? [each.member.directory] : []));
-  if (readOnly.length > 0)
-    found.push(
-      `These disks can only be read, often after an error: see the kernel log (dmesg), then mount them anew: ${readOnly.join(', ')}.`,
-    );
-  if (endangered > 0) found.push(`${endangered} blobs lack shards, or have damaged ones: heal rebuilds them as soon as disks allow.`);
   if (keptUnknown)
-    found.push(
-      'Data that no name leads to is kept since a recovery. Once nothing is missed: "ostraka recover --discard-unknown" gives it up.',
-    );
+    found.push('Recovery kept data that belongs to no file. If no files are missing, delete it with "ostraka recover --discard-unknown".');
   found.push(...drainMessages(pool, emptied));
-  for (const { service, error } of pool.services?.troubles() ?? [])
-    found.push(`In the background, ${service} stopped and is tried again: ${error.message} (${error.code}).`);
-  const broken = pool.log.voters().filter(({ state }) => state === 'broken').length;
-  if (broken > 0) found.push(`${broken} voters are broken; they are rebuilt from the others while a majority is there.`);
   return found;
 }
 

@@ -7,11 +7,10 @@ import { systemClock } from '../base/clock.js';
 import { describeProcess } from '../base/describe-process.js';
 import { crashOnBug, isErrno, OperatingError, orElse } from '../base/errors.js';
 import { cleanStaleMount, isStaleMount, isWaitingMount } from '../frontend/fuse/stale-mount.js';
-import { reachDaemon } from './control-client.js';
+import { reachDaemon, type ControlClient } from './control-client.js';
 import type { Folders } from './folders.js';
-import type { Inspected } from './inspect.js';
 import type { PoolDefinition } from './pool-definition.js';
-import { shownState, type DiskReport, type StatusReport, type VoterReport } from './status-report.js';
+import type { StatusReport } from './status-report.js';
 
 const EXIT_POLL_MS = 20;
 /** Who has the disks of a pool, and does not answer, may be about to end or to begin; for so long others wait for that. */
@@ -20,7 +19,13 @@ const OWNER_LOOK_MS = 250;
 
 /** Asks the daemon, or looks at the disks. */
 export async function poolStatus(folders: Folders, definition: PoolDefinition): Promise<StatusReport> {
-  return (await daemonStatus(folders, definition)) ?? offlineStatus(definition);
+  return (await daemonStatus(folders, definition)) ?? offlineStatus(folders, definition);
+}
+
+/** Asks a daemon for the status. One of an older version, which runs until "ostraka restart", lists no problems or warnings. */
+export async function requestStatus(client: ControlClient): Promise<StatusReport> {
+  const report = (await client.request({ verb: 'status' })) as Omit<StatusReport, 'problems' | 'warnings'> & Partial<StatusReport>;
+  return { ...report, problems: report.problems ?? [], warnings: report.warnings ?? [] };
 }
 
 /** What the daemon says; undefined when none runs. */
@@ -28,7 +33,7 @@ async function daemonStatus(folders: Folders, definition: PoolDefinition): Promi
   const client = await reachDaemon(folders, definition);
   if (client === undefined) return undefined;
   try {
-    return (await client.request({ verb: 'status' })) as StatusReport;
+    return await requestStatus(client);
   } catch (error) {
     // It may have ended between our connecting and asking.
     if (!(error instanceof OperatingError) || error.code !== 'ECONNRESET') throw error;
@@ -78,77 +83,13 @@ export async function openWhenFree<T>(folders: Folders, definition: PoolDefiniti
   }
 }
 
-async function offlineStatus(definition: PoolDefinition): Promise<StatusReport> {
+async function offlineStatus(folders: Folders, definition: PoolDefinition): Promise<StatusReport> {
   await refuseWaitingMount(definition);
   const { lastMountpoint } = definition;
   const dead = lastMountpoint !== null && (await isStale(lastMountpoint));
-  // Loaded here: what looks at disks is not needed to ask a daemon.
-  const { inspectDisks, newestMembership } = await import('./inspect.js');
-  const results = await inspectDisks(definition.members.map(({ directory }) => directory));
-  const ours = results.filter(
-    (result): result is Inspected => !(result instanceof OperatingError) && result.superblock.membership.poolId === definition.poolId,
-  );
-  const membership = newestMembership(ours);
-  const disks: DiskReport[] = [];
-  const voters: VoterReport[] = [];
-  for (const [index, member] of definition.members.entries()) {
-    const result = results[index];
-    const there = ours.find(({ superblock }) => superblock.diskId === member.id);
-    const known = membership?.members.find(({ id }) => id === member.id);
-    disks.push({
-      path: member.directory,
-      id: member.id,
-      number: member.number,
-      role: member.role,
-      zone: known?.zone ?? null,
-      state: shownState(there === undefined ? 'offline' : 'online', known?.state ?? 'active', false),
-      present: there !== undefined,
-      reason: there !== undefined ? null : result instanceof OperatingError ? result.message : 'another disk is at this place',
-      voter: known?.voter ?? false,
-      size_bytes: there?.capacity.totalBytes ?? 0,
-      used_bytes: there === undefined ? 0 : there.capacity.totalBytes - there.capacity.freeBytes,
-      free_bytes: there?.capacity.freeBytes ?? 0,
-      shards: null,
-      shard_bytes: null,
-      reserve_bytes: 0,
-      other_bytes: null,
-      level: null,
-      counted_at: null,
-      errors: 0,
-    });
-    if (known?.voter === true)
-      voters.push({
-        path: member.directory,
-        state: there === undefined ? 'absent' : 'unknown',
-        reason: null,
-        synced_position: 0,
-        replica_position: 0,
-      });
-  }
-  const offline = disks.filter(({ present }) => !present).length;
-  return {
-    pool: definition.name,
-    pool_id: definition.poolId,
-    state: dead ? 'dead' : 'unmounted',
-    health: 'unknown',
-    messages: offline === 0 ? [] : [`${offline} of ${disks.length} disks cannot be found: mount or connect them before mounting the pool.`],
-    code: definition.code,
-    mountpoint: dead ? lastMountpoint : null,
-    work: null,
-    disks,
-    voters,
-    usable_bytes: 0,
-    used_bytes: 0,
-    free_bytes: 0,
-    endangered_blobs: 0,
-    last_count: null,
-    troubles: [],
-    jobs: [],
-    objects: 0,
-    log: null,
-    daemon_pid: null,
-    front_end: null,
-  };
+  // A command that finds a daemon does not need the code that examines disks.
+  const { reportClosedPool } = await import('./closed-pool-report.js');
+  return reportClosedPool(folders, definition, dead ? lastMountpoint : undefined);
 }
 
 /** Between two daemons of a mount nobody else may take the pool: the mount would be lost. @throws OperatingError EBUSY */

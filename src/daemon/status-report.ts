@@ -15,10 +15,43 @@ import type { FrontEndReport } from './front-end-report.js';
 export type PoolState = 'mounted' | 'read-only' | 'unmounted' | 'dead';
 
 /**
- * good: every disk is there, or holds nothing any more; degraded: some are not, or can only be read, data has less protection; endangered: some blobs have
- * fewer shards than they should; failing: more disks are out than the code has parity, or data can neither be synced nor written elsewhere; unknown: not mounted.
+ * good: the pool is open and no problem was found. degraded: redundancy is reduced, or a fault needs attention.
+ * endangered: some data is known to be damaged or incomplete, but can be read. failing: writes fail, or some data cannot
+ * be read. unknown: the pool is closed and its disks show no problem. `health/verdict.ts` derives it.
  */
 export type PoolHealth = 'good' | 'degraded' | 'endangered' | 'failing' | 'unknown';
+
+/** The kinds of problem. docs/health.md explains each one. */
+export type ProblemCode =
+  | 'daemon-dead'
+  | 'read-only'
+  | 'sync-failed'
+  | 'no-quorum'
+  | 'voter'
+  | 'too-few-disks'
+  | 'disks-missing'
+  | 'disk-offline'
+  | 'disk-failed'
+  | 'disk-unresponsive'
+  | 'disk-read-only'
+  | 'disk-full'
+  | 'no-inodes'
+  | 'pool-full'
+  | 'state-folder'
+  | 'blobs-lost'
+  | 'blobs-endangered'
+  | 'index-damaged'
+  | 'scrub-damage'
+  | 'check-damage'
+  | 'service';
+
+/** One reason why a pool is not healthy. */
+export interface HealthProblem {
+  readonly code: ProblemCode;
+  /** The health that this problem alone would give the pool. */
+  readonly health: Exclude<PoolHealth, 'good' | 'unknown'>;
+  readonly message: string;
+}
 
 /**
  * online; suspect: it is in, but slow or failing now and then; offline; failed: given up by the operator; draining: what it holds is moved to others;
@@ -44,6 +77,8 @@ export interface DiskReport {
   readonly size_bytes: number;
   readonly used_bytes: number;
   readonly free_bytes: number;
+  /** Null if the number is unknown, or the file system has no fixed number of inodes. */
+  readonly free_inodes: number | null;
   /**
    * The pool's part of what is used. Shards that files, snapshots of them or heal need now, by the index as last counted (`counted_at`); null while that is not
    * known, and while unmounted. What was deleted and is not given back yet does not count.
@@ -150,7 +185,11 @@ export interface StatusReport {
   readonly pool_id: string;
   readonly state: PoolState;
   readonly health: PoolHealth;
-  /** What is wrong and what to do, one sentence each. */
+  /** Why the pool is not healthy, the worst problem first. */
+  readonly problems: readonly HealthProblem[];
+  /** Risks in the pool's layout, such as disks that share a device. They do not affect its health. */
+  readonly warnings: readonly string[];
+  /** The messages of `problems`, followed by notes that do not affect health. */
   readonly messages: readonly string[];
   /** K+M */
   readonly code: string;

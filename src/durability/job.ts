@@ -52,6 +52,8 @@ export interface JobKind {
   readonly turn: number | undefined;
   /** It only reads: may run on a pool that is read-only, and leaves no rows there. */
   readonly readsOnly?: boolean;
+  /** Its result is stored in the index even if the pool was opened read-only, because the pool's health depends on it. */
+  readonly alwaysRecorded?: boolean;
   /**
    * Refuses options that make no sense, or that the run under way cannot take over.
    * @throws OperatingError EINVAL, EBUSY

@@ -76,7 +76,11 @@ t.test('a sound pool, mounted and not; then one with broken rows and records', a
     'each repair is said first, and why',
   );
   t.match(repaired.stdout, /Repaired:\n(.*\n)*.*inode \d+ says that it has 9 links, it has 2 \(\/photos\): the number is set right\./);
-  t.match((await pool.ostraka(['check', pool.name])).stdout, /is as it should be/, 'what heal knows of is no finding');
+  t.match(
+    (await pool.ostraka(['check', pool.name])).stdout,
+    /found no new fault.*\n1 blob has missing or damaged shards.*\nPool health: endangered\.\n$/,
+    'what heal knows of is no finding, but it is no all-clear either',
+  );
 
   await pool.mount();
   t.match(await pool.status(), { endangered_blobs: 1 });

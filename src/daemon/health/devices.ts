@@ -1,0 +1,81 @@
+/**
+ * Finds the physical devices below file systems, and the disks of a pool that share one. It reads only sysfs and the
+ * mount table, so a disk that hangs cannot delay it.
+ */
+import { access, readdir, realpath } from 'node:fs/promises';
+import { basename, dirname, join } from 'node:path';
+import { ignoreFailure, orElse } from '../../base/errors.js';
+import { sourceOfDevice } from '../../frontend/fuse/mount-table.js';
+
+/** Encryption on LVM on RAID on partitions is four levels deep. The bound only guards against a cycle. */
+const STACK_DEPTH_MAX = 16;
+const BTRFS_PREFIX = 'btrfs-';
+
+export interface PlacedDisk {
+  readonly directory: string;
+  /** As `Capacity.fileSystem` names it; undefined if the disk is not available. */
+  readonly fileSystem: string | undefined;
+  readonly zone: string | undefined;
+}
+
+/**
+ * Returns one warning for each group of disks that share a file system or a physical device. Disks that the operator put
+ * into one zone are known to fail together, and need no warning.
+ * @param involving limits the warnings to groups that contain this directory
+ */
+export async function sharedDeviceWarnings(
+  disks: readonly PlacedDisk[],
+  { involving, sysfs = '/sys' }: { readonly involving?: string; readonly sysfs?: string } = {},
+): Promise<string[]> {
+  const groups = new Map<string, PlacedDisk[]>();
+  for (const fileSystem of new Set(disks.flatMap((disk) => disk.fileSystem ?? []))) {
+    const sharers = disks.filter((disk) => disk.fileSystem === fileSystem);
+    const devices = await physicalDevices(fileSystem, sysfs);
+    for (const device of devices.length > 0 ? devices : [fileSystem]) groups.set(device, [...(groups.get(device) ?? []), ...sharers]);
+  }
+  // The devices of one RAID array all have the same group.
+  const warnings = new Map<string, string>();
+  for (const [device, group] of groups) {
+    const [first, ...others] = group;
+    if (first === undefined || others.length === 0) continue;
+    if (first.zone !== undefined && others.every(({ zone }) => zone === first.zone)) continue;
+    const directories = group.map(({ directory }) => directory);
+    if (involving !== undefined && !directories.includes(involving)) continue;
+    const place = others.every(({ fileSystem }) => fileSystem === first.fileSystem) ? 'one file system' : `one device (${device})`;
+    const named = directories.join(', ');
+    if (!warnings.has(named))
+      warnings.set(named, `these disks are on ${place} and fail together: ${named}. Put each on a device of its own.`);
+  }
+  return [...warnings.values()];
+}
+
+/** Returns the names of the whole devices that hold a file system, or nothing if the kernel does not tell. */
+async function physicalDevices(fileSystem: string, sysfs: string): Promise<string[]> {
+  if (fileSystem.startsWith(BTRFS_PREFIX))
+    return devicesBelow(await entries(join(sysfs, 'fs/btrfs', fileSystem.slice(BTRFS_PREFIX.length), 'devices')), 0);
+  if (!/^\d+$/.test(fileSystem)) return [];
+  const device = Number(fileSystem);
+  // This is the encoding of dev_t in makedev(3). Linux uses its low 32 bits.
+  const [major, minor] = [(device >>> 8) & 0xfff, (device & 0xff) | ((device >>> 12) & 0xfff00)];
+  if (major !== 0) return devicesBelow([join(sysfs, 'dev/block', `${major}:${minor}`)], 0);
+  const dataset = await sourceOfDevice('zfs', device).catch(ignoreFailure);
+  return dataset === undefined ? [] : [`ZFS pool ${dataset.split('/', 1).join('')}`];
+}
+
+/** Follows partitions to their device, and device-mapper and md devices to the devices that they are made of. */
+async function devicesBelow(links: readonly string[], depth: number): Promise<string[]> {
+  const found = new Set<string>();
+  for (const link of depth < STACK_DEPTH_MAX ? links : []) {
+    const node = await realpath(link).catch(ignoreFailure);
+    if (node === undefined) continue;
+    const isPartition = await access(join(node, 'partition')).then(() => true, orElse(false));
+    const whole = isPartition ? dirname(node) : node;
+    const lower = await devicesBelow(await entries(join(whole, 'slaves')), depth + 1);
+    for (const name of lower.length > 0 ? lower : [basename(whole)]) found.add(name);
+  }
+  return [...found];
+}
+
+async function entries(directory: string): Promise<string[]> {
+  return (await readdir(directory).catch(orElse<string[]>([]))).map((name) => join(directory, name));
+}

@@ -1,0 +1,54 @@
+/** Reads what is known about damage in an open pool: the table of endangered blobs, and the results of scrub and check. */
+import type { Clock } from '../../base/clock.js';
+import type { JobRun } from '../../durability/progress.js';
+import type { ScrubResult } from '../../durability/scrub.js';
+import { endangeredRows } from '../../durability/survey.js';
+import type { IndexStore } from '../../index/index-store.js';
+import type { CheckResult } from '../check-job.js';
+
+/** Counts the endangered blobs, and those among them that lack more shards than the code has parity. */
+export async function countDamagedBlobs(index: IndexStore, clock: Clock, m: number): Promise<{ endangered: number; lost: number }> {
+  const count = { endangered: 0, lost: 0 };
+  for await (const rows of endangeredRows(index, clock)) {
+    count.endangered += rows.length;
+    count.lost += rows.filter((row) => row !== undefined && row.bad.length > m).length;
+  }
+  return count;
+}
+
+/**
+ * Returns the damage that the last complete scrub could not repair and that only another scrub can clear.
+ * @param scrubs newest first
+ */
+export function scrubDamage(scrubs: readonly JobRun[]): string | undefined {
+  const last = scrubs.find(({ result }) => result !== null);
+  if (last?.outcome !== 'failed') return undefined;
+  // Offline disks, unrepaired records and damaged rows are observed directly, and stop counting as soon as they are resolved.
+  const { skippedDisks, badRecords, missingRecords, repairedRecords, damagedRows } = last.result as ScrubResult;
+  const observed = skippedDisks.length > 0 || badRecords + missingRecords > repairedRecords || damagedRows > 0;
+  return observed ? undefined : (last.message ?? 'see "ostraka scrub --status"');
+}
+
+const DEPTH_RANKS = { headers: 1, frames: 2 } as const;
+
+/**
+ * Counts the findings of checks that are still unresolved. The newest check speaks for the index. Damaged records stay
+ * until a check that reads at least as deeply, or a later clean scrub, no longer finds them.
+ * @param checks newest first, as `scrubs`
+ */
+export function unresolvedFindings(checks: readonly JobRun[], scrubs: readonly JobRun[]): number {
+  const scrubbedAt = scrubs.find(({ outcome }) => outcome === 'done')?.finishedAt ?? -Infinity;
+  let findings = 0;
+  let newerRank = -1;
+  for (const run of checks) {
+    if (run.result === null) continue;
+    const { records, counts, left } = run.result as CheckResult;
+    const rank = records ? DEPTH_RANKS[records.depth] : 0;
+    if (rank <= newerRank) continue;
+    const inRecords = Math.min(left, (counts.record ?? 0) + (counts['blob-lost'] ?? 0));
+    if (newerRank < 0) findings += left - inRecords;
+    if (run.finishedAt >= scrubbedAt) findings += inRecords;
+    newerRank = rank;
+  }
+  return findings;
+}

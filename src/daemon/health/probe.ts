@@ -1,0 +1,66 @@
+/** Asks disks how they are right now, for a status report. A probe changes nothing: taking a disk offline is the disk set's job. */
+import { constants } from 'node:fs';
+import { access, statfs } from 'node:fs/promises';
+import { limitWait, systemClock, type Cancel } from '../../base/clock.js';
+import { asOperatingError, ignoreFailure, type OperatingError } from '../../base/errors.js';
+import type { Capacity, Disk } from '../../disk/disk.js';
+import { PROBE_WAIT_MS } from './limits.js';
+
+/** What the file system below a directory allows. */
+export interface FileSystemState {
+  readonly freeBytes: number;
+  /** Null if the file system has no fixed number of inodes, as btrfs. */
+  readonly freeInodes: number | null;
+  readonly readOnly: boolean;
+}
+
+export type Probe =
+  | { readonly outcome: 'answered'; readonly capacity: Capacity; readonly fileSystem: FileSystemState | undefined }
+  | { readonly outcome: 'failed'; readonly error: OperatingError }
+  | { readonly outcome: 'late' };
+
+/** Probes in progress. A disk that hangs gets one probe, however often the status is requested. */
+const inProgress = new WeakMap<Disk, Promise<Probe>>();
+
+/** Checks that the disk is still in its place and reads its free space. Resolves within `waitMs`. */
+export function probeDisk(disk: Disk, waitMs = PROBE_WAIT_MS): Promise<Probe> {
+  const running = inProgress.get(disk);
+  if (running !== undefined) return running;
+  let cancel: Cancel = () => undefined;
+  const late = new Promise<Probe>((resolve) => {
+    cancel = limitWait(systemClock, waitMs, () => {
+      resolve({ outcome: 'late' });
+    });
+  });
+  const answered = ask(disk).finally(() => {
+    cancel();
+    inProgress.delete(disk);
+  });
+  const probe = Promise.race([answered, late]);
+  inProgress.set(disk, probe);
+  return probe;
+}
+
+async function ask(disk: Disk): Promise<Probe> {
+  try {
+    await disk.probe();
+    const capacity = await disk.capacity();
+    return { outcome: 'answered', capacity, fileSystem: await fileSystemState(disk.directory) };
+  } catch (thrown) {
+    return { outcome: 'failed', error: asOperatingError(thrown, { disk: disk.directory }) };
+  }
+}
+
+/**
+ * Resolves with undefined if the directory cannot be examined. These calls run in Node's small thread pool, so for a disk
+ * the caller first checks on the disk's own threads that the file system answers.
+ */
+export async function fileSystemState(directory: string): Promise<FileSystemState | undefined> {
+  const found = await statfs(directory).catch(ignoreFailure);
+  if (found === undefined) return undefined;
+  const readOnly = await access(directory, constants.W_OK).then(
+    () => false,
+    (thrown: unknown) => asOperatingError(thrown).code === 'EROFS',
+  );
+  return { freeBytes: found.bavail * found.bsize, freeInodes: found.files === 0 ? null : found.ffree, readOnly };
+}

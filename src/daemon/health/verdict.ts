@@ -1,0 +1,174 @@
+/**
+ * Derives the health of a pool from facts about it. This is the only place that does so, for open and closed pools, and
+ * every command shows its result (I8). Each problem has a level, and the pool's health is the worst level. A pool is
+ * `good` only if it is open, its disks have just answered, and no problem was found.
+ */
+import type { Membership } from '../../disk/membership.js';
+import type { DiskReport, HealthProblem, PoolHealth, ProblemCode, TroubleReport, VoterReport } from '../status-report.js';
+import { DISK_FREE_BYTES_MIN, FREE_INODES_MIN, POOL_FREE_BYTES_MIN, STATE_FREE_BYTES_MIN } from './limits.js';
+import type { FileSystemState } from './probe.js';
+
+export interface DiskFacts {
+  readonly report: Pick<DiskReport, 'number' | 'path' | 'role' | 'state' | 'reason' | 'free_bytes' | 'free_inodes' | 'reserve_bytes'>;
+  readonly readOnly: boolean;
+  /** Why the probe of a disk that is online has no result. The disk's free space is then unknown. */
+  readonly unanswered: string | undefined;
+  /** The disk was drained and waits for its removal. The pool needs no shard from it. */
+  readonly emptied: boolean;
+}
+
+/** What only an open pool can tell. */
+export interface OpenPoolFacts {
+  /** Why the pool refuses changes, apart from a read-only mount that the operator asked for. */
+  readonly readOnlyReason: string | undefined;
+  readonly syncFailure: string | undefined;
+  /** Why no new data can be placed, whatever space is free. */
+  readonly writeRefusal: string | undefined;
+  readonly freeBytes: number;
+  readonly endangeredBlobs: number;
+  /** The endangered blobs that have too few shards to be read. */
+  readonly lostBlobs: number;
+  readonly damagedRows: number;
+  /** The damage that the last scrub could not repair, in words. */
+  readonly scrubDamage: string | undefined;
+  /** The number of findings of earlier checks that nothing has resolved. */
+  readonly checkFindings: number;
+  readonly troubles: readonly TroubleReport[];
+}
+
+export interface HealthFacts {
+  readonly code: Pick<Membership, 'k' | 'm'>;
+  readonly disks: readonly DiskFacts[];
+  readonly voters: readonly Pick<VoterReport, 'path' | 'state' | 'reason'>[];
+  /** The number of voters that must store a change. */
+  readonly votersNeeded: number;
+  /** The folder on this machine that holds the working replica. */
+  readonly stateFolder: (FileSystemState & { readonly path: string }) | undefined;
+  /** The mount point that a dead daemon left behind. */
+  readonly deadMount: string | undefined;
+  /** Undefined if the pool is closed. */
+  readonly open: OpenPoolFacts | undefined;
+}
+
+const WORST_FIRST = ['failing', 'endangered', 'degraded'] as const;
+
+/** Returns the pool's health and its problems, the worst first. */
+export function deriveHealth(facts: HealthFacts): { health: PoolHealth; problems: HealthProblem[] } {
+  const found = [
+    ...writeProblems(facts),
+    ...diskProblems(facts),
+    ...voterProblems(facts),
+    ...spaceProblems(facts),
+    ...(facts.open === undefined ? [] : dataProblems(facts.open)),
+  ];
+  const problems = WORST_FIRST.flatMap((level) => found.filter(({ health }) => health === level));
+  return { health: problems[0]?.health ?? (facts.open === undefined ? 'unknown' : 'good'), problems };
+}
+
+function problem(code: ProblemCode, health: HealthProblem['health'], message: string): HealthProblem {
+  return { code, health, message: /[.!?]$/.test(message) ? message : `${message}.` };
+}
+
+const counted = (count: number, one: string, many: string): string => `${count} ${count === 1 ? one : many}`;
+const named = ({ report }: DiskFacts): string => `${report.role === 'data' ? 'Disk' : 'Witness'} ${report.number} (${report.path})`;
+const isOut = ({ report }: DiskFacts): boolean => report.state === 'offline' || report.state === 'failed';
+const holdsData = ({ report, emptied }: DiskFacts): boolean => report.role === 'data' && !emptied;
+const lacksInodes = (freeInodes: number | null): boolean => freeInodes !== null && freeInodes < FREE_INODES_MIN;
+
+function* writeProblems({ open, deadMount }: HealthFacts): Generator<HealthProblem> {
+  if (deadMount !== undefined)
+    yield problem('daemon-dead', 'failing', `The daemon died, and the mount at ${deadMount} does not work. Run "ostraka mount" again`);
+  if (open?.readOnlyReason !== undefined) yield problem('read-only', 'failing', `The pool is read-only: ${open.readOnlyReason}`);
+  if (open?.syncFailure !== undefined) yield problem('sync-failed', 'failing', `No change becomes durable: ${open.syncFailure}`);
+  if (open?.writeRefusal !== undefined) yield problem('too-few-disks', 'failing', `The pool cannot store new data: ${open.writeRefusal}`);
+}
+
+function* diskProblems({ disks, code: { k, m } }: HealthFacts): Generator<HealthProblem> {
+  const out = disks.filter((disk) => holdsData(disk) && isOut(disk)).length;
+  const tally = `${counted(out, 'disk is', 'disks are')} unavailable, and the code tolerates ${m}`;
+  if (out > m) yield problem('disks-missing', 'failing', `${tally}. Some files cannot be read until disks return`);
+  else if (out > 0) yield problem('disks-missing', 'degraded', `${tally}. Reconnect or replace ${out === 1 ? 'it' : 'them'}`);
+  const members = disks.filter(({ report }) => report.role === 'data').length;
+  if (members < k + m)
+    yield problem('too-few-disks', 'degraded', `The code needs ${k + m} disks, and the pool has ${members}. Run "ostraka disk add"`);
+  for (const disk of disks) {
+    const { state, reason } = disk.report;
+    if (disk.emptied) continue;
+    if (state === 'failed')
+      yield problem('disk-failed', 'degraded', `${named(disk)} was declared failed. It leaves the pool when heal has rebuilt its shards`);
+    else if (state === 'offline') yield problem('disk-offline', 'degraded', `${named(disk)} is offline: ${reason ?? 'it cannot be found'}`);
+    else if (disk.unanswered !== undefined)
+      yield problem('disk-unresponsive', 'degraded', `${named(disk)} could not be checked: ${disk.unanswered}`);
+    else if (disk.readOnly)
+      yield problem('disk-read-only', 'degraded', `${named(disk)} is read-only. See the kernel log (dmesg), then mount it again`);
+  }
+}
+
+function* voterProblems({ voters, votersNeeded, disks, open }: HealthFacts): Generator<HealthProblem> {
+  let usable = 0;
+  for (const { path, state, reason } of voters) {
+    const disk = disks.find(({ report }) => report.path === path);
+    const diskOut = disk !== undefined && isOut(disk);
+    if (!diskOut && disk?.readOnly !== true && state !== 'absent' && state !== 'broken') usable++;
+    // The disk's own problem already explains why such a voter is missing.
+    if ((diskOut && !disk.emptied) || state === 'online' || state === 'unknown') continue;
+    yield problem('voter', 'degraded', `The copy of the index on ${path} is ${state}${reason === null ? '' : `: ${reason}`}`);
+  }
+  if (voters.length > 0 && usable < votersNeeded && open?.readOnlyReason === undefined)
+    yield problem('no-quorum', 'failing', `Only ${usable} of ${voters.length} voters are usable, and a change needs ${votersNeeded}`);
+}
+
+function* spaceProblems({ disks, code: { k, m }, open, stateFolder }: HealthFacts): Generator<HealthProblem> {
+  const measured = disks.filter((disk) => !isOut(disk) && disk.unanswered === undefined && !disk.readOnly && !disk.emptied);
+  const exhausted = new Set<DiskFacts>();
+  for (const disk of measured) {
+    const { free_bytes: freeBytes, reserve_bytes: reserveBytes, free_inodes: freeInodes } = disk.report;
+    if (freeBytes + reserveBytes < DISK_FREE_BYTES_MIN) yield problem('disk-full', 'degraded', `${named(disk)} has no free space`);
+    else if (lacksInodes(freeInodes))
+      yield problem('no-inodes', 'degraded', `${named(disk)} is out of inodes (${freeInodes} free). Delete other files on it`);
+    else continue;
+    exhausted.add(disk);
+  }
+  // A write skips a disk that is offline, but it fails if a disk that it needs is full.
+  const targets = measured.filter(({ report }) => report.role === 'data' && report.state !== 'draining');
+  const blocked = targets.filter((disk) => !exhausted.has(disk)).length < Math.min(k + m, targets.length);
+  if (blocked) yield problem('pool-full', 'failing', 'Writes fail with ENOSPC, because too few disks have free space and inodes');
+  else if (open !== undefined && open.writeRefusal === undefined && open.freeBytes < POOL_FREE_BYTES_MIN)
+    yield problem('pool-full', 'failing', 'The pool is full. Delete files, or run "ostraka disk add"');
+  if (stateFolder === undefined) return;
+  const { path, freeBytes, freeInodes, readOnly } = stateFolder;
+  const fault = readOnly
+    ? 'is read-only'
+    : freeBytes < STATE_FREE_BYTES_MIN
+      ? 'is full'
+      : lacksInodes(freeInodes)
+        ? 'is out of inodes'
+        : '';
+  if (fault !== '')
+    yield problem('state-folder', 'degraded', `The file system of ${path} ${fault}. The daemon keeps its working index there`);
+}
+
+function* dataProblems(open: OpenPoolFacts): Generator<HealthProblem> {
+  const { lostBlobs, endangeredBlobs, damagedRows, scrubDamage, checkFindings, troubles } = open;
+  if (lostBlobs > 0)
+    yield problem('blobs-lost', 'failing', `${counted(lostBlobs, 'blob has', 'blobs have')} too few intact shards to be read`);
+  if (endangeredBlobs > 0) {
+    const blobs = counted(endangeredBlobs, 'blob has', 'blobs have');
+    yield problem('blobs-endangered', 'endangered', `${blobs} missing or damaged shards. Heal rebuilds them as soon as the disks allow`);
+  }
+  if (damagedRows > 0) {
+    const rows = counted(damagedRows, 'row of the index is', 'rows of the index are');
+    yield problem('index-damaged', 'endangered', `${rows} damaged. Unmount the pool and run "ostraka check --repair"`);
+  }
+  if (scrubDamage !== undefined) yield problem('scrub-damage', 'endangered', `The last scrub left damage: ${scrubDamage}`);
+  if (checkFindings > 0) {
+    const faults = counted(checkFindings, 'fault that was', 'faults that were');
+    yield problem(
+      'check-damage',
+      'degraded',
+      `A check found ${faults} not repaired. Run "ostraka check" with the same options, or with --repair`,
+    );
+  }
+  for (const { service, message, code } of troubles)
+    yield problem('service', 'degraded', `In the background, ${service} stopped and is tried again: ${message} (${code})`);
+}
