@@ -73,4 +73,8 @@ export interface IndexStore {
   readonly durablePosition: number;
   /** Position of the last commit. */
   readonly headPosition: number;
+  /** Bytes that this process has committed. */
+  readonly appendedBytes: number;
+  /** The part of `appendedBytes` that the durable replicas of a majority hold. The rest will still take space on the voters' disks. */
+  readonly appliedBytes: number;
 }

@@ -17,6 +17,7 @@ import { reportedBug } from '../base/bugs.js';
 import { lastly, when, type Awaitable } from '../base/awaitable.js';
 import { OperatingError } from '../base/errors.js';
 import type { QuorumLog } from '../quorum/quorum-log.js';
+import { Backlog } from './backlog.js';
 import { WRITES_BYTES_MAX } from './entry.js';
 import type { Committed, IndexStore, IndexView, Range, Row, Transaction } from './index-store.js';
 import type { ReadableReplica } from './readable-replica.js';
@@ -63,11 +64,13 @@ class LogIndex implements IndexStore {
   readonly #log: QuorumLog;
   readonly #working: ReadableReplica;
   readonly #turns = new Turns();
+  readonly #backlog: Backlog;
   /** Commits since the start; tells whether the state changed while a transaction waited. */
   #commits = 0;
 
   constructor(log: QuorumLog, working: ReadableReplica) {
     this.#log = log;
+    this.#backlog = new Backlog(log);
     this.#working = working;
   }
 
@@ -85,6 +88,14 @@ class LogIndex implements IndexStore {
 
   get headPosition(): number {
     return this.#log.head.position;
+  }
+
+  get appendedBytes(): number {
+    return this.#backlog.appendedBytes;
+  }
+
+  get appliedBytes(): number {
+    return this.#backlog.appliedBytes;
   }
 
   get(key: Uint8Array): Buffer | undefined {
@@ -172,6 +183,7 @@ class LogIndex implements IndexStore {
     assert(reportedBug() === undefined, 'no commit follows a programmer error');
     this.#commits++;
     const position = this.#log.append(writes.encode());
+    this.#backlog.add(position, writes.payloadBytes);
     onCommit?.();
     return position;
   }

@@ -13,7 +13,7 @@ import { refuse } from './directories.js';
 import type { Files } from './files.js';
 import type { Ledger } from './ledger.js';
 import { PERMISSION_BITS, privilegesLost } from './modes.js';
-import type { AttributeChange, Attributes, Caller, Ino } from './namespace.js';
+import type { AttributeChange, Attributes, Caller, Handle, Ino } from './namespace.js';
 import type { GivenTimes } from './node.js';
 import type { Nodes } from './nodes.js';
 import type { Uploads } from './uploads.js';
@@ -25,6 +25,8 @@ interface Dated extends Pick<AttributeChange, 'size' | 'mode' | 'uid' | 'gid'> {
   readonly ctime: Time;
   /** Mode, user or group change. */
   readonly owned: boolean;
+  /** The open file through which the change was requested. */
+  readonly handle: Handle | undefined;
 }
 
 /** Of all that a change of attributes can change. The ACL goes with the mode. */
@@ -55,7 +57,7 @@ export class AttributeChanges {
     this.#clock = clock;
   }
 
-  set(ino: Ino, wanted: AttributeChange, caller: Caller): Awaitable<Attributes> {
+  set(ino: Ino, wanted: AttributeChange, caller: Caller, handle?: Handle): Awaitable<Attributes> {
     const { size, mode, uid, gid } = wanted;
     if (size !== undefined) {
       if (!Number.isSafeInteger(size) || size < 0) refuse('EINVAL', `length ${size}`);
@@ -75,7 +77,7 @@ export class AttributeChanges {
     // The kernel sends the times of each file that is unlinked, once more; a refusal would be an error of the next syncfs(2).
     if (!owned && size === undefined && this.#nodes.ghost(ino) !== undefined) return this.#files.attributes(ino);
     if (ctime !== undefined) this.#told.set(ino, ctime);
-    const dated: Dated = { size, mode, uid, gid, times, ctime: ctime ?? now, owned };
+    const dated: Dated = { size, mode, uid, gid, times, ctime: ctime ?? now, owned, handle };
     const changed = undoing(
       () => this.#change(ino, dated, caller),
       () => {
@@ -88,7 +90,7 @@ export class AttributeChanges {
 
   #change(ino: Ino, dated: Dated, caller: Caller): Awaitable<void> {
     const { size, times } = dated;
-    const truncated = size === undefined ? undefined : this.#files.truncate(ino, size, caller, times);
+    const truncated = size === undefined ? undefined : this.#files.truncate(ino, size, caller, times, dated.handle);
     return when(truncated, () => {
       const folded = times === undefined || size !== undefined || this.#fold(ino, times);
       return dated.owned || !folded ? this.#changeRow(ino, dated, folded ? undefined : times, caller) : undefined;

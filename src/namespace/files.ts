@@ -79,6 +79,7 @@ export class Files {
       node,
       at: 0,
       writes,
+      openerPid: undefined,
       error: undefined,
       told: 'nobody',
       untoldMs: 0,
@@ -91,12 +92,15 @@ export class Files {
     return file;
   }
 
-  /** @throws OperatingError ESTALE, EISDIR, EINVAL, ENFILE, ENOSPC */
+  /** @throws OperatingError ESTALE, EISDIR, EINVAL, ENFILE; for writing, EIO or EROFS with too few disks */
   open(ino: Ino, flags: number, caller: Caller): Awaitable<Handle> {
     this.checkCount();
-    const { uploads } = this.#options;
-    const room = opensForWrite(flags) ? uploads.room() : undefined;
-    return when(room, () => this.#openNow(ino, flags, caller));
+    const room = opensForWrite(flags) ? this.#options.uploads.room() : undefined;
+    // A full pool does not refuse the open: truncating a file and punching holes need a descriptor that is open for writing.
+    const checked = room?.catch((error: unknown) => {
+      if (!isErrno(error, 'ENOSPC')) throw error;
+    });
+    return when(checked, () => this.#openNow(ino, flags, caller));
   }
 
   #openNow(ino: Ino, flags: number, caller: Caller): Awaitable<Handle> {
@@ -104,6 +108,7 @@ export class Files {
       if (isDirectory(node.row.mode)) refuse('EISDIR', `inode ${ino} is a directory`);
       if (!isRegular(node.row.mode)) refuse('EINVAL', `inode ${ino} is not a regular file`);
       const file = this.#add(node, flags);
+      file.openerPid = caller.pid;
       // Belongs to the upload that begins here: until it commits, the index keeps the whole old file.
       if (truncatesOnOpen(flags)) this.#truncate(node, 0, caller, 'now');
       return file.handle;
@@ -169,21 +174,26 @@ export class Files {
   }
 
   /**
-   * Sets a file's length. With a writer around it is part of the upload; otherwise it is committed at once.
+   * Sets a file's length. While the file is open for writing, the change is committed with the writes that follow it. Otherwise it is committed
+   * at once. So is a cut by another program on a full pool, because the writer's next refused write would undo it.
    * @param times what it is dated with, in the same commit; undefined: now, if the length changes
    * @throws OperatingError ESTALE, EISDIR, EINVAL; what kept it from being committed.
    */
-  truncate(ino: Ino, size: number, caller: Caller, times: GivenTimes | undefined): Awaitable<void> {
+  truncate(ino: Ino, size: number, caller: Caller, times: GivenTimes | undefined, handle?: Handle): Awaitable<void> {
     let refused = (): void => undefined;
+    let urgent = false;
     const attached = this.#options.nodes.attach(ino, (found) => {
       if (isDirectory(found.row.mode)) refuse('EISDIR', `inode ${ino} is a directory`);
       if (!isRegular(found.row.mode)) refuse('EINVAL', `inode ${ino} is not a regular file`);
       refused = this.#options.uploads.lostEnds.asking(found);
+      // The kernel sends O_TRUNC without a handle, from the thread that has just opened the file.
+      const byWriter = handle !== undefined || found.handles.some(({ writes, openerPid }) => writes && openerPid === caller.pid);
+      urgent = !byWriter && size < found.size && this.#options.uploads.full;
       // To the length that it has, the kernel moves no times.
       this.#truncate(found, size, caller, times ?? (size === found.size ? undefined : 'now'));
       return found;
     });
-    return when(attached, (node) => (node.openForWriting ? undefined : undoing(() => this.#commit(node), refused)));
+    return when(attached, (node) => (node.openForWriting && !urgent ? undefined : undoing(() => this.#commit(node), refused)));
   }
 
   /** Reports what poisoned an upload to who saves the file, once. */

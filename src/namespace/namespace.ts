@@ -167,6 +167,8 @@ export interface Namespace {
 
   /** Somebody has it open for writing: there may be content that has not come here yet. */
   openForWriting(ino: Ino): boolean;
+  /** True if a write would probably be refused now for lack of space. */
+  readonly full: boolean;
   /** lseek(2) with SEEK_DATA or SEEK_HOLE. */
   seek(ino: Ino, handle: Handle, offset: number, whence: 'data' | 'hole'): Awaitable<number>;
   /** fallocate(2): makes room, holes or zeros. */

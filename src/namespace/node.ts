@@ -22,6 +22,8 @@ export interface OpenFile {
   /** Its place among the node's. */
   at: number;
   readonly writes: boolean;
+  /** The thread that opened an existing file, if that is known. */
+  openerPid: number | undefined;
   /** An upload was poisoned while this was open: the next fsync says so, whoever heard it before. */
   error: OperatingError | undefined;
   /** Who heard it. Until a write has said it each close does, as the first may be that of a child that ends, and one more after that. */

@@ -107,7 +107,7 @@ export class PoolNamespace implements Namespace {
     const { ledger, pins } = this;
     this.#background = new Background(log);
     this.quotas = new QuotaKeeper({ ledger, clock, background: this.#background, stopped: () => this.#closing });
-    this.space = new Space(storage, clock);
+    this.space = new Space(index, storage, clock);
     this.#budget = new Budget(settings.uploadBytesMax);
     const unsaved = new Unsaved(options.unsaved, options.written);
     this.#nodes = new Nodes(ledger, epoch, unsaved, this.#background);
@@ -267,9 +267,9 @@ export class PoolNamespace implements Namespace {
     return this.#files.attributes(ino, handle);
   }
 
-  setattr(ino: Ino, change: AttributeChange, caller: Caller): Awaitable<Attributes> {
+  setattr(ino: Ino, change: AttributeChange, caller: Caller, handle?: Handle): Awaitable<Attributes> {
     this.#checkWritable();
-    return this.#attributes.set(ino, change, caller);
+    return this.#attributes.set(ino, change, caller, handle);
   }
 
   forget(ino: Ino, count: number, told = true): void {
@@ -405,6 +405,10 @@ export class PoolNamespace implements Namespace {
 
   openForWriting(ino: Ino): boolean {
     return this.#nodes.get(ino)?.openForWriting ?? false;
+  }
+
+  get full(): boolean {
+    return this.#uploads.full;
   }
 
   async seek(ino: Ino, handle: Handle, offset: number, whence: 'data' | 'hole'): Promise<number> {

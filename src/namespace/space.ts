@@ -1,11 +1,13 @@
 /**
  * How much more the pool can take. Storage is asked once in a while; in between, what was stored since is subtracted. Asking is cheap and never
- * waits, so every write can.
+ * waits, so every write can. The pool is also full when its index may not grow.
  */
 import type { Clock } from '../base/clock.js';
 import { ignoreFailure, type OperatingError } from '../base/errors.js';
 import { CAPACITY_AGE_MS } from '../base/limits.js';
+import type { IndexStore } from '../index/index-store.js';
 import type { PoolCapacity, Storage } from '../storage/storage.js';
+import { IndexRoom } from './index-room.js';
 import type { FileSystemStatus } from './namespace.js';
 
 const BLOCK_BYTES = 4096;
@@ -30,13 +32,15 @@ export class Space {
   reclaimer: () => Promise<boolean> = async () => false;
   readonly #storage: Storage;
   readonly #clock: Clock;
+  readonly #indexRoom: IndexRoom;
   #capacity: PoolCapacity = { rawFreeBytes: 0, rawTotalBytes: 0, usableBytes: 0, usableFreeBytes: 0, refusal: undefined };
   #storedBytes = 0;
   #askedMs = -Infinity;
   #asking: Promise<void> | undefined;
   #reclaiming: Promise<boolean> | undefined;
 
-  constructor(storage: Storage, clock: Clock) {
+  constructor(index: IndexStore, storage: Storage, clock: Clock) {
+    this.#indexRoom = new IndexRoom(index, storage, clock);
     this.#storage = storage;
     this.#clock = clock;
   }
@@ -49,7 +53,7 @@ export class Space {
   /** The capacity, as of now. */
   async capacity(): Promise<PoolCapacity> {
     await (this.#asking ?? this.refresh());
-    return this.#capacity;
+    return this.#indexRoom.exhausted ? { ...this.#capacity, usableFreeBytes: 0 } : this.#capacity;
   }
 
   /** Asks, or waits for whoever is asking. @param anew see `Storage.capacity`; not while somebody is asking */
@@ -70,17 +74,18 @@ export class Space {
 
   async #reclaim(): Promise<boolean> {
     const freed = await this.reclaimer();
+    const caughtUp = await this.#indexRoom.awaitBacklog();
     // One at a time, as each takes off what was stored before it; and one that is under way may not know of what was given back.
     while (this.#asking !== undefined) await this.#asking;
     const before = this.#knownFreeBytes;
     await this.refresh(true);
-    return freed || this.#knownFreeBytes > before;
+    return freed || this.#knownFreeBytes > before || (caughtUp && !this.#indexRoom.exhausted);
   }
 
   async #ask(anew: boolean): Promise<void> {
     this.#askedMs = this.#clock.monotonicMs();
     const before = this.#storedBytes;
-    this.#capacity = await this.#storage.capacity(anew);
+    [this.#capacity] = await Promise.all([this.#storage.capacity(anew), this.#indexRoom.measure()]);
     this.#storedBytes -= before;
   }
 
@@ -97,6 +102,6 @@ export class Space {
 
   /** What was stored since storage was asked counts as taken, though some of it may be gone again. */
   get #knownFreeBytes(): number {
-    return this.#capacity.usableFreeBytes - this.#storedBytes;
+    return this.#indexRoom.available ? this.#capacity.usableFreeBytes - this.#storedBytes : 0;
   }
 }

@@ -134,7 +134,7 @@ export class Uploads {
   write(node: Node, offset: number, data: Uint8Array, caller: Caller): Awaitable<number> {
     if (data.length === 0) return 0;
     if (offset + data.length > FILE_BYTES_MAX) throw new OperatingError('EFBIG', `file would be longer than ${FILE_BYTES_MAX} bytes`);
-    if (this.#hasRoom(data.length)) return this.#write(node, offset, data, caller);
+    if (this.#hasRoom(data.length) || replacesMore(node, data.length)) return this.#write(node, offset, data, caller);
     const copy = Buffer.from(data);
     const refused = this.#makeRoom(copy.length).then(() => undefined, asOperatingError);
     return refused.then((error) => this.#write(node, offset, copy, caller, error));
@@ -208,8 +208,13 @@ export class Uploads {
   }
 
   /** For so much more user data, or for anything at all: waits for the space of what was deleted, as long as that helps. @throws OperatingError ENOSPC; EIO, EROFS: too few disks */
-  room(bytes = 1): Awaitable<void> {
+  room(bytes = 1): Promise<void> | undefined {
     return this.#hasRoom(bytes) ? undefined : this.#makeRoom(bytes);
+  }
+
+  /** See `Namespace.full`. */
+  get full(): boolean {
+    return !this.#hasRoom(1);
   }
 
   /** Beside what is on its way. */
@@ -348,6 +353,14 @@ export class Uploads {
     const { ledger, clock, background } = this.#options;
     if (layer.upload !== undefined) background.run(`abort of upload ${layer.upload}`, abortUpload(ledger, layer.upload, clock));
   }
+}
+
+/** `echo > file` must work on a full pool. This much fits into the transaction that frees the old content. */
+const REPLACEMENT_BYTES_MAX = 512;
+
+/** True if a few more bytes need no room, because the same commit cuts off more than it adds. */
+function replacesMore(node: Node, bytes: number): boolean {
+  return (node.current?.liveBytes() ?? 0) + bytes <= Math.min(REPLACEMENT_BYTES_MAX, cutBytes(node));
 }
 
 /** What the file's layer cuts off and makes room for, at most. */

@@ -39,6 +39,7 @@ import type {
   StoredBlob,
 } from './storage.js';
 import { Syncer } from './sync.js';
+import { VoterSpace } from './voter-space.js';
 import { Writer, type Fill } from './writer.js';
 
 export type { StorageOptions } from './pool.js';
@@ -56,6 +57,7 @@ class BlobStorage implements Storage {
   readonly #inspector: Inspector;
   readonly #damaged: Damaged;
   readonly #rebuilder: Rebuilder;
+  readonly #voterSpace: VoterSpace;
   readonly #moves = new Moves();
   readonly #slots = new Slots(STORES_IN_FLIGHT_MAX);
   readonly #rebuilds = new Slots(REBUILD_BYTES_MAX);
@@ -74,6 +76,7 @@ class BlobStorage implements Storage {
     this.blobBytesMax = Math.min(options.blobBytesMax ?? BLOB_BYTES_MAX, k * RECORD_FRAMES_MAX * FRAME_BYTES);
     this.smallBytesMax = Math.min(k * FRAME_BYTES, COMMIT_INLINE_BYTES_MAX);
     this.#pool = new Pool(options);
+    this.#voterSpace = new VoterSpace(options.diskSet, options.clock);
     this.#reader = new Reader(this.#pool);
     this.#writer = new Writer(this.#pool, (bytes) => {
       this.#syncer.writtenBytes += bytes;
@@ -242,6 +245,10 @@ class BlobStorage implements Storage {
 
   capacity(anew = false): Promise<PoolCapacity> {
     return this.#run(() => this.#pool.space.capacity(this.k, this.m, anew));
+  }
+
+  indexRoomBytes(): Promise<number> {
+    return this.#run(() => this.#voterSpace.roomBytes());
   }
 
   async close(): Promise<void> {

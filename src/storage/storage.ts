@@ -224,5 +224,7 @@ export interface Storage {
   freeRecord(record: FoundRecord): Promise<void>;
   /** A second old at most, but for what was stored and given back since; `anew`: as the disks say now. */
   capacity(anew?: boolean): Promise<PoolCapacity>;
+  /** Bytes by which the log and the index replicas may grow on the voters' disks while deletions can still commit. Measured now. */
+  indexRoomBytes(): Promise<number>;
   close(): Promise<void>;
 }

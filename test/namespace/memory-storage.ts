@@ -262,6 +262,10 @@ export class MemoryStorage implements Storage {
     };
   }
 
+  async indexRoomBytes(): Promise<number> {
+    return Infinity;
+  }
+
   async close(): Promise<void> {
     // Nothing is held.
   }

@@ -116,6 +116,8 @@ t.test('a commit between two looks at the manifest', async (test) => {
     get headPosition() {
       return index.headPosition;
     },
+    appendedBytes: 0,
+    appliedBytes: 0,
     transact: (body, onCommit) => index.transact(body, onCommit),
     get: (key) => index.get(key),
     durable: (position) => index.durable(position),

@@ -162,6 +162,10 @@ export class ControlNamespace implements Namespace {
     return isControlInode(ino) ? this.#control.close(handle) : this.#below.release(ino, handle);
   }
 
+  get full(): boolean {
+    return this.#below.full;
+  }
+
   openForWriting(ino: Ino): boolean {
     return !isControlInode(ino) && this.#below.openForWriting(ino);
   }

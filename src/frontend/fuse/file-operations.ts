@@ -1,6 +1,7 @@
 /** Operations on open files. */
-import { assert } from '../../base/assert.js';
 import { Buffer } from 'node:buffer';
+import { constants } from 'node:fs';
+import { assert } from '../../base/assert.js';
 import { lastly, when, type Awaitable } from '../../base/awaitable.js';
 import { lengthOf } from '../../base/bytes.js';
 import { isErrno } from '../../base/errors.js';
@@ -33,6 +34,14 @@ async function clearPrivileges({ namespace }: Context, request: Request): Promis
 export function openOperations(context: Context): Map<number, Operation> {
   const { namespace, outbox, validity, state, priming } = context;
 
+  /**
+   * On a full pool a write-only descriptor bypasses the page cache, so that `write` itself fails. A shell ignores errors from `close`.
+   * Other descriptors keep the cache, which shared mappings need.
+   */
+  function failsAtOnce(flags: number): number {
+    return (flags & (constants.O_WRONLY | constants.O_RDWR)) === constants.O_WRONLY && namespace.full ? OpenReplyFlag.DIRECT_IO : 0;
+  }
+
   function open(request: Request): Awaitable<void> {
     const { flags, openFlags } = decodeOpen(request);
     const cleared = (openFlags & OPEN_KILL_SUIDGID) === 0 ? undefined : clearPrivileges(context, request);
@@ -41,7 +50,7 @@ export function openOperations(context: Context): Map<number, Operation> {
         state.opened(handle, request.ino, flags, false, request.number());
         priming.opened(request.ino, handle, flags);
         // Nobody writes behind the kernel's back: what it has cached stays good.
-        const caching = isControlInode(request.ino) ? OpenReplyFlag.DIRECT_IO : OpenReplyFlag.KEEP_CACHE;
+        const caching = isControlInode(request.ino) ? OpenReplyFlag.DIRECT_IO : OpenReplyFlag.KEEP_CACHE | failsAtOnce(flags);
         encodeOpen(outbox.memory, outbox.reserve(request, OPEN_OUT_BYTES), handle, caching);
       }),
     );
