@@ -89,7 +89,7 @@ for (const [minor, kernel, flags] of versions)
       names.filter((each) => InitFlag[each as keyof typeof InitFlag] < flags && !negotiated.names.includes(each as never)),
     );
     t.equal(negotiated.kernelMinor, minor);
-    t.equal(negotiated.names.includes('SECURITY_CTX'), minor >= 38, 'only where the header says how long it is');
+    t.equal(negotiated.names.includes('SECURITY_CTX'), minor >= 38, 'from Linux 6.2 on');
 
     const made = await send(message(Opcode.CREATE, 1, Buffer.concat([words(2, 0o644, 0, 0), name('f')])));
     t.equal(errno(made), 0);
@@ -139,6 +139,32 @@ t.test('labels of security modules come with what is made', async (t) => {
   }
   const plain = await send(message(Opcode.MKDIR, 1, Buffer.concat([words(0o755, 0), name('none')]), extension(0)));
   t.same(await namespace.listxattr(plain.readUInt32LE(16)), [], 'a module that has no label for it');
+});
+
+t.test('Linux 6.2 appends the security context without total_extlen and without padding', async (t) => {
+  const { send, init, namespace } = bound(new Kernel());
+  await init(38, 34);
+  const label = 'system_u:object_r:tmp_t:s0';
+  const labelled = extension(1, words(label.length, 0), name('security.selinux'), Buffer.from(label));
+  t.not(labelled.length % 8, 0);
+  const bodies = (prefix: string): [number, Buffer][] => [
+    [Opcode.CREATE, Buffer.concat([words(2, 0o644, 0, 0), name(`${prefix}-create`)])],
+    [Opcode.MKDIR, Buffer.concat([words(0o755, 0), name(`${prefix}-mkdir`)])],
+    [Opcode.MKNOD, Buffer.concat([words(0o10644, 0, 0, 0), name(`${prefix}-mknod`)])],
+    [Opcode.SYMLINK, Buffer.concat([name(`${prefix}-symlink`), name('target')])],
+    [Opcode.TMPFILE, Buffer.concat([words(2, 0o644, 0, 0), name('/')])],
+  ];
+  for (const [prefix, record, expected] of [
+    ['plain', extension(0), undefined],
+    ['labelled', labelled, label],
+  ] as const)
+    for (const [opcode, body] of bodies(prefix)) {
+      const reply = await send(message(opcode, 1, Buffer.concat([body, record])));
+      t.equal(errno(reply), 0, `${prefix} ${opcode}`);
+      t.equal((await namespace.getxattr(reply.readUInt32LE(16), 'security.selinux'))?.toString(), expected);
+    }
+  for (const tail of [words(8), words(16, 0), words(8, 0, 0), words(8, 1), words(8, 32)])
+    for (const [opcode, body] of bodies('bad')) t.equal(errno(await send(message(opcode, 1, Buffer.concat([body, tail])))), 22);
 });
 
 t.test('extensions that are not what they say are refused, and nothing is made', async (t) => {

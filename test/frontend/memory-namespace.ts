@@ -233,7 +233,7 @@ export class MemoryNamespace implements Namespace {
   }
 
   async mknod(parent: Ino, name: string, mode: number, rdev: number, caller: Caller): Promise<Attributes> {
-    const node = this.#create(parent, name, mode, caller);
+    const node = this.#create(parent, name, mode & (S_IFMT | 0o7777), caller);
     node.rdev = rdev;
     return this.#known(node);
   }

@@ -114,9 +114,8 @@ export interface SymlinkIn {
 export function decodeSymlink(request: Request): SymlinkIn {
   const targetAt = request.end(0);
   const end = request.end(targetAt);
-  request.exactly(end);
   if (end - 1 === targetAt) throw new DecodeError('empty link target');
-  request.contexts = decodeSecurityContexts(request);
+  request.contexts = decodeSecurityContexts(request, end);
   return { name: name(request, 0), target: Buffer.from(request.view(targetAt, end - 1 - targetAt)) };
 }
 
@@ -127,9 +126,8 @@ export interface MknodIn {
 }
 
 export function decodeMknod(request: Request): MknodIn {
-  request.exactly(request.end(16));
+  request.contexts = decodeSecurityContexts(request, request.end(16));
   request.umask = request.u32(8);
-  request.contexts = decodeSecurityContexts(request);
   return { mode: request.u32(0), rdev: request.u32(4), name: name(request, 16) };
 }
 
@@ -139,9 +137,8 @@ export interface MkdirIn {
 }
 
 export function decodeMkdir(request: Request): MkdirIn {
-  request.exactly(request.end(8));
+  request.contexts = decodeSecurityContexts(request, request.end(8));
   request.umask = request.u32(4);
-  request.contexts = decodeSecurityContexts(request);
   return { mode: request.u32(0), name: name(request, 8) };
 }
 
@@ -196,9 +193,8 @@ export interface CreateIn {
 }
 
 export function decodeCreate(request: Request): CreateIn {
-  request.exactly(request.end(16));
+  request.contexts = decodeSecurityContexts(request, request.end(16));
   request.umask = request.u32(8);
-  request.contexts = decodeSecurityContexts(request);
   return {
     flags: request.u32(0),
     mode: request.u32(4),
@@ -209,9 +205,8 @@ export function decodeCreate(request: Request): CreateIn {
 
 /** TMPFILE has CREATE's layout; what stands in the place of the name says nothing. */
 export function decodeTmpfile(request: Request): Pick<CreateIn, 'flags' | 'mode'> {
-  request.exactly(request.end(16));
+  request.contexts = decodeSecurityContexts(request, request.end(16));
   request.umask = request.u32(8);
-  request.contexts = decodeSecurityContexts(request);
   return { flags: request.u32(0), mode: request.u32(4) };
 }
 

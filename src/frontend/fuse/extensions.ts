@@ -16,9 +16,15 @@ function padded(bytes: number): number {
   return (bytes + 7) & ~7;
 }
 
-/** Labels that a security module gives to what the request makes; copies. @throws DecodeError */
-export function decodeSecurityContexts(request: Request): readonly SecurityContext[] {
-  if (request.extensionBytes === 0) return NONE;
+/**
+ * Returns copies of the labels that security modules give to the new inode, and checks that nothing else follows the body.
+ * @param bodyBytes the length of the operation's own arguments
+ * @throws DecodeError
+ */
+export function decodeSecurityContexts(request: Request, bodyBytes: number): readonly SecurityContext[] {
+  if (request.extensionBytes === 0 && request.bodyBytes === bodyBytes) return NONE;
+  if (request.extensionBytes === 0) return decodeUnannounced(request.view(bodyBytes, request.bodyBytes - bodyBytes));
+  request.exactly(bodyBytes);
   const bytes = request.extensions();
   const contexts: SecurityContext[] = [];
   for (let at = 0; at < bytes.length;) {
@@ -28,6 +34,18 @@ export function decodeSecurityContexts(request: Request): readonly SecurityConte
     if (type <= SECURITY_CONTEXTS_MAX) decodeContexts(bytes.subarray(at + HEADER_BYTES, at + size), type, contexts);
     at += padded(size);
   }
+  return contexts;
+}
+
+/**
+ * Linux 5.17 to 6.2 append one record of security contexts, without padding, and leave `total_extlen` at zero. Linux 6.2
+ * and 6.3 both speak protocol 7.38, so only the request itself shows which form it has.
+ */
+function decodeUnannounced(bytes: Buffer): readonly SecurityContext[] {
+  if (bytes.length < HEADER_BYTES || bytes.readUInt32LE(0) !== bytes.length || bytes.readUInt32LE(4) > SECURITY_CONTEXTS_MAX)
+    throw new DecodeError(`${bytes.length} bytes follow the body and are no security context`);
+  const contexts: SecurityContext[] = [];
+  decodeContexts(bytes.subarray(HEADER_BYTES), bytes.readUInt32LE(4), contexts);
   return contexts;
 }
 

@@ -9,7 +9,7 @@ export const FUSE_MAJOR = 7;
 export const FUSE_MINOR_MAX = 45;
 /** Linux 5.4; Debian 11's 5.10 has 32. */
 export const FUSE_MINOR_MIN = 31;
-/** Since this one a header says how much of the request are extensions; before, a security context follows unannounced. */
+/** Security contexts are requested from this version on. Linux 6.2 already has it, but does not yet give their length in the header. */
 export const FUSE_MINOR_EXTENSIONS = 38;
 
 /** Every operation of the protocol; what becomes of each stands in README.md. */
