@@ -16,11 +16,23 @@ import { isVirtual, refuseVirtual, virtualValue } from './virtual-attributes.js'
  * The mode of an inode without the bits that a write, truncation or change of owner by this caller takes away (HANDLE_KILLPRIV_V2 makes it our duty);
  * undefined when nothing changes.
  */
-export function modeWithoutPrivileges(namespace: Namespace, ino: Ino, caller: Caller): Awaitable<number | undefined> {
+function modeWithoutPrivileges(namespace: Namespace, ino: Ino, caller: Caller): Awaitable<number | undefined> {
   return when(namespace.getattr(ino), (attributes) => {
     const lost = privilegesLost(attributes, caller);
     return lost === 0 ? undefined : attributes.mode & ~lost;
   });
+}
+
+/**
+ * Clears the set-id bits before an operation whose reply carries no attributes, and tells the kernel, which would otherwise
+ * keep showing its cached mode.
+ */
+export async function clearPrivileges(context: Context, request: Request, ino = request.ino): Promise<void> {
+  const { namespace } = context;
+  const mode = await modeWithoutPrivileges(namespace, ino, request);
+  if (mode !== undefined) await namespace.setattr(ino, { mode }, request);
+  // The previous daemon may have died between clearing the bits and telling the kernel.
+  if (mode !== undefined || request.isResent()) await context.dropAttributes(ino);
 }
 
 export function attributeOperations(context: Context): Map<number, Operation> {

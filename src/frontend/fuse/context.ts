@@ -37,6 +37,8 @@ export interface Context {
   writebackFailed(ino: Ino): void;
   /** Has the kernel write back what it holds of this inode's content, or of its listing, and forget it. */
   dropPages(ino: Ino): Promise<void>;
+  /** Makes the kernel forget the cached attributes of this inode. It takes no lock, so a request on the inode may wait for it. */
+  dropAttributes(ino: Ino): Promise<void>;
   /** Has the kernel look again before it uses a name, once it lets go of the directory: that waits for the answer to the request under way. */
   dropName(parent: Ino, name: string): void;
 }

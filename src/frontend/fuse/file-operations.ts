@@ -7,7 +7,7 @@ import { lengthOf } from '../../base/bytes.js';
 import { isErrno } from '../../base/errors.js';
 import { FUSE_IO_BYTES_MAX, READ_ALONE_BYTES_MAX } from '../../base/limits.js';
 import type { Attributes, Handle } from '../../namespace/namespace.js';
-import { modeWithoutPrivileges } from './attribute-operations.js';
+import { clearPrivileges } from './attribute-operations.js';
 import type { Context, Operation } from './context.js';
 import { isControlInode } from './control-directory.js';
 import { decodeClose, decodeCreate, decodeFsync, decodeOpen, decodeRead, decodeTmpfile, decodeWrite, type WriteIn } from './decode.js';
@@ -24,11 +24,6 @@ import {
   WriteFlag,
 } from './protocol.js';
 import type { Request } from './request.js';
-
-async function clearPrivileges({ namespace }: Context, request: Request): Promise<void> {
-  const mode = await modeWithoutPrivileges(namespace, request.ino, request);
-  if (mode !== undefined) await namespace.setattr(request.ino, { mode }, request);
-}
 
 /** Where handles come from, and where they go. */
 export function openOperations(context: Context): Map<number, Operation> {
@@ -120,7 +115,9 @@ export function fileOperations(context: Context): Map<number, Operation> {
 
   function write(request: Request): Awaitable<void> {
     const asked = decodeWrite(request);
-    if ((asked.flags & WriteFlag.KILL_SUIDGID) === 0) return writeNow(request, asked);
+    // The namespace clears the bits for every user but root, even if the kernel does not ask for it.
+    const clears = (asked.flags & WriteFlag.KILL_SUIDGID) !== 0 || (request.uid !== 0 && (asked.flags & WriteFlag.CACHE) === 0);
+    if (!clears) return writeNow(request, asked);
     const data = Buffer.from(asked.data); // the batch's memory does not outlive an await
     return clearPrivileges(context, request).then(() => writeNow(request, { ...asked, data }));
   }

@@ -54,6 +54,8 @@ export interface FrontEndOptions {
   readonly isDying?: (thread: number) => Promise<boolean>;
   /** What the kernel has cached of this inode's content or listing is written back, and goes. Resolves when it has come; never rejects. Default: nothing is cached. */
   readonly dropPages?: (ino: Ino) => Promise<void>;
+  /** Makes the kernel forget this inode's cached attributes; never rejects. Default: nothing is cached. */
+  readonly dropAttributes?: (ino: Ino) => Promise<void>;
   /** What the kernel believes of this name is not known to be true. Default: it believes nothing. */
   readonly dropName?: Context['dropName'];
   /** The newest minor version of the protocol to speak; default: that which we know. */
@@ -156,7 +158,8 @@ export class FuseFrontEnd {
         this.#writeBytes += bytes;
       },
       writebackFailed: options.invalidate,
-      dropPages: (ino) => this.#dropPages(ino),
+      dropPages: (ino) => this.#waitForKernel(options.dropPages, ino),
+      dropAttributes: (ino) => this.#waitForKernel(options.dropAttributes, ino),
       dropName: options.dropName ?? (() => undefined),
     };
     for (const group of [
@@ -384,10 +387,11 @@ export class FuseFrontEnd {
     this.#unlogged = 0;
   }
 
-  async #dropPages(ino: Ino): Promise<void> {
+  /** Requests keep being served meanwhile, because this notification, or one queued before it, may wait for a write-back. */
+  async #waitForKernel(notify: FrontEndOptions['dropPages'], ino: Ino): Promise<void> {
     this.#forKernel++;
     if (this.#paused) this.#balance();
-    await this.#options.dropPages?.(ino);
+    await notify?.(ino);
     this.#forKernel--;
   }
 

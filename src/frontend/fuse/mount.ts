@@ -145,6 +145,7 @@ export class FuseMount implements Mount {
       },
       // The kernel writes back before it forgets; there is no other way to ask for it.
       dropPages: (ino) => this.invalidateInode(ino, true).catch(ignoreFailure),
+      dropAttributes: (ino) => this.invalidateInode(ino, false).catch(ignoreFailure),
       dropName: (parent, name) => void this.invalidateEntry(parent, name).catch(ignoreFailure),
       protocolMinorMax: options.protocolMinorMax,
       ...(options.state !== undefined && { state: options.state }),

@@ -1,5 +1,6 @@
 /** Operations on ranges of open files: LSEEK, FALLOCATE, COPY_FILE_RANGE. */
 import { OperatingError } from '../../base/errors.js';
+import { clearPrivileges } from './attribute-operations.js';
 import type { Context, Operation } from './context.js';
 import { decodeCopyRange, decodeFallocate, decodeLseek } from './decode.js';
 import { encodeLong, encodeSize } from './encode.js';
@@ -31,6 +32,7 @@ export function rangeOperations(context: Context): Map<number, Operation> {
       punch: (mode & FallocateBit.PUNCH_HOLE) !== 0,
       zero: (mode & FallocateBit.ZERO_RANGE) !== 0,
     };
+    if (request.uid !== 0) await clearPrivileges(context, request);
     await namespace.allocate(request.ino, handle, offset, bytes, how, request);
     outbox.done(request);
   }
@@ -39,6 +41,7 @@ export function rangeOperations(context: Context): Map<number, Operation> {
     const { handle, offset, targetIno, targetHandle, targetOffset, bytes } = decodeCopyRange(request);
     const source = { ino: request.ino, handle, offset };
     const target = { ino: targetIno, handle: targetHandle, offset: targetOffset };
+    if (request.uid !== 0) await clearPrivileges(context, request, targetIno);
     return namespace.copyRange(source, target, Math.min(bytes, bytesMax), request);
   }
 
