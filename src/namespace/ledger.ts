@@ -112,14 +112,19 @@ export class Ledger {
    * @throws OperatingError as `IndexStore.transact`; EROFS while nothing can become durable (`Storage.syncBlocked`)
    */
   change<T>(body: (change: Change) => Awaitable<T>): Awaitable<Committed<T>> {
-    return this.#turns.run(() => this.#changeInTurn(body));
+    return this.#turns.run(() => this.#changeInTurn(body, false));
   }
 
-  #changeInTurn<T>(body: (change: Change) => Awaitable<T>): Awaitable<Committed<T>> {
+  /** Works like `change`, for a transaction that drops what no file refers to. It runs during `Storage.syncBlocked` too, and may end that. */
+  cleanUp<T>(body: (change: Change) => Awaitable<T>): Awaitable<Committed<T>> {
+    return this.#turns.run(() => this.#changeInTurn(body, true));
+  }
+
+  #changeInTurn<T>(body: (change: Change) => Awaitable<T>, cleansUp: boolean): Awaitable<Committed<T>> {
     let last: Change | undefined;
     return this.index.transact(
       (tx) => {
-        if (this.#storage.syncBlocked) throw readOnlyError('EROFS');
+        if (this.#storage.syncBlocked && !cleansUp) throw readOnlyError('EROFS');
         const change = new Change(this, tx);
         last = change;
         return when(body(change), (value) => when(change.finish(), () => value));

@@ -198,7 +198,7 @@ export class Nodes {
 
   async #removeUnlinked(node: Node): Promise<void> {
     try {
-      await this.#ledger.change(async (change) => {
+      await this.#ledger.cleanUp(async (change) => {
         if (!node.idle || this.#nodes.get(node.ino) !== node) return;
         const row = await change.inode(node.ino);
         if (row?.links === 0) await this.removeOrphan(change, row);

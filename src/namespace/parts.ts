@@ -28,5 +28,5 @@ export async function dropParts(change: Change, upload: number): Promise<boolean
 
 /** Abort, owner died: the upload goes, what only it referred to is queued for the collector. A large one has thousands of parts: others have their turn in between. */
 export async function abortUpload(ledger: Ledger, upload: number, clock: Pick<Clock, 'yield'>): Promise<void> {
-  while (!(await ledger.change((change) => dropParts(change, upload))).value) await clock.yield();
+  while (!(await ledger.cleanUp((change) => dropParts(change, upload))).value) await clock.yield();
 }

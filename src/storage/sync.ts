@@ -6,6 +6,9 @@
  *
  * A shard that cannot be written elsewhere becomes missing in the blob's location, after its disk was declared out. A blob of which fewer than k
  * shards can be read is kept and tried again by each later round; until then `sync` rejects, for what points to it cannot become durable (`blocked`).
+ *
+ * A lost blob that has been deleted is given up instead. Its round resolves false, so the log asks again and its next barrier covers the deletion
+ * too. No barrier falls between the entry that points to the blob and the entry that deletes it: recovery keeps both, or cuts the log before the first.
  */
 import { allSettled, asOperatingError, crashOnBug, isErrno, OperatingError, orElse } from '../base/errors.js';
 import type { BlobId } from '../base/ids.js';
@@ -31,6 +34,8 @@ interface News {
 export class Syncer {
   /** Bytes written since the last round began. */
   writtenBytes = 0;
+  /** See `Storage.onLostBlob`. */
+  isDeleted: (blob: BlobId) => Promise<boolean> = async () => false;
   readonly #pool: Pool;
   readonly #reader: Reader;
   readonly #writer: Writer;
@@ -190,16 +195,20 @@ export class Syncer {
     throw error;
   }
 
-  async #readBack(location: Location, suspects: readonly SuspectShard[]): Promise<Buffer> {
-    const shards = suspects.map(({ shard }) => shard);
-    try {
-      const data = await this.#reader.content(location, shards, 'quiet');
-      for (const suspect of suspects) this.#unreadable.delete(suspect);
-      return data;
-    } catch (error) {
-      if (isErrno(error, 'EIO')) for (const suspect of suspects) if (this.#suspects.has(suspect)) this.#unreadable.add(suspect);
-      throw error;
+  /** The suspects could not be written elsewhere. Returns if nothing needs them any more, and throws otherwise. */
+  async #notMoved(blob: BlobId, suspects: readonly SuspectShard[], error: OperatingError, unreadable: boolean): Promise<void> {
+    const deleted = await this.isDeleted(blob).catch(orElse(false));
+    if (this.#forgot(blob, suspects)) return;
+    if (deleted) {
+      this.#pool.options.log('info', `blob ${blob} could not be synced, but it has been deleted`);
+      for (const suspect of suspects) this.#drop(suspect);
+      return;
     }
+    if (unreadable) for (const suspect of suspects) if (this.#suspects.has(suspect)) this.#unreadable.add(suspect);
+    throw new OperatingError(error.code, `blob ${blob} cannot be made durable: ${error.message}`, {
+      hint: 'Data that was written but never synced cannot be read back: bring missing disks back, or mount the pool anew, which gives it up.',
+      cause: error,
+    });
   }
 
   /** Writes a blob's suspect shards elsewhere. Whatever throws, the suspects or the news of them stay for the next round. */
@@ -208,8 +217,11 @@ export class Syncer {
     const old = blob.location;
     const shards = suspects.map(({ shard }) => shard);
     this.#moving.add(old.blob);
+    let wasRead = false;
     try {
-      const data = await this.#readBack(old, suspects);
+      const data = await this.#reader.content(old, shards, 'quiet');
+      wasRead = true;
+      for (const suspect of suspects) this.#unreadable.delete(suspect);
       // I2: the disks whose sync failed are out of the index before a shard is left out because of them.
       const location = { ...old, shards: old.shards.map((place, shard) => (shards.includes(shard) ? MISSING : place)) };
       const { stripeIo } = this.#pool.options;
@@ -217,12 +229,7 @@ export class Syncer {
       const { unplaced } = await this.#writer.write({ purpose: 'move', location, shards, fill, blob });
       if (unplaced.length > 0) this.#pool.options.log('warn', `blob ${old.blob} is endangered: shards ${unplaced.join(', ')} are missing`);
     } catch (thrown) {
-      if (this.#forgot(old.blob, suspects)) return;
-      const error = asOperatingError(thrown);
-      throw new OperatingError(error.code, `blob ${old.blob} cannot be made durable: ${error.message}`, {
-        hint: 'Data that was written but never synced cannot be read back: bring missing disks back, or mount the pool anew, which gives it up.',
-        cause: thrown,
-      });
+      return await this.#notMoved(old.blob, suspects, asOperatingError(thrown), !wasRead && isErrno(thrown, 'EIO'));
     } finally {
       this.#moving.delete(old.blob);
     }
