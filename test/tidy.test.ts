@@ -63,10 +63,16 @@ const bans: readonly Ban[] = [
   {
     what: 'synchronous file I/O',
     pattern: /\b(readFileSync|writeFileSync|openSync|fsyncSync|readdirSync|statSync|execSync|spawnSync)\(/,
-    // The second one runs on the replicas' thread, as SQLite does: nobody else waits for it, and a disk that hangs takes no thread of Node's pool.
+    // Those in src/index run on the replicas' thread, as SQLite does: nobody else waits for it, and a disk that hangs takes no thread of Node's pool.
     // The logger's lines are synchronous, too: between two of them it puts the file aside.
     // And /proc lies in memory.
-    allowed: ['src/cli/', 'src/index/log-entries.ts', 'src/daemon/logger.ts', 'src/daemon/service-manager.ts'],
+    allowed: [
+      'src/cli/',
+      'src/index/log-entries.ts',
+      'src/index/sqlite-shortage.ts',
+      'src/daemon/logger.ts',
+      'src/daemon/service-manager.ts',
+    ],
   },
 ];
 

@@ -48,6 +48,8 @@ export class ControlServer {
     const server = createServer((socket) => {
       this.#serve(socket);
     });
+    // A failed accept(2), as when descriptors run out, costs that connection only.
+    server.on('error', ignoreFailure);
     server.maxConnections = CONTROL_CONNECTIONS_MAX;
     return server;
   }

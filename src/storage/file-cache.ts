@@ -1,12 +1,11 @@
 /**
- * Handles on the segment files of one disk, for reading and for giving space back: the last OPEN_SEGMENTS_MAX used ones stay open. A handle in use is never
+ * Handles on the segment files of one disk, for reading and for giving space back: the most recently used ones stay open (descriptor-budget.ts). A handle in use is never
  * closed; one that fell out of the cache is closed by its last user.
  */
 import { LRUCache } from 'lru-cache';
 import { must } from '../base/assert.js';
 import { asOperatingError, crashOnBug, ignoreFailure } from '../base/errors.js';
 import type { SegmentId } from '../base/ids.js';
-import { OPEN_SEGMENTS_MAX } from '../base/limits.js';
 import type { Disk, DiskFile } from '../disk/disk.js';
 import { segmentPath } from './segment-format.js';
 
@@ -41,16 +40,17 @@ async function openFile(disk: Disk, path: string): Promise<DiskFile> {
 
 export class FileCache {
   readonly disk: Disk;
-  readonly #entries = new LRUCache<SegmentId, Entry>({
-    max: OPEN_SEGMENTS_MAX,
-    dispose: (entry) => {
-      entry.dropped = true;
-      if (entry.users === 0) closeQuietly(entry.file);
-    },
-  });
+  readonly #entries: LRUCache<SegmentId, Entry>;
 
-  constructor(disk: Disk) {
+  constructor(disk: Disk, filesMax: number) {
     this.disk = disk;
+    this.#entries = new LRUCache({
+      max: filesMax,
+      dispose: (entry) => {
+        entry.dropped = true;
+        if (entry.users === 0) closeQuietly(entry.file);
+      },
+    });
   }
 
   /** At once where the file is open already. @throws OperatingError ENOENT when there is no such segment on the disk. */

@@ -4,16 +4,19 @@
  */
 import { must } from '../base/assert.js';
 import type { Clock, Random } from '../base/clock.js';
+import { descriptorLimit, onDescriptorShortage } from '../base/descriptors.js';
 import { asOperatingError, OperatingError, type ErrnoName } from '../base/errors.js';
 import { makeSegmentId, type DiskNumber, type Uuid } from '../base/ids.js';
 import { BAD_SECTORS_MAX, BAD_SECTORS_MS, LATE_BUDGET_MS, LATE_SPARE_BUDGET_MS, SEGMENT_BYTES_MAX } from '../base/limits.js';
 import type { Location } from '../base/location.js';
+import { Slots } from '../base/slots.js';
 import { takesWrites, type DiskSet, type SetMember } from '../disk/disk-set.js';
 import type { Member } from '../disk/membership.js';
 import type { StripeIo } from '../disk/stripe.js';
 import { tryWriting } from '../disk/trial.js';
 import { shardsThatFit, zoneLimit, type Zoned } from './placement.js';
 import type { Tally } from './segment.js';
+import { descriptorBudget, type DescriptorBudget } from './descriptor-budget.js';
 import { LateDisks } from './late-disks.js';
 import { Shelf } from './shelf.js';
 import { Pins } from './pins.js';
@@ -67,6 +70,9 @@ export class Pool {
   readonly tally: Tally = { unsyncedBytes: 0 };
   /** Records stay behind that nothing points to and nobody remembers: the next leadership's scan finds them. */
   leavesRecords = false;
+  readonly #descriptors: DescriptorBudget;
+  readonly #filesInUse: Slots | undefined;
+  readonly #stopReleasing: () => void;
   readonly #shelves = new Map<DiskNumber, Shelf>();
   readonly #declared = new Map<DiskNumber, Promise<void>>();
   /** When reads of each disk failed lately. */
@@ -75,6 +81,11 @@ export class Pool {
 
   constructor(options: StorageOptions) {
     this.options = options;
+    this.#descriptors = descriptorBudget(descriptorLimit(), options.diskSet.members().length);
+    this.#filesInUse = this.#descriptors.inUse === Infinity ? undefined : new Slots(this.#descriptors.inUse);
+    this.#stopReleasing = onDescriptorShortage(() => {
+      for (const shelf of this.#shelves.values()) shelf.close();
+    });
     this.space = new Space(options.diskSet, options.clock, (disk) => this.#shelves.get(disk)?.unfilledBytes ?? 0);
     this.slowDisks = new SlowDisks({
       clock: options.clock,
@@ -103,13 +114,27 @@ export class Pool {
     });
   }
 
+  /**
+   * Runs `work`, which holds up to `files` segment files open, once the descriptor limit allows it. Calls must not nest, and `sync` must not
+   * use this, because `work` may wait for a sync.
+   */
+  withFiles<T>(files: number, work: () => Promise<T>): Promise<T> {
+    return this.#filesInUse === undefined ? work() : this.#filesInUse.run(work, files);
+  }
+
+  /** Closes the cached files. */
+  close(): void {
+    this.#stopReleasing();
+    for (const shelf of this.shelves()) shelf.close();
+  }
+
   /** The shelf of a disk, which may be out. */
   shelf(number: DiskNumber): Shelf {
     let shelf = this.#shelves.get(number);
     if (!shelf) {
       const nextSegment = (): number => makeSegmentId(this.options.epoch, this.#segments++);
       const segments = { tally: this.tally, bytesMax: this.options.segmentBytesMax ?? SEGMENT_BYTES_MAX };
-      shelf = new Shelf({ pool: this.options.poolId, number, nextSegment, segments });
+      shelf = new Shelf({ pool: this.options.poolId, number, nextSegment, segments, cachedFilesMax: this.#descriptors.cachedPerDisk });
       this.#shelves.set(number, shelf);
     }
     shelf.setDisk(this.options.diskSet.disk(number));

@@ -33,6 +33,8 @@ export interface ShelfOptions {
   readonly number: DiskNumber;
   readonly nextSegment: () => SegmentId;
   readonly segments: SegmentOptions;
+  /** Idle segment files that stay open. */
+  readonly cachedFilesMax: number;
 }
 
 /** Tries to find space for one record, each with a segment made or extended. More is a bug. */
@@ -47,6 +49,7 @@ export class Shelf {
   readonly #pool: Uuid;
   readonly #nextSegment: () => SegmentId;
   readonly #segments: SegmentOptions;
+  readonly #cachedFilesMax: number;
   #disk: Disk | undefined;
   #files: FileCache | undefined;
   #current: Segment | undefined;
@@ -59,7 +62,8 @@ export class Shelf {
   /** Names that no directory sync covers yet. */
   #namesUnsynced = false;
 
-  constructor({ pool, number, nextSegment, segments }: ShelfOptions) {
+  constructor({ pool, number, nextSegment, segments, cachedFilesMax }: ShelfOptions) {
+    this.#cachedFilesMax = cachedFilesMax;
     this.number = number;
     this.#pool = pool;
     this.#nextSegment = nextSegment;
@@ -78,7 +82,7 @@ export class Shelf {
   setDisk(disk: Disk | undefined): void {
     if (disk === this.#disk) return;
     this.#files?.drop();
-    this.#files = disk && new FileCache(disk);
+    this.#files = disk && new FileCache(disk, this.#cachedFilesMax);
     this.#disk = disk;
     for (const left of this.#waiting) left();
     this.#waiting.clear();
@@ -282,7 +286,7 @@ export class Shelf {
     }
   }
 
-  /** Closes the handles that read. */
+  /** Closes the handles that read. The next read opens its file again. */
   close(): void {
     this.#files?.drop();
   }
