@@ -14,7 +14,7 @@ import { closeSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { must } from '../base/assert.js';
 import { systemClock, type Cancel } from '../base/clock.js';
-import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../base/errors.js';
+import { asOperatingError, ignoreFailure, isErrno, OperatingError, orElse } from '../base/errors.js';
 import { probePath } from '../base/native-fuse.js';
 import { nativeIo } from '../base/native-io.js';
 import { mountBy } from '../frontend/bindings.js';
@@ -27,7 +27,7 @@ import { controlFiles } from './control-files.js';
 import type { ControlRequest } from './control-protocol.js';
 import { ControlServer } from './control-server.js';
 import { nativeEnvironment } from './environment.js';
-import { handleDiskRequest, lookAtDisks } from './disk-requests.js';
+import { handlePoolRequest } from './dispatch.js';
 import { ensureFolder, linkSocket, poolPaths, unlinkSocket, writePid, type Folders } from './folders.js';
 import { reportFrontEnd } from './front-end-report.js';
 import { pathsOf } from './inode-paths.js';
@@ -38,13 +38,19 @@ import { openPool, type Pool, type PoolOptions } from './pool.js';
 import { changeDefinition, followMembership, type PoolDefinition } from './pool-definition.js';
 import { reportPool, reportStop } from './pool-report.js';
 import { openWhenFree } from './pool-status.js';
-import { handleQuotaRequest } from './quota-requests.js';
+import { stayReachable } from './reachable.js';
 import type { StatusReport } from './status-report.js';
-import { keepGhosts, openMountState, removeMountState, takeGhosts, type Succession } from './succession.js';
-import { describeInode, whereIs } from './where.js';
+import {
+  keepGhosts,
+  openMountState,
+  removeMountState,
+  takeGhosts,
+  viewChanged,
+  type RecoveredState,
+  type Succession,
+} from './succession.js';
+import { describeInode } from './where.js';
 
-/** How often the daemon looks whether commands can still find it. */
-const REACH_INTERVAL_MS = 5000;
 /** After a lazy unmount, programs that still have files open get this long to finish. */
 const LAZY_LIMIT_MS = 10_000;
 /** What a daemon dies of when it is sent it again, it has died of after this. */
@@ -72,8 +78,8 @@ export interface DaemonOptions {
 
 /** A mount that waits for the next daemon. */
 export interface HandedOver {
-  /** To the kernel; nothing is under way. */
-  readonly connection: number;
+  /** The connection to the kernel, with nothing under way. Undefined: the pool was unmounted, and the next daemon mounts it again. */
+  readonly connection: number | undefined;
   /** How the next daemon is started: program, options, main module. */
   readonly command: readonly string[];
 }
@@ -143,7 +149,7 @@ export class Daemon {
       onInvalidate: (ino) => {
         if (this.#handedOver === undefined) this.#mount?.forget(ino);
       },
-      ...(mountpoint !== undefined && { mountState: (cutEntries: number) => this.#openState(cutEntries) }),
+      ...(mountpoint !== undefined && { mountState: (recovered: RecoveredState) => this.#openState(recovered) }),
       membershipChanged: (membership) => this.#follow(followMembership(folders, definition.name, membership)),
     };
     const open = (): Promise<Pool> => openPool(options);
@@ -157,7 +163,7 @@ export class Daemon {
         log('info', 'the mount of a dead daemon was removed', { path });
     this.#control = await ControlServer.open(paths.socket, (request) => this.#handle(request));
     await linkSocket(folders, definition).catch(ignoreFailure);
-    this.#stayReachable();
+    this.#cancelLook = stayReachable(this.#control, folders, definition.name, log);
     if (mountpoint === undefined) log('info', `open without a mount, for "ostraka ${this.#work}"`, { epoch: pool.log.epoch });
     else await this.#mountAt(mountpoint, pool);
   }
@@ -169,18 +175,19 @@ export class Daemon {
     });
   }
 
-  async #openState(cutEntries: number): Promise<Pick<NamespaceOptions, 'unsaved' | 'written' | 'inherited'>> {
+  async #openState(recovered: RecoveredState): Promise<Pick<NamespaceOptions, 'unsaved' | 'written' | 'inherited'>> {
     const { folders, definition, log } = this.#options;
+    const outdated = recovered.lostChanges || (await viewChanged(folders, definition, recovered));
     const open = (): Promise<MountState | undefined> =>
-      openMountState(folders, definition.poolId, this.#succession !== undefined).catch((error: unknown) => {
+      openMountState(folders, definition, this.#succession !== undefined, recovered).catch((error: unknown) => {
         this.#endsBecause = asOperatingError(error).message;
         log('warn', `this mount will end with its daemon: ${this.#endsBecause}`);
         return undefined;
       });
     this.#state = await open();
-    if (this.#succession !== undefined && (this.#state?.complete !== true || cutEntries > 0)) {
-      // Of changes that are gone the kernel would go on to tell for a week.
-      log('error', 'the mount of the last daemon cannot be gone on with, and is made anew', { cutEntries });
+    if (this.#succession !== undefined && (this.#state?.complete !== true || outdated)) {
+      // The kernel would show its cached state for a week.
+      log('error', 'the mount of the last daemon cannot be continued, and the pool is mounted again', { outdated });
       for (const path of new Set([this.#options.mountpoint, definition.lastMountpoint]))
         if (typeof path === 'string') await removeWaitingMount(path, definition.name).catch(ignoreFailure);
       closeSync(this.#succession.connection);
@@ -191,27 +198,9 @@ export class Daemon {
     if (this.#state === undefined) return {};
     const { unsaved, written } = this.#state;
     if (this.#succession === undefined) return { unsaved, written };
-    const inherited = { ...this.#state.inherited(), ghosts: await takeGhosts(folders, definition.poolId) };
+    const inherited = { ...this.#state.inherited(), ghosts: await takeGhosts(folders, definition) };
     this.#lost = inherited.unsaved.map(({ ino }) => ino);
     return { unsaved, written, inherited };
-  }
-
-  /** A user's run folder goes when they log out, and the mount stays: who comes back finds the daemon again. */
-  #stayReachable(): void {
-    this.#cancelLook = systemClock.after(REACH_INTERVAL_MS, () => {
-      void this.#restoreRun()
-        .catch(ignoreFailure)
-        .finally(() => {
-          if (this.#closing === undefined) this.#stayReachable();
-        });
-    });
-  }
-
-  async #restoreRun(): Promise<void> {
-    if ((await this.#control?.restore()) !== true) return;
-    const { folders, definition, log } = this.#options;
-    await writePid(folders, definition.name);
-    log('warn', 'the socket for commands was gone, and is there again', { path: poolPaths(folders, definition.name).socket });
   }
 
   async #mountAt(mountpoint: string, pool: Pool): Promise<void> {
@@ -221,7 +210,8 @@ export class Daemon {
       mountpoint,
       namespace: pool.namespace,
       source: definition.name,
-      readOnly: readOnly || pool.readOnlyReason !== undefined,
+      // Without a majority the daemon refuses changes itself: the kernel's flag could not be cleared when the voters return.
+      readOnly: readOnly || pool.damage !== undefined,
       noExec,
       noAtime,
       ...(allowOther !== undefined && { allowOther }),
@@ -370,8 +360,28 @@ export class Daemon {
     // Files without a name, too: whoever has them open goes on with them.
     const { namespace } = must(this.#pool, 'it is mounted');
     await namespace.syncAll(true).catch(ignoreFailure);
-    await keepGhosts(this.#options.folders, this.#options.definition.poolId, namespace.ghosts());
+    await keepGhosts(this.#options.folders, this.#options.definition, namespace.ghosts());
     await this.#close();
+  }
+
+  /** Like `handOver`. A mount that cannot be handed over is unmounted, for the next daemon to mount it again. @throws OperatingError EBUSY */
+  async reopen(command: readonly string[]): Promise<void> {
+    try {
+      if (this.#state !== undefined) return await this.handOver(command);
+    } catch (error) {
+      if (!isErrno(error, 'EOPNOTSUPP')) throw error;
+    }
+    if (this.#stopping !== undefined || this.#closing !== undefined) return;
+    this.#handedOver = { connection: undefined, command };
+    await this.#unmount(false).catch((error: unknown) => {
+      this.#handedOver = undefined;
+      throw error;
+    });
+  }
+
+  /** Would opening the pool again make it writable? Undefined for a pool that was opened with a majority. */
+  worthReopening(): Promise<boolean> | undefined {
+    return this.#pool?.log.worthReopening?.();
   }
 
   /** It leaves the mount to the next daemon, and serves nothing any more. */
@@ -410,8 +420,7 @@ export class Daemon {
         await rm(paths.pid, { force: true });
         await unlinkSocket(folders, definition);
         // Where it did not come to serving the last daemon's mount, the next one may.
-        if (this.#succession === undefined || this.#mount !== undefined)
-          await removeMountState(folders, definition.poolId).catch(ignoreFailure);
+        if (this.#succession === undefined || this.#mount !== undefined) await removeMountState(folders, definition).catch(ignoreFailure);
       }
     }
   }
@@ -438,31 +447,9 @@ export class Daemon {
         return this.status();
       case 'writers':
         return { mountpoint: await this.#needPlace(), paths: await pathsOf(pool.index, systemClock, this.#writers()) };
-      case 'where':
-        return whereIs(pool, request.ino, request.from);
-      case 'sync':
-        await pool.namespace.syncAll();
-        return {};
-      case 'settings':
-        return { pending: (await pool.changeSettings(request.settings)).map(({ key }) => key) };
       case 'release':
         this.release();
         return { stays: (this.#control?.connections ?? 0) > 1 };
-      case 'job':
-        if (request.action === 'start') await lookAtDisks(pool);
-        return pool.jobs.request(request.kind, request.action, request.options);
-      case 'findings':
-        return pool.check.findings(request.list, request.from);
-      case 'disk-add':
-      case 'disk-drain':
-      case 'disk-replace':
-      case 'disk-remove':
-        return handleDiskRequest(pool, request);
-      case 'quota-set':
-      case 'quota-clear':
-      case 'quota-show':
-      case 'quota-list':
-        return handleQuotaRequest(pool, this.#mount?.mountpoint, request);
       case 'restart':
         await this.handOver(request.command);
         return { pid: process.pid };
@@ -470,6 +457,8 @@ export class Daemon {
         this.#needMount();
         await this.stop(request.lazy);
         return { pid: process.pid };
+      default:
+        return handlePoolRequest(pool, this.#mount?.mountpoint, request);
     }
   }
 

@@ -24,9 +24,10 @@ import { openQuorumLog } from '../quorum/open.js';
 import type { Journal, OpenQuorumLog } from '../quorum/quorum-log.js';
 import type { ReplicaStore } from '../quorum/state-machine.js';
 import { createStorage } from '../storage/create-storage.js';
-import { ensureFolder, journalFolder, poolPaths, type Folders } from './folders.js';
+import { ensureFolder, poolPaths, type Folders } from './folders.js';
 import type { Log } from './logger.js';
 import type { PoolDefinition } from './pool-definition.js';
+import { adoptSharedPath } from './shared-files.js';
 
 /** Beside the ring (src/quorum/README.md). */
 const JOURNAL_HEADER_BYTES = 4 * KiB;
@@ -93,7 +94,7 @@ export function nativeEnvironment(
   log: Log,
   workingFailed?: () => void,
 ): PoolEnvironment {
-  const journalPath = async (): Promise<string> => join(await journalFolder(folders), journalName(poolId));
+  const journalPath = (): Promise<string> => adoptSharedPath(folders, { name, poolId }, 'journal');
   const threads = new ReplicaThreads(systemClock);
   return {
     ...makingEnvironment(log, threads),
@@ -112,18 +113,14 @@ export function nativeEnvironment(
     },
     async openJournal() {
       // A daemon of another version may have died with a journal of another size: what is in it counts.
-      const found = await stat(await journalPath()).catch(ignoreFailure);
+      const path = await journalPath();
+      const found = await stat(path).catch(ignoreFailure);
       const foundBytes = (found?.size ?? 0) - JOURNAL_HEADER_BYTES;
       const bytes = foundBytes > 0 && Number.isInteger(Math.log2(foundBytes)) ? foundBytes : JOURNAL_BYTES;
-      return openSharedJournal({ directory: await journalFolder(folders), poolId, bootId: await currentBootId(), bytes });
+      return openSharedJournal({ path, poolId, bootId: await currentBootId(), bytes });
     },
     async removeJournal() {
       await rm(await journalPath(), { force: true });
     },
   };
-}
-
-/** As `openSharedJournal` names its file. */
-function journalName(poolId: string): string {
-  return `journal-${poolId}`;
 }

@@ -12,12 +12,13 @@ import { nativeIo } from '../base/native-io.js';
 import { errorMessage } from './control-protocol.js';
 import { Daemon } from './daemon.js';
 import { ownFolders, poolPaths } from './folders.js';
-import type { LaunchMessage } from './launch.js';
+import { daemonCommand, type LaunchMessage } from './launch.js';
 import { showLife } from './liveness.js';
 import { stderrLog, type Log } from './logger.js';
 import { keepMemory } from './memory-keeper.js';
 import { parseMountOptions } from './mount-options.js';
 import { readDefinition } from './pool-definition.js';
+import { reopenWhenWritable } from './reopen.js';
 import { serviceManagerOf, type ServiceManager } from './service-manager.js';
 import { summaryOf } from './status-report.js';
 import { becomeSuccessor, CONNECTION_NAME, successionOf, type Succession } from './succession.js';
@@ -180,6 +181,7 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
   // Whoever started it for a command may have gone before anybody listened for that.
   if (!process.connected) daemon.release();
   if (manager !== undefined) await serve(daemon, manager);
+  if (work === undefined) void reopenWhenWritable(daemon, daemonCommand(), systemClock, log);
   try {
     await daemon.stopped;
     return EXIT_CLEAN;
@@ -189,7 +191,8 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
   } finally {
     await daemon.endControl();
     const { handedOver } = daemon;
-    if (handedOver !== undefined) {
+    // Without a connection nothing is mounted, so a stop that was asked for is complete.
+    if (handedOver !== undefined && (handedOver.connection !== undefined || !stops.waiting)) {
       const next = { connection: handedOver.connection, stop: stops.waiting };
       const error = becomeSuccessor(next, handedOver.command);
       // Whoever uses the mount must not wait for a process that may not be able to end.

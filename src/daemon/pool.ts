@@ -40,6 +40,7 @@ import { openRecoveredData, type RecoveredData } from './recovered-data.js';
 import { MembershipChanger } from './membership-changer.js';
 import { Services } from './services.js';
 import { SnapshotJobs } from './snapshot-job.js';
+import type { RecoveredState } from './succession.js';
 import { effectiveSettings, LiveSettings, settingKeys, type SettingKey, type Settings, type StoredSettings } from './settings.js';
 
 const ROOT_INO = 1;
@@ -61,11 +62,8 @@ export interface PoolOptions {
   readonly progress: (text: string) => void;
   /** What the kernel has cached of this inode is not true any more. */
   readonly onInvalidate: (ino: number) => void;
-  /**
-   * What the namespace needs so that another process can go on with its mount, and what it finds of an earlier one. Asked for once the pool is ours. `cutEntries`: changes that are
-   * gone, and that the kernel may have been told of.
-   */
-  readonly mountState?: (cutEntries: number) => Promise<Pick<NamespaceOptions, 'unsaved' | 'inherited'>>;
+  /** Returns what the namespace needs so that another process can continue its mount, and what an earlier one left. Called once the disks are locked. */
+  readonly mountState?: (state: RecoveredState) => Promise<Pick<NamespaceOptions, 'unsaved' | 'inherited'>>;
   /** Told of changes that the pool begins without: see QuorumOptions. */
   readonly onCut?: QuorumOptions['onCut'];
   /** By recovery alone: also a pool whose index is being restored. */
@@ -195,7 +193,7 @@ class Opening {
   readonly #options: PoolOptions;
   readonly #closing: Closing[];
   readonly #floors: Floors;
-  #cutEntries = 0;
+  #recovered: RecoveredState | undefined;
 
   constructor(options: PoolOptions, closing: Closing[]) {
     this.#options = options;
@@ -349,6 +347,7 @@ class Opening {
     const { environment, definition, log, progress, onCut } = this.#options;
     const working = await environment.openWorkingReplica();
     this.#closing.push(() => working.close());
+    const shownPosition = working.point?.position ?? 0;
     const journal = await environment.openJournal();
     this.#closing.push(() => {
       journal.close();
@@ -386,7 +385,7 @@ class Opening {
       // The log is closed before the data plane, since its last flush syncs the data.
       this.#closing.push(() => wires.storage?.close());
       this.#closing.push(() => this.#closeLog(opened.log, journal));
-      this.#report(opened);
+      this.#report(opened, shownPosition);
       wires.follow(opened.log, voters);
       return { quorum: opened.log, working, doubtful: data.doubtful() };
     } finally {
@@ -394,8 +393,8 @@ class Opening {
     }
   }
 
-  #report({ cutEntries, journalEntries, log: quorum }: OpenedLog): void {
-    this.#cutEntries = cutEntries;
+  #report({ cutEntries, journalEntries, recovered: point, log: quorum }: OpenedLog, shownPosition: number): void {
+    this.#recovered = { point, writable: quorum.writable, lostChanges: cutEntries > 0 || point.position < shownPosition };
     const { log } = this.#options;
     const { position } = quorum.head;
     log('info', 'the log is open', { epoch: quorum.epoch, position, writable: quorum.writable, journalEntries, cutEntries });
@@ -439,7 +438,7 @@ class Opening {
       epoch: quorum.epoch,
       readOnly,
       onInvalidate: this.#options.onInvalidate,
-      ...(await this.#options.mountState?.(this.#cutEntries)),
+      ...(await this.#options.mountState?.(must(this.#recovered, 'the log is open'))),
     };
     try {
       const namespace = await this.#floors.createNamespace(options);

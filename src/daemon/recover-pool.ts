@@ -27,6 +27,7 @@ import { discardUnknown, finishRestore, isRestoring, restoreRows } from '../dura
 import { listSnapshots, newestFirst, readSnapshot, SNAPSHOT_DIRECTORY, snapshotBytes, type SnapshotFile } from '../durability/snapshots.js';
 import { ExportReader, exportRows } from '../index/export.js';
 import type { ExportAbout } from '../index/export-format.js';
+import { Lineage } from '../quorum/lineage.js';
 import { highestEpochOn, initialiseVoters, setVoterAside } from '../quorum/open.js';
 import { listSegments } from '../storage/segment-list.js';
 import { nativeEnvironment, type PoolEnvironment } from './environment.js';
@@ -273,8 +274,12 @@ export class Recovery {
     }
   }
 
-  #membership(): Promise<Membership> {
-    return findMembership(this.#environment.opener, this.#options.definition);
+  /** @throws OperatingError EINVAL if the disks hold conflicting histories: the operator must choose one, because a recovery gives up the other. */
+  async #membership(): Promise<Membership> {
+    const lineage = new Lineage();
+    const membership = await findMembership(this.#environment.opener, this.#options.definition, lineage);
+    if (lineage.conflict !== undefined) throw new OperatingError('EINVAL', `the pool cannot be recovered yet: ${lineage.conflict}`);
+    return membership;
   }
 
   async #openDisks(membership: Membership): Promise<DiskSet> {

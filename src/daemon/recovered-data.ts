@@ -64,7 +64,7 @@ export async function openRecoveredData(diskSet: DiskSet, environment: PoolEnvir
   return {
     mayReturn: () =>
       undecided && away() > m
-        ? `${away()} disks are away, and have the last changes, perhaps. Bring them back and mount the pool again; ` +
+        ? `${away()} disks are away and may hold the last changes. Bring them back, and a mounted pool becomes writable by itself; ` +
           'if they are lost, "ostraka recover" goes on without these changes'
         : undefined,
     doubtful: () => new Map([...doubtful].flatMap(([blob, { shards }]) => (shards.length > 0 ? [[blob, shards]] : []))),

@@ -6,12 +6,13 @@
 import { Buffer } from 'node:buffer';
 import { closeSync } from 'node:fs';
 import { readFile, rm, writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
 import { errnoName, ignoreFailure, OperatingError, orElse } from '../base/errors.js';
 import { nativeIo } from '../base/native-io.js';
 import { MOUNT_STATE_BYTES, MOUNT_STATE_BYTES_MIN, MountState, WRITTEN_BYTES } from '../frontend/fuse/mount-state.js';
 import { decodeInode, encodeInode, type InodeRow } from '../index/schema/inode-row.js';
-import { journalFolder, type Folders } from './folders.js';
+import type { LogPoint } from '../quorum/state-machine.js';
+import type { Folders, PoolIdentity } from './folders.js';
+import { adoptSharedPath, sharedPath } from './shared-files.js';
 
 /** The connection's descriptor, for a process that this one became. */
 const CONNECTION = 'OSTRAKA_CONNECTION';
@@ -35,6 +36,16 @@ export interface Succession {
   readonly stop: boolean;
 }
 
+/** The state that recovery found, as far as the kernel's cache of an inherited mount depends on it. */
+export interface RecoveredState {
+  /** The end of the recovered history. */
+  readonly point: LogPoint;
+  /** The log has a majority. */
+  readonly writable: boolean;
+  /** Changes are gone that the last daemon may have shown. */
+  readonly lostChanges: boolean;
+}
+
 /** The mount that this process is to go on with; undefined: none. */
 export function successionOf(env: NodeJS.ProcessEnv, pid: number): Succession | undefined {
   if (env[CONNECTION] !== undefined) return { connection: Number(env[CONNECTION]), planned: true, stop: (env[STOP] ?? '') !== '' };
@@ -50,37 +61,43 @@ export function environmentWords(env: NodeJS.ProcessEnv): string[] {
 
 /**
  * This process becomes the next daemon of the same mount. Comes back only with an error; the mount has ended then.
+ * @param next without a connection the next daemon mounts the pool again
  * @param command program, options, main module
  */
-export function becomeSuccessor({ connection, stop }: Omit<Succession, 'planned'>, command: readonly string[]): OperatingError {
+export function becomeSuccessor(
+  next: { readonly connection: number | undefined; readonly stop: boolean },
+  command: readonly string[],
+): OperatingError {
+  const { connection, stop } = next;
   process.chdir('/');
   const [program = ''] = command;
   const words = [...command, ...process.argv.slice(2)];
-  const passed = { [CONNECTION]: String(connection), [STOP]: stop ? '1' : '' };
+  const passed = connection === undefined ? {} : { [CONNECTION]: String(connection), [STOP]: stop ? '1' : '' };
   // Priority stays across execve(2), and the next daemon goes before its own threads again.
   nativeIo().stayBehind();
-  const status = nativeIo().become(program, words, environmentWords({ ...process.env, ...passed }), connection);
+  const status = nativeIo().become(program, words, environmentWords({ ...process.env, ...passed }), connection ?? -1);
   // Also where this process cannot end, for a thread that hangs: who uses the mount must not wait for that.
-  closeSync(connection);
+  if (connection !== undefined) closeSync(connection);
   return new OperatingError(errnoName(-status), 'this process cannot become the next daemon, and the mount ends', { path: program });
-}
-
-async function statePath(folders: Folders, poolId: string): Promise<string> {
-  return join(await journalFolder(folders), `mount-${poolId}`);
-}
-
-async function writtenPath(folders: Folders, poolId: string): Promise<string> {
-  return join(await journalFolder(folders), `written-${poolId}`);
 }
 
 /**
  * The memory in which a mount keeps what its next daemon must know. The caller owns the pool.
  * @param inherited as the last daemon left it; otherwise it is new
+ * @param recovered a pool without a majority records the point that it shows, because returning voters may hold later changes
  * @throws OperatingError ENOSPC, EPERM and others: there is none
  */
-export async function openMountState(folders: Folders, poolId: string, inherited: boolean): Promise<MountState> {
-  const path = await statePath(folders, poolId);
-  if (!inherited) await removeMountState(folders, poolId);
+export async function openMountState(
+  folders: Folders,
+  pool: PoolIdentity,
+  inherited: boolean,
+  recovered?: RecoveredState,
+): Promise<MountState> {
+  const path = await adoptSharedPath(folders, pool, 'mount');
+  if (!inherited) await removeMountState(folders, pool);
+  const view = await sharedPath(folders, pool, 'view');
+  if (recovered?.writable === false) await writeFile(view, viewText(recovered.point), { mode: 0o600 });
+  else await rm(view, { force: true });
   const map = (file: string, bytes: number, bytesMin = bytes): ArrayBuffer => {
     const memory = nativeIo().mapShared(file, bytes);
     if (typeof memory !== 'number') return memory;
@@ -89,28 +106,34 @@ export async function openMountState(folders: Folders, poolId: string, inherited
     throw new OperatingError(errnoName(-memory), 'the state of the mount cannot be mapped into memory', { path: file });
   };
   // First what takes its room in any case.
-  const written = map(await writtenPath(folders, poolId), WRITTEN_BYTES);
+  const written = map(await adoptSharedPath(folders, pool, 'written'), WRITTEN_BYTES);
   return new MountState(map(path, MOUNT_STATE_BYTES, MOUNT_STATE_BYTES_MIN), !inherited, written);
 }
 
 /** The mount is gone. */
-export async function removeMountState(folders: Folders, poolId: string): Promise<void> {
-  for (const path of [statePath, writtenPath, ghostsPath]) await rm(await path(folders, poolId), { force: true });
+export async function removeMountState(folders: Folders, pool: PoolIdentity): Promise<void> {
+  for (const kind of ['mount', 'written', 'ghosts', 'view'] as const) await rm(await adoptSharedPath(folders, pool, kind), { force: true });
 }
 
-async function ghostsPath(folders: Folders, poolId: string): Promise<string> {
-  return join(await journalFolder(folders), `ghosts-${poolId}`);
+function viewText({ position, chain }: LogPoint): string {
+  return `${position} ${Buffer.from(chain).toString('hex')}`;
+}
+
+/** Did the last daemon show another point of the history than this one, because it had no majority? */
+export async function viewChanged(folders: Folders, pool: PoolIdentity, { point }: RecoveredState): Promise<boolean> {
+  const shown = await readFile(await sharedPath(folders, pool, 'view'), 'latin1').catch(ignoreFailure);
+  return shown !== undefined && shown !== viewText(point);
 }
 
 /** Writes down what somebody holds on to that is gone (`PoolNamespace.ghosts`): an inode's number and its row, in base64, a line. After a crash nobody knows of them: ESTALE. */
-export async function keepGhosts(folders: Folders, poolId: string, ghosts: readonly InodeRow[]): Promise<void> {
+export async function keepGhosts(folders: Folders, pool: PoolIdentity, ghosts: readonly InodeRow[]): Promise<void> {
   const lines = ghosts.slice(0, GHOSTS_MAX).map((row) => `${row.ino} ${encodeInode(row).toString('base64')}\n`);
-  await writeFile(await ghostsPath(folders, poolId), lines.join(''), { mode: 0o600 }).catch(ignoreFailure);
+  await writeFile(await sharedPath(folders, pool, 'ghosts'), lines.join(''), { mode: 0o600 }).catch(ignoreFailure);
 }
 
 /** What the last daemon wrote down, once. */
-export async function takeGhosts(folders: Folders, poolId: string): Promise<InodeRow[]> {
-  const path = await ghostsPath(folders, poolId);
+export async function takeGhosts(folders: Folders, pool: PoolIdentity): Promise<InodeRow[]> {
+  const path = await adoptSharedPath(folders, pool, 'ghosts');
   const lines = (await readFile(path, 'latin1').catch(orElse(''))).split('\n').slice(0, -1);
   await rm(path, { force: true });
   return lines.map((line) => {

@@ -5,7 +5,6 @@
  * `openSharedJournal` is the real one; `memoryJournal` is over plain memory, which a test keeps across a simulated death of the daemon.
  */
 import { Buffer } from 'node:buffer';
-import { join } from 'node:path';
 import { assert, must } from '../base/assert.js';
 import { checksum, sameBytes } from '../base/checksums.js';
 import { errnoName, OperatingError } from '../base/errors.js';
@@ -175,18 +174,18 @@ function encodeIdentity(identity: JournalIdentity, ringBytes: number): Buffer {
 }
 
 export interface SharedJournalOptions extends JournalIdentity {
-  /** A directory on tmpfs that is ours. */
-  readonly directory: string;
+  /** A file in a directory on tmpfs that only this user can enter. */
+  readonly path: string;
   /** Of the ring; a power of two. */
   readonly bytes: number;
 }
 
 /**
- * The journal of a pool in shared memory, as `DIRECTORY/journal-POOL`.
+ * Opens the journal of a pool in shared memory.
  * @throws OperatingError when it cannot be mapped (EPERM: it belongs to another user).
  */
 export function openSharedJournal(options: SharedJournalOptions): Journal {
-  const path = join(options.directory, `journal-${options.poolId}`);
+  const { path } = options;
   const native = nativeIo();
   const memory = native.mapShared(path, HEADER_BYTES + options.bytes);
   if (typeof memory === 'number')

@@ -39,7 +39,7 @@ export interface LeadershipRecorder {
 
 export interface QuorumOptions {
   /** Left out by tests of the log alone. */
-  readonly lineage?: LeadershipRecorder;
+  readonly lineage?: LeadershipRecorder | undefined;
   readonly poolId: string;
   readonly clock: Clock;
   readonly voters: readonly Voter[];
@@ -130,6 +130,8 @@ export interface QuorumLog {
   /** A disk left (undefined) or came back. If it votes or learns, a returned one is brought up in the background. */
   setVoterDisk(number: number, disk: Disk | undefined): void;
   voters(): VoterStatus[];
+  /** Only a log that was opened read-only has it: has anything changed so that opening the pool again may give a writable log? */
+  worthReopening?(): Promise<boolean>;
   /**
    * Makes a disk follow without counting: gives it a promise, a replica and a log as far as it lacks them. Resolves when it follows. Does nothing
    * more for one that follows already.
@@ -150,6 +152,8 @@ export interface QuorumLog {
 
 export interface OpenedLog {
   readonly log: QuorumLog;
+  /** The end of the history that was recovered, before the first entry of this epoch. */
+  readonly recovered: LogPoint;
   /** Entries behind the last barrier that were cut because their data was not there. */
   readonly cutEntries: number;
   /** Entries taken over from the journal. */

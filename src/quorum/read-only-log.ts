@@ -1,12 +1,18 @@
 /**
- * The quorum log without a majority: the working replica shows the most advanced survivor, appends are refused. Nothing is written on any
- * disk. It stays read-only until the pool is opened anew (all floors above would need a new epoch).
+ * The quorum log without a majority: the working replica shows the most advanced survivor, and appends are refused. It stays read-only, because
+ * every layer above would need a new epoch. `worthReopening` tells the daemon when to open the pool again.
  */
+import type { Clock } from '../base/clock.js';
 import { OperatingError } from '../base/errors.js';
 import type { Disk } from '../disk/disk.js';
+import { majorityOf } from './acknowledgements.js';
 import { originPoint } from './point.js';
-import type { QuorumLog, VoterStatus } from './quorum-log.js';
+import type { QuorumLog, QuorumOptions, VoterStatus } from './quorum-log.js';
+import { takesMore } from './room-trial.js';
 import type { LogPoint } from './state-machine.js';
+
+/** Voters that failed for a reason that no trial shows are tried again after this long. Each try uses up epochs, so tries are rare. */
+const BLIND_RETRY_MS = 10 * 60_000;
 
 export interface ReadOnlyState {
   readonly reason: string;
@@ -15,6 +21,8 @@ export interface ReadOnlyState {
   readonly head: LogPoint | undefined;
   readonly durablePosition: number;
   readonly voters: readonly VoterStatus[];
+  /** The voters did not fail, so only a disk that returns can change anything. */
+  readonly waitsForDisks: boolean;
 }
 
 export class ReadOnlyLog implements QuorumLog {
@@ -25,8 +33,19 @@ export class ReadOnlyLog implements QuorumLog {
   readonly durablePosition: number;
   readonly refusalCode = 'EROFS';
   #voters: VoterStatus[];
+  readonly #clock: Clock;
+  readonly #disks: Map<number, Disk | undefined>;
+  readonly #waitsForDisks: boolean;
+  readonly #openedMs: number;
+  #diskReturned = false;
+  /** The voters were present at one time, and too few of them took a trial write. */
+  #trialFailed = false;
 
-  constructor(state: ReadOnlyState) {
+  constructor(state: ReadOnlyState, { clock, voters }: Pick<QuorumOptions, 'clock' | 'voters'>) {
+    this.#clock = clock;
+    this.#disks = new Map(voters.map(({ number, disk }) => [number, disk]));
+    this.#waitsForDisks = state.waitsForDisks;
+    this.#openedMs = clock.monotonicMs();
     this.readOnlyReason = state.reason;
     this.epoch = state.epoch;
     this.head = state.head ?? originPoint;
@@ -47,13 +66,24 @@ export class ReadOnlyLog implements QuorumLog {
   }
 
   setVoterDisk(number: number, disk: Disk | undefined): void {
+    this.#disks.set(number, disk);
+    this.#diskReturned ||= disk !== undefined;
     const state = disk === undefined ? 'absent' : 'behind';
-    const reason = disk === undefined ? 'its disk is not there' : 'its disk is back: unmount the pool and mount it again';
+    const reason = disk === undefined ? 'its disk is not there' : 'its disk is back, and it waits for a majority';
     this.#voters = this.#voters.map((voter) => (voter.number === number ? { ...voter, state, reason } : voter));
   }
 
   voters(): VoterStatus[] {
     return [...this.#voters];
+  }
+
+  async worthReopening(): Promise<boolean> {
+    const majority = majorityOf(this.#voters.length);
+    const disks = this.#voters.flatMap(({ number, state }) => (state === 'broken' ? [] : (this.#disks.get(number) ?? [])));
+    if (disks.length < majority || (this.#waitsForDisks && !this.#diskReturned)) return false;
+    const writable = (await Promise.all(disks.map(takesMore))).filter(Boolean).length >= majority;
+    this.#trialFailed ||= !writable;
+    return writable && (this.#diskReturned || this.#trialFailed || this.#clock.monotonicMs() - this.#openedMs > BLIND_RETRY_MS);
   }
 
   addLearner(): Promise<void> {

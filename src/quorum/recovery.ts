@@ -121,8 +121,9 @@ class Attempt {
         return undefined;
       }
       await this.recordLeadership(epoch, good);
+      const { head } = recovered.history;
       log = new LeadingLog(this.options, this.mutations, epoch, recovered.history, this.reasons);
-      if (await this.take(log, recovered.history, read, holders)) return { log, cutEntries, journalEntries };
+      if (await this.take(log, recovered.history, read, holders)) return { log, recovered: head, cutEntries, journalEntries };
     } catch (thrown) {
       crashOnBug(thrown);
       this.options.log('warn', `recovery failed and begins anew: ${asOperatingError(thrown).message}`);
@@ -198,8 +199,10 @@ class Attempt {
       const voters = this.statuses(read, holders);
       const reason = this.reason(voters);
       this.options.log('error', `the pool is read-only: ${reason}`);
-      const state = { reason, epoch: this.highest, head: recovered.history.head, durablePosition: recovered.covered, voters };
-      return { log: new ReadOnlyLog(state), cutEntries: recovered.cutEntries, journalEntries: recovered.journalEntries };
+      const { history, covered, cutEntries, journalEntries } = recovered;
+      const state = { reason, epoch: this.highest, head: history.head, durablePosition: covered, voters };
+      const log = new ReadOnlyLog({ ...state, waitsForDisks: this.#waitsFor !== undefined }, this.options);
+      return { log, recovered: history.head, cutEntries, journalEntries };
     } finally {
       await Promise.all([...holders.values()].map((holder) => holder.close()));
     }

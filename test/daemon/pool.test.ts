@@ -2,7 +2,7 @@
 import t from 'tap';
 import { readdir, rename, rm, writeFile as putFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { journalFolder } from '../../src/daemon/folders.js';
+import { sharedPath } from '../../src/daemon/shared-files.js';
 import { importPool } from '../../src/daemon/import-pool.js';
 import { pathsOf } from '../../src/daemon/inode-paths.js';
 import { readDefinition, writeDefinition } from '../../src/daemon/pool-definition.js';
@@ -31,7 +31,7 @@ t.test('what was written is there after closing and opening', async (t) => {
   await writeFile(pool, 'big', big);
   await writeFile(pool, 'small', Buffer.from('small'));
   const { epoch } = pool.log;
-  const journal = join(await journalFolder(rig.folders), `journal-${pool.diskSet.membership.poolId}`);
+  const journal = await sharedPath(rig.folders, { name: 'p', poolId: pool.diskSet.membership.poolId }, 'journal');
   t.ok(await exists(journal), 'commits land in the journal first');
   await rig.close(pool);
   t.notOk(await exists(journal), 'its memory is given back when all is durable');
@@ -205,7 +205,7 @@ t.test('opened as often as can be: it warns, then it can be read', async (t) => 
   t.ok((await readFile(pool, 'big')).equals(big));
   await rig.close(pool);
   // One that is read-only against its will keeps its journal.
-  await rm(join(await journalFolder(rig.folders), `journal-${poolId}`));
+  await rm(await sharedPath(rig.folders, { name: 'p', poolId }, 'journal'));
 });
 
 t.test('no disk is there', async (t) => {

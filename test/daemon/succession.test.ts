@@ -31,12 +31,12 @@ t.test('it begins with the priority that the last daemon began with', async (t) 
 t.test('it goes on with the state of a mount that an earlier version made, which has fewer places', async (t) => {
   const folders = ownFolders();
   const poolId = randomUUID();
-  t.teardown(() => removeMountState(folders, poolId));
+  t.teardown(() => removeMountState(folders, { name: 'p', poolId }));
   const memory = nativeIo().mapShared(join(await journalFolder(folders), `mount-${poolId}`), MOUNT_STATE_BYTES_MIN);
   if (typeof memory === 'number') throw new Error(`errno ${-memory}`);
   new MountState(memory).opened(7, 8, 0, false, 2);
-  t.same([...(await openMountState(folders, poolId, true)).entries()], [[7, 8]]);
-  t.same([...(await openMountState(folders, poolId, false)).entries()], [], 'the next mount begins anew');
+  t.same([...(await openMountState(folders, { name: 'p', poolId }, true)).entries()], [[7, 8]]);
+  t.same([...(await openMountState(folders, { name: 'p', poolId }, false)).entries()], [], 'the next mount begins anew');
 });
 
 /** Prints how large the mount's state is, and what was written, where shared memory has room for the smaller state only. */
@@ -44,9 +44,9 @@ const LITTLE_ROOM = `
   import { readdirSync, statSync } from 'node:fs';
   import { journalFolder, ownFolders } from ${source('daemon/folders.js')};
   import { openMountState } from ${source('daemon/succession.js')};
-  await openMountState(ownFolders(), 'p', false);
+  await openMountState(ownFolders(), { name: 'p', poolId: 'p' }, false);
   const folder = await journalFolder(ownFolders());
-  console.log(readdirSync(folder).sort().map((name) => name + ' ' + statSync(folder + '/' + name).size).join());`;
+  console.log(readdirSync(folder).sort().map((name) => name.replace(/-.*-/, '-') + ' ' + statSync(folder + '/' + name).size).join());`;
 
 t.test('it has fewer places where there is little shared memory', { skip: process.geteuid?.() !== 0 && 'needs root' }, async (t) => {
   const bytes = MOUNT_STATE_BYTES + WRITTEN_BYTES - 100_000;

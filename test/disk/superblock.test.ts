@@ -7,7 +7,7 @@ import { newUuid, type Uuid } from '../../src/base/ids.js';
 import { packageRoot } from '../../src/base/package-root.js';
 import { isNewer, type Membership } from '../../src/disk/membership.js';
 import { SimulatedMachine } from '../../src/disk/simulated-machine.js';
-import { checkUnused, createSuperblock, readSuperblock, updateSuperblock } from '../../src/disk/superblock-file.js';
+import { addFeatures, checkUnused, createSuperblock, readSuperblock, updateSuperblock } from '../../src/disk/superblock-file.js';
 import { SLOT_BYTES, SUPERBLOCK_FILE, decodeSlot, encodeSlot, slotLength, type Superblock } from '../../src/disk/superblock.js';
 import { failure } from './failure.js';
 
@@ -70,6 +70,27 @@ void t.test('golden bytes', async (t) => {
   const slot = decodeSlot(Buffer.from(golden.replaceAll('\n', ''), 'hex'));
   t.match(slot, { state: 'good', sequence: 7 });
   t.same(slot.state === 'good' && slot.superblock, example(), 'what was written is read');
+});
+
+void t.test('required features make it version 3, which format version 1 refuses', async (t) => {
+  const path = join(packageRoot, 'test', 'golden', 'superblock-v3.hex');
+  const superblock = { ...example(), features: ['lineage', 'shard-digests'] };
+  const bytes = encodeSlot(superblock, 7);
+  const hex = (bytes.toString('hex').match(/.{1,64}/g) ?? []).join('\n') + '\n';
+  if (process.env.OSTRAKA_WRITE_GOLDEN === '1') writeFileSync(path, hex);
+  t.equal(hex, readFileSync(path, 'latin1'));
+  t.equal(bytes.readUInt32LE(8), 3);
+  t.same(decodeSlot(bytes), { state: 'good', sequence: 7, superblock });
+});
+
+void t.test('features are kept through a change of members, and an unknown one is refused by name', async (t) => {
+  const disk = disks().open('/d');
+  await createSuperblock(disk, example());
+  const next = { ...example().membership, version: 4 };
+  await Promise.all([addFeatures(disk, ['lineage']), updateSuperblock(disk, next)]);
+  t.match(await readSuperblock(disk), { features: ['lineage'], membership: { version: 4 } });
+  await addFeatures(disk, ['time-travel']);
+  t.match(await failure(readSuperblock(disk)), { code: 'ENOTSUP', message: /does not have: "time-travel"$/ });
 });
 
 void t.test('a full pool fits', async (t) => {
@@ -206,12 +227,12 @@ void t.test('a superblock of a newer version is an error of its own', async (t) 
   const machine = disks();
   await createSuperblock(machine.open('/d', false), example());
   const newer = encodeSlot(example(), 9);
-  newer.writeUInt32LE(3, 8);
+  newer.writeUInt32LE(4, 8);
   checksum(newer.subarray(0, 24), newer.subarray(64)).copy(newer, 24);
   await scribble(machine, SLOT_BYTES, newer);
   const error = await failure(readSuperblock(machine.open('/d', false)));
   t.equal(error.code, 'ENOTSUP');
-  t.match(error.message, 'version 3');
+  t.match(error.message, 'version 4');
 });
 
 void t.test('directories that cannot become disks', async (t) => {

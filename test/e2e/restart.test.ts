@@ -234,9 +234,10 @@ t.test('what the last daemon left says nothing to the next one', { skip }, async
   const manager = await service(t, pool);
   await writeFile(pool.at('f'), 'content');
   const file = await open(pool.at('f'));
-  const { poolId } = JSON.parse(await readFile(join(pool.root, 'config', `${pool.name}.json`), 'utf8')) as { poolId: string };
+  const folders = foldersOf(pool.env, 0);
+  const state = await sharedPath(folders, await readDefinition(folders, pool.name), 'mount');
   // As of a version to come.
-  await writeFile(`/dev/shm/ostraka-0/mount-${poolId}`, Buffer.from(Float64Array.of(2).buffer), { flag: 'r+' });
+  await writeFile(state, Buffer.from(Float64Array.of(2).buffer), { flag: 'r+' });
   const pid = await pool.pid();
   await pool.killPid(pid);
   await until('it is mounted anew', async () => (await pool.pid()) !== pid && (await readFile(pool.at('f'), 'utf8')) === 'content');

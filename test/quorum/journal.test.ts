@@ -106,7 +106,7 @@ void t.test('damage anywhere leaves a prefix', (t) => {
 void t.test('shared memory outlives the mapping', (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'journal-'));
   t.teardown(() => rmSync(directory, { recursive: true, force: true }));
-  const options = { ...identity, directory, bytes: 2 ** 16 };
+  const options = { ...identity, path: join(directory, 'journal'), bytes: 2 ** 16 };
   const first = openSharedJournal(options);
   first.reset();
   const writer = new Writer();

@@ -1,5 +1,7 @@
 /** What a test has on the machine goes, also when the test is killed in the midst of it. */
 import t from 'tap';
+import { readDefinition } from '../../src/daemon/pool-definition.js';
+import { sharedPath } from '../../src/daemon/shared-files.js';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
@@ -30,8 +32,8 @@ for (const signal of ['SIGTERM', 'SIGKILL'] as const)
       (await readFile('/proc/self/mountinfo', 'utf8')).split('\n').filter((mount) => mount.includes(root));
     t.equal((await mounts()).length, 4, 'three disks, and the pool');
     t.ok((await pidsOf([root])).length >= 2, 'its daemon, and a program');
-    const journals = await readFile(`${root}/config/t${child.pid ?? 0}.json`, 'utf8');
-    const journal = `/dev/shm/ostraka-${process.geteuid?.() ?? 0}/journal-${(JSON.parse(journals) as { poolId: string }).poolId}`;
+    const folders = { config: `${root}/config`, state: `${root}/state`, run: `${root}/run` };
+    const journal = await sharedPath(folders, await readDefinition(folders, `t${child.pid ?? 0}`), 'journal');
     t.ok(await exists(journal));
     child.kill(signal);
     await once(child, 'exit');

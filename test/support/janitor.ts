@@ -90,10 +90,11 @@ async function loopsOf(folders: readonly string[]): Promise<string[]> {
 export async function forgetJournals(config: string): Promise<void> {
   for (const name of await readdir(config).catch(() => [])) {
     if (!name.endsWith('.json')) continue;
-    const { poolId } = JSON.parse(await readFile(join(config, name), 'utf8')) as { poolId?: string };
+    const poolId = /"poolId": *"(\w+)"/.exec(await readFile(join(config, name), 'utf8'))?.[1];
     if (poolId === undefined) continue;
-    for (const kind of ['journal', 'mount', 'written', 'ghosts'])
-      await rm(`/dev/shm/ostraka-${process.geteuid?.() ?? 0}/${kind}-${poolId}`, { force: true });
+    const folder = `/dev/shm/ostraka-${process.geteuid?.() ?? 0}`;
+    for (const file of await readdir(folder).catch(() => []))
+      if (file.endsWith(`-${poolId}`)) await rm(join(folder, file), { force: true });
   }
 }
 
