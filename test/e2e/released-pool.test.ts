@@ -87,7 +87,7 @@ t.test('a feature of a later release on one disk refuses the whole pool, by name
     ['recover', pool.name, '--yes'],
   ]) {
     const { code, stderr } = await pool.ostraka(command, { mayFail: true });
-    t.not(code, 0, command[0]);
+    t.not(code, 0, command.join(' '));
     t.match(stderr, '"time-travel"');
   }
   t.same(await Promise.all(pool.disks.map(fingerprint)), before);

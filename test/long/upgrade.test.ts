@@ -65,7 +65,7 @@ t.test('restart takes over a mount of the released version, which refuses the po
     ['import', '--name', 'again', '--disk', ...pool.disks],
   ]) {
     const { code, stderr } = await released(pool, command, true);
-    t.not(code, 0, command[0]);
+    t.not(code, 0, command.join(' '));
     t.match(stderr, 'format version 3');
   }
   t.same(await Promise.all(pool.disks.map(fingerprint)), before);
