@@ -3,11 +3,13 @@ import { writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import { systemClock } from '../base/clock.js';
+import { descriptorLimit, learnDescriptorLimit } from '../base/descriptors.js';
 import { OperatingError } from '../base/errors.js';
 import type { Folders } from '../daemon/folders.js';
 import { readDefinition, type PoolDefinition } from '../daemon/pool-definition.js';
 import { refuseMountedPool } from '../daemon/pool-status.js';
 import { giveUpUnknown, Recovery, type RecoveryPlan, type RecoveryReport, type RecoverySource } from '../daemon/recover-pool.js';
+import { checkDescriptorLimit } from '../storage/descriptor-budget.js';
 import type { Context } from './context.js';
 import { formatBytes, typedPaths, type Output } from './output.js';
 
@@ -89,6 +91,8 @@ function notYet(what: string): OperatingError {
 /** Plans, says so, and with `yes` does it. Also what `index import` does. */
 export async function recoverFrom({ folders, output }: Context, name: string, source: RecoverySource, yes: boolean): Promise<void> {
   const definition = await takePool(folders, name, source.kind === 'import' ? 'index import' : 'recover');
+  await learnDescriptorLimit();
+  checkDescriptorLimit(descriptorLimit(), definition.members.length);
   const recovery = new Recovery({ folders, definition, source, log: quiet, progress: noteNowAndThen(output) });
   const plan = await recovery.plan();
   printPlan(output, plan);

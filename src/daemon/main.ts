@@ -6,9 +6,11 @@
  */
 import { onBug } from '../base/bugs.js';
 import { systemClock } from '../base/clock.js';
+import { descriptorLimit, learnDescriptorLimit } from '../base/descriptors.js';
 import { asOperatingError } from '../base/errors.js';
 import { DAEMON_NICE_STEPS } from '../base/limits.js';
 import { nativeIo } from '../base/native-io.js';
+import { checkDescriptorLimit } from '../storage/descriptor-budget.js';
 import { errorMessage } from './control-protocol.js';
 import { Daemon } from './daemon.js';
 import { ownFolders, poolPaths } from './folders.js';
@@ -136,6 +138,8 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
   const manager = serviceManagerOf(process.env, process.pid);
   try {
     const definition = await readDefinition(folders, name);
+    await learnDescriptorLimit();
+    checkDescriptorLimit(descriptorLimit(), definition.members.length);
     const mountOptions = parseMountOptions([options]);
     let said = '';
     const progress = (text: string): void => {

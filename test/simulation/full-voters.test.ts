@@ -1,0 +1,48 @@
+/** The voters' disks are nearly full while other disks have room. The index may not grow, deletions commit, and a power cut loses nothing. */
+import t from 'tap';
+import { asOperatingError } from '../../src/base/errors.js';
+import { KiB, MiB } from '../../src/base/limits.js';
+import { caller, writeFile } from '../daemon/pool-rig.js';
+import { World } from './world.js';
+
+const LIMIT_MS = 10 * 60_000;
+
+for (const [full, refusal] of [
+  [1, undefined],
+  [2, 'ENOSPC'],
+] as const)
+  t.test(`${full} of 3 voters are nearly full`, async (t) => {
+    const world = new World({ disks: 6, code: { k: 2, m: 1 }, durability: 'interval' }, full);
+    const within = <T>(work: () => T | Promise<T>): Promise<T> => world.within((async () => work())(), LIMIT_MS, 'a call');
+    const codeOf = (work: () => unknown): Promise<string | undefined> =>
+      within(work).then(
+        () => undefined,
+        (error: unknown) => asOperatingError(error).code,
+      );
+    await world.create();
+    const pool = await world.start();
+    const { namespace } = pool;
+    const ino = await within(() => writeFile(pool, 'file', Buffer.alloc(200 * KiB, 'a')));
+    await within(() => writeFile(pool, 'other', Buffer.alloc(200 * KiB, 'b')));
+    await within(() => namespace.setxattr(ino, 'user.a', Buffer.alloc(KiB), 0));
+    const voters = world.membership.members.filter(({ voter }) => voter).map(({ number }) => world.medium(number));
+    t.equal(voters.length, 3);
+    const { capacityBytes } = voters[0] ?? { capacityBytes: 0 };
+
+    const fillers = voters.slice(0, full);
+    for (const medium of fillers) medium.capacityBytes = medium.usedBytes() + MiB / 4;
+    await world.time.pass(2000);
+    t.equal((await within(() => namespace.statfs())).blocksAvailable === 0, refusal !== undefined, 'df agrees');
+    t.equal(await codeOf(() => namespace.mkdir(1, 'new', 0o755, caller)), refusal);
+    t.equal(await codeOf(() => namespace.setxattr(ino, 'user.b', Buffer.alloc(KiB), 0)), refusal);
+    await within(() => namespace.removexattr(ino, 'user.a'));
+    await within(() => namespace.setattr(ino, { size: 0 }, caller));
+    await within(() => namespace.unlink(1, 'other'));
+    await within(() => namespace.syncAll());
+    for (const medium of fillers) medium.capacityBytes = capacityBytes;
+    t.equal(await codeOf(() => namespace.mkdir(1, 'later', 0o755, caller)), undefined, 'it grows again as soon as there is room');
+    world.crash(true);
+    const next = await world.start();
+    t.match(await within(() => next.namespace.lookup(1, 'file')), { size: 0 });
+    t.equal(await within(() => next.namespace.lookup(1, 'other')), undefined);
+  });
