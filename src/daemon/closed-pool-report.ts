@@ -1,6 +1,8 @@
 /** Builds the status of a pool that no daemon has open, from the superblocks and the file systems of its disks. */
+import { systemClock } from '../base/clock.js';
 import { OperatingError } from '../base/errors.js';
 import type { Member } from '../disk/membership.js';
+import { nativeOpener } from '../disk/open-disk-set.js';
 import { votersOf } from '../quorum/change-membership.js';
 import { parseCode } from './code.js';
 import type { Folders } from './folders.js';
@@ -9,6 +11,7 @@ import { fileSystemState } from './health/probe.js';
 import { deriveHealth, type DiskFacts } from './health/verdict.js';
 import { inspectDisks, newestMembership, type Inspected } from './inspect.js';
 import { following, type PoolDefinition } from './pool-definition.js';
+import { findForeignDisks } from './pool-disks.js';
 import { shownState, type DiskReport, type StatusReport, type VoterReport } from './status-report.js';
 
 type Inspections = Map<string, Inspected | OperatingError>;
@@ -72,10 +75,14 @@ export async function reportClosedPool(folders: Folders, known: PoolDefinition, 
   };
 }
 
-/** Inspects the members' directories that are not in `inspections` yet, and returns all disks of this pool found so far. */
+/** Inspects the members' directories that are not in `inspections` yet, and returns all disks of this pool's own history found so far. */
 async function inspectMembers({ members, poolId }: PoolDefinition, inspections: Inspections): Promise<Inspected[]> {
   const directories = members.map(({ directory }) => directory).filter((directory) => !inspections.has(directory));
   for (const [index, result] of (await inspectDisks(directories)).entries()) inspections.set(directories[index] ?? '', result);
+  const readable = [...inspections.values()].flatMap((result) => (result instanceof OperatingError ? [] : [result.directory]));
+  if (directories.length > 0)
+    for (const [directory, refusal] of await findForeignDisks(nativeOpener(systemClock), poolId, readable))
+      inspections.set(directory, refusal);
   return [...inspections.values()].filter(
     (result): result is Inspected => !(result instanceof OperatingError) && result.superblock.membership.poolId === poolId,
   );

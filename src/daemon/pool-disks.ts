@@ -1,5 +1,6 @@
 /** Finds and opens the disks of a pool that this machine knows. Disks from another history of the pool have no say in its membership, and stay closed. */
 import { OperatingError } from '../base/errors.js';
+import type { Uuid } from '../base/ids.js';
 import { MEMBERSHIP_TRIES_MAX } from '../base/limits.js';
 import type { DiskOpener } from '../disk/disk-opener.js';
 import type { DiskSet } from '../disk/disk-set.js';
@@ -17,6 +18,22 @@ export interface PoolDisks {
   readonly lineage: Lineage;
 }
 
+/** Returns the directories whose disks belong to another history of the pool, each with the reason. It only reads. */
+export async function findForeignDisks(
+  opener: DiskOpener,
+  poolId: Uuid,
+  directories: readonly string[],
+  lineage = new Lineage(),
+): Promise<Map<string, OperatingError>> {
+  await lineage.survey(opener, poolId, directories);
+  const foreign = new Map<string, OperatingError>();
+  for (const directory of directories) {
+    const refusal = lineage.refusal(directory);
+    if (refusal !== undefined) foreign.set(directory, refusal);
+  }
+  return foreign;
+}
+
 /**
  * Returns the newest membership on the disks of the pool's own history. Members are looked for where the definition has them: where a superblock
  * says that a disk was once, there may be the one that it was copied from.
@@ -24,8 +41,8 @@ export interface PoolDisks {
  */
 export async function findMembership(opener: DiskOpener, definition: PoolDefinition, lineage = new Lineage()): Promise<Membership> {
   const directories = definition.members.map(({ directory }) => directory);
-  await lineage.survey(opener, definition.poolId, directories);
-  const own = directories.filter((directory) => lineage.refusal(directory) === undefined);
+  const foreign = await findForeignDisks(opener, definition.poolId, directories, lineage);
+  const own = directories.filter((directory) => !foreign.has(directory));
   const { pools, failures } = await findPools(opener, own);
   // The other disks may not have been marked yet, and the pool would be misread through them.
   for (const { error } of failures) if (error.code === 'ENOTSUP') throw error;
