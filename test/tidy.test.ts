@@ -69,6 +69,7 @@ const bans: readonly Ban[] = [
     allowed: [
       'src/cli/',
       'src/index/log-entries.ts',
+      'src/index/replica-worker.ts',
       'src/index/sqlite-shortage.ts',
       'src/daemon/logger.ts',
       'src/daemon/service-manager.ts',

@@ -259,6 +259,10 @@ napi_value preallocateRange(const Arguments& args, Environment& environment) {
 
 napi_value punch(const Arguments& args, Environment& environment) { return onRange(args, environment, punchHole); }
 
+napi_value dropCache(const Arguments& args, Environment& environment) {
+  return onFile(args, environment, [](int fd) -> int64_t { return -posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED); });
+}
+
 napi_value prefetchRange(const Arguments& args, Environment& environment) { return onRange(args, environment, prefetch); }
 
 napi_value close(const Arguments& args, Environment& environment) {
@@ -428,6 +432,7 @@ void define(napi_env env, napi_value exports) {
       method<preallocateRange>("preallocate"),
       method<punch>("punch"),
       method<prefetchRange>("prefetch"),
+      method<dropCache>("dropCache"),
       method<close>("close"),
       method<store>("store"),
       method<fetch>("fetch"),
@@ -438,6 +443,7 @@ void define(napi_env env, napi_value exports) {
       method<verify>("verify"),
       method<mapSharedMemory>("mapShared"),
       method<unmapSharedMemory>("unmapShared"),
+      method<exitAtOnce>("exitAtOnce"),
       method<kernelTime>("kernelTime"),
       method<goBeforeOthers>("goBefore"),
       method<stayBehindOthers>("stayBehind"),

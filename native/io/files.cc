@@ -204,6 +204,8 @@ int64_t Disk::lock(const std::string& path, bool forReading) {
   if (opened < 0 && errno == EROFS && forReading) opened = openRetrying(place.parent(), place.name(), O_RDONLY | O_NOFOLLOW | O_NONBLOCK);
   Descriptor fd(opened);
   if (fd.get() < 0) return -errno;
+  // On a frozen file system the thread must hang here, before it has the lock: a hanging write would keep the lock even after the process has exited.
+  futimens(fd.get(), nullptr);
   if (flock(fd.get(), LOCK_EX | LOCK_NB) != 0) {
     if (errno != EWOULDBLOCK) return -errno;
     char text[32] = {};

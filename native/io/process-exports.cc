@@ -130,6 +130,8 @@ napi_value stayBehindOthers(const Arguments& args, Environment&) {
   return undefined(args.env);
 }
 
+napi_value exitAtOnce(const Arguments& args, Environment&) { _exit(static_cast<int>(args.integer(0, 0, 255))); }
+
 napi_value kernelTime(const Arguments& args, Environment&) {
   timespec now{};
   clock_gettime(CLOCK_REALTIME_COARSE, &now);

@@ -18,6 +18,7 @@ napi_value alignPages(const Arguments& args, Environment&);
 napi_value inGroupOf(const Arguments& args, Environment&);
 napi_value goBeforeOthers(const Arguments& args, Environment&);
 napi_value stayBehindOthers(const Arguments& args, Environment&);
+napi_value exitAtOnce(const Arguments& args, Environment&);
 napi_value kernelTime(const Arguments& args, Environment&);
 napi_value isTmpfsDirectory(const Arguments& args, Environment&);
 napi_value becomeIoFlusher(const Arguments& args, Environment&);

@@ -150,6 +150,22 @@ std::string_view blobOf(sqlite3_value* value) {
   return {bytes, static_cast<size_t>(sqlite3_value_bytes(value))};
 }
 
+void stagedThrough(sqlite3_context* context, sqlite3_value** arguments) {
+  const std::optional<Batch>& batch = stagedBatch();
+  if (!batch) throw Failure{SQLITE_MISUSE, "no rows are staged"};
+  const std::string_view key = blobOf(arguments[0]);
+  size_t low = 0;
+  for (size_t high = batch->size(); low < high;) {
+    const size_t middle = low + (high - low) / 2;
+    if ((*batch)[middle].key <= key) {
+      low = middle + 1;
+    } else {
+      high = middle;
+    }
+  }
+  sqlite3_result_int64(context, static_cast<int64_t>(low));
+}
+
 // Of a row given as key, position, checksum and value.
 uint32_t verifiedChecksum(sqlite3_value** row) {
   if (sqlite3_value_type(row[1]) != SQLITE_INTEGER || sqlite3_value_type(row[2]) != SQLITE_INTEGER) impossible();
@@ -243,6 +259,7 @@ extern "C" __attribute__((visibility("default"))) int sqlite3_extension_init(sql
   std::call_once(once, [api] { sqlite3_api = api; });
   constexpr int flags = SQLITE_UTF8 | SQLITE_DIRECTONLY;
   for (const int status : {sqlite3_create_function(db, "write_rows", 2, flags, nullptr, guarded<writeRows>, nullptr, nullptr),
+                           sqlite3_create_function(db, "staged_through", 1, flags, nullptr, guarded<stagedThrough>, nullptr, nullptr),
                            sqlite3_create_function(db, "verified_value", 4, flags, nullptr, guarded<verifiedValue>, nullptr, nullptr),
                            sqlite3_create_function(db, "verified_rows", 4, flags, nullptr, nullptr, guarded<tallyRow>, endTally),
                            sqlite3_create_function(db, "packed_rows", 2, flags, nullptr, nullptr, guarded<packRow>, endPacking)})

@@ -3,6 +3,7 @@
 //
 //   write_rows(from, to)                            writes these rows of the staged batch to `kv`; returns "ROWS SUM": by how much their number and the sum of their
 //                                                   checksums grew
+//   staged_through(key)                             how many rows of the staged batch have this key or a lower one
 //   verified_value(key, position, checksum, value)  the value; SQLITE_CORRUPT where it does not match (I6)
 //   verified_rows(key, position, checksum, value)   an aggregate: "ROWS SUM", the sum modulo 2^48; SQLITE_CORRUPT where a row does not match, or keys do not ascend
 //   packed_rows(key, value)                         an aggregate: keys and values as they come, each behind its length (u32, little endian); NULL of no rows

@@ -193,8 +193,8 @@ export const WORKING_CHECKPOINT_COMMITS = 8;
 export const WORKING_VIEW_WAL_BYTES_MAX = 1024 * MiB;
 /** Page cache of the durable replica that is being written; one at a time. What does not fit is written before the end of a batch, with a sync more. */
 export const REPLICA_CACHE_BYTES = 4 * MiB;
-/** A replica up to this size is verified row by row when it is opened (half a second); a larger one when it is copied from. */
-export const REPLICA_CHECK_BYTES_MAX = 64 * MiB;
+/** A replica up to this size is verified when it is opened (10 ms); a larger one in the background after the start, and when it is copied. */
+export const REPLICA_CHECK_BYTES_MAX = 1 * MiB;
 /** A replica with pages of another size, or that cannot shrink, as earlier versions made them, is written anew when it is opened, up to this size. */
 export const REPLICA_REWRITE_BYTES_MAX = 64 * MiB;
 /** Calls waiting for one replica; the log waits for each, so more is a bug. */

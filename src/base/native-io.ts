@@ -103,6 +103,8 @@ export interface NativeIo {
   nextData(file: FileHandle, offset: number): Promise<number>;
   /** posix_fadvise(2) with POSIX_FADV_WILLNEED; resolves when the range's last byte is there. */
   prefetch(file: FileHandle, offset: number, bytes: number): Promise<Status>;
+  /** posix_fadvise(2) with POSIX_FADV_DONTNEED on the whole file. */
+  dropCache(file: FileHandle): Promise<Status>;
   /** 1: the file system cannot do that. */
   preallocate(file: FileHandle, offset: number, bytes: number, mayGrow: boolean): Promise<Status>;
   /** The same. */
@@ -206,6 +208,8 @@ export interface NativeIo {
   goBefore(steps: number): Status;
   /** Puts the calling thread, started by one that went before, back among the others. */
   stayBehind(): void;
+  /** _exit(2). Unlike `process.exit` it does not wait for worker threads, one of which may hang in a disk. */
+  exitAtOnce(code: number): never;
   /** CLOCK_REALTIME_COARSE: nanoseconds since 1970, by the tick with which the kernel dates files. */
   kernelTime(): bigint;
   /** Does the directory lie in memory (tmpfs, ramfs)? False where it cannot be asked. */

@@ -6,6 +6,7 @@ import type { ProblemCode } from '../daemon/status-report.js';
 import type { Context } from './context.js';
 import { exitCodes } from './exit-codes.js';
 import { printHealth, requestHealth } from './health.js';
+import { printMetadata } from './metadata-report.js';
 import { typedPaths, type Output } from './output.js';
 import { requestJob, resultOf, watchJob } from './watch-job.js';
 import { withPool } from './with-pool.js';
@@ -39,6 +40,8 @@ What is checked:
   use and about to be given back; that every record which the index points to
   is in its place on its disk. A pool in use is checked as it was at one
   moment, and goes on meanwhile.
+  Every replica, log and backup of the index, every superblock and every
+  lineage record is read from its disk and verified.
 
 What --repair does:
   It needs the pool unmounted, says each step before it does it, and checks
@@ -91,15 +94,20 @@ async function runCheck(context: Context, name: string, options: CheckArguments)
       const found = await all(client, 'found');
       const repaired = await all(client, 'repaired');
       const left = mends ? await all(client, 'left') : found;
+      const unverified = result.metadata?.unverified ?? 0;
       const summary = await requestHealth(client);
       if (options.json === true) output.json({ ...result, findings: found, repairs: repaired, findings_left: left, ...summary });
-      else if (result.total === 0 && summary.health === 'good')
-        output.line(output.colours.green(`Pool "${name}" is as it should be: ${scopeOf(result)}.`));
       else {
-        print(output, name, result, found, repaired, left, options);
-        printHealth(output, summary);
+        // Damaged metadata is printed with the other findings.
+        if (result.metadata !== undefined) printMetadata(output, result.metadata, ['unverified']);
+        if (result.total === 0 && unverified === 0 && summary.health === 'good')
+          output.line(output.colours.green(`Pool "${name}" is as it should be: ${scopeOf(result)}.`));
+        else {
+          print(output, name, result, found, repaired, left, options);
+          printHealth(output, summary);
+        }
       }
-      if (summary.problems.some(({ code }) => FAILS_CHECK.has(code))) return exitCodes.found.code;
+      if (unverified > 0 || summary.problems.some(({ code }) => FAILS_CHECK.has(code))) return exitCodes.found.code;
       if (result.total === 0) return exitCodes.ok.code;
       return result.left === 0 ? exitCodes.repaired.code : exitCodes.found.code;
     },

@@ -41,15 +41,22 @@ export async function unmountPool({ folders, output }: Context, definition: Pool
   // A stop is answered when it is done; how far it is, is asked beside it.
   const observer = await ControlClient.connect((await daemonPaths(folders, definition)).socket);
   const end = observer && showProgress(observer, output);
+  let stalled: readonly string[];
   try {
-    const { pid } = (await client.request({ verb: 'stop', lazy })) as { pid: number };
+    const answer = (await client.request({ verb: 'stop', lazy })) as { pid: number; stalled_disks?: string[] };
+    stalled = answer.stalled_disks ?? [];
     end?.();
     await client.ended();
-    await waitForExit(pid);
+    await waitForExit(answer.pid);
   } finally {
     end?.();
     client.close();
   }
+  for (const disk of stalled)
+    output.warning(
+      `disk ${disk} did not answer, and the pool was closed without it. Everything is durable on the other disks, and this one is brought up to date ` +
+        'at the next mount. Its file system may stay busy until it answers again.',
+    );
   output.line(`Pool "${definition.name}" is unmounted.`);
 }
 

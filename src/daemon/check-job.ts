@@ -8,10 +8,13 @@ import { check, repair, type CheckOptions, type CheckPhase, type CheckReport } f
 import type { Finding, FindingCode } from '../durability/check/finding.js';
 import { filesOfBlobs } from '../durability/check/files.js';
 import type { JobContext, JobKind, JobOptions } from '../durability/job.js';
+import type { MetadataAudit } from '../durability/metadata/metadata-audit.js';
+import type { MetadataReport } from '../durability/metadata/report.js';
 import type { DiskSet } from '../disk/disk-set.js';
 import type { IndexStore } from '../index/index-store.js';
 import type { Ledger } from '../namespace/ledger.js';
 import type { Storage } from '../storage/storage.js';
+import { checkMetadata, type CheckedMetadata } from './check-metadata.js';
 import { pathsByInode } from './inode-paths.js';
 import type { Log } from './logger.js';
 
@@ -19,7 +22,8 @@ import type { Log } from './logger.js';
 export type CheckDepth = 'none' | 'headers' | 'frames';
 
 /** A finding as the command shows it. */
-export interface FindingReport extends Finding {
+export interface FindingReport extends Omit<Finding, 'code'> {
+  readonly code: FindingCode | 'metadata';
   /** Below the mount point, one character a byte; several where a blob is in several files. */
   readonly paths: readonly string[];
 }
@@ -30,11 +34,13 @@ export interface CheckResult {
   readonly rows: number;
   readonly records: CheckReport['records'] | null;
   /** How much was found at first, by its code. */
-  readonly counts: Readonly<Partial<Record<FindingCode, number>>>;
+  readonly counts: Readonly<Partial<Record<FindingReport['code'], number>>>;
   readonly total: number;
   readonly repaired: number;
   /** What is left after a repair; without one, `total`. */
   readonly left: number;
+  /** Missing in the runs of version 0.1. */
+  readonly metadata?: MetadataReport;
 }
 
 /** found: by the check; steps: repairs that are about to be made, or were; repaired: done, in order; left: what the repair could not do. */
@@ -62,6 +68,7 @@ export interface CheckJobOptions {
   readonly storage: Storage;
   readonly ledger: Ledger;
   readonly diskSet: DiskSet;
+  readonly metadata: Pick<MetadataAudit, 'run'>;
   readonly clock: Clock;
   readonly log: Log;
   /** Puts a snapshot of the index on the disks: before repairs. */
@@ -144,24 +151,26 @@ export class CheckJob {
     };
     this.#lists.found = this.#lists.steps = this.#lists.repaired = this.#lists.left = [];
     this.#saidSteps = 0;
-    if (!mends) {
-      const report = await check(options);
-      this.#lists.found = await this.#withPaths(report.findings);
-      return result(report, 0, report.total);
-    }
-    const told = async (steps: readonly Finding[]): Promise<void> => {
+    const announce = async (steps: readonly FindingReport[]): Promise<void> => {
       for (const { code, message, repair: what } of steps) this.#options.log('warn', `repair: ${message}: ${what ?? ''}`, { code });
-      this.#lists.steps = [...this.#lists.steps, ...(await this.#withPaths(steps))];
+      this.#lists.steps = [...this.#lists.steps, ...steps];
       if (says) await this.#said();
     };
+    const metadata = await checkMetadata(this.#options.metadata, context, mends ? announce : undefined);
+    if (!mends) {
+      const report = await check(options);
+      this.#lists.found = [...metadata.found, ...(await this.#withPaths(report.findings))];
+      return result(report, metadata, 0, report.total);
+    }
+    const told = async (steps: readonly Finding[]): Promise<void> => announce(await this.#withPaths(steps));
     // What a repair does can be taken back by a recovery from it.
     progress.message = 'taking a snapshot of the index';
     await this.#options.snapshot();
     const { before, repaired, after } = await repair({ ...options, ledger, told });
-    this.#lists.found = await this.#withPaths(before.findings);
-    this.#lists.repaired = await this.#withPaths(repaired);
-    this.#lists.left = await this.#withPaths(after.findings);
-    return result(before, repaired.length, after.total);
+    this.#lists.found = [...metadata.found, ...(await this.#withPaths(before.findings))];
+    this.#lists.repaired = [...metadata.repaired, ...(await this.#withPaths(repaired))];
+    this.#lists.left = [...metadata.left, ...(await this.#withPaths(after.findings))];
+    return result(before, metadata, repaired.length, after.total);
   }
 
   /** Resolves when the command has all steps, or does not come for them. */
@@ -190,6 +199,21 @@ export class CheckJob {
   }
 }
 
-function result({ position, rows, records, counts, total }: CheckReport, repaired: number, left: number): CheckResult {
-  return { position, rows, records: records ?? null, counts, total, repaired, left };
+function result(
+  { position, rows, records, counts, total }: CheckReport,
+  metadata: CheckedMetadata,
+  repaired: number,
+  left: number,
+): CheckResult {
+  const found = metadata.found.length;
+  return {
+    position,
+    rows,
+    records: records ?? null,
+    counts: found === 0 ? counts : { ...counts, metadata: found },
+    total: total + found,
+    repaired: repaired + metadata.repaired.length,
+    left: left + metadata.left.length,
+    metadata: metadata.report,
+  };
 }

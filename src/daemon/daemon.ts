@@ -39,6 +39,7 @@ import { changeDefinition, followMembership, type PoolDefinition } from './pool-
 import { reportPool, reportStop } from './pool-report.js';
 import { openWhenFree } from './pool-status.js';
 import { stayReachable } from './reachable.js';
+import { watchStalls } from './stalled-disks.js';
 import type { StatusReport } from './status-report.js';
 import {
   keepGhosts,
@@ -453,10 +454,12 @@ export class Daemon {
       case 'restart':
         await this.handOver(request.command);
         return { pid: process.pid };
-      case 'stop':
+      case 'stop': {
         this.#needMount();
+        const stalled = watchStalls(pool.diskSet);
         await this.stop(request.lazy);
-        return { pid: process.pid };
+        return { pid: process.pid, stalled_disks: stalled() };
+      }
       default:
         return handlePoolRequest(pool, this.#mount?.mountpoint, request);
     }

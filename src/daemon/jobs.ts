@@ -247,9 +247,9 @@ export class JobRunner {
       cursor: run.cursor,
       checkpoint: () => this.#pass(run),
       wanted: () => run.ending !== undefined || run.pausing || this.#isWantedBefore(run),
-      save: async (cursor) => {
+      save: async (cursor, { now } = { now: false }) => {
         run.cursor = cursor;
-        if (clock.monotonicMs() - run.savedMs >= JOB_SAVE_INTERVAL_MS) await this.#save(run);
+        if (now || clock.monotonicMs() - run.savedMs >= JOB_SAVE_INTERVAL_MS) await this.#save(run);
       },
     };
     let ended: Pick<JobRun, 'outcome' | 'message' | 'result'>;

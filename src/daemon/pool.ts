@@ -16,6 +16,7 @@ import type { DiskSet } from '../disk/disk-set.js';
 import type { Membership } from '../disk/membership.js';
 import { clearMark } from '../disk/unfinished.js';
 import { blobsThatNeed, namesDisk } from '../durability/disk-use.js';
+import { MetadataAudit } from '../durability/metadata/metadata-audit.js';
 import { isRestoring } from '../durability/recover/restore.js';
 import { recordEndangered } from '../durability/survey.js';
 import type { IndexStore } from '../index/index-store.js';
@@ -254,20 +255,12 @@ class Opening {
     const jobs = new JobRunner({ index, clock, log, readOnly: readOnly || damage !== undefined });
     const snapshots = new SnapshotJobs({ index, diskSet, clock, log, settings: inForce });
     const snapshot = (): Promise<unknown> => snapshots.take();
-    const check = new CheckJob({ index, storage, ledger: namespace.ledger, diskSet, clock, log, snapshot, quiet: readOnly });
+    const ground = { index, working, storage, diskSet, clock, log };
+    const metadata = new MetadataAudit({ ...ground, quorum, lineage: disks.lineage, backups: snapshots, usage: namespace.activity });
+    const check = new CheckJob({ ...ground, ledger: namespace.ledger, metadata, snapshot, quiet: readOnly });
     for (const kind of [check.kind, ...snapshots.kinds]) jobs.register(kind);
     if (!still) {
-      const services = new Services({
-        index,
-        working,
-        storage,
-        namespace,
-        diskSet,
-        jobs,
-        clock,
-        log,
-        strandedPossible: lastStop !== 'clean',
-      });
+      const services = new Services({ ...ground, namespace, jobs, metadata, strandedPossible: lastStop !== 'clean' });
       wires.services = services;
       this.#closing.push(() => services.stop());
       services.start();
@@ -283,6 +276,7 @@ class Opening {
     const { services } = wires;
     const contents = new DiskContents(index, diskSet, clock, log);
     this.#closing.push(() => contents.stop());
+    this.#closing.push(() => environment.replicas.hurry?.());
     const parts = { diskSet, log: quorum, index, storage, namespace, jobs, contents, services, members, check, settings, damage };
     wires.pool = new Pool(parts, this.#closing);
     return wires.pool;

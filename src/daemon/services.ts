@@ -12,6 +12,8 @@ import { Collector } from '../durability/collector.js';
 import { Drain } from '../durability/drain.js';
 import { Compactor } from '../durability/compaction.js';
 import { Heal } from '../durability/heal.js';
+import { FullScrub } from '../durability/metadata/full-scrub.js';
+import type { MetadataAudit } from '../durability/metadata/metadata-audit.js';
 import { freeStranded } from '../durability/orphans.js';
 import { Rebalance } from '../durability/rebalance.js';
 import { Scrub } from '../durability/scrub.js';
@@ -51,6 +53,7 @@ export interface ServicesOptions {
   readonly namespace: PoolNamespace;
   readonly diskSet: DiskSet;
   readonly jobs: JobRunner;
+  readonly metadata: MetadataAudit;
   readonly clock: Clock;
   readonly log: Log;
   /** The last session did not end cleanly. */
@@ -112,7 +115,7 @@ export class Services {
     this.#drain = new Drain(movers);
     jobs.register(this.#drain);
     jobs.register(new Rebalance(movers));
-    jobs.register(this.#newScrub());
+    jobs.register(new FullScrub(this.#newScrub(), options.metadata));
     diskSet.onChange((_, disk) => {
       // What was freed while a disk was out still lies on it.
       this.#strandedPossible = true;
@@ -155,6 +158,7 @@ export class Services {
     this.#collector.start();
     this.#options.namespace.space.reclaimer = () => this.#collector.reclaim();
     this.#compactor.start();
+    this.#options.metadata.start();
     this.#loop = this.#run();
   }
 
@@ -179,7 +183,7 @@ export class Services {
   async stop(): Promise<void> {
     this.#stopped = true;
     this.#wake();
-    await this.#options.jobs.stop();
+    await Promise.all([this.#options.jobs.stop(), this.#options.metadata.stop()]);
     await this.#compactor.stop();
     await this.#collector.stop();
     await this.#loop;

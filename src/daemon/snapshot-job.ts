@@ -10,7 +10,7 @@ import { SNAPSHOT_LOOK_MS } from '../base/limits.js';
 import type { Disk } from '../disk/disk.js';
 import { takesWrites, type DiskSet } from '../disk/disk-set.js';
 import { JobEnded, type JobContext, type JobKind, type JobOptions } from '../durability/job.js';
-import { expireSnapshots, listSnapshots, snapshotDate, snapshotName, SnapshotWriter } from '../durability/snapshots.js';
+import { expireSnapshots, listSnapshots, readSnapshot, snapshotDate, snapshotName, SnapshotWriter } from '../durability/snapshots.js';
 import type { ExportAbout } from '../index/export-format.js';
 import { exportRows } from '../index/export.js';
 import type { IndexStore, IndexView } from '../index/index-store.js';
@@ -143,6 +143,14 @@ export class SnapshotJobs {
     } finally {
       view.close();
     }
+  }
+
+  /** Replaces the copy of a backup on one disk by that of another disk. @throws OperatingError */
+  async copy(name: string, from: Disk, to: Disk): Promise<void> {
+    const onFailure = (_: Disk, error: OperatingError): void => {
+      this.#options.log('warn', `index backup ${name} could not be copied: ${error.message}`, { disk: to.directory });
+    };
+    await this.#writer.write({ disks: [to], copies: 1, name, pieces: readSnapshot(from, name), onFailure });
   }
 
   async #expire(keep: number): Promise<void> {

@@ -202,7 +202,9 @@ export class DiskWatch implements SetMember {
     this.#disk = undefined;
     this.#reserve?.end();
     if (disk) this.#closing = this.#limit(disk.close(), 'closing it').catch(ignoreFailure);
-    await this.#checking;
+    const checking = this.#checking ?? Promise.resolve();
+    // An attempt to bring back a disk that stalled probably hangs as well. If it ever succeeds, it closes the disk itself.
+    await (this.#reason?.code === 'ETIMEDOUT' ? this.#limit(checking, 'a retry', 2 * TRIAL_MS).catch(ignoreFailure) : checking);
     await this.#closing;
   }
 

@@ -36,6 +36,8 @@ export interface DiskFile {
   read(offset: number, bytes: number): Promise<Buffer>;
   /** Advice: the range will be read soon. Resolves when the disk is about done with reading it into the page cache; what came of that, whoever reads it finds out. */
   prefetch(offset: number, bytes: number): Promise<void>;
+  /** Advice: removes the file's clean pages from the page cache, so that the next read comes from the media. */
+  dropCache(): Promise<void>;
   /** fdatasync(2). Rejects with ENOENT where somebody has deleted the file: what is in it does not outlive its last handle. */
   sync(): Promise<void>;
   size(): Promise<number>;

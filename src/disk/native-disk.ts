@@ -294,6 +294,10 @@ export class NativeFile implements DiskFile {
     await this.#call('prefetch', undefined, (file) => this.#io.prefetch(file, offset, bytes));
   }
 
+  async dropCache(): Promise<void> {
+    await this.#call('drop the cache of', undefined, (file) => this.#io.dropCache(file));
+  }
+
   async sync(): Promise<void> {
     if (this.#poisoned) throw this.poisonedError('sync');
     try {

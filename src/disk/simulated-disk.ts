@@ -329,6 +329,8 @@ class SimulatedDiskFile implements DiskFile {
   /** There is no cache. */
   async prefetch(): Promise<void> {}
 
+  async dropCache(): Promise<void> {}
+
   async sync(): Promise<void> {
     try {
       await this.#submit(

@@ -5,9 +5,10 @@
  * Missing is not new: a directory without the file is an absent disk (ENOENT here), never one to initialise.
  */
 import { assert } from '../base/assert.js';
-import { OperatingError } from '../base/errors.js';
+import { allSettled, ignoreFailure, OperatingError } from '../base/errors.js';
 import type { Disk, DiskFile } from './disk.js';
 import { checkFeatures } from './features.js';
+import { damageOf, withFile, type Inspection } from './media.js';
 import { isNewer, type Membership } from './membership.js';
 import { RESERVE_FILE } from './reserve-file.js';
 import { SLOT_BYTES, SLOT_HEADER_BYTES, SUPERBLOCK_FILE, SUPERBLOCK_VERSION, decodeSlot, encodeSlot, slotLength } from './superblock.js';
@@ -168,18 +169,54 @@ export async function addFeatures(directory: SuperblockDirectory, features: read
   }));
 }
 
+/**
+ * Verifies both slots on the media. The caller holds the disk's lock. The repair writes what the disk says by then, or else the last intact superblock that was
+ * seen here, which may have come from the cache.
+ * @throws OperatingError when the disk cannot be reached
+ */
+export async function inspectSuperblock(directory: SuperblockDirectory): Promise<Inspection> {
+  let intact = await readFound(directory).catch(ignoreFailure);
+  const faults: string[] = [];
+  await withFile(directory, SUPERBLOCK_FILE, async (file) => {
+    await file.dropCache();
+    const sequences = new Set<number>();
+    for (const [index, offset] of SLOT_OFFSETS.entries()) {
+      const slot = await readSlot(file, offset).catch((error: unknown): Slot => ({ state: 'damaged', why: damageOf(error) }));
+      if (slot.state !== 'good') faults.push(`slot ${index + 1}: ${slot.state === 'damaged' ? slot.why : `it is ${slot.state}`}`);
+      else {
+        sequences.add(slot.sequence);
+        if (slot.sequence > (intact?.sequence ?? 0)) intact = slot;
+      }
+    }
+    if (sequences.size > 1) faults.push('its slots differ');
+  });
+  const rewrite = (): Promise<void> => changeSuperblock(directory, (superblock) => superblock, intact);
+  return { damage: faults.length === 0 ? undefined : faults.join('; '), rewrite };
+}
+
 /** The last change of each open directory's superblock. Changes wait for each other, because they share the temporary file. */
 const lastChanges = new WeakMap<SuperblockDirectory, Promise<unknown>>();
 
-/** @param change returns the next superblock, or undefined to leave the file as it is */
-async function changeSuperblock(directory: SuperblockDirectory, change: (current: Superblock) => Superblock | undefined): Promise<void> {
+/**
+ * @param change returns the next superblock, or undefined to leave the file as it is
+ * @param fallback counts if the file is damaged
+ */
+async function changeSuperblock(
+  directory: SuperblockDirectory,
+  change: (current: Superblock) => Superblock | undefined,
+  fallback?: Found,
+): Promise<void> {
   const before = lastChanges.get(directory);
   const changed = (async (): Promise<void> => {
     await before;
-    const { superblock, sequence } = await readFound(directory);
+    const { superblock, sequence } = await readFound(directory).catch((error: unknown) => {
+      if (fallback === undefined) throw error;
+      damageOf(error);
+      return fallback;
+    });
     const next = change(superblock);
     if (next !== undefined) await replaceFile(directory, next, sequence + 1);
   })();
-  lastChanges.set(directory, Promise.allSettled([changed]));
+  lastChanges.set(directory, allSettled([changed]));
   await changed;
 }

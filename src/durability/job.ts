@@ -38,8 +38,8 @@ export interface JobContext {
   checkpoint(): Promise<void>;
   /** Is the job wanted at a checkpoint: to end, to pause, or since somebody more important waits? Whoever sleeps between two steps asks it. */
   wanted(): boolean;
-  /** Remembers where to carry on after a restart: a small value that is JSON. Written every few seconds. */
-  save(cursor: unknown): Promise<void>;
+  /** Remembers where to carry on after a restart: a small value that is JSON. Written every few seconds, or `now`. */
+  save(cursor: unknown, options?: { readonly now: boolean }): Promise<void>;
 }
 
 export interface JobKind {

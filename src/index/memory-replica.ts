@@ -8,7 +8,16 @@ import { assert, must } from '../base/assert.js';
 import { OperatingError } from '../base/errors.js';
 import type { Disk } from '../disk/disk.js';
 import { readRun } from '../quorum/log-run.js';
-import type { DurableReplica, LogEntry, LogPoint, LogRun, ReplicaStore } from '../quorum/state-machine.js';
+import type {
+  DurableReplica,
+  LogEntry,
+  LogPoint,
+  LogRun,
+  PreparedCopy,
+  ReplicaSource,
+  ReplicaStore,
+  WorkingCopy,
+} from '../quorum/state-machine.js';
 import { visitWrites } from './entry.js';
 import type { Range, Row } from './index-store.js';
 import { emptyPoint, follows } from './point.js';
@@ -82,6 +91,19 @@ export class MemoryWorkingReplica implements ReadableReplica {
     this.#state.become(source === undefined ? undefined : memoryRows(source));
   }
 
+  /** Rows in memory do not rot. */
+  async verify(): Promise<undefined> {
+    return undefined;
+  }
+
+  discard(): void {
+    this.#state.point = undefined;
+  }
+
+  lendCopy(use: (copy: WorkingCopy) => Promise<void>): Promise<void> {
+    return use(copyOf(this.#state));
+  }
+
   get(key: Uint8Array): Buffer | undefined {
     return this.#state.rows.get(key);
   }
@@ -108,7 +130,14 @@ export class MemoryWorkingReplica implements ReadableReplica {
   }
 }
 
-function memoryRows(source: DurableReplica): MemoryRows {
+function copyOf(source: MemoryRows): MemoryRows & WorkingCopy {
+  const copy = new MemoryRows();
+  copy.become(source);
+  return Object.assign(copy, { point: must(copy.point, 'a replica that is copied has a point') });
+}
+
+function memoryRows(source: ReplicaSource): MemoryRows {
+  if (source instanceof MemoryRows) return source;
   assert(source instanceof MemoryDurableReplica, 'a replica in memory can only copy one of its kind');
   if (source.point === undefined) throw new OperatingError('EIO', 'the replica to copy is damaged');
   return source.state;
@@ -123,13 +152,30 @@ class MemoryDurableReplica implements DurableReplica {
     return this.state.point;
   }
 
+  get damage(): string | undefined {
+    return this.point === undefined ? 'the replica is damaged' : undefined;
+  }
+
+  async verify(): Promise<string | undefined> {
+    return this.damage;
+  }
+
+  async shrink(): Promise<boolean> {
+    return false;
+  }
+
+  async prepareCopy(source: ReplicaSource): Promise<PreparedCopy> {
+    const copy = copyOf(memoryRows(source));
+    return { point: copy.point, install: () => this.rebuildFrom(copy) };
+  }
+
   async apply(run: LogRun): Promise<void> {
     assert(!this.#closed, 'replica is closed');
     const entries = await readRun(run);
     for (const entry of entries) this.state.apply(entry);
   }
 
-  async rebuildFrom(source: DurableReplica): Promise<void> {
+  async rebuildFrom(source: ReplicaSource): Promise<void> {
     assert(!this.#closed, 'replica is closed');
     this.state.become(memoryRows(source));
   }

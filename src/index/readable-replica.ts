@@ -23,6 +23,8 @@ export interface ReadableReplica extends WorkingReplica {
   readonly trouble: OperatingError | undefined;
   /** What was applied so far, held still. @throws as `get`. */
   view(): ReplicaView;
+  /** Gives up a replica that `verify` found damaged, exactly as if a read had met the damage. May not return. */
+  discard(damage: string): void;
   /** Makes what was applied so far survive the end of the process, and lets go of all files and threads. */
   close(): Promise<void>;
 }

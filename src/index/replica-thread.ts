@@ -6,6 +6,7 @@ import { Worker } from 'node:worker_threads';
 import { assert, AssertionError } from '../base/assert.js';
 import { isBug, reportIfBug } from '../base/bugs.js';
 import { OperatingError, type ErrorDetail } from '../base/errors.js';
+import { nativeIo } from '../base/native-io.js';
 import type { Job, JobAnswers, JobFailure, Reply, Request } from './worker-jobs.js';
 
 /** What a job failed with; `damaged`: the file that must not be trusted any more. */
@@ -28,6 +29,12 @@ interface Running {
 
 /** The thread is small: neither its batch nor SQLite's cache is on V8's heap. */
 const HEAP_MIB = { maxOldGenerationSizeMb: 64, maxYoungGenerationSizeMb: 1 };
+
+const leftBehind = new Set<ReplicaThread>();
+
+function exitWithoutThreads(code: number): void {
+  nativeIo().exitAtOnce(code & 0xff);
+}
 
 export class ReplicaThread {
   readonly #worker: Worker;
@@ -82,9 +89,15 @@ export class ReplicaThread {
     this.#worker.postMessage(request);
   }
 
-  /** It hangs: the process does not wait for it. */
+  /** It hangs: the process does not wait for it, not even in `process.exit`, which joins all threads. */
   leaveBehind(): void {
     this.#worker.unref();
+    if (leftBehind.size === 0) process.on('exit', exitWithoutThreads);
+    leftBehind.add(this);
+    this.#worker.once('exit', () => {
+      leftBehind.delete(this);
+      if (leftBehind.size === 0) process.off('exit', exitWithoutThreads);
+    });
   }
 
   /** Stops the thread. Not while a job is under way. */

@@ -15,6 +15,7 @@ import { assert } from '../base/assert.js';
 import { limitWait, type Cancel, type Clock } from '../base/clock.js';
 import { allSettled, ignoreFailure, OperatingError, type ErrorDetail } from '../base/errors.js';
 import { REPLICA_CALLS_MAX, REPLICA_PATIENCE_MS, REPLICA_REST_MS, REPLICA_STALL_MS } from '../base/limits.js';
+import { REPLICA_STOP_STALL_MS } from './limits.js';
 import { ReplicaThread } from './replica-thread.js';
 import type { Job, JobAnswers } from './worker-jobs.js';
 
@@ -45,6 +46,9 @@ export class ReplicaThreads {
   #current: Task | undefined;
   #clients = 0;
   #cancelRest: Cancel | undefined;
+  #stallMs = REPLICA_STALL_MS;
+  /** For each running job, what sets its stall timer again. */
+  readonly #watches = new Set<() => void>();
   /** Threads that hang in a dead disk now; the process cannot end before their system calls return, unless it is killed. */
   stuck = 0;
 
@@ -56,6 +60,12 @@ export class ReplicaThreads {
   client(detail: ErrorDetail, listener: HangListener): ReplicaClient {
     this.#clients++;
     return new ReplicaClient(this, detail, listener);
+  }
+
+  /** The pool is closing: a job that has been silent for REPLICA_STOP_STALL_MS is left behind, also one that began before. */
+  hurry(): void {
+    this.#stallMs = REPLICA_STOP_STALL_MS;
+    for (const watch of this.#watches) watch();
   }
 
   /** For `ReplicaClient`. */
@@ -102,13 +112,20 @@ export class ReplicaThreads {
       this.#next();
     });
     let cancelStall: Cancel | undefined;
-    const alive = (): void => {
+    let aliveMs = 0;
+    const watch = (): void => {
       cancelStall?.();
-      if (!task.hung)
-        cancelStall = limitWait(this.#clock, REPLICA_STALL_MS, () => {
-          this.#leaveBehind(task, thread);
-        });
+      if (task.hung) return;
+      const leftMs = Math.max(0, aliveMs + this.#stallMs - this.#clock.monotonicMs());
+      cancelStall = limitWait(this.#clock, leftMs, () => {
+        this.#leaveBehind(task, thread);
+      });
     };
+    const alive = (): void => {
+      aliveMs = this.#clock.monotonicMs();
+      watch();
+    };
+    this.#watches.add(watch);
     alive();
     let settle: () => void;
     try {
@@ -130,6 +147,7 @@ export class ReplicaThreads {
       alive();
       await retire(thread, task.client.detail);
     }
+    this.#watches.delete(watch);
     cancelStall?.();
     if (task.hung) {
       this.stuck--;
@@ -143,7 +161,7 @@ export class ReplicaThreads {
     task.hung = true;
     this.stuck++;
     thread.leaveBehind();
-    task.reject(task.client.hung());
+    task.reject(task.client.hung(this.#stallMs));
     if (this.#shared !== thread) return;
     this.#giveUpThread();
     this.#next();
@@ -189,8 +207,8 @@ export class ReplicaClient {
   }
 
   /** For `ReplicaThreads`: a job of this client is left behind. Returns what it fails with. */
-  hung(): OperatingError {
-    this.dead = new OperatingError('ETIMEDOUT', `a replica did not answer for ${REPLICA_STALL_MS / 1000} s`, this.detail);
+  hung(silentMs: number): OperatingError {
+    this.dead = new OperatingError('ETIMEDOUT', `a replica did not answer for ${silentMs / 1000} s`, this.detail);
     this.#listener.hung();
     return this.dead;
   }

@@ -3,7 +3,7 @@
  * is. Says that it is alive while it works, so that a slow disk is told from a dead one. It has one file open at a time: where it hangs, it holds no
  * other disk, and another thread can take the next request for any other replica.
  */
-import { rmSync } from 'node:fs';
+import { closeSync, openSync, rmSync, writeSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
@@ -24,10 +24,11 @@ import { nativeIo } from '../base/native-io.js';
 import { checkRoom } from '../base/room.js';
 import { samePoint } from '../quorum/point.js';
 import type { LogPoint } from '../quorum/state-machine.js';
+import { SHRINK_BYTES_MIN, VERIFY_PAGES_BYTES_MAX, VERIFY_STEP_MS } from './limits.js';
 import { DamagedLogError, LogEntries } from './log-entries.js';
 import { DamagedFileError, DamagedSourceError, errnoOf, isDamage, isRefusal } from './sqlite-error.js';
 import { SqliteFile, stageRows } from './sqlite-file.js';
-import { type Job, type Reply, type Request, type RunFiles } from './worker-jobs.js';
+import type { Job, JobAnswers, ReplicaUse, Reply, Request, RunFiles, VerifyStep } from './worker-jobs.js';
 
 // Nobody waits for its batches as for an answer.
 nativeIo().stayBehind();
@@ -42,20 +43,30 @@ function close(): void {
 }
 
 /** The file at `path`, which the last request has left open, or which is opened now. */
-function opened(path: string, use: 'working' | 'durable'): SqliteFile {
+function opened(path: string, use: ReplicaUse): SqliteFile {
   if (open?.path === path) return open;
   close();
   open = new SqliteFile(path, use, false);
   return open;
 }
 
-/** Opens and verifies; undefined when the file is damaged. Other errors are thrown: they say nothing about the file. */
-function openVerified(path: string, use: 'working' | 'durable', create: boolean, alive: () => void): SqliteFile | undefined {
+/** Opens a file, and verifies it if it is small or `wholly` is set. Undefined when it is damaged. Other errors are thrown: they say nothing about the file. */
+function openVerified(
+  path: string,
+  use: ReplicaUse,
+  { create, wholly }: { create: boolean; wholly: boolean },
+  alive: () => void,
+): SqliteFile | undefined {
   let file: SqliteFile | undefined;
   try {
     file = new SqliteFile(path, use, create);
-    file.meta();
-    if (file.bytes() <= REPLICA_CHECK_BYTES_MAX) file.verify(alive);
+    const { point, contents } = file.meta();
+    // Version 0.1 kept no totals in the working replica. They are counted once.
+    if (contents === undefined && use === 'working') file.setMeta(point, file.verify(alive));
+    else if (wholly || file.bytes() <= REPLICA_CHECK_BYTES_MAX) {
+      file.verify(alive);
+      file.verifyPages(true);
+    }
     return file;
   } catch (error) {
     try {
@@ -68,9 +79,9 @@ function openVerified(path: string, use: 'working' | 'durable', create: boolean,
   }
 }
 
-function openDurable(path: string, create: boolean, alive: () => void): LogPoint | undefined {
+function openDurable({ path, create, suspect }: Extract<Job, { kind: 'open' }>, alive: () => void): LogPoint | undefined {
   close();
-  open = openVerified(path, 'durable', create, alive);
+  open = openVerified(path, 'durable', { create, wholly: suspect }, alive);
   if (open === undefined) return undefined;
   if (open.meta().contents === undefined) {
     close();
@@ -111,7 +122,7 @@ function stageRun(run: RunFiles, alive: () => void): number {
   return staged.rows;
 }
 
-function apply(path: string, run: RunFiles, alive: () => void): void {
+function apply({ path, run, tallies }: Extract<Job, { kind: 'apply' }>, alive: () => void): JobAnswers['apply'] {
   const file = opened(path, 'durable');
   try {
     file.begin();
@@ -119,12 +130,13 @@ function apply(path: string, run: RunFiles, alive: () => void): void {
     if (contents === undefined) throw new DamagedFileError(`${file.path} does not say what it holds`);
     // The file was opened anew perhaps, and may be an older one.
     if (!samePoint(point, run.from)) throw new DamagedFileError(`${file.path} is not where it was`);
-    file.writeStaged(stageRun(run, alive), contents, alive);
+    const corrected = file.writeStaged(stageRun(run, alive), contents, alive, tallies);
     file.setMeta(run.to, contents);
     alive();
     file.commit();
     // Apart from the batch: on a full disk the batch must not fail for what only tidies up.
     whereRoom(() => file.shrink(REPLICA_SHRINK_BYTES));
+    return { tallies: corrected };
   } catch (error) {
     // After a failed write or sync there is nothing to go back to: the file is given up as it is.
     if (isDamage(error)) close();
@@ -133,9 +145,53 @@ function apply(path: string, run: RunFiles, alive: () => void): void {
   }
 }
 
-async function copy(from: string, to: string, alive: () => void): Promise<LogPoint> {
+/** One step of a verification (verifications.ts). */
+function verify({ path, use, tally: before, at }: Extract<Job, { kind: 'verify' }>, alive: () => void): VerifyStep {
   try {
-    return await copyVerified(from, to, alive);
+    const first = before.through.length === 0;
+    // The header and the schema are read when the file is opened. The working replica stays open, because it serves on if its name is removed.
+    if (first && use === 'durable') close();
+    const file = opened(path, use);
+    if (first) file.forgetPages();
+    const { point, contents } = file.meta();
+    if (contents === undefined) throw new DamagedFileError(`${path} does not say what it holds`);
+    if (at !== undefined && !samePoint(point, at)) throw new DamagedFileError(`${path} is not where it was`);
+    const endMs = systemClock.monotonicMs() + VERIFY_STEP_MS;
+    let bytes = 0;
+    for (let next = file.verifyNext(before, alive); next !== undefined; next = file.verifyNext(next.tally, alive)) {
+      bytes += next.bytes;
+      if (systemClock.monotonicMs() >= endMs) return { state: 'more', tally: next.tally, bytes };
+    }
+    file.verifyPages(file.bytes() <= VERIFY_PAGES_BYTES_MAX);
+    return { state: 'intact' };
+  } catch (error) {
+    if (!isDamage(error)) throw error;
+    return { state: 'damaged', damage: (error as Error).message };
+  }
+}
+
+/** Returns whether another call would free more. */
+function shrink({ path, use }: Extract<Job, { kind: 'shrink' }>): boolean {
+  const file = opened(path, use);
+  const spoils = use === 'working' ? spoilsWorking : isDamage;
+  try {
+    const before = file.excessPages();
+    // Each step that succeeds makes room for a larger one in the next call.
+    for (let bytes = REPLICA_SHRINK_BYTES; bytes >= SHRINK_BYTES_MIN && before > 0 && file.excessPages() === before; bytes /= 4)
+      whereRoom(() => file.shrink(bytes), spoils);
+    const after = file.excessPages();
+    let more = after > 0 && after < before;
+    if (use === 'working') whereRoom(() => (more = !file.truncateWal() || more), spoils);
+    return more;
+  } catch (error) {
+    if (spoils(error)) close();
+    throw error;
+  }
+}
+
+async function copy({ from, to, pages }: Extract<Job, { kind: 'copy' }>, alive: () => void): Promise<LogPoint> {
+  try {
+    return await copyVerified(from, to, pages, alive);
   } catch (error) {
     discard(to);
     // Which of the two is it? Damage is copied faithfully; a disk that cannot be read or written shows itself here too.
@@ -159,6 +215,7 @@ function isDamaged(path: string, alive: () => void): boolean {
   try {
     file = new SqliteFile(path, 'reading', false);
     file.verify(alive);
+    file.verifyPages(true);
     return false;
   } catch (error) {
     crashOnBug(error);
@@ -168,9 +225,21 @@ function isDamaged(path: string, alive: () => void): boolean {
   }
 }
 
-async function copyVerified(from: string, to: string, alive: () => void): Promise<LogPoint> {
+/** Bytes 18 and 19 of the header say that a file has a write-ahead file, and are copied with the rest (https://www.sqlite.org/fileformat.html). A copy has none. */
+function leaveWalMode(path: string): void {
+  const descriptor = openSync(path, 'r+');
+  try {
+    writeSync(descriptor, Uint8Array.of(1, 1), 0, 2, 18);
+  } finally {
+    closeSync(descriptor);
+  }
+}
+
+async function copyVerified(from: string, to: string, pages: boolean, alive: () => void): Promise<LogPoint> {
   const source = new SqliteFile(from, 'reading', false);
   try {
+    // The working replica is written meanwhile, and each write would start the copy over.
+    source.beginReading();
     if (source.meta().contents === undefined) throw new DamagedSourceError(`${from} does not say what it holds`);
     // A damaged file, or one that somebody prepared, may say that it is larger than any disk.
     checkRoom(dirname(to), source.bytes());
@@ -178,17 +247,19 @@ async function copyVerified(from: string, to: string, alive: () => void): Promis
   } finally {
     source.close();
   }
+  leaveWalMode(to);
   const made = new SqliteFile(to, 'reading', false);
   try {
     made.verify(alive);
+    made.verifyPages(pages);
     return made.meta().point;
   } finally {
     made.close();
   }
 }
 
-function check(path: string, alive: () => void): LogPoint | undefined {
-  const file = openVerified(path, 'working', false, alive);
+function check({ path, wholly }: Extract<Job, { kind: 'check' }>, alive: () => void): LogPoint | undefined {
+  const file = openVerified(path, 'working', { create: false, wholly }, alive);
   const point = file?.meta().point;
   file?.close();
   return point;
@@ -198,10 +269,7 @@ function stand(path: string, create: boolean): LogPoint {
   close();
   const file = new SqliteFile(path, 'working', create);
   open = file;
-  const { point } = file.meta();
-  // It does not keep count of its rows.
-  file.setMeta(point, undefined);
-  return point;
+  return file.meta().point;
 }
 
 /** The working replica's file is never synced: a write that was refused leaves it at its last commit. */
@@ -210,13 +278,18 @@ const spoilsWorking = (error: unknown): boolean => isDamage(error) && !isRefusal
 /** Commits since the last checkpoint. */
 let commits = 0;
 
-function write({ path, entries: { memory, bytes }, point }: Extract<Job, { kind: 'write' }>, alive: () => void): number {
+function write(
+  { path, entries: { memory, bytes }, point, tallies: before }: Extract<Job, { kind: 'write' }>,
+  alive: () => void,
+): JobAnswers['write'] {
   const file = opened(path, 'working');
+  let tallies;
   try {
     file.begin();
-    // It does not keep count of its rows.
-    file.writeStaged(stage(new Uint8Array(memory, 0, bytes)), { rows: 0, sum: 0 }, alive);
-    file.setMeta(point, undefined);
+    const { contents } = file.meta();
+    if (contents === undefined) throw new DamagedFileError(`${path} does not say what it holds`);
+    tallies = file.writeStaged(stage(new Uint8Array(memory, 0, bytes)), contents, alive, before);
+    file.setMeta(point, contents);
     file.shrink(WORKING_SHRINK_BYTES);
     file.commit();
   } catch (error) {
@@ -225,7 +298,7 @@ function write({ path, entries: { memory, bytes }, point }: Extract<Job, { kind:
     else file.rollback();
     throw isRefusal(error) ? new OperatingError('EROFS', 'the disk takes no writes', { cause: error }) : error;
   }
-  if (++commits < WORKING_CHECKPOINT_COMMITS) return 0;
+  if (++commits < WORKING_CHECKPOINT_COMMITS) return { walBytes: 0, tallies };
   alive();
   let walBytes = 0;
   // The rows are in the write-ahead file. Where a view or a full disk stands in the way, the next commit tries again.
@@ -234,7 +307,7 @@ function write({ path, entries: { memory, bytes }, point }: Extract<Job, { kind:
     if (done.complete) commits = 0;
     walBytes = done.walBytes;
   }, spoilsWorking);
-  return walBytes;
+  return { walBytes, tallies };
 }
 
 // A thread that rests makes no garbage, so V8 would never look.
@@ -251,10 +324,13 @@ function letGo(): void {
 function run(job: Job, alive: () => void): unknown {
   switch (job.kind) {
     case 'open':
-      return openDurable(job.path, job.create, alive);
+      return openDurable(job, alive);
     case 'apply':
-      apply(job.path, job.run, alive);
-      return undefined;
+      return apply(job, alive);
+    case 'verify':
+      return verify(job, alive);
+    case 'shrink':
+      return shrink(job);
     case 'close':
       if (job.path === undefined || open?.path === job.path) close();
       return undefined;
@@ -262,9 +338,9 @@ function run(job: Job, alive: () => void): unknown {
       letGo();
       return undefined;
     case 'copy':
-      return copy(job.from, job.to, alive);
+      return copy(job, alive);
     case 'check':
-      return check(job.path, alive);
+      return check(job, alive);
     case 'stand':
       return stand(job.path, job.create);
     case 'write':

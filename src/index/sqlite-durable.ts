@@ -6,6 +6,7 @@
  *     └────▶ without a point (damaged) ──rebuildFrom / reset──▶ standing
  *
  * A failed write or sync, damage, or a thread that hangs takes the point away: what nobody vouches for is not used (I4, I6). Without space it stays.
+ * Such a replica, and one that `verify` found damaged, is suspect: when it is opened again it is verified first, whatever its size.
  * A disk in which a thread hangs gets no other: it is refused until it comes back anew, as another `Disk`, or the call returns.
  */
 import { Buffer } from 'node:buffer';
@@ -16,9 +17,13 @@ import { reportIfBug } from '../base/bugs.js';
 import { crashOnBug, isErrno, OperatingError, type ErrorDetail } from '../base/errors.js';
 import { REPLICA_CALLS_MAX } from '../base/limits.js';
 import type { Disk, DiskFile } from '../disk/disk.js';
-import type { DurableReplica, LogPoint, LogRun, ReplicaStore } from '../quorum/state-machine.js';
+import { damageOf, dropCache, withFile } from '../disk/media.js';
+import type { DurableReplica, LogPoint, LogRun, Pause, PreparedCopy, ReplicaSource, ReplicaStore } from '../quorum/state-machine.js';
+import { VERIFY_READ_BYTES } from './limits.js';
 import { JobError } from './replica-thread.js';
 import { ReplicaThreads, type HangListener, type ReplicaClient } from './replica-threads.js';
+import { SqliteCopy } from './sqlite-copy.js';
+import { Verifications } from './verifications.js';
 import { clonePoint } from './worker-jobs.js';
 
 const FILE = 'replica.sqlite';
@@ -38,6 +43,13 @@ export interface ReplicaStoreOptions {
   readonly threads?: ReplicaThreads;
 }
 
+/** What the replicas of one store have in common. */
+interface Shared {
+  readonly log: ReplicaLogger;
+  readonly threads: ReplicaThreads;
+  readonly suspects: Set<string>;
+}
+
 export class SqliteDurableReplica implements DurableReplica {
   readonly #voter: Disk;
   readonly #directory: string;
@@ -50,9 +62,16 @@ export class SqliteDurableReplica implements DurableReplica {
   #last: Promise<unknown> = Promise.resolve();
   #calls = 0;
   #closed = false;
+  #damage: string | undefined;
+  /** Ids of the disks whose replicas are suspect; the store's. */
+  readonly #suspects: Set<string>;
+  readonly #verifications = new Verifications((call) => this.#whileOpen(call));
+  /** The last `prepareCopy`, which runs beside the other calls. */
+  #copying: Promise<unknown> = Promise.resolve();
 
   /** Use `SqliteReplicaStore.open`. */
-  constructor(voter: Disk, directory: string, log: ReplicaLogger, threads: ReplicaThreads, listener: HangListener) {
+  constructor(voter: Disk, directory: string, { log, threads, suspects }: Shared, listener: HangListener) {
+    this.#suspects = suspects;
     this.#voter = voter;
     this.#directory = directory;
     this.#log = log;
@@ -61,6 +80,10 @@ export class SqliteDurableReplica implements DurableReplica {
 
   get point(): LogPoint | undefined {
     return this.#point;
+  }
+
+  get damage(): string | undefined {
+    return this.#damage;
   }
 
   /** Opens what is there or creates an empty replica. */
@@ -95,45 +118,117 @@ export class SqliteDurableReplica implements DurableReplica {
       const pieces = await Promise.all(run.pieces.map(async (piece) => ({ ...piece, path: await disk.externalPath(piece.path) })));
       const files = { pieces, from: clonePoint(from), to: clonePoint(to) };
       try {
-        await this.#worker.request<'apply'>({ kind: 'apply', path: this.#path(FILE), run: files });
+        await this.#verifications.write((tallies) =>
+          this.#worker.request<'apply'>({ kind: 'apply', path: this.#path(FILE), run: files, tallies }),
+        );
         this.#point = files.to;
       } catch (error) {
         const damaged = error instanceof JobError ? error.damaged : 'own';
         if (damaged === 'log' && (error as OperatingError).code === 'EBADMSG') disk.health.checksumErrors++;
         else if (damaged === 'log') disk.health.readErrors++;
         else if (error instanceof OperatingError && error.code !== 'ETIMEDOUT') this.#voter.health.writeErrors++;
-        if (damaged === 'own') this.#point = undefined;
+        if (damaged === 'own') this.#distrust();
         throw error;
       }
     });
   }
 
-  rebuildFrom(source: DurableReplica): Promise<void> {
-    assert(source instanceof SqliteDurableReplica && source !== this, 'a replica copies another one of its kind');
+  async verify(pause: Pause): Promise<string | undefined> {
+    const damage =
+      (await this.#readMedia(pause)) ??
+      (await this.#verifications.run(
+        (tally) =>
+          this.#worker.request<'verify'>({ kind: 'verify', path: this.#path(FILE), use: 'durable', tally, at: clonePoint(this.#usable()) }),
+        pause,
+      ));
+    this.#damage = damage;
+    if (damage === undefined) return undefined;
+    this.#suspects.add(this.#voter.id);
+    this.#voter.health.checksumErrors++;
+    this.#log('error', 'a replica of the index is damaged', { disk: this.#voter.directory, error: damage });
+    return damage;
+  }
+
+  /**
+   * Reads the whole file from the media, in order. That finds unreadable sectors, and leaves the pages in the kernel's cache for the walk in the order of the keys.
+   * Each read has its own turn, because closing a descriptor drops the locks that SQLite holds on the file.
+   */
+  async #readMedia(pause: Pause): Promise<string | undefined> {
+    const path = posix.join(this.#directory, FILE);
+    const read = async (offset: number): Promise<number> => {
+      if (offset === 0) await dropCache(this.#voter, path);
+      return (await withFile(this.#voter, path, (file) => file.read(offset, VERIFY_READ_BYTES))).length;
+    };
+    for (let offset = 0; ; offset += VERIFY_READ_BYTES) {
+      const found = await this.#whileOpen(() => read(offset).catch(damageOf));
+      if (typeof found === 'string') return found;
+      await pause(found);
+      if (found < VERIFY_READ_BYTES) return undefined;
+    }
+  }
+
+  shrink(): Promise<boolean> {
     return this.#inTurn(async () => {
-      const disk = this.#voter;
+      if (this.#point === undefined || this.#damage !== undefined) return false;
+      try {
+        return await this.#worker.request<'shrink'>({ kind: 'shrink', path: this.#path(FILE), use: 'durable' });
+      } catch (error) {
+        this.#distrust();
+        throw error;
+      }
+    });
+  }
+
+  rebuildFrom(source: ReplicaSource): Promise<void> {
+    return this.#inTurn(async () => {
       this.#point = undefined;
       await this.#letGo();
-      await this.#removeAll([NEW_FILE, `${NEW_FILE}-journal`]);
-      this.#base = await disk.externalPath(this.#directory);
-      const copy = (): Promise<LogPoint> =>
-        source.lend((from) => this.#worker.request<'copy'>({ kind: 'copy', from, to: this.#path(NEW_FILE) }));
-      const point = await copy().catch(async (error: unknown) => {
-        const { onFull } = disk;
-        if (!isErrno(error, 'ENOSPC') || onFull === undefined) throw error;
-        // What is kept free for such a time is let go.
-        await onFull();
-        return copy();
-      });
-      await this.#sync(NEW_FILE);
-      // The old database goes before its journal, and both before the new one comes: a journal never meets a database that is not its own.
-      await this.#removeAll([FILE, JOURNAL]);
-      await disk.syncDirectory(this.#directory);
-      await disk.rename(posix.join(this.#directory, NEW_FILE), posix.join(this.#directory, FILE));
-      await this.#stand(false);
-      if (this.point?.position !== point.position)
-        throw new OperatingError('EIO', 'a replica that was just copied reads back wrong', { disk: disk.directory });
+      await this.#install(await this.#copy(source));
     });
+  }
+
+  async prepareCopy(source: ReplicaSource): Promise<PreparedCopy> {
+    this.#checkOpen();
+    const copying = this.#copy(source);
+    this.#copying = copying.catch(reportIfBug);
+    const point = await copying;
+    return { point, install: () => this.#whileOpen(() => this.#install(point)) };
+  }
+
+  /** Leaves a verified and synced copy under the temporary name. */
+  async #copy(source: ReplicaSource): Promise<LogPoint> {
+    assert(
+      source instanceof SqliteCopy || (source instanceof SqliteDurableReplica && source !== this),
+      'a replica copies another one of its kind',
+    );
+    const disk = this.#voter;
+    await this.#removeAll([NEW_FILE, `${NEW_FILE}-journal`]);
+    this.#base = await disk.externalPath(this.#directory);
+    const copy = (): Promise<LogPoint> =>
+      source.lend((from) => this.#worker.request<'copy'>({ kind: 'copy', from, to: this.#path(NEW_FILE), pages: true }));
+    const point = await copy().catch(async (error: unknown) => {
+      const { onFull } = disk;
+      if (!isErrno(error, 'ENOSPC') || onFull === undefined) throw error;
+      // What is kept free for such a time is let go.
+      await onFull();
+      return copy();
+    });
+    await this.#sync(NEW_FILE);
+    return point;
+  }
+
+  async #install(point: LogPoint): Promise<void> {
+    const disk = this.#voter;
+    this.#point = undefined;
+    await this.#letGo();
+    // The old database goes before its journal, and both before the new one comes: a journal never meets a database that is not its own.
+    await this.#removeAll([FILE, JOURNAL]);
+    this.#suspects.delete(disk.id);
+    await disk.syncDirectory(this.#directory);
+    await disk.rename(posix.join(this.#directory, NEW_FILE), posix.join(this.#directory, FILE));
+    await this.#stand(false);
+    if (this.point?.position !== point.position)
+      throw new OperatingError('EIO', 'a replica that was just copied reads back wrong', { disk: disk.directory });
   }
 
   reset(): Promise<void> {
@@ -151,6 +246,7 @@ export class SqliteDurableReplica implements DurableReplica {
     const last = this.#last;
     this.#closed = true;
     await last;
+    await this.#copying;
     this.#point = undefined;
     try {
       await this.#letGo();
@@ -167,13 +263,13 @@ export class SqliteDurableReplica implements DurableReplica {
    * @throws OperatingError EIO when it has none; what `use` throws.
    */
   lend<T>(use: (path: string) => Promise<T>): Promise<T> {
-    return this.#inTurn(async () => {
+    return this.#whileOpen(async () => {
       this.#usable();
       try {
         return await use(this.#path(FILE));
       } catch (error) {
         if (error instanceof JobError && error.damaged === 'source') {
-          this.#point = undefined;
+          this.#distrust();
           this.#voter.health.checksumErrors++;
           this.#log('error', 'a replica of the index is damaged', { disk: this.#voter.directory, error: error.message });
         }
@@ -229,6 +325,21 @@ export class SqliteDurableReplica implements DurableReplica {
     return done;
   }
 
+  /** The same for callers that cannot know whether the voter has gone offline since their last call. */
+  async #whileOpen<T>(call: () => Promise<T>): Promise<T> {
+    this.#checkOpen();
+    return this.#inTurn(call);
+  }
+
+  #checkOpen(): void {
+    if (this.#closed) throw new OperatingError('EBADF', 'the replica was closed: its voter is offline', { disk: this.#voter.directory });
+  }
+
+  #distrust(): void {
+    this.#point = undefined;
+    this.#suspects.add(this.#voter.id);
+  }
+
   #usable(): LogPoint {
     if (this.#point !== undefined) return this.#point;
     throw new OperatingError('EIO', 'the replica has no point', { disk: this.#voter.directory, path: posix.join(this.#directory, FILE) });
@@ -245,9 +356,13 @@ export class SqliteDurableReplica implements DurableReplica {
 
   /** Opens the file and takes its point. Its name is durable before anybody relies on it. */
   async #stand(create: boolean): Promise<void> {
-    const point = await this.#worker.request<'open'>({ kind: 'open', path: this.#path(FILE), create });
+    const suspect = this.#suspects.has(this.#voter.id);
+    const point = await this.#worker.request<'open'>({ kind: 'open', path: this.#path(FILE), create, suspect });
     await this.#voter.syncDirectory(this.#directory);
     this.#point = point;
+    this.#damage = undefined;
+    this.#verifications.restart();
+    if (point !== undefined) this.#suspects.delete(this.#voter.id);
   }
 
   async #sync(name: string): Promise<void> {
@@ -284,10 +399,15 @@ export class SqliteReplicaStore implements ReplicaStore {
   readonly #threads: ReplicaThreads;
   /** Disks in which a thread hangs now. */
   readonly #hung = new WeakSet<Disk>();
+  readonly #suspects = new Set<string>();
 
   constructor({ clock, log, threads }: ReplicaStoreOptions) {
     this.#log = log;
     this.#threads = threads ?? new ReplicaThreads(clock);
+  }
+
+  hurry(): void {
+    this.#threads.hurry();
   }
 
   /** @throws OperatingError ETIMEDOUT while an earlier call hangs in this disk. */
@@ -298,7 +418,8 @@ export class SqliteReplicaStore implements ReplicaStore {
         ...detail,
         hint: 'the replica is used again when the call returns, or the disk is mounted anew',
       });
-    const replica = new SqliteDurableReplica(voter, directory, this.#log, this.#threads, {
+    const shared = { log: this.#log, threads: this.#threads, suspects: this.#suspects };
+    const replica = new SqliteDurableReplica(voter, directory, shared, {
       hung: () => {
         voter.health.stalls++;
         this.#hung.add(voter);

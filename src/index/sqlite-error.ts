@@ -22,7 +22,14 @@ function codeOf(thrown: unknown): string {
  */
 export function isDamage(thrown: unknown): boolean {
   const code = codeOf(thrown);
-  return thrown instanceof DamagedFileError || /^SQLITE_(CORRUPT|NOTADB|IOERR|SCHEMA|MISMATCH|CONSTRAINT)/.test(code);
+  return (
+    thrown instanceof DamagedFileError || /^SQLITE_(CORRUPT|NOTADB|IOERR|SCHEMA|MISMATCH|CONSTRAINT)/.test(code) || hasDamagedSchema(thrown)
+  );
+}
+
+/** A flipped bit in the header or in the stored schema can leave a file that SQLite opens, and on which our statements make no sense. */
+function hasDamagedSchema(thrown: unknown): boolean {
+  return codeOf(thrown) === 'SQLITE_ERROR' && /^(no such (table|column|index)|unsupported file format)/.test((thrown as Error).message);
 }
 
 /** Did the disk refuse a write? What was in the file can still be read, since SQLite rolls back, and does not overwrite what the last commit left. */

@@ -2,7 +2,7 @@
  * One SQLite file of rows: its layout, its settings, and how it is verified. Both replicas are such files; README.md says why each setting is what it
  * is. Used by the main thread for the working replica alone, by the replicas' threads for everything else.
  *
- * Every row carries the position of the entry that wrote it and a CRC-32 over key, position and value (I6). A durable replica also keeps the number of
+ * Every row carries the position of the entry that wrote it and a CRC-32 over key, position and value (I6). A replica also keeps the number of
  * rows and the sum of their checksums, changed in the transaction that changes the rows: a page that was lost or came from an older time breaks them.
  */
 import { Buffer } from 'node:buffer';
@@ -22,8 +22,11 @@ import { nativeRows } from '../base/native-rows.js';
 import type { LogPoint } from '../quorum/state-machine.js';
 import type { Row } from './index-store.js';
 import { CHAIN_BYTES } from './point.js';
+import { VERIFY_QUERY_ROWS } from './limits.js';
 import { openDatabase } from './open-database.js';
 import { DamagedFileError } from './sqlite-error.js';
+import { emptyTally } from './verifications.js';
+import type { Tally } from './worker-jobs.js';
 
 /** "OSTI": an index of Ostraka. */
 const APPLICATION_ID = 0x4f535449;
@@ -64,6 +67,22 @@ type ScanStatement = Database.Statement<[start: Uint8Array, end: Uint8Array, lim
 
 /** A row's value. This function, `write_rows`, `verified_rows` and `packed_rows` are ours: native/io/rows.h. */
 const VALUE = 'verified_value(key, position, checksum, value)';
+/**
+ * Goes through the key index to each row. The table has a second copy of the key, which a deletion relies on: where the two differ, `verified_rows` gets no key and fails.
+ * All rows pass the condition; one in 32, picked by its checksum, is a sign of progress.
+ */
+const VERIFY = `SELECT verified_rows(key, position, checksum, value) AS found, min(key) AS first, max(key) AS last, sum(length(value)) AS bytes FROM
+  (SELECT CASE WHEN row.key = entry.key THEN entry.key END AS key, row.position AS position, row.checksum AS checksum, row.value AS value
+   FROM kv AS entry INDEXED BY sqlite_autoindex_kv_1 CROSS JOIN kv AS row ON row.rowid = entry.rowid
+   WHERE entry.key > ? AND (row.checksum & 31 OR progress()) ORDER BY entry.key LIMIT ${VERIFY_QUERY_ROWS})`;
+
+interface VerifiedRows {
+  found: string;
+  first: Buffer | null;
+  last: Buffer | null;
+  bytes: number | null;
+}
+
 /** Rows between two signs of progress. */
 const STEP_ROWS = 512;
 
@@ -119,10 +138,12 @@ function create(db: Database.Database): void {
 export class SqliteFile {
   readonly #db: Database.Database;
   readonly #get: Database.Statement<[Uint8Array], Buffer>;
-  readonly #setMeta: Database.Statement<[number, number, Uint8Array, number | null, number | null]>;
+  readonly #setMeta: Database.Statement<[number, number, Uint8Array, number, number]>;
   readonly #begin: Database.Statement<[]>;
   readonly #commit: Database.Statement<[]>;
   readonly #scans = new Map<string, ScanStatement>();
+  #verify: Database.Statement<[Uint8Array], VerifiedRows> | undefined;
+  #progress = (): void => undefined;
 
   /**
    * Opens the file, or creates it with `createNew`.
@@ -153,7 +174,7 @@ export class SqliteFile {
     }
   }
 
-  /** The point and contents in the meta row. `contents` is undefined in a working replica. */
+  /** The point and contents in the meta row. `contents` is undefined in a working replica that version 0.1 left. */
   meta(): { point: LogPoint; contents: Contents | undefined } {
     const row = this.#db.prepare<[], MetaRow>('SELECT position, epoch, chain, rows, sum FROM meta WHERE id = 1').get();
     if (row === undefined || !Buffer.isBuffer(row.chain) || row.chain.length !== CHAIN_BYTES || !whole(row.position) || !whole(row.epoch))
@@ -162,8 +183,8 @@ export class SqliteFile {
     return { point: { position, epoch, chain: new Uint8Array(chain) }, contents: whole(rows) && whole(sum) ? { rows, sum } : undefined };
   }
 
-  setMeta({ position, epoch, chain }: LogPoint, contents: Contents | undefined): void {
-    this.#setMeta.run(position, epoch, chain, contents?.rows ?? null, contents?.sum ?? null);
+  setMeta({ position, epoch, chain }: LogPoint, contents: Contents): void {
+    this.#setMeta.run(position, epoch, chain, contents.rows, contents.sum);
   }
 
   /** A row's value, verified. */
@@ -198,13 +219,24 @@ export class SqliteFile {
    * Writes the rows that `stageRows` found last, within a transaction.
    * @param contents of the file; follows what is written
    * @param progress called every few hundred rows
+   * @returns the tallies, corrected by what was written up to their keys
    */
-  writeStaged(rows: number, contents: Contents, progress: () => void): void {
+  writeStaged(rows: number, contents: Contents, progress: () => void, tallies: readonly Tally[] = []): Tally[] {
     const write = this.#db.prepare<[number, number], string>('SELECT write_rows(?, ?)').pluck();
-    for (let from = 0; from < rows; from += STEP_ROWS) {
-      count(contents, write.get(from, Math.min(rows, from + STEP_ROWS)));
+    const corrected = tallies.map((tally) => ({ tally: { ...tally }, end: this.#stagedThrough(tally.through) }));
+    for (let from = 0; from < rows;) {
+      const to = Math.min(rows, from + STEP_ROWS, ...corrected.flatMap(({ end }) => (end > from ? [end] : [])));
+      const growth = write.get(from, to);
+      count(contents, growth);
+      for (const { tally, end } of corrected) if (to <= end) count(tally, growth);
       progress();
+      from = to;
     }
+    return corrected.map(({ tally }) => tally);
+  }
+
+  #stagedThrough(key: Uint8Array): number {
+    return must(this.#db.prepare<[Uint8Array], number>('SELECT staged_through(?)').pluck().get(key), 'it answers');
   }
 
   begin(): void {
@@ -230,24 +262,53 @@ export class SqliteFile {
   }
 
   /**
-   * Reads every row by way of the key index and checks order, checksums and, where they are kept, number and sum.
-   * @param progress called every few dozen rows.
+   * Verifies all rows at once, and returns their number and sum.
+   * @param progress called every few dozen rows
    * @throws DamagedFileError, SQLite's errors.
    */
-  verify(progress: () => void): void {
-    this.#db.function('progress', { directOnly: true }, () => {
-      progress();
+  verify(progress: () => void): Contents {
+    let tally = emptyTally();
+    for (let next = this.verifyNext(tally, progress); next !== undefined; next = this.verifyNext(tally, progress)) ({ tally } = next);
+    return { rows: tally.rows, sum: tally.sum };
+  }
+
+  /**
+   * Verifies the order and the checksums of the rows that follow a tally. If there are none, compares the tally with the meta row and returns undefined.
+   * @throws DamagedFileError, SQLite's errors.
+   */
+  verifyNext(before: Tally, progress: () => void): { tally: Tally; bytes: number } | undefined {
+    this.#progress = progress;
+    const signal = (): number => {
+      this.#progress();
       return 1;
-    });
-    // All rows pass; one in 32, picked by its checksum, is a sign of progress.
-    const all = this.#db.prepare<[], string>(
-      `SELECT verified_rows(key, position, checksum, value) FROM kv INDEXED BY sqlite_autoindex_kv_1 WHERE checksum & 31 OR progress()`,
-    );
-    const found: Contents = { rows: 0, sum: 0 };
-    count(found, all.pluck().get());
-    const { contents } = this.meta();
-    if (contents !== undefined && (contents.rows !== found.rows || contents.sum !== found.sum))
-      throw new DamagedFileError(`${this.path}: ${found.rows} rows found, ${contents.rows} written, or some are old`);
+    };
+    this.#verify ??= this.#db.function('progress', { directOnly: true }, signal).prepare(VERIFY);
+    const { found, first, last, bytes } = must(this.#verify.get(before.through), 'an aggregate answers');
+    if (first === null || last === null) {
+      const { contents } = this.meta();
+      if (contents !== undefined && (contents.rows !== before.rows || contents.sum !== before.sum))
+        throw new DamagedFileError(`${this.path}: ${before.rows} rows found, ${contents.rows} written, or some are old`);
+      return undefined;
+    }
+    if (first.compare(before.through) <= 0) throw new DamagedFileError(`${this.path}: rows are out of order`);
+    const tally = { ...before, through: Uint8Array.from(last) };
+    count(tally, found);
+    return { tally, bytes: bytes ?? 0 };
+  }
+
+  /**
+   * Has SQLite check the structures that no read of a row touches: of `all` pages, or of the free list alone, which a partial check of the schema table includes
+   * (https://www.sqlite.org/pragma.html#pragma_integrity_check).
+   * @throws DamagedFileError, SQLite's errors.
+   */
+  verifyPages(all: boolean): void {
+    const answer = this.#db.pragma(all ? 'quick_check(1)' : 'quick_check(sqlite_schema)', { simple: true });
+    if (answer !== 'ok') throw new DamagedFileError(`${this.path}: ${String(answer).split('\n').slice(0, 2).join(' ')}`);
+  }
+
+  /** Empties this connection's page cache, so that the next reads come from the file. */
+  forgetPages(): void {
+    this.#db.pragma('shrink_memory');
   }
 
   #number(pragma: string): number {
@@ -264,11 +325,16 @@ export class SqliteFile {
    * @param bytes at most so many; each page may move one page of rows
    */
   shrink(bytes: number): void {
+    const pages = Math.min(this.excessPages(), Math.floor(bytes / this.#number('page_size')));
+    if (pages > 0) this.#db.pragma(`incremental_vacuum(${pages})`);
+  }
+
+  /** How many pages `shrink` can free in all. */
+  excessPages(): number {
     const pageBytes = this.#number('page_size');
     const free = this.#number('freelist_count') * pageBytes;
-    if (free <= INDEX_FREE_BYTES_MIN) return;
-    const excess = Math.floor(Math.min(bytes, free - Math.max(INDEX_FREE_BYTES_MIN, this.bytes() / INDEX_FREE_SHARE)) / pageBytes);
-    if (excess > 0) this.#db.pragma(`incremental_vacuum(${excess})`);
+    if (free <= INDEX_FREE_BYTES_MIN || this.#number('auto_vacuum') !== INCREMENTAL) return 0;
+    return Math.max(0, Math.floor((free - Math.max(INDEX_FREE_BYTES_MIN, this.bytes() / INDEX_FREE_SHARE)) / pageBytes));
   }
 
   /** Is it laid out as a new file is? Earlier versions made files that cannot shrink, and pages of another size. */
@@ -296,6 +362,17 @@ export class SqliteFile {
     const [row] = this.#db.pragma('wal_checkpoint(PASSIVE)') as { busy: number; log: number; checkpointed: number }[];
     if (row === undefined || row.log < 0) return { walBytes: 0, complete: true };
     return { walBytes: row.log * this.#number('page_size'), complete: row.busy === 0 && row.log === row.checkpointed };
+  }
+
+  /** Copies the write-ahead file into the database and cuts it to length zero, without waiting. Returns false if a reader is in the way. */
+  truncateWal(): boolean {
+    this.#db.pragma('busy_timeout = 0');
+    try {
+      const [row] = this.#db.pragma('wal_checkpoint(TRUNCATE)') as { busy: number }[];
+      return row?.busy === 0;
+    } finally {
+      this.#db.pragma(`busy_timeout = ${BUSY_TIMEOUT_MS}`);
+    }
   }
 
   /** Copies the whole file to `path`, page by page. `progress` is called again and again; other jobs of the thread may run in between. */

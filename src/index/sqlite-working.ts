@@ -20,19 +20,23 @@ import { join } from 'node:path';
 import { assert, must } from '../base/assert.js';
 import { DecodeError } from '../base/bytes.js';
 import type { Cancel, Clock } from '../base/clock.js';
+import { reportIfBug } from '../base/bugs.js';
 import { ignoreFailure, OperatingError, type ErrnoName } from '../base/errors.js';
 import { WORKING_VIEW_WAL_BYTES_MAX, WORKING_WRITE_BYTES, WORKING_WRITE_MS, WORKING_WRITE_ROWS } from '../base/limits.js';
-import type { DurableReplica, LogEntry, LogPoint } from '../quorum/state-machine.js';
+import type { DurableReplica, LogEntry, LogPoint, Pause, WorkingCopy } from '../quorum/state-machine.js';
 import type { Range, Row } from './index-store.js';
+import { WORKING_IDLE_MS } from './limits.js';
 import { follows } from './point.js';
 import { checkRange, type ReadableReplica, type ReplicaView } from './readable-replica.js';
+import { withCopy } from './sqlite-copy.js';
 import { SqliteView } from './sqlite-view.js';
 import { SqliteDurableReplica, type ReplicaLogger } from './sqlite-durable.js';
-import { asIndexError, isDamage } from './sqlite-error.js';
+import { asIndexError, DamagedFileError, isDamage } from './sqlite-error.js';
 import { SqliteFile } from './sqlite-file.js';
 import { JobError } from './replica-thread.js';
 import { ReplicaThreads, type ReplicaClient } from './replica-threads.js';
 import { UnwrittenRows } from './unwritten-rows.js';
+import { Verifications } from './verifications.js';
 import { clonePoint } from './worker-jobs.js';
 
 export interface WorkingReplicaOptions {
@@ -42,9 +46,14 @@ export interface WorkingReplicaOptions {
   readonly bootId: string;
   readonly clock: Clock;
   readonly log: ReplicaLogger;
-  /** It cannot be used any more, and the next start makes a new one. May not return. */
+  /**
+   * It cannot be used any more, and the next start makes a new one. May not return. Without this no process would take over, so a file that an earlier process
+   * left is verified when it is opened, whatever its size.
+   */
   readonly onFailed?: (() => void) | undefined;
 }
+
+const SHRINK_PAUSE_MS = 50;
 
 const HINT = 'restart the daemon: it makes a new working replica from a voter';
 
@@ -99,14 +108,25 @@ export class SqliteWorkingReplica implements ReadableReplica {
   #cancelWrite: Cancel | undefined;
   /** Those that are open keep the write-ahead file from starting over. */
   readonly #views = new Set<SqliteView>();
+  readonly #verifications = new Verifications((call) => this.#exclusive(call));
+  #lastCall: Promise<unknown> = Promise.resolve();
+  /** One copy is lent at a time. */
+  #lastCopy: Promise<unknown> = Promise.resolve();
+  #cancelShrink: Cancel | undefined;
+  #shrinking = false;
 
   /** Use `openWorkingReplica`. */
   constructor(options: WorkingReplicaOptions) {
     assert(/^[0-9a-zA-Z-]+$/.test(options.bootId), `not a boot id: ${options.bootId}`);
     this.#options = options;
     this.#path = join(options.directory, `working-${options.bootId}.sqlite`);
+    this.#worker = this.#newThread();
+  }
+
+  #newThread(): ReplicaClient {
+    const options = this.#options;
     const detail = { path: this.#path, hint: HINT };
-    this.#worker = new ReplicaThreads(options.clock).client(detail, {
+    return new ReplicaThreads(options.clock).client(detail, {
       hung() {
         options.log('error', 'the working replica hangs; its thread is left behind', detail);
       },
@@ -138,7 +158,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
         else if (path !== `${this.#path}-wal` && path !== `${this.#path}-shm`) await rm(path, { force: true });
       }
       if (!there) return;
-      const point = await this.#worker.request<'check'>({ kind: 'check', path: this.#path });
+      const point = await this.#worker.request<'check'>({ kind: 'check', path: this.#path, wholly: this.#options.onFailed === undefined });
       if (point !== undefined) await this.#stand(false);
       else log('warn', 'the working replica is damaged and will be made anew', { path: this.#path });
     } catch (error) {
@@ -151,6 +171,8 @@ export class SqliteWorkingReplica implements ReadableReplica {
     this.#file = new SqliteFile(this.#path, 'reading', false);
     this.#point = point;
     this.#filePoint = point;
+    this.#verifications.restart();
+    this.#shrinkIn(WORKING_IDLE_MS);
   }
 
   apply(entry: LogEntry): void {
@@ -201,7 +223,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
 
   /** Reads between two batches are one transaction: to begin one costs as much as to read a few rows. While the thread writes, one would keep it from its checkpoint. */
   #read(file: SqliteFile): void {
-    if (this.#reading || this.#writing !== undefined) return;
+    if (this.#reading || this.#writing !== undefined || this.#shrinking) return;
     file.beginReading();
     this.#reading = true;
   }
@@ -252,6 +274,64 @@ export class SqliteWorkingReplica implements ReadableReplica {
     }
   }
 
+  verify(pause: Pause): Promise<string | undefined> {
+    return this.#verifications.run(async (tally) => {
+      this.#following();
+      return this.#worker.request<'verify'>({ kind: 'verify', path: this.#path, use: 'working', tally });
+    }, pause);
+  }
+
+  discard(damage: string): void {
+    this.#fail(new DamagedFileError(damage));
+  }
+
+  lendCopy(use: (copy: WorkingCopy) => Promise<void>): Promise<void> {
+    const lent = this.#lastCopy.then(async () => {
+      // Not `flush`, which never ends while entries keep coming.
+      await this.#written;
+      this.#write();
+      await this.#written;
+      this.#following();
+      // The copy has a thread of its own, because commits wait for the one that writes.
+      await withCopy(this.#path, this.#newThread(), use);
+    });
+    this.#lastCopy = lent.catch(reportIfBug);
+    return lent;
+  }
+
+  /** Writes and the steps of verifications take turns. */
+  #exclusive<T>(call: () => Promise<T>): Promise<T> {
+    const done = this.#lastCall.then(call);
+    this.#lastCall = done.catch(reportIfBug);
+    return done;
+  }
+
+  #shrinkIn(ms: number): void {
+    this.#cancelShrink?.();
+    this.#cancelShrink = this.#options.clock.after(ms, () => void this.#shrink());
+  }
+
+  /** Frees unused pages and the write-ahead file, a step at a time, until the next write postpones it. */
+  async #shrink(): Promise<void> {
+    const file = this.#file;
+    if (file === undefined || this.#writing !== undefined || this.#shrinking) return;
+    // A view keeps the write-ahead file from starting over, so shrinking would only make that grow.
+    if (this.#views.size > 0) return this.#shrinkIn(WORKING_IDLE_MS);
+    const at = this.#filePoint;
+    this.#shrinking = true;
+    try {
+      file.endReading();
+      this.#reading = false;
+      const more = await this.#worker.request<'shrink'>({ kind: 'shrink', path: this.#path, use: 'working' });
+      if (more && this.#file === file && this.#filePoint === at) this.#shrinkIn(SHRINK_PAUSE_MS);
+    } catch (error) {
+      if (this.#file === file) this.#fail(error);
+      else ignoreFailure(error);
+    } finally {
+      this.#shrinking = false;
+    }
+  }
+
   /** Gives the thread what there is, or once more what it had no space for, unless it is still at it. */
   #write(): void {
     if (this.#written !== undefined || this.#point === undefined) return;
@@ -274,7 +354,10 @@ export class SqliteWorkingReplica implements ReadableReplica {
         if (this.#memory.byteLength < least) this.#memory = new SharedArrayBuffer(least);
         return this.#memory;
       });
-      const walBytes = await this.#worker.request<'write'>({ kind: 'write', path: this.#path, entries: packed, point: clonePoint(point) });
+      const job = { kind: 'write', path: this.#path, entries: packed, point: clonePoint(point) } as const;
+      const { walBytes } = await this.#exclusive(() =>
+        this.#verifications.write((tallies) => this.#worker.request<'write'>({ ...job, tallies })),
+      );
       if (walBytes >= WORKING_VIEW_WAL_BYTES_MAX) for (const view of this.#views) view.giveUp();
     } catch (error) {
       if (this.#writing === rows && error instanceof OperatingError && refusals.has(error.code)) {
@@ -290,6 +373,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
     this.#written = undefined;
     if (this.#trouble !== undefined) this.#options.log('info', 'the working index can be written again', { path: this.#path });
     this.#trouble = undefined;
+    this.#shrinkIn(WORKING_IDLE_MS);
     if (this.#full()) this.#write();
   }
 
@@ -308,10 +392,11 @@ export class SqliteWorkingReplica implements ReadableReplica {
     const created = `${this.#path}.new`;
     try {
       this.#letGo();
+      await this.#lastCall;
       await this.#worker.request<'close'>({ kind: 'close', path: this.#path });
       await this.#removeFiles();
       if (source !== undefined) {
-        await source.lend((from) => this.#worker.request<'copy'>({ kind: 'copy', from, to: created }));
+        await source.lend((from) => this.#worker.request<'copy'>({ kind: 'copy', from, to: created, pages: false }));
         await rename(created, this.#path);
       }
       await this.#stand(source === undefined);
@@ -325,6 +410,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
     // What cannot be written comes from the logs.
     if (this.#point !== undefined) await this.flush().catch(ignoreFailure);
     this.#letGo();
+    await this.#lastCall;
     await this.#worker.request<'close'>({ kind: 'close', path: this.#path }).catch(ignoreFailure);
     await this.#worker.end();
   }
@@ -347,6 +433,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
   }
 
   #letGo(): void {
+    this.#cancelShrink?.();
     this.#cancelWrite?.();
     this.#cancelWrite = undefined;
     this.#point = undefined;

@@ -24,34 +24,61 @@ export interface PackedEntries {
   readonly bytes: number;
 }
 
+/** How far a verification has come: the number of rows up to and including a key, and the sum of their checksums (verifications.ts). */
+export interface Tally {
+  readonly through: Uint8Array;
+  readonly rows: number;
+  readonly sum: number;
+}
+
+/** The outcome of one step of a verification. */
+export type VerifyStep =
+  | { readonly state: 'more'; readonly tally: Tally; readonly bytes: number }
+  | { readonly state: 'intact' }
+  | { readonly state: 'damaged'; readonly damage: string };
+
+export type ReplicaUse = 'working' | 'durable';
+
 /** One request. A thread serves all replicas, one request at a time, and keeps the last file open. */
 export type Job =
-  /** Opens the durable replica; `create`: a new one. Answers with its point, or undefined when it is damaged. */
-  | { readonly kind: 'open'; readonly path: string; readonly create: boolean }
+  /** Opens the durable replica; `create`: a new one. It is verified if it is small or `suspect`. Answers with its point, or undefined when it is damaged. */
+  | { readonly kind: 'open'; readonly path: string; readonly create: boolean; readonly suspect: boolean }
   /** Applies entries to a durable replica in one transaction. */
-  | { readonly kind: 'apply'; readonly path: string; readonly run: RunFiles }
+  | { readonly kind: 'apply'; readonly path: string; readonly run: RunFiles; readonly tallies: readonly Tally[] }
+  /** Verifies the next rows. A durable replica must stand `at` this point. */
+  | { readonly kind: 'verify'; readonly path: string; readonly use: ReplicaUse; readonly tally: Tally; readonly at?: LogPoint }
+  /** Returns unused pages to the file system. Answers whether another call would return more. */
+  | { readonly kind: 'shrink'; readonly path: string; readonly use: ReplicaUse }
   /** Lets go of the file, so that it can be removed or replaced; without a path of any. */
   | { readonly kind: 'close'; readonly path?: string }
   /** Nothing more comes for now: lets go of the last batch. */
   | { readonly kind: 'rest' }
-  /** Copies a durable replica's file and verifies the copy. Answers with its point. */
-  | { readonly kind: 'copy'; readonly from: string; readonly to: string }
-  /** Verifies a working replica's file that an earlier process left. Answers with its point, or undefined when it is damaged. */
-  | { readonly kind: 'check'; readonly path: string }
+  /** Copies a replica's file and verifies the copy's rows; `pages`: its page structure too, whatever its size. Answers with its point. */
+  | { readonly kind: 'copy'; readonly from: string; readonly to: string; readonly pages: boolean }
+  /** Looks at a working replica's file that an earlier process left, and verifies it if it is small or `wholly` is set. Answers with its point, or undefined when it is damaged. */
+  | { readonly kind: 'check'; readonly path: string; readonly wholly: boolean }
   /** Opens a working replica's file for writing; `create`: an empty one. Answers with its point. */
   | { readonly kind: 'stand'; readonly path: string; readonly create: boolean }
   /** Writes rows of a working replica in one transaction that brings it to `point`. Answers with the bytes of its write-ahead file. */
-  | { readonly kind: 'write'; readonly path: string; readonly entries: PackedEntries; readonly point: LogPoint };
+  | {
+      readonly kind: 'write';
+      readonly path: string;
+      readonly entries: PackedEntries;
+      readonly point: LogPoint;
+      readonly tallies: readonly Tally[];
+    };
 
 export interface JobAnswers {
   open: LogPoint | undefined;
-  apply: undefined;
+  apply: { readonly tallies: readonly Tally[] };
+  verify: VerifyStep;
+  shrink: boolean;
   close: undefined;
   rest: undefined;
   copy: LogPoint;
   check: LogPoint | undefined;
   stand: LogPoint;
-  write: number;
+  write: { readonly walBytes: number; readonly tallies: readonly Tally[] };
 }
 
 /** Request as posted. */

@@ -14,8 +14,12 @@ import type { Cancel } from '../base/clock.js';
 import { asOperatingError, OperatingError } from '../base/errors.js';
 import { COMMIT_DELAY_MS, FLUSH_ROUNDS_MAX, JOURNAL_HEADROOM_BYTES, LOG_AHEAD_BYTES_MAX, MARK_INTERVAL_MS } from '../base/limits.js';
 import type { Disk } from '../disk/disk.js';
+import type { AuditedPart, AuditOptions } from './audit.js';
+import { bringUpAll } from './bring-up.js';
 import { CommitDelay } from './commit-delay.js';
 import type { History } from './history.js';
+import type { LinkContext } from './link-context.js';
+import { LogUpkeep } from './log-upkeep.js';
 import type { Mutations } from './mutations.js';
 import type { Journal, QuorumLog, QuorumOptions, VoterChange, VoterStatus } from './quorum-log.js';
 import { PromptVoters } from './prompt-voters.js';
@@ -23,7 +27,7 @@ import { encodeRecord, RECORD_HEADER_BYTES } from './record.js';
 import { ReplicaFeeder } from './replica-feeder.js';
 import { replicasOn, type ReplicaHolder } from './replica-holder.js';
 import type { EntryKind, LogPoint, WorkingReplica } from './state-machine.js';
-import { VoterLink, type LinkContext, type PreparedVoter } from './voter-link.js';
+import { VoterLink, type PreparedVoter } from './voter-link.js';
 import { VoterSet } from './voter-set.js';
 import { Gate, Waiters } from './waiters.js';
 
@@ -63,6 +67,7 @@ export class LeadingLog implements QuorumLog {
   #closed = false;
   #cancelTimer: Cancel | undefined;
   readonly #feeder: ReplicaFeeder;
+  readonly #upkeep: LogUpkeep;
 
   /** @param history what was recovered; its window holds what was taken over from the journal */
   constructor(options: QuorumOptions, mutations: Mutations, epoch: number, history: History, absent: ReadonlyMap<number, string>) {
@@ -81,14 +86,9 @@ export class LeadingLog implements QuorumLog {
     this.#newLink = (number, learner) => new VoterLink(context, number, learner ? undefined : absent.get(number), learner);
     const links = options.voters.map(({ number }) => this.#newLink(number, false));
     this.#voters = new VoterSet(links, options.acknowledgements);
-    this.#feeder = new ReplicaFeeder({
-      clock: options.clock,
-      history,
-      voters: this.#voters,
-      moved: () => {
-        this.#replicasMoved();
-      },
-    });
+    const moved = (): void => this.#replicasMoved();
+    this.#feeder = new ReplicaFeeder({ clock: options.clock, history, voters: this.#voters, moved });
+    this.#upkeep = new LogUpkeep(options, this, this.#voters, moved);
     this.#prompt = new PromptVoters(options.clock, this.#voters, options.allVotersAtOnce === true);
     this.#delay = new CommitDelay(options.clock, options.commitDelayMs ?? COMMIT_DELAY_MS, () => this.#afterFlush());
   }
@@ -111,21 +111,7 @@ export class LeadingLog implements QuorumLog {
     prepared: ReadonlyMap<number, PreparedVoter>,
     quick: ReadonlySet<number>,
   ): Promise<boolean> {
-    const quickOnes: Promise<void>[] = [];
-    let open = 0;
-    let wake = (): void => undefined;
-    for (const link of this.#voters.all) {
-      const disk = disks.get(link.number);
-      if (disk === undefined) continue;
-      open++;
-      const settled = link.setDisk(disk, prepared.get(link.number)).finally(() => {
-        open--;
-        wake();
-      });
-      if (quick.has(link.number)) quickOnes.push(settled);
-    }
-    await Promise.all(quickOnes);
-    while (open > 0 && !this.#hasMajority) await new Promise<void>((resolve) => (wake = resolve));
+    await bringUpAll(this.#voters.all, { disks, prepared, quick }, () => this.#hasMajority);
     return this.#hasMajority;
   }
 
@@ -219,6 +205,10 @@ export class LeadingLog implements QuorumLog {
     return this.#voters.status();
   }
 
+  audit(options: AuditOptions): Promise<AuditedPart[]> {
+    return this.#upkeep.audit.run(options);
+  }
+
   async addLearner(number: number, disk: Disk): Promise<void> {
     if (this.#closed) throw this.#readOnlyError();
     let link = this.#voters.find(number);
@@ -262,6 +252,7 @@ export class LeadingLog implements QuorumLog {
     if (this.#closed) return;
     // No more appends; the flush may still put its barrier.
     this.#closed = true;
+    this.#upkeep.cleaner.stop();
     this.#room.open();
     await this.#flushEnds();
     while (this.#writable && this.#durable < this.#lastData) {
@@ -272,6 +263,7 @@ export class LeadingLog implements QuorumLog {
     }
     if (this.#writable) this.#prompt.askAll();
     if (this.#writable) await Promise.all(this.#voters.all.map((link) => link.settled().then(() => link.feedReplica())));
+    if (this.#writable) await this.#upkeep.cleaner.shortenLogs();
     this.#replicasMoved();
     for (const link of this.#voters.all) link.settleMark();
     await this.abandon();
@@ -283,6 +275,7 @@ export class LeadingLog implements QuorumLog {
     this.#cancelTimer?.();
     this.#delay.end();
     this.#feeder.stop();
+    this.#upkeep.cleaner.stop();
     this.#prompt.stop();
     await Promise.all(this.#voters.all.map((link) => link.close()));
     // Nothing can become durable any more.
@@ -419,6 +412,8 @@ export class LeadingLog implements QuorumLog {
       log,
       epoch: this.epoch,
       history: this.#history,
+      working: this.#working,
+      dataSynced: (position) => (this.#serving ? this.#upkeep.dataSynced(position) : Promise.resolve()),
       mutations: this.#mutations,
       target: () => this.#target,
       durablePosition: () => this.#durable,
@@ -446,6 +441,7 @@ export class LeadingLog implements QuorumLog {
     if (this.#hasMajority) this.#replicatedUpTo(this.#voters.replicated(this.#mutations.acknowledgeEarly === true ? 1 : Infinity));
     this.#setWritable(this.#serving && this.#hasMajority);
     if (this.#serving) this.#feeder.inTime();
+    if (this.#serving) this.#upkeep.cleaner.changed();
     this.#moved.open();
   }
 

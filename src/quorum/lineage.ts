@@ -10,18 +10,19 @@
 import { Buffer } from 'node:buffer';
 import { must } from '../base/assert.js';
 import type { Random } from '../base/clock.js';
-import { asOperatingError, OperatingError } from '../base/errors.js';
+import { asOperatingError, isErrno, OperatingError } from '../base/errors.js';
 import type { Uuid } from '../base/ids.js';
 import type { Disk } from '../disk/disk.js';
 import type { DiskGate } from '../disk/disk-gate.js';
 import { forEachBounded, withDirectory, type DiskOpener } from '../disk/disk-opener.js';
 import { takesWrites, type DiskSet } from '../disk/disk-set.js';
 import { BASE_FEATURES } from '../disk/features.js';
+import { damageOf, dropCache, type Inspection } from '../disk/media.js';
 import { addFeatures, readSuperblock, type SuperblockDirectory } from '../disk/superblock-file.js';
 import type { Superblock } from '../disk/superblock.js';
 import { majorityOf } from './acknowledgements.js';
 import { historyEnd, isForeignTo, judgeDisks, type DiskHistory, type Verdict } from './foreign-disks.js';
-import { readLineage, writeLineage, type StoredLineage } from './lineage-file.js';
+import { LINEAGE_FILE, readLineage, writeLineage, type StoredLineage } from './lineage-file.js';
 import { emptyLineage, LEADERSHIP_ID_BYTES, mergeLineages, type Leadership, type LineageRecord } from './lineage-record.js';
 import { samePoint } from './point.js';
 import type { LeadershipRecorder } from './quorum-log.js';
@@ -153,6 +154,28 @@ export class Lineage implements DiskGate, LeadershipRecorder {
   async establish(): Promise<void> {
     this.#established = must(this.#proposed, 'a leadership was begun');
     await this.#tellAll();
+  }
+
+  // ── Scrub ────────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+
+  /** Verifies both slots of the record of a disk that is in use, on the media. @throws OperatingError when the disk cannot be reached */
+  async inspect(disk: Disk): Promise<Inspection> {
+    const identity = identityOf(await readSuperblock(disk));
+    const stored = await dropCache(disk, LINEAGE_FILE)
+      .then(() => readLineage(disk, identity))
+      .catch((error: unknown): StoredLineage => {
+        damageOf(error);
+        return { exists: !isErrno(error, 'ENOENT'), current: undefined, intactSlots: 0 };
+      });
+    const term = this.#established;
+    // A disk of version 0.1 has no record until a leadership writes one.
+    const missing = stored.exists || term === undefined ? undefined : `${LINEAGE_FILE} is missing`;
+    const damaged = `${2 - stored.intactSlots} of the two slots of ${LINEAGE_FILE} cannot be used`;
+    const rewrite = async (): Promise<void> => {
+      if (term === undefined) throw new OperatingError('EROFS', 'the pool is read-only');
+      await writeLineage(disk, identity, stored, mergeLineages([stored.current?.record ?? emptyLineage, term.record], term.leadership));
+    };
+    return { damage: stored.exists && stored.intactSlots < 2 ? damaged : missing, rewrite };
   }
 
   // ── Reading and writing ──────────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -2,6 +2,7 @@
 import type { Disk } from '../disk/disk.js';
 import type { Clock } from '../base/clock.js';
 import type { OperatingError } from '../base/errors.js';
+import type { AuditedPart, AuditOptions } from './audit.js';
 import type { LogEntry, LogPoint, ReplicaStore, WorkingReplica } from './state-machine.js';
 
 /** A place that votes: a pool disk or a witness directory. */
@@ -12,8 +13,8 @@ export interface Voter {
   readonly disk: Disk | undefined;
 }
 
-/** online: follows; behind: being brought up; broken: damaged below its mark or its files are gone; absent: no disk. */
-export type VoterState = 'online' | 'behind' | 'broken' | 'absent';
+/** online: follows; damaged: follows, but a verification found its replica or log damaged; behind: being brought up; broken: damaged below its mark or its files are gone; absent: no disk. */
+export type VoterState = 'online' | 'damaged' | 'behind' | 'broken' | 'absent';
 
 export interface VoterStatus {
   readonly number: number;
@@ -130,6 +131,8 @@ export interface QuorumLog {
   /** A disk left (undefined) or came back. If it votes or learns, a returned one is brought up in the background. */
   setVoterDisk(number: number, disk: Disk | undefined): void;
   voters(): VoterStatus[];
+  /** Verifies the voters' files and the working replica, and repairs the voters' files if asked to. @throws what `pause` throws */
+  audit(options: AuditOptions): Promise<AuditedPart[]>;
   /** Only a log that was opened read-only has it: has anything changed so that opening the pool again may give a writable log? */
   worthReopening?(): Promise<boolean>;
   /**

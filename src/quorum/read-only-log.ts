@@ -6,6 +6,7 @@ import type { Clock } from '../base/clock.js';
 import { OperatingError } from '../base/errors.js';
 import type { Disk } from '../disk/disk.js';
 import { majorityOf } from './acknowledgements.js';
+import { outcomeOf, type AuditedPart, type AuditOptions } from './audit.js';
 import { originPoint } from './point.js';
 import type { QuorumLog, QuorumOptions, VoterStatus } from './quorum-log.js';
 import { takesMore } from './room-trial.js';
@@ -34,6 +35,7 @@ export class ReadOnlyLog implements QuorumLog {
   readonly refusalCode = 'EROFS';
   #voters: VoterStatus[];
   readonly #clock: Clock;
+  readonly #working: QuorumOptions['working'];
   readonly #disks: Map<number, Disk | undefined>;
   readonly #waitsForDisks: boolean;
   readonly #openedMs: number;
@@ -41,7 +43,8 @@ export class ReadOnlyLog implements QuorumLog {
   /** The voters were present at one time, and too few of them took a trial write. */
   #trialFailed = false;
 
-  constructor(state: ReadOnlyState, { clock, voters }: Pick<QuorumOptions, 'clock' | 'voters'>) {
+  constructor(state: ReadOnlyState, { clock, voters, working }: Pick<QuorumOptions, 'clock' | 'voters' | 'working'>) {
+    this.#working = working;
     this.#clock = clock;
     this.#disks = new Map(voters.map(({ number, disk }) => [number, disk]));
     this.#waitsForDisks = state.waitsForDisks;
@@ -84,6 +87,15 @@ export class ReadOnlyLog implements QuorumLog {
     const writable = (await Promise.all(disks.map(takesMore))).filter(Boolean).length >= majority;
     this.#trialFailed ||= !writable;
     return writable && (this.#diskReturned || this.#trialFailed || this.#clock.monotonicMs() - this.#openedMs > BLIND_RETRY_MS);
+  }
+
+  /** The replicas are closed, and nothing could be repaired. */
+  async audit({ pause }: AuditOptions): Promise<AuditedPart[]> {
+    const unverified = { state: 'unverified', message: 'the pool has no majority of its voters' } as const;
+    const parts = this.#voters.flatMap(({ number }) =>
+      (['replica', 'log'] as const).map((part) => ({ part, disk: number, ...unverified })),
+    );
+    return [...parts, { part: 'working-replica', disk: null, ...(await outcomeOf(() => this.#working.verify(pause))) }];
   }
 
   addLearner(): Promise<void> {

@@ -15,6 +15,7 @@ import { EPOCH_MAX } from '../base/ids.js';
 import { LOG_BATCH_BYTES_MAX, RECOVERY_ATTEMPTS_MAX } from '../base/limits.js';
 import type { Disk } from '../disk/disk.js';
 import { majorityOf } from './acknowledgements.js';
+import { outcomeOf } from './audit.js';
 import { History } from './history.js';
 import { LeadingLog } from './leading-log.js';
 import type { Mutations } from './mutations.js';
@@ -184,6 +185,7 @@ class Attempt {
     const read = await this.readAll(surveyed);
     const holders = await this.openReplicas(read);
     try {
+      await dropDamaged(holders);
       const points = pointsOf(holders);
       const furthest = [...holders.values()].sort((a, b) => compareAdvance(b.point ?? originPoint, a.point ?? originPoint))[0];
       if (read.length === 0) throw new OperatingError('EIO', 'no voter of the pool can be read', { hint: this.reason([]) });
@@ -229,6 +231,15 @@ class Attempt {
       `${usable} of ${this.options.voters.length} voters can be used, ${this.majority} are needed (${out.join('; ')}). ` +
       'Bring back their disks: a mounted pool then becomes writable by itself'
     );
+  }
+}
+
+/** Without a majority one replica alone may decide what is served, and nothing verifies it later. So all are verified first, whatever their size. */
+async function dropDamaged(holders: Map<number, ReplicaHolder>): Promise<void> {
+  for (const [number, holder] of holders) {
+    if (holder.point === undefined || (await outcomeOf(() => holder.replica.verify(() => Promise.resolve()))).state !== 'damaged') continue;
+    holders.delete(number);
+    await holder.close();
   }
 }
 

@@ -48,9 +48,9 @@ export class ReplicaHolder {
   }
 }
 
-/** Those on the history from which it can go on, the furthest first. */
+/** Those without known damage on the history from which it can go on, the furthest first. */
 export function replicasOn(history: History, holders: readonly ReplicaHolder[]): ReplicaHolder[] {
-  const positionOf = ({ point }: ReplicaHolder): number =>
-    point !== undefined && history.holds(point) && history.reaches(point.position) ? point.position : -1;
+  const positionOf = ({ point, replica }: ReplicaHolder): number =>
+    replica.damage === undefined && point !== undefined && history.holds(point) && history.reaches(point.position) ? point.position : -1;
   return holders.filter((holder) => positionOf(holder) >= 0).sort((a, b) => positionOf(b) - positionOf(a));
 }

@@ -12,47 +12,26 @@
  * then, so either it sees the write or we see the promise.
  */
 import { must } from '../base/assert.js';
-import type { Clock } from '../base/clock.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../base/errors.js';
 import { LOG_BATCH_BYTES_MAX, LOG_KEPT_BYTES_MAX, LOG_STRETCH_BYTES } from '../base/limits.js';
 import type { Disk } from '../disk/disk.js';
-import { EntryTable } from './entry-table.js';
-import type { History } from './history.js';
+import type { LinkContext } from './link-context.js';
+import type { VoterFiles } from './log-damage.js';
 import { lastOfFile, runOf } from './log-run.js';
-import type { Mutations } from './mutations.js';
-import { pointText } from './point.js';
 import type { VoterState, VoterStatus } from './quorum-log.js';
 import type { LogRecord } from './record.js';
 import { ReplicaHolder } from './replica-holder.js';
-import type { LogPoint, ReplicaStore } from './state-machine.js';
+import { replaceReplica } from './replica-repair.js';
+import type { ReplicaSource } from './state-machine.js';
 import { highestEpoch, parseNames, QUORUM_DIRECTORY, type VoterIdentity, type VoterNames } from './voter-format.js';
+import { planVoter } from './voter-plan.js';
 import { PromisedAway, readVoter, surveyVoter, type VoterImage } from './voter-reader.js';
 import { VoterRetry } from './voter-retry.js';
-import { VoterWriter, writePromise } from './voter-writer.js';
+import { writePromise, type VoterWriter } from './voter-writer.js';
 
-/** What a link knows of its log. */
-export interface LinkContext {
-  readonly poolId: string;
-  readonly epoch: number;
-  readonly clock: Clock;
-  /** A voter's mark is brought up so often while it is written to. */
-  readonly markIntervalMs: number;
-  readonly replicas: ReplicaStore;
-  readonly history: History;
-  readonly mutations: Mutations;
-  /** Up to here voters shall have the entries. */
-  target(): number;
-  durablePosition(): number;
-  /** Nothing can be committed until voters are back. */
-  lacksMajority(): boolean;
-  readonly log: (level: 'info' | 'warn' | 'error', message: string, detail?: Record<string, unknown>) => void;
-  /** The most advanced replica on the history beside that of `except`. */
-  bestReplica(except: VoterLink): ReplicaHolder | undefined;
-  /** A voter synced more, or its state changed. */
-  changed(link: VoterLink): void;
-  failed(link: VoterLink, error: OperatingError): void;
-  /** Another process leads. */
-  fenced(epoch: number): void;
+/** An online voter's disk, log writer and replica. They are valid until it goes offline. */
+export interface OnlineVoter extends VoterFiles {
+  readonly holder: ReplicaHolder;
 }
 
 /** What recovery has read and opened already. */
@@ -92,6 +71,11 @@ export class VoterLink {
   #seenNames = '';
   readonly #retry: VoterRetry;
   #closed = false;
+  #bringUps = 0;
+  /** Tasks of `withWriter`. Each of the audit and the idle cleaner waits for one at a time. */
+  readonly #tasks: { readonly run: (writer: VoterWriter) => Promise<void>; readonly done: () => void }[] = [];
+  /** While this is set, no log file is trimmed: the replica is about to be replaced by an older one. */
+  keepsLog = false;
 
   /** @param learner it never voted: that it has no files yet is nothing to worry about */
   constructor(context: LinkContext, voter: number, absentReason: string | undefined, learner: boolean) {
@@ -108,6 +92,20 @@ export class VoterLink {
 
   get online(): boolean {
     return this.#state === 'online';
+  }
+
+  get hasDisk(): boolean {
+    return this.#disk !== undefined;
+  }
+
+  get comingUp(): boolean {
+    return this.#bringUps > 0;
+  }
+
+  get current(): OnlineVoter | undefined {
+    const [disk, writer, holder] = [this.#disk, this.#writer, this.#holder];
+    if (!this.online || disk === undefined || writer === undefined || holder === undefined) return undefined;
+    return { disk, writer, holder, identity: this.identity, epoch: this.#context.epoch };
   }
 
   /** It is out because its disk has no room, and is tried again. */
@@ -154,12 +152,14 @@ export class VoterLink {
   }
 
   status(): VoterStatus {
+    const inReplica = this.#holder?.replica.damage;
+    const damage = inReplica === undefined ? this.#writer?.damage : `its replica failed verification (${inReplica})`;
     return {
       number: this.number,
-      state: this.#state,
+      state: this.online && damage !== undefined ? 'damaged' : this.#state,
       syncedPosition: this.#synced,
       replicaPosition: this.replicaPosition,
-      reason: this.#state === 'online' ? undefined : this.#reason,
+      reason: this.online ? damage && `${damage}; "ostraka scrub" repairs it` : this.#reason,
     };
   }
 
@@ -169,10 +169,13 @@ export class VoterLink {
     this.#disk = disk;
     if (disk === undefined || this.#closed) return;
     const tenure = this.#tenure;
+    this.#bringUps++;
     try {
       await this.#bringUp(disk, tenure, prepared);
     } catch (thrown) {
       this.#lose(tenure, thrown);
+    } finally {
+      this.#bringUps--;
     }
   }
 
@@ -204,7 +207,7 @@ export class VoterLink {
 
   /** Removes log files behind `position` and the own replica. */
   trim(position: number): void {
-    this.#trimTo = Math.max(this.#trimTo, Math.min(position, this.replicaPosition));
+    if (!this.keepsLog) this.#trimTo = Math.max(this.#trimTo, Math.min(position, this.replicaPosition));
     this.kick();
   }
 
@@ -223,10 +226,9 @@ export class VoterLink {
   /** Brings the durable replica up to `end`, as far as that is durable and synced here when it begins: from this voter's log, which reaches back to it. */
   async feedReplica(end = Infinity): Promise<void> {
     const tenure = this.#tenure;
-    const holder = this.#holder;
-    const disk = this.#disk;
-    const writer = this.#writer;
-    if (this.#state !== 'online' || holder === undefined || disk === undefined || writer === undefined) return;
+    const voter = this.current;
+    if (voter === undefined) return;
+    const { holder, disk, writer } = voter;
     try {
       await holder.run(async () => {
         for (const last = Math.min(end, this.applicable); ;) {
@@ -246,17 +248,52 @@ export class VoterLink {
     }
   }
 
+  /** Returns some of the replica's unused space. Resolves true if there is more. */
+  async shrinkReplica(): Promise<boolean> {
+    const tenure = this.#tenure;
+    const voter = this.current;
+    if (voter === undefined) return false;
+    const { holder, disk } = voter;
+    try {
+      return await holder.run(() => this.#checkFence(disk).then(() => holder.replica.shrink()));
+    } catch (thrown) {
+      this.#lose(tenure, thrown);
+      return false;
+    }
+  }
+
+  /** Replaces the replica by a copy while the voter stays online. @throws OperatingError */
+  async replaceReplica(source: ReplicaSource): Promise<void> {
+    const voter = this.current;
+    if (voter === undefined) throw new OperatingError('EIO', 'its voter is offline');
+    await replaceReplica(voter.holder, source, async ({ position }) => {
+      await this.#checkFence(voter.disk);
+      if (position < Math.max(this.#trimTo, voter.writer.table.base.position))
+        throw new OperatingError('EIO', 'its log does not reach back to the copy');
+    });
+  }
+
+  /** Runs a task between two writes. Resolves when it has run or the voter is offline; a task that fails takes the voter offline. */
+  withWriter(run: (writer: VoterWriter) => Promise<void>): Promise<void> {
+    if (this.#closed || !this.online) return Promise.resolve();
+    return new Promise((done) => {
+      this.#tasks.push({ run, done });
+      this.kick();
+    });
+  }
+
   /** Waits for what is being written and closes the files. The link is of no use afterwards. */
   async close(): Promise<void> {
     this.#closed = true;
     this.#retry.cancel();
     await this.settled();
+    for (const { done } of this.#tasks.splice(0)) done();
     const writer = this.#writer;
     const holder = this.#holder;
     this.#writer = undefined;
     this.#holder = undefined;
     this.#tenure++;
-    if (writer?.markBehind === true) await writer.note().catch(ignoreFailure);
+    if (this.online && writer?.markBehind === true) await writer.note().catch(ignoreFailure);
     await Promise.all([this.#closing, writer?.close(), holder?.close()]);
   }
 
@@ -286,7 +323,7 @@ export class VoterLink {
     if (tenure !== this.#tenure) await holder.close();
     this.#still(tenure);
     this.#holder = holder;
-    const writer = await this.#plan(disk, image, holder);
+    const writer = await planVoter(this.#context, this, { disk, image, holder }, (position) => this.#need(position));
     this.#still(tenure);
     this.#writer = writer;
     this.#need(writer.written.position);
@@ -307,58 +344,6 @@ export class VoterLink {
     this.kick();
   }
 
-  /**
-   * Goes on with the voter's log where that holds the history and reaches back to its replica; otherwise the log begins anew at the replica.
-   * Entries above the mark are written anew: they may be in the kernel's memory only, and a sync that failed in an earlier process may
-   * never put them on the disk.
-   */
-  async #plan(disk: Disk, image: VoterImage, holder: ReplicaHolder): Promise<VoterWriter> {
-    const { history, epoch, mutations } = this.#context;
-    const { table, mark, names } = image;
-    const common = image.broken === undefined ? history.commonWith(table) : undefined;
-    if (common !== undefined) {
-      table.cut(common);
-      history.setSource(this.number, { disk, table });
-    }
-    const oldest = common === undefined ? 0 : table.base.position;
-    const replica = await this.#repairReplica(holder, oldest);
-    const synced = mutations.trustUnsynced === true ? common : mark?.point.position;
-    const own = [...names.logs, ...names.marks].filter((id) => id.epoch === epoch).map((id) => id.sequence);
-    const start = { disk, identity: this.identity, epoch, sequence: Math.max(0, ...own) + 1, skipSync: mutations.skipSync === true };
-    if (common !== undefined && synced !== undefined && replica.position >= oldest && synced >= oldest) {
-      const base = must(table.pointAt(Math.min(synced, common)), 'the log holds what lies at its mark');
-      // A log that was never marked may have files that were never synced: it begins anew at the origin.
-      const first = mutations.trustUnsynced === true ? table.files[0]?.id : mark?.first;
-      if (first === undefined || first.epoch === 0)
-        return new VoterWriter({ ...start, table: new EntryTable(base), base, first: undefined });
-      return new VoterWriter({ ...start, table, base, first });
-    }
-    this.#context.log('info', `voter ${this.number} gets a new log from ${pointText(replica)} on`, { disk: disk.directory });
-    return new VoterWriter({ ...start, table: new EntryTable(replica), base: replica, first: undefined });
-  }
-
-  /** A replica that is on the history and, if any is, not older than `oldest`. */
-  async #repairReplica(holder: ReplicaHolder, oldest: number): Promise<LogPoint> {
-    const { history } = this.#context;
-    const usable = (point: LogPoint | undefined): point is LogPoint =>
-      point !== undefined && history.holds(point) && history.reaches(point.position);
-    const own = holder.point;
-    if (usable(own) && own.position >= oldest) return own;
-    const best = this.#context.bestReplica(this);
-    if (best !== undefined && (!usable(own) || (best.point?.position ?? 0) > own.position)) {
-      this.#context.log('info', `voter ${this.number} gets a copy of another voter's replica`);
-      this.#need(best.point?.position ?? 0);
-      await holder.copyFrom(best);
-    } else if (!usable(own)) {
-      if (!history.reaches(0))
-        throw new OperatingError('EIO', 'no replica is there to copy, and the logs do not reach back to the beginning');
-      await holder.replica.reset();
-    }
-    const point = holder.point;
-    if (!usable(point)) throw new OperatingError('EIO', 'its replica could not be repaired');
-    return point;
-  }
-
   async #catchUp(writer: VoterWriter, tenure: number): Promise<void> {
     for (;;) {
       const end = this.#context.target();
@@ -375,6 +360,7 @@ export class VoterLink {
 
   #hasWork(): boolean {
     if (this.#state !== 'online' || this.#writer === undefined) return false;
+    if (this.#tasks.length > 0) return true;
     const { written, table, markBehind } = this.#writer;
     return written.position < this.#context.target() || this.#trimTo > table.base.position || (this.#noteMark && markBehind);
   }
@@ -401,7 +387,13 @@ export class VoterLink {
       } else if (this.#noteMark && writer.markBehind) {
         this.#noteMark = false;
         await this.#note(writer);
-      } else return;
+      } else {
+        const task = this.#tasks.shift();
+        if (task === undefined) return;
+        await this.#checkFence(must(this.#disk, 'an online voter has a disk'))
+          .then(() => task.run(writer))
+          .finally(task.done);
+      }
       this.#still(tenure);
     }
   }
@@ -482,6 +474,7 @@ export class VoterLink {
     this.#writer = undefined;
     this.#holder = undefined;
     this.#synced = 0;
+    for (const { done } of this.#tasks.splice(0)) done();
     this.#noteMark = false;
     this.#seenNames = '';
     this.#trimTo = 0;

@@ -8,7 +8,7 @@ import { asOperatingError, ignoreFailure, type ErrnoName, type OperatingError } 
 import { LOG_PREALLOCATE_BYTES, VOTER_RETRY_MS } from '../base/limits.js';
 import type { Disk } from '../disk/disk.js';
 import { BLOCK_BYTES, voterPath } from './voter-format.js';
-import type { LinkContext } from './voter-link.js';
+import type { LinkContext } from './link-context.js';
 import { closeQuietly } from './voter-reader.js';
 
 /** So seldom, at least, one is brought up whose disk has some room, and each time too little. */

@@ -76,7 +76,7 @@ export class VoterSet {
 
   /** Which voters are missing for a majority, in words. */
   get shortage(): string {
-    const out = this.status().filter((voter) => voter.state !== 'online');
+    const out = this.status().filter((voter) => voter.state !== 'online' && voter.state !== 'damaged');
     const why = out.map((voter) => `voter ${voter.number} is ${voter.state}: ${voter.reason ?? 'unknown'}`).join('; ');
     const online = this.size - out.length;
     return `${online} of ${this.size} voters are online, ${majorityOf(this.size)} are needed. Bring back their disks (${why})`;

@@ -95,6 +95,9 @@ interface PackedRecords {
   readonly rows: Buffer;
 }
 
+/** A promise has this name while it is being repaired. No reader looks at it. */
+const NEW_PROMISE = 'promise.new';
+
 const blank = Buffer.alloc(LOG_BLANK_BYTES);
 
 /** Records that lie in more places than so many are copied together. */
@@ -152,6 +155,10 @@ export class VoterWriter {
   #mark: DiskFile | undefined;
   #markVersion = 0;
   #marked = 0;
+  /** Offsets of the mark's slots that have been written. */
+  readonly #markSlots = new Set<number>();
+  /** What the last verification found wrong with the files (log-damage.ts). */
+  damage: string | undefined;
 
   constructor(options: WriterOptions) {
     this.#options = options;
@@ -167,6 +174,23 @@ export class VoterWriter {
   /** The last entry written and synced (or the base). */
   get written(): LogPoint {
     return this.#written;
+  }
+
+  get markId(): FileId {
+    return { epoch: this.#options.epoch, sequence: this.#options.sequence };
+  }
+
+  get markSlots(): number[] {
+    return [...this.#markSlots];
+  }
+
+  /** The space that the current log file takes. */
+  get fileBytes(): number {
+    return this.#allocated;
+  }
+
+  get hasSpare(): boolean {
+    return this.#spare !== undefined;
   }
 
   /**
@@ -285,6 +309,30 @@ export class VoterWriter {
     this.table.addFile(must(this.#header, 'just started'));
   }
 
+  /** Continues the log in a new, small file, so that `trim` can drop all earlier ones once the replicas have what is in them. */
+  async startNewFile(): Promise<void> {
+    await this.removeSpare();
+    this.#smallAppends = 0;
+    await this.#startEmptyFile();
+  }
+
+  async removeSpare(): Promise<void> {
+    const spare = this.#spare;
+    this.#spare = undefined;
+    if (spare !== undefined) await this.#options.disk.unlink(voterPath(logName(spare)));
+  }
+
+  /** Repairs this epoch's promise and both slots of the mark. The promise is replaced by a rename, so its name is there all the time (I9). */
+  async rewritePromiseAndMark(): Promise<void> {
+    const { disk, identity, epoch } = this.#options;
+    if ((await disk.list(QUORUM_DIRECTORY)).includes(NEW_PROMISE)) await disk.unlink(voterPath(NEW_PROMISE));
+    await createSynced(disk, NEW_PROMISE, encodePromise(identity, epoch));
+    await disk.rename(voterPath(NEW_PROMISE), voterPath(promiseName(epoch)));
+    await disk.syncDirectory(QUORUM_DIRECTORY);
+    await this.note();
+    await this.note();
+  }
+
   /** Was more written than the mark tells of? */
   get markBehind(): boolean {
     return this.#marked < this.#written.position;
@@ -301,6 +349,7 @@ export class VoterWriter {
     if (skipSync) await file.write(at, bytes);
     else await file.writeSynced(at, bytes);
     this.#marked = mark.point.position;
+    this.#markSlots.add(at);
   }
 
   /** Takes log files that end at or before `position` out of the log; no more of them once somebody else leads, who may count on them (I9). */

@@ -1,9 +1,9 @@
 /**
  * `npm run bench:scale`: what many files cost. In one directory, in a tree that is filled folder by folder as a copy does it, and by turns in all its folders: rates with few
  * files there and with all of them, what index and log take for a file, memory at rest, and how long a mount takes after a clean stop and after a crash. Prints a table
- * and writes bench-results/scale.json.
+ * and writes bench-results/scale.json. With `--mounts 100000,225000` it only grows one pool to these sizes and prints how long a mount takes at each.
  */
-import { mkdir, mkdtemp, readdir, readFile, stat, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -22,6 +22,8 @@ const { values: options } = parseArgs({
     /** Of each file, 4096 at most. */
     bytes: { type: 'string', default: '4096' },
     layouts: { type: 'string', default: 'directory,tree,turns' },
+    /** Ascending numbers of files. */
+    mounts: { type: 'string' },
     folders: { type: 'boolean', default: false },
     images: { type: 'string', default: '/var/tmp' },
     json: { type: 'string', default: join(packageRoot, 'bench-results', 'scale.json') },
@@ -29,7 +31,8 @@ const { values: options } = parseArgs({
     hurry: { type: 'boolean', default: false },
   },
 });
-const files = Number(options.files);
+const mountSizes = options.mounts?.split(',').map(Number);
+const files = mountSizes?.at(-1) ?? Number(options.files);
 /** Rates are those of so many: the first ones, and the last ones. */
 const sample = Math.min(10_000, Math.floor(files / 4));
 const FILES_PER_DIRECTORY = Math.min(1000, Math.ceil(files / 10));
@@ -103,6 +106,13 @@ async function allocated(folder: string, pattern: RegExp): Promise<number> {
     if (entry.isFile() && pattern.test(join(entry.parentPath, entry.name)))
       bytes += (await stat(join(entry.parentPath, entry.name)).catch(() => ({ blocks: 0 }))).blocks * 512;
   return bytes;
+}
+
+async function timed(what: string, action: () => Promise<void>): Promise<number> {
+  say(what);
+  const start = performance.now();
+  await action();
+  return (performance.now() - start) / 1000;
 }
 
 class Scale {
@@ -193,13 +203,34 @@ class Scale {
     };
   }
 
-  async mounts(): Promise<Mounts> {
-    const timed = async (what: string, action: () => Promise<void>): Promise<number> => {
-      say(what);
-      const start = performance.now();
-      await action();
-      return (performance.now() - start) / 1000;
+  /** Seconds of a mount at each size. The pool gets no rest before it is unmounted or killed. */
+  async mountsBySize(sizes: readonly number[]): Promise<string> {
+    const subject = this.#subject;
+    const folder = join(subject.folder, 'directory');
+    await mkdir(folder);
+    const mount = async (what: string, cold: boolean): Promise<string> => {
+      if (cold) await dropKernelCaches();
+      return (await timed(`mount ${what}`, () => subject.mountPool())).toFixed(2);
     };
+    const rows: string[][] = [];
+    for (const [index, size] of sizes.entries()) {
+      const from = sizes[index - 1] ?? 0;
+      say(`${size} files`);
+      await this.#run('create', folder, from, size - from, 0);
+      await subject.crash();
+      const row = [String(size), await mount('after kill -9', true)];
+      for (const cold of [true, false]) {
+        await subject.unmountPool();
+        row.push(await mount('after unmount', cold));
+      }
+      await subject.unmountPool();
+      await rm(join(subject.site.root, 'state', 'working'), { recursive: true });
+      rows.push([...row, await mount('without a working replica', true)]);
+    }
+    return markdownTable(['files', 'after kill -9, cold', 'after unmount, cold', 'after unmount, cached', 'after a reboot'], rows);
+  }
+
+  async mounts(): Promise<Mounts> {
     const stop = await timed('unmount', () => this.#subject.unmountPool());
     await dropKernelCaches();
     const afterStop = await timed('mount', () => this.#subject.mountPool());
@@ -264,6 +295,11 @@ async function main(): Promise<void> {
     const subject = new Ostraka(site, { name: 'ostraka' });
     await subject.up();
     const scale = new Scale(subject, client);
+    if (mountSizes !== undefined) {
+      process.stdout.write(`${await scale.mountsBySize(mountSizes)}\n`);
+      await subject.down();
+      return;
+    }
     const layouts: LayoutReport[] = [];
     for (const layout of options.layouts.split(',')) layouts.push(await scale.layout(layout));
     const mounts = await scale.mounts();

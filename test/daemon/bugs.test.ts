@@ -91,12 +91,12 @@ t.test('a TypeError on the replica thread ends the process', async (t) => {
   t.teardown(() => thread.end());
   watch(t);
   await t.rejects(
-    thread.run<'open'>({ kind: 'open', path: '/no/such/replica', create: true }, {}, () => undefined),
+    thread.run<'open'>({ kind: 'open', path: '/no/such/replica', create: true, suspect: false }, {}, () => undefined),
     { code: 'EIO' },
   );
   t.equal(reportedBug(), undefined, 'a missing directory is no programmer error');
   await t.rejects(
-    thread.run<'open'>({ kind: 'open', path: 7 as never, create: true }, {}, () => undefined),
+    thread.run<'open'>({ kind: 'open', path: 7 as never, create: true, suspect: false }, {}, () => undefined),
     { name: 'AssertionError' },
   );
   t.match(reportedBug()?.message, /TypeError/);

@@ -3,6 +3,7 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { KiB } from '../../src/base/limits.js';
 import { OperatingError } from '../../src/base/errors.js';
+import { MetadataAudit } from '../../src/durability/metadata/metadata-audit.js';
 import { JobRunner } from '../../src/daemon/jobs.js';
 import { Services } from '../../src/daemon/services.js';
 import { systemClock } from '../../src/base/clock.js';
@@ -18,6 +19,10 @@ interface Running {
   readonly logged: string[];
   /** Lets time pass; the services' steps do real work in between. */
   readonly pass: (ms: number) => Promise<void>;
+}
+
+function unused(): never {
+  throw new Error('this rig has no metadata files');
 }
 
 async function running(test: Tap, strandedPossible: boolean): Promise<Running> {
@@ -36,6 +41,16 @@ async function running(test: Tap, strandedPossible: boolean): Promise<Running> {
     namespace,
     diskSet: rig.disks,
     jobs,
+    metadata: new MetadataAudit({
+      quorum: { audit: () => Promise.resolve([]) },
+      working: { discard: unused },
+      diskSet: { members: () => [] },
+      lineage: { inspect: unused },
+      backups: { copy: unused, take: unused },
+      usage: namespace.activity,
+      clock,
+      log,
+    }),
     clock,
     log,
     strandedPossible,

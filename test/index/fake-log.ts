@@ -77,6 +77,10 @@ export class FakeLog implements QuorumLog {
     // It has no voters.
   }
 
+  async audit(): Promise<never[]> {
+    return [];
+  }
+
   voters(): VoterStatus[] {
     return [];
   }

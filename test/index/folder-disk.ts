@@ -50,6 +50,7 @@ export class FolderDisk implements Disk {
         sync: () => this.#call(`sync ${path}`, () => handle.datasync()),
         size: async () => (await handle.stat()).size,
         prefetch: unused,
+        dropCache: () => this.#call(`drop ${path}`, () => Promise.resolve()),
         nextData: unused,
         preallocate: unused,
         punch: unused,

@@ -6,7 +6,17 @@ import { assert, must } from '../../src/base/assert.js';
 import { OperatingError } from '../../src/base/errors.js';
 import type { Disk } from '../../src/disk/disk.js';
 import { readRun } from '../../src/quorum/log-run.js';
-import type { DurableReplica, LogEntry, LogPoint, LogRun, ReplicaStore, WorkingReplica } from '../../src/quorum/state-machine.js';
+import type {
+  DurableReplica,
+  LogEntry,
+  LogPoint,
+  LogRun,
+  PreparedCopy,
+  ReplicaSource,
+  ReplicaStore,
+  WorkingCopy,
+  WorkingReplica,
+} from '../../src/quorum/state-machine.js';
 import { originPoint } from '../../src/quorum/point.js';
 
 /** What a replica holds: the payloads of all data entries so far, as text, and where it stands. */
@@ -26,6 +36,16 @@ export function applyEntry(state: MemoryState, entry: LogEntry): void {
   state.point = { ...entry.point, chain: Buffer.from(entry.point.chain) };
 }
 
+class MemoryCopy implements WorkingCopy {
+  readonly point: LogPoint;
+  readonly state: MemoryState;
+
+  constructor(state: MemoryState) {
+    this.point = must(state.point, 'what is copied has a point');
+    this.state = { ...state };
+  }
+}
+
 export class MemoryWorking implements WorkingReplica {
   state: MemoryState = { point: undefined, data: [] };
   rebuilds = 0;
@@ -42,6 +62,14 @@ export class MemoryWorking implements WorkingReplica {
     return undefined;
   }
 
+  verify(): Promise<undefined> {
+    return Promise.resolve(undefined);
+  }
+
+  lendCopy(use: (copy: WorkingCopy) => Promise<void>): Promise<void> {
+    return use(new MemoryCopy(this.state));
+  }
+
   rebuildFrom(source: DurableReplica | undefined): Promise<void> {
     assert(source === undefined || (source instanceof MemoryDurable && !source.closed), 'one of our own, and open');
     if (source !== undefined && source.store.unreadable === source.state)
@@ -54,6 +82,7 @@ export class MemoryWorking implements WorkingReplica {
 
 export class MemoryDurable implements DurableReplica {
   closed = false;
+  readonly damage = undefined;
 
   constructor(
     readonly state: MemoryState,
@@ -73,8 +102,22 @@ export class MemoryDurable implements DurableReplica {
     for (const entry of entries) applyEntry(this.state, entry);
   }
 
-  async rebuildFrom(source: DurableReplica): Promise<void> {
-    assert(!this.closed && source instanceof MemoryDurable && !source.closed, 'both open');
+  verify(): Promise<undefined> {
+    return Promise.resolve(undefined);
+  }
+
+  shrink(): Promise<boolean> {
+    return Promise.resolve(false);
+  }
+
+  prepareCopy(source: ReplicaSource): Promise<PreparedCopy> {
+    assert(source instanceof MemoryCopy || source instanceof MemoryDurable, 'one of our own');
+    const copy = new MemoryCopy(source.state);
+    return Promise.resolve({ point: copy.point, install: () => this.rebuildFrom(copy) });
+  }
+
+  async rebuildFrom(source: ReplicaSource): Promise<void> {
+    assert(!this.closed && (source instanceof MemoryCopy || (source instanceof MemoryDurable && !source.closed)), 'both open');
     await this.store.copying;
     if (source.state.point === undefined) throw new OperatingError('EIO', 'the replica to copy is damaged');
     this.state.point = source.state.point;

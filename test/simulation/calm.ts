@@ -9,6 +9,7 @@ import { must } from '../../src/base/assert.js';
 import type { CheckResult } from '../../src/daemon/check-job.js';
 import type { Pool } from '../../src/daemon/pool.js';
 import { nextVoterStep } from '../../src/daemon/voter-placement.js';
+import type { JobOptions } from '../../src/durability/job.js';
 import type { Job } from '../../src/durability/progress.js';
 import type { Faults } from './faults.js';
 import type { Operator } from './operator.js';
@@ -46,6 +47,7 @@ export class Calm {
     // What the operator asked for last may have been to pause.
     await this.#resume();
     await this.#giveUpDead();
+    if (this.#rotten().length > 0) await this.#scrubRotten();
     if (silent || strandedPossible) await this.#restart();
     await this.#giveUpDead();
     if (silent) await this.#job('scrub', this.#pool.diskSet.membership.members.length);
@@ -121,16 +123,34 @@ export class Calm {
     });
   }
 
-  /** Runs a job to its end, and again while it says that something is left. */
-  async #job(kind: string, tries: number, options = {}): Promise<Job> {
+  /** Voters whose replica has a rotten row. */
+  #rotten(): number[] {
+    const { members } = this.#pool.diskSet.membership;
+    return members.filter(({ id, voter }) => voter && this.#world.replicas.isRotten(id)).map(({ number }) => number);
+  }
+
+  /** Before the restart, after which the background verification would find it too. Other damage may still make this scrub fail, but it must not give a false all-clear. */
+  async #scrubRotten(): Promise<void> {
+    const { state } = await this.#runOnce('scrub', {});
+    const left = this.#rotten();
+    expect(state !== 'done' || left.length === 0, 'I8 loud', () => `scrub is done, and the replicas of ${left.join()} are rotten`);
+    if (left.length === 0) this.#world.count('a scrub repaired rotten replicas');
+  }
+
+  async #runOnce(kind: string, options: JobOptions): Promise<Job> {
     const { jobs } = this.#pool;
     const ended = (): string | undefined => (jobs.isActive(kind) ? `${kind} is ${jobs.status(kind).state}` : undefined);
+    // One that is under way may have passed by what went wrong since.
+    await this.#until('jobs', ended);
+    await this.#world.within(jobs.start(kind, options), CALM_MS, `starting ${kind}`);
+    await this.#until('jobs', ended);
+    return jobs.status(kind);
+  }
+
+  /** Runs a job to its end, and again while it says that something is left. */
+  async #job(kind: string, tries: number, options = {}): Promise<Job> {
     for (let left = Math.min(tries, TRIES_MAX); ; left--) {
-      // One that is under way may have passed by what went wrong since.
-      await this.#until('jobs', ended);
-      await this.#world.within(jobs.start(kind, options), CALM_MS, `starting ${kind}`);
-      await this.#until('jobs', ended);
-      const job = jobs.status(kind);
+      const job = await this.#runOnce(kind, options);
       if (job.state === 'done') return job;
       expect(
         left > 0,
@@ -158,6 +178,7 @@ export class Calm {
     const step = nextVoterStep(diskSet.membership, (number) => diskSet.disk(number) !== undefined);
     if (step !== undefined && !('witness' in step)) return `votes are to move: ${JSON.stringify(step)}`;
     for (const voter of log.voters()) if (voter.state !== 'online') return `voter ${voter.number} is ${voter.state}: ${voter.reason ?? ''}`;
+    if (this.#rotten().length > 0) return `the replicas of ${this.#rotten().join()} are rotten`;
     if (log.durablePosition < log.head.position - 1) return 'something is not durable';
     const rows = working.rows();
     for (const table of ['m', 'f', 'g']) if (has(rows, table)) return `there are rows in table ${table}`;

@@ -12,7 +12,17 @@ import { emptyPoint, follows } from '../../src/index/point.js';
 import { checkRange, type ReadableReplica, type ReplicaView } from '../../src/index/readable-replica.js';
 import { SortedRows } from '../../src/index/sorted-rows.js';
 import { readRun } from '../../src/quorum/log-run.js';
-import type { DurableReplica, LogEntry, LogPoint, LogRun, ReplicaStore } from '../../src/quorum/state-machine.js';
+import type {
+  DurableReplica,
+  LogEntry,
+  LogPoint,
+  LogRun,
+  Pause,
+  PreparedCopy,
+  ReplicaSource,
+  ReplicaStore,
+  WorkingCopy,
+} from '../../src/quorum/state-machine.js';
 
 /** Rows by key in hexadecimal. */
 export type Rows = ReadonlyMap<string, Buffer>;
@@ -21,6 +31,8 @@ export type Rows = ReadonlyMap<string, Buffer>;
 export interface ReplicaState {
   readonly point: LogPoint;
   readonly rows: Rows;
+  /** A row is damaged that no batch touches. Only a verification finds that, and a copy fails. */
+  readonly rotten?: boolean;
 }
 
 /** Are there rows in a table? */
@@ -46,15 +58,29 @@ export function applyTo(rows: Map<string, Buffer>, entry: LogEntry): void {
 export class SimulatedReplicas {
   readonly states = new Map<Uuid, ReplicaState | 'damaged'>();
 
+  /** Damages a row of a replica. False if there is none. */
+  rot(id: Uuid): boolean {
+    const state = this.states.get(id);
+    if (state === undefined || state === 'damaged') return false;
+    this.states.set(id, { ...state, rotten: true });
+    return true;
+  }
+
+  isRotten(id: Uuid): boolean {
+    const state = this.states.get(id);
+    return typeof state === 'object' && state.rotten === true;
+  }
+
   /** The store as one process has it. */
   store(): ReplicaStore {
+    const suspects = new Set<Uuid>();
     return {
       open: async (disk, directory) => {
         const voter = disk as SimulatedDisk;
         // What of it is on the disk is one file: it is gone when the disk is another one.
         await voter.submit('list', directory, () => undefined);
         if (!this.states.has(voter.id)) this.states.set(voter.id, nothing);
-        return new SimulatedReplica(this.states, voter, directory);
+        return new SimulatedReplica(this.states, suspects, voter, directory);
       },
     };
   }
@@ -63,14 +89,18 @@ export class SimulatedReplicas {
 /** A replica as one process has it open. As the real one, it loses its point when the file is not as this process left it. */
 class SimulatedReplica implements DurableReplica {
   #point: LogPoint | undefined;
+  damage: string | undefined;
 
   constructor(
     private readonly states: Map<Uuid, ReplicaState | 'damaged'>,
+    /** Replicas that this process has found damaged; they are verified when they are opened again. */
+    private readonly suspects: Set<Uuid>,
     private readonly disk: SimulatedDisk,
     private readonly directory: string,
   ) {
     const state = states.get(disk.id);
-    this.#point = state === undefined || state === 'damaged' ? undefined : state.point;
+    const damaged = state === undefined || state === 'damaged' || (state.rotten === true && suspects.has(disk.id));
+    this.#point = damaged ? undefined : state.point;
   }
 
   get point(): LogPoint | undefined {
@@ -84,6 +114,40 @@ class SimulatedReplica implements DurableReplica {
       throw new OperatingError('EIO', 'the replica is damaged, or not where it was', { disk: this.disk.directory });
     }
     return state;
+  }
+
+  /** The state for a copy, which is verified. */
+  get copied(): ReplicaState {
+    const { state } = this;
+    if (state.rotten !== true) return state;
+    this.#point = undefined;
+    this.suspects.add(this.disk.id);
+    throw new OperatingError('EIO', 'the replica to copy is damaged', { disk: this.disk.directory });
+  }
+
+  async verify(pause: Pause): Promise<string | undefined> {
+    await this.disk.submit('read', `${this.directory}/index`, () => undefined);
+    await pause(0);
+    const state = this.states.get(this.disk.id);
+    this.damage = state === 'damaged' || state?.rotten === true ? 'a row does not match its checksum' : undefined;
+    if (this.damage !== undefined) this.suspects.add(this.disk.id);
+    return this.damage;
+  }
+
+  async shrink(): Promise<boolean> {
+    return false;
+  }
+
+  async prepareCopy(source: ReplicaSource): Promise<PreparedCopy> {
+    const state = stateOf(source);
+    await this.disk.submit('sync', `${this.directory}/index.new`, () => undefined);
+    return { point: state.point, install: () => this.#replace(state) };
+  }
+
+  async #replace(state: ReplicaState): Promise<void> {
+    await this.#change(() => state);
+    this.damage = undefined;
+    this.suspects.delete(this.disk.id);
   }
 
   /** One durable step: a crash leaves all of it or nothing. */
@@ -111,22 +175,26 @@ class SimulatedReplica implements DurableReplica {
         applyTo(rows, entry);
         point = entry.point;
       }
-      return { point, rows };
+      return { ...this.state, point, rows };
     });
   }
 
-  rebuildFrom(source: DurableReplica): Promise<void> {
-    const { state } = source as SimulatedReplica;
-    return this.#change(() => state);
+  async rebuildFrom(source: ReplicaSource): Promise<void> {
+    await this.#replace(stateOf(source));
   }
 
   reset(): Promise<void> {
-    return this.#change(() => nothing);
+    return this.#replace(nothing);
   }
 
   async close(): Promise<void> {
     // Nothing is held.
   }
+}
+
+/** A copy of the working replica is its state. */
+function stateOf(source: ReplicaSource): ReplicaState {
+  return source instanceof SimulatedReplica ? source.copied : (source as ReplicaState);
 }
 
 /** Entries by which the working replica's last durable step may be behind. */
@@ -183,7 +251,20 @@ export class SimulatedWorking implements ReadableReplica {
   }
 
   async rebuildFrom(source: DurableReplica | undefined): Promise<void> {
-    this.#become(source === undefined ? nothing : (source as SimulatedReplica).state);
+    this.#become(source === undefined ? nothing : stateOf(source));
+  }
+
+  async verify(): Promise<undefined> {
+    return undefined;
+  }
+
+  discard(): void {
+    assert(false, 'no fault of the simulation damages a working replica');
+  }
+
+  lendCopy(use: (copy: WorkingCopy) => Promise<void>): Promise<void> {
+    const copy: ReplicaState = { point: must(this.point, 'it is usable'), rows: this.rows() };
+    return use(copy);
   }
 
   async close(): Promise<void> {

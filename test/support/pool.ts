@@ -24,6 +24,7 @@ export interface StatusDisk {
 
 /** What `ostraka status --json` promises. */
 export interface Status {
+  readonly health: string;
   readonly pool: string;
   readonly state: string;
   readonly code: string;

@@ -1,7 +1,8 @@
 /** Reads what is known about damage in an open pool: the table of endangered blobs, and the results of scrub and check. */
 import type { Clock } from '../../base/clock.js';
+import type { FullScrubResult } from '../../durability/metadata/full-scrub.js';
+import { describeLeft } from '../../durability/metadata/report.js';
 import type { JobRun } from '../../durability/progress.js';
-import type { ScrubResult } from '../../durability/scrub.js';
 import { endangeredRows } from '../../durability/survey.js';
 import type { IndexStore } from '../../index/index-store.js';
 import type { CheckResult } from '../check-job.js';
@@ -24,9 +25,20 @@ export function scrubDamage(scrubs: readonly JobRun[]): string | undefined {
   const last = scrubs.find(({ result }) => result !== null);
   if (last?.outcome !== 'failed') return undefined;
   // Offline disks, unrepaired records and damaged rows are observed directly, and stop counting as soon as they are resolved.
-  const { skippedDisks, badRecords, missingRecords, repairedRecords, damagedRows } = last.result as ScrubResult;
+  const { skippedDisks, badRecords, missingRecords, repairedRecords, damagedRows, metadata } = last.result as FullScrubResult;
+  if (metadata !== undefined && metadata.damaged > 0) return describeLeft(metadata);
   const observed = skippedDisks.length > 0 || badRecords + missingRecords > repairedRecords || damagedRows > 0;
-  return observed ? undefined : (last.message ?? 'see "ostraka scrub --status"');
+  // Metadata is unverified because its disk or its voter was offline.
+  return observed || (metadata?.unverified ?? 0) > 0 ? undefined : (last.message ?? 'see "ostraka scrub --status"');
+}
+
+/** A scrub that ended in the same second as the check counts as later if it repaired metadata. */
+function scrubbedSince(check: JobRun, scrubs: readonly JobRun[]): boolean {
+  return scrubs.some(({ finishedAt, result }) => {
+    const metadata = (result as FullScrubResult | null)?.metadata;
+    if (metadata === undefined || metadata.damaged + metadata.unverified > 0) return false;
+    return finishedAt > check.finishedAt || (finishedAt === check.finishedAt && metadata.repaired > 0);
+  });
 }
 
 const DEPTH_RANKS = { headers: 1, frames: 2 } as const;
@@ -46,7 +58,10 @@ export function unresolvedFindings(checks: readonly JobRun[], scrubs: readonly J
     const rank = records ? DEPTH_RANKS[records.depth] : 0;
     if (rank <= newerRank) continue;
     const inRecords = Math.min(left, (counts.record ?? 0) + (counts['blob-lost'] ?? 0));
-    if (newerRank < 0) findings += left - inRecords;
+    const { metadata } = run.result as CheckResult;
+    // Every check and every scrub reads all metadata files.
+    const inMetadata = metadata?.damaged ?? 0;
+    if (newerRank < 0) findings += left - inRecords - (scrubbedSince(run, scrubs) ? inMetadata : 0);
     if (run.finishedAt >= scrubbedAt) findings += inRecords;
     newerRank = rank;
   }

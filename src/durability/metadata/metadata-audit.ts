@@ -1,0 +1,141 @@
+/**
+ * Verifies and repairs everything that a pool keeps besides shards: superblocks and lineage records, the voters' replicas and logs, the working replica, and
+ * index backups. Scrub and check run all of it. The replicas are also verified once after each start, because a start does not read them.
+ */
+import type { Cancel, Clock } from '../../base/clock.js';
+import { PACE_SHARE } from '../../base/limits.js';
+import type { Disk } from '../../disk/disk.js';
+import type { DiskSet } from '../../disk/disk-set.js';
+import type { Inspection } from '../../disk/media.js';
+import { inspectSuperblock } from '../../disk/superblock-file.js';
+import type { ReadableReplica } from '../../index/readable-replica.js';
+import type { Log } from '../../namespace/options.js';
+import { afterRepair, failureOf, outcomeOf, type Outcome } from '../../quorum/audit.js';
+import type { QuorumLog } from '../../quorum/quorum-log.js';
+import type { Pause } from '../../quorum/state-machine.js';
+import { JobEnded } from '../job.js';
+import { Pace, type Usage } from '../pace.js';
+import { auditBackups, type BackupWriter, type NumberedDisk } from './backups.js';
+import { describeItem, reportOf, type MetadataItem } from './report.js';
+
+/** The mount and the first requests go first. */
+const AFTER_START_MS = 5000;
+/** The steps of an audit are shorter. More time between two pauses was spent waiting or repairing, which the pace does not count. */
+const STEP_MS_MAX = 50;
+
+export interface MetadataAuditOptions {
+  readonly quorum: Pick<QuorumLog, 'audit'>;
+  readonly working: Pick<ReadableReplica, 'discard'>;
+  readonly diskSet: Pick<DiskSet, 'members'>;
+  readonly lineage: { inspect(disk: Disk): Promise<Inspection> };
+  readonly backups: BackupWriter;
+  readonly usage: Usage;
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
+export interface AuditRequest {
+  readonly repair: boolean;
+  readonly pause: Pause;
+  /** Called with the findings so far before a damaged working replica is discarded, which ends the process of a mounted pool. */
+  readonly beforeDiscard?: (items: readonly MetadataItem[]) => Promise<void>;
+}
+
+export class MetadataAudit {
+  readonly #options: MetadataAuditOptions;
+  #cancelStart: Cancel | undefined;
+  #afterStart: Promise<void> | undefined;
+  #stopped = false;
+
+  constructor(options: MetadataAuditOptions) {
+    this.#options = options;
+  }
+
+  /** @throws what `pause` throws */
+  async run({ repair, pause, beforeDiscard }: AuditRequest): Promise<MetadataItem[]> {
+    const { diskSet, quorum, lineage, backups, clock } = this.#options;
+    const items: MetadataItem[] = [];
+    const disks: NumberedDisk[] = [];
+    for (const { member, disk, reason } of diskSet.members()) {
+      const { number } = member;
+      if (member.state === 'failed') continue;
+      await pause(0);
+      if (disk === undefined) {
+        items.push({ part: 'superblock', disk: number, state: 'unverified', message: `the disk is offline: ${reason?.message ?? ''}` });
+        continue;
+      }
+      disks.push({ number, disk });
+      items.push({ part: 'superblock', disk: number, ...(await auditFile(disk, inspectSuperblock, repair)) });
+      items.push({ part: 'lineage', disk: number, ...(await auditFile(disk, (each) => lineage.inspect(each), repair)) });
+    }
+    items.push(...(await quorum.audit({ repair, logs: true, pause })));
+    // A new backup would be read from the working replica.
+    const workingIntact = items.some(({ part, state }) => part === 'working-replica' && state === 'verified');
+    items.push(...(await auditBackups({ disks, clock, pause, writer: repair && workingIntact ? backups : undefined })));
+    await this.#conclude(items, beforeDiscard);
+    return items;
+  }
+
+  /** Returns a pause that lets an audit take only a small share of the time while the pool is in use. */
+  paced(checkpoint: () => Promise<void>, wanted: () => boolean, bytesPerSecond?: () => number | undefined): Pause {
+    const { clock, usage } = this.#options;
+    const pace = new Pace({ clock, usage, share: PACE_SHARE });
+    let stepFromMs = clock.monotonicMs();
+    return async (bytes) => {
+      await pace.after(Math.min(STEP_MS_MAX, clock.monotonicMs() - stepFromMs), bytes, wanted, bytesPerSecond);
+      await checkpoint();
+      stepFromMs = clock.monotonicMs();
+    };
+  }
+
+  /** Verifies and repairs the replicas in the background, a little later. */
+  start(): void {
+    this.#cancelStart = this.#options.clock.after(AFTER_START_MS, () => {
+      this.#afterStart = this.#verifyReplicas();
+    });
+  }
+
+  async stop(): Promise<void> {
+    this.#stopped = true;
+    this.#cancelStart?.();
+    await this.#afterStart;
+  }
+
+  async #verifyReplicas(): Promise<void> {
+    const checkpoint = (): Promise<void> => (this.#stopped ? Promise.reject(new JobEnded()) : Promise.resolve());
+    const pause = this.paced(checkpoint, () => this.#stopped);
+    try {
+      const items = await this.#options.quorum.audit({ repair: true, logs: false, pause });
+      this.#options.log('info', 'the replicas of the index were verified', { verified: reportOf(items).verified.replica });
+      // The status of the voters already says which of them are offline.
+      await this.#conclude(items.filter(({ state }) => state !== 'unverified'));
+    } catch (error) {
+      if (!(error instanceof JobEnded)) throw error;
+    }
+  }
+
+  /** Logs what was found. A damaged working replica is discarded only if a new one can be made: otherwise it holds what is left of the index. */
+  async #conclude(items: readonly MetadataItem[], beforeDiscard?: AuditRequest['beforeDiscard']): Promise<void> {
+    const { log, working } = this.#options;
+    for (const item of items) if (item.state !== 'verified') log(item.state === 'damaged' ? 'error' : 'warn', describeItem(item));
+    const damaged = items.find(({ part, state }) => part === 'working-replica' && state === 'damaged');
+    const replaceable = items.some(({ part, state }) => part === 'replica' && (state === 'verified' || state === 'repaired'));
+    if (damaged === undefined || !replaceable) return;
+    await beforeDiscard?.(items);
+    working.discard(damaged.message ?? '');
+  }
+}
+
+async function auditFile(disk: Disk, inspect: (disk: Disk) => Promise<Inspection>, repair: boolean): Promise<Outcome> {
+  let inspected: Inspection | undefined;
+  const verify = async (): Promise<string | undefined> => {
+    inspected = await inspect(disk);
+    return inspected.damage;
+  };
+  const found = await outcomeOf(verify);
+  if (found.state !== 'damaged' || inspected === undefined) return found;
+  disk.health.checksumErrors++;
+  if (!repair) return found;
+  const failure = await failureOf(inspected.rewrite);
+  return afterRepair(found, await outcomeOf(verify), failure);
+}
