@@ -11,6 +11,7 @@ import { join } from 'node:path';
 import { assert, must } from '../base/assert.js';
 import { systemClock, type Cancel, type Clock } from '../base/clock.js';
 import { describeProcess } from '../base/describe-process.js';
+import { isDescriptorShortage, retryOnShortage } from '../base/descriptors.js';
 import { crashOnBug, OperatingError } from '../base/errors.js';
 import type { Uuid } from '../base/ids.js';
 import { DISK_STALL_CHECK_MS, DISK_STALL_MS } from '../base/limits.js';
@@ -107,10 +108,11 @@ export class NativeDirectory {
    * @param status negative errno
    */
   failure(status: Status, action: string, path: string | undefined, counter: HealthCounter | undefined): OperatingError {
-    // The reason for ETIMEDOUT after a stall was already counted as one.
-    if (counter !== undefined && this.#ended === undefined) this.health[counter]++;
+    const error = nativeError(status, action, this.directory, path);
+    // A stall has been counted already, and a lack of descriptors is not the disk's fault.
+    if (counter !== undefined && this.#ended === undefined && !isDescriptorShortage(error)) this.health[counter]++;
     if (status === -constants.errno.ENOSPC) void this.onFull?.();
-    return nativeError(status, action, this.directory, path);
+    return error;
   }
 
   /** Counts and makes the error of a shard record that a stripe call could not read or write. `errno` is positive. */
@@ -124,17 +126,19 @@ export class NativeDirectory {
     );
   }
 
-  /** Runs one call on the disk and throws its error. */
+  /** Runs one call on the disk and throws its error. A call that finds no free descriptor has done nothing, and is repeated. */
   async call<T>(
     action: string,
     path: string | undefined,
     counter: HealthCounter | undefined,
     run: (io: NativeIo, disk: DiskHandle) => Promise<T | Status>,
   ): Promise<T> {
-    this.checkUsable();
-    const result = await run(this.#io, this.#handle);
-    if (typeof result === 'number' && result < 0) throw this.failure(result, action, path, counter);
-    return result as T;
+    return retryOnShortage(this.#clock, async () => {
+      this.checkUsable();
+      const result = await run(this.#io, this.#handle);
+      if (typeof result === 'number' && result < 0) throw this.failure(result, action, path, counter);
+      return result as T;
+    });
   }
 
   /** Called once, before everything else. */
@@ -282,8 +286,11 @@ export class NativeFile implements DiskFile {
     if (this.#poisoned) throw this.poisonedError('write');
     const result = await this.#io.writeSynced(this.usableHandle(), offset, buffers, directory);
     if (typeof result === 'string') return result;
+    const error = this.directory.failure(result, 'write and sync', this.path, 'syncErrors');
+    // Only the listing needs a descriptor, so the write and the sync have succeeded.
+    if (isDescriptorShortage(error)) return (await this.directory.list(directory)).map((name) => `${name}/`).join('');
     this.#poisoned = true;
-    throw this.directory.failure(result, 'write and sync', this.path, 'syncErrors');
+    throw error;
   }
 
   async read(offset: number, bytes: number): Promise<Buffer> {

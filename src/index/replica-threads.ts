@@ -13,6 +13,7 @@
  */
 import { assert } from '../base/assert.js';
 import { limitWait, type Cancel, type Clock } from '../base/clock.js';
+import { retryOnShortage } from '../base/descriptors.js';
 import { allSettled, ignoreFailure, OperatingError, type ErrorDetail } from '../base/errors.js';
 import { REPLICA_CALLS_MAX, REPLICA_PATIENCE_MS, REPLICA_REST_MS, REPLICA_STALL_MS } from '../base/limits.js';
 import { REPLICA_STOP_STALL_MS } from './limits.js';
@@ -129,7 +130,7 @@ export class ReplicaThreads {
     alive();
     let settle: () => void;
     try {
-      const answer = await thread.run(task.job, task.client.detail, alive);
+      const answer = await retryOnShortage(this.#clock, () => thread.run(task.job, task.client.detail, alive));
       settle = () => {
         task.resolve(answer);
       };

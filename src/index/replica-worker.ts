@@ -27,6 +27,7 @@ import type { LogPoint } from '../quorum/state-machine.js';
 import { SHRINK_BYTES_MIN, VERIFY_PAGES_BYTES_MAX, VERIFY_STEP_MS } from './limits.js';
 import { DamagedLogError, LogEntries } from './log-entries.js';
 import { DamagedFileError, DamagedSourceError, errnoOf, isDamage, isRefusal } from './sqlite-error.js';
+import { namingShortage } from './sqlite-shortage.js';
 import { SqliteFile, stageRows } from './sqlite-file.js';
 import type { Job, JobAnswers, ReplicaUse, Reply, Request, RunFiles, VerifyStep } from './worker-jobs.js';
 
@@ -358,13 +359,14 @@ async function serve({ id, job }: Request): Promise<void> {
     port.postMessage(message);
   };
   let saidMs = systemClock.monotonicMs();
+  const alive = (): void => {
+    const now = systemClock.monotonicMs();
+    if (now < saidMs + ALIVE_INTERVAL_MS) return;
+    saidMs = now;
+    reply({ id, type: 'alive' });
+  };
   try {
-    const answer = await run(job, () => {
-      const now = systemClock.monotonicMs();
-      if (now < saidMs + ALIVE_INTERVAL_MS) return;
-      saidMs = now;
-      reply({ id, type: 'alive' });
-    });
+    const answer = await namingShortage(async () => run(job, alive));
     reply({ id, type: 'done', answer });
   } catch (error) {
     // The log verified its entries' checksums: one that cannot be read was made by a program that we are not.

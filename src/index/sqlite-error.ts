@@ -46,7 +46,7 @@ export function errnoOf(thrown: unknown): ErrnoName {
   if (code.startsWith('SQLITE_READONLY') || code === 'EROFS') return 'EROFS';
   if (code.startsWith('SQLITE_BUSY') || code.startsWith('SQLITE_LOCKED')) return 'EBUSY';
   if (code === 'SQLITE_PERM' || code === 'EACCES' || code === 'EPERM') return 'EACCES';
-  if (code === 'ENOENT') return 'ENOENT';
+  if (code === 'ENOENT' || code === 'EMFILE' || code === 'ENFILE') return code;
   return 'EIO';
 }
 

@@ -58,9 +58,14 @@ const SHRINK_PAUSE_MS = 50;
 const HINT = 'restart the daemon: it makes a new working replica from a voter';
 
 /** The machine's own disk is full, or its file system has turned read-only after an error: the file stands where it stood. */
-const refusals: ReadonlySet<ErrnoName> = new Set(['ENOSPC', 'EROFS']);
+const refusals: ReadonlySet<ErrnoName> = new Set(['ENOSPC', 'EROFS', 'EMFILE']);
 
 function refused(directory: string, then: string, cause: OperatingError): OperatingError {
+  if (cause.code === 'EMFILE')
+    return new OperatingError('EROFS', 'the working index cannot be opened: too many open files', {
+      hint: `Raise the limit. ${then}`,
+      cause,
+    });
   const full = cause.code === 'ENOSPC';
   const what = full ? 'is full' : 'takes no writes';
   const hint = full ? `Free space there (${cause.message}).` : 'Check the kernel log (dmesg) and repair the file system.';
