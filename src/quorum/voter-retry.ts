@@ -2,22 +2,15 @@
  * When a voter that failed while its disk stayed is brought up again. That reads its whole log, and a disk can be full for days: one that took no more is asked for a
  * little room first, which reads nothing. It is brought up as soon as there is some; where that was not enough, less and less often, unless the log waits for it.
  */
-import { Buffer } from 'node:buffer';
 import type { Cancel, Clock } from '../base/clock.js';
-import { asOperatingError, ignoreFailure, type ErrnoName, type OperatingError } from '../base/errors.js';
-import { LOG_PREALLOCATE_BYTES, VOTER_RETRY_MS } from '../base/limits.js';
+import type { OperatingError } from '../base/errors.js';
+import { VOTER_RETRY_MS } from '../base/limits.js';
 import type { Disk } from '../disk/disk.js';
-import { BLOCK_BYTES, voterPath } from './voter-format.js';
 import type { LinkContext } from './link-context.js';
-import { closeQuietly } from './voter-reader.js';
+import { refusals, takesMore } from './room-trial.js';
 
 /** So seldom, at least, one is brought up whose disk has some room, and each time too little. */
 export const VOTER_RETRY_MS_MAX = 60_000;
-
-const refusals: ReadonlySet<ErrnoName> = new Set(['ENOSPC', 'EDQUOT', 'EROFS']);
-
-/** In the voter's directory, for a moment; no name of a voter's file. */
-const TRIAL_FILE = voterPath('trial');
 
 export class VoterRetry {
   readonly #clock: Clock;
@@ -63,24 +56,5 @@ export class VoterRetry {
       });
     });
     this.#timer = timer;
-  }
-}
-
-/** Would the disk take the beginning of a log file? Whatever else is wrong with it, who brings the voter up will find. */
-async function takesMore(disk: Disk): Promise<boolean> {
-  try {
-    await disk.unlink(TRIAL_FILE).catch(ignoreFailure);
-    const file = await disk.open(TRIAL_FILE, { create: true, write: true });
-    try {
-      // Nothing of it is left, then, whatever happens.
-      await disk.unlink(TRIAL_FILE);
-      await file.preallocate(0, LOG_PREALLOCATE_BYTES);
-      await file.write(0, [Buffer.alloc(BLOCK_BYTES)]);
-    } finally {
-      await closeQuietly(file);
-    }
-    return true;
-  } catch (thrown) {
-    return !refusals.has(asOperatingError(thrown).code);
   }
 }
