@@ -14,6 +14,7 @@ export function addImport(program: Command, { folders, output }: Context): void 
       const { definition, missing } = await importPool({ folders, directories: options.disk, name: options.name });
       for (const directory of missing) output.warning(`a disk or witness of this pool was not given; it was last seen at ${directory}`);
       output.line(`Pool "${definition.name}" (${definition.code}, ${definition.members.length} members) is known here now.`);
+      output.line(`It keeps the settings that are stored on its disks. Show them with: ostraka settings ${definition.name}`);
       output.line(`Mount it with: ostraka mount ${definition.name} MOUNTPOINT`);
     });
 }

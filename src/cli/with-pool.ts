@@ -29,6 +29,8 @@ export interface OpenedPool {
 export interface WithPoolOptions {
   /** Should the pool have to be opened: without any of its services, so that nothing changes but by this command. */
   readonly quiet?: boolean;
+  /** Whether the steps of opening the pool are printed. They are by default. */
+  readonly showsProgress?: boolean;
 }
 
 /** The daemon of somebody else. */
@@ -88,10 +90,10 @@ async function joinOrLaunch(
   { folders, output }: Context,
   definition: PoolDefinition,
   verb: string,
-  { quiet = false }: WithPoolOptions,
+  { quiet = false, showsProgress = true }: WithPoolOptions,
 ): Promise<Joined | Launched> {
   const progress = (text: string): void => {
-    output.note(text);
+    if (showsProgress) output.note(text);
   };
   const launch = { folders, pool: definition.name, mountpoint: undefined, work: verb, mountOptions: quiet ? 'ro' : '', foreground: false };
   let sayMs = systemClock.monotonicMs() + SILENT_MS;

@@ -263,6 +263,11 @@ export class Daemon {
     return this.#pool?.readOnlyReason;
   }
 
+  /** Names the settings on which the pool's definition and its disks disagreed. */
+  get settingsNotices(): readonly string[] {
+    return this.#pool?.settingsStore.notices ?? [];
+  }
+
   async status(): Promise<StatusReport> {
     const { definition, mountpoint, mountOptions } = this.#options;
     const pool = must(this.#pool, 'an open pool has a status');

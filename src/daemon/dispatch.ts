@@ -16,7 +16,7 @@ export async function handlePoolRequest(pool: Pool, mountpoint: string | undefin
       await pool.namespace.syncAll();
       return {};
     case 'settings':
-      return { pending: (await pool.changeSettings(request.settings)).map(({ key }) => key) };
+      return { pending: (await pool.changeSettings(request.settings)).map(({ key }) => key), settings: pool.settingsStore.stored };
     case 'job':
       if (request.action === 'start') await lookAtDisks(pool);
       return pool.jobs.request(request.kind, request.action, request.options);

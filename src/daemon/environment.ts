@@ -26,7 +26,7 @@ import type { ReplicaStore } from '../quorum/state-machine.js';
 import { createStorage } from '../storage/create-storage.js';
 import { ensureFolder, poolPaths, type Folders } from './folders.js';
 import type { Log } from './logger.js';
-import type { PoolDefinition } from './pool-definition.js';
+import { changeDefinition, type PoolDefinition } from './pool-definition.js';
 import { adoptSharedPath } from './shared-files.js';
 
 /** Beside the ring (src/quorum/README.md). */
@@ -57,6 +57,8 @@ export interface PoolEnvironment {
   readonly makeWitness: ((number: DiskNumber) => Promise<string>) | undefined;
   /** The journal was closed, and the disks have all that is in it: its memory is given back. */
   removeJournal(): Promise<void>;
+  /** Changes the pool's definition on this machine. A simulated pool has no such file. */
+  readonly changeDefinition?: (change: (definition: PoolDefinition) => PoolDefinition) => Promise<unknown>;
   /** Simulation puts something between the floors here, or makes them smaller; each defaults to the real one. */
   readonly floors?: Partial<Floors>;
 }
@@ -100,6 +102,7 @@ export function nativeEnvironment(
     ...makingEnvironment(log, threads),
     stripeIo: new NativeStripeIo(code),
     owner: { uid: process.geteuid?.() ?? 0, gid: process.getegid?.() ?? 0, pid: process.pid },
+    changeDefinition: (change) => changeDefinition(folders, name, change),
     async makeWitness(number) {
       // An earlier pool of this name may have left one with this number.
       const directory = `${poolPaths(folders, name).witness}-${number}-${poolId.slice(0, 8)}`;

@@ -60,7 +60,9 @@ export async function importPool({ folders, directories, name: chosen }: ImportO
         const before = known?.members.find((member) => member.id === id)?.directory;
         return { number, id, role, directory: pool.found.get(number) ?? before ?? directory };
       }),
+      // The first command that opens the pool copies the settings from the disks.
       settings: known?.settings ?? {},
+      ...(known?.synced !== undefined && { synced: known.synced }),
       lastMountpoint: known?.lastMountpoint ?? null,
     };
   };

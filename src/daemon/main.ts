@@ -179,7 +179,7 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
   await tell({
     ready: {
       readOnlyReason: daemon.readOnlyReason ?? null,
-      messages: out.map(({ path, reason }) => `disk ${path} is out${reason === null ? '' : `: ${reason}`}`),
+      messages: [...out.map(({ path, reason }) => `disk ${path} is out${reason === null ? '' : `: ${reason}`}`), ...daemon.settingsNotices],
     },
   });
   // Whoever started it for a command may have gone before anybody listened for that.

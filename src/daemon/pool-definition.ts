@@ -31,6 +31,8 @@ const definitionSchema = v.strictObject({
   code: v.pipe(v.string(), v.regex(/^\d+\+\d+$/)),
   members: v.pipe(v.array(memberSchema), v.minLength(1), v.maxLength(POOL_DISKS_MAX)),
   settings: settingsSchema,
+  /** What the disks held when `settings` was last brought up to date: see pool-settings.ts. */
+  synced: v.optional(v.strictObject({ revision: integer(0), settings: settingsSchema })),
   lastMountpoint: v.nullable(path),
 });
 
@@ -68,7 +70,8 @@ export async function findDefinition(folders: Folders, name: string): Promise<Po
   const hint = 'Remove it and take the pool over again with "ostraka import --disk DIR…".';
   let json: unknown;
   try {
-    json = JSON.parse(text);
+    // Some editors put a byte order mark in front.
+    json = JSON.parse(text.replace(/^\uFEFF/, ''));
   } catch (cause) {
     crashOnBug(cause);
     throw new OperatingError('EINVAL', 'this pool definition is not JSON', { path: file, hint, cause });

@@ -255,7 +255,7 @@ function notes(
   emptied: ReadonlySet<DiskNumber>,
   keptUnknown: boolean,
 ): string[] {
-  const found: string[] = [];
+  const found = [...pool.settingsStore.notices];
   if (pool.readOnlyReason === undefined && wanted && mountpoint !== undefined) found.push('The pool was mounted read-only.');
   if (pool.readOnlyReason === undefined && pool.log.epoch > EPOCH_WARNED)
     found.push(`The pool can be opened ${EPOCH_MAX - pool.log.epoch} times more, then only be read: copy its files to a new one in time.`);

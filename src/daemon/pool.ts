@@ -36,7 +36,7 @@ import type { Log } from './logger.js';
 import { OutDisks } from './out-disks.js';
 import { openPoolDisks, type PoolDisks } from './pool-disks.js';
 import type { PoolDefinition } from './pool-definition.js';
-import { storeInIndex, storedInIndex } from './pool-settings.js';
+import { PoolSettings } from './pool-settings.js';
 import { openRecoveredData, type RecoveredData } from './recovered-data.js';
 import { MembershipChanger } from './membership-changer.js';
 import { Services } from './services.js';
@@ -91,6 +91,7 @@ export class Pool {
   readonly members: MembershipChanger | undefined;
   /** In force now. */
   settings: Settings;
+  readonly settingsStore: PoolSettings;
   /** A row that must be read before anything is changed cannot be: the pool can only be read, until a check has repaired that. */
   readonly damage: string | undefined;
   readonly #closing: readonly Closing[];
@@ -107,6 +108,7 @@ export class Pool {
     this.services = parts.services;
     this.members = parts.members;
     this.settings = parts.settings;
+    this.settingsStore = parts.settingsStore;
     this.damage = parts.damage;
     this.#closing = closing;
   }
@@ -119,7 +121,7 @@ export class Pool {
 
   /** Stores changed settings in the index and puts those in force that can change now. Returns the others. */
   async changeSettings(changed: StoredSettings): Promise<SettingKey[]> {
-    await storeInIndex(this.index, changed);
+    await this.settingsStore.change(changed);
     const differing = settingKeys.filter(({ field }) => changed[field] !== undefined && changed[field] !== this.settings[field]);
     for (const { field } of differing.filter(({ live }) => live)) this.settings = { ...this.settings, [field]: changed[field] };
     return differing.filter(({ live }) => !live);
@@ -217,7 +219,8 @@ class Opening {
       await recordEndangered(index, doubtful);
       log('info', `${doubtful.size} blobs lack shards that were not synced`, { blobs: doubtful.size });
     }
-    const settings = await this.#settle(index);
+    const settingsStore = await PoolSettings.open({ index, definition, log, changeDefinition: environment.changeDefinition });
+    const settings = effectiveSettings(settingsStore.stored);
     const lastStop = await takeCleanStop(index, readOnly);
     const outDisks = new OutDisks(index, quorum.epoch, clock, log);
     await outDisks.recover((disk) => diskSet.disk(disk) !== undefined);
@@ -278,7 +281,7 @@ class Opening {
     this.#closing.push(() => contents.stop());
     this.#closing.push(() => environment.replicas.hurry?.());
     const parts = { diskSet, log: quorum, index, storage, namespace, jobs, contents, services, members, check, settings, damage };
-    wires.pool = new Pool(parts, this.#closing);
+    wires.pool = new Pool({ ...parts, settingsStore }, this.#closing);
     return wires.pool;
   }
 
@@ -403,13 +406,6 @@ class Opening {
     await quorum.close();
     if (!writable || journal.capacityBytes - journal.freeBytes() > EMPTY_JOURNAL_BYTES) return;
     await this.#options.environment.removeJournal();
-  }
-
-  /** The definition's settings and the index's, each of which gets what it lacks. */
-  async #settle(index: IndexStore): Promise<Settings> {
-    const stored: StoredSettings = { ...(await storedInIndex(index, this.#options.log)), ...this.#options.definition.settings };
-    if (index.writable) await storeInIndex(index, stored);
-    return effectiveSettings(stored);
   }
 
   async #openNamespace(

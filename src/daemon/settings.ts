@@ -1,6 +1,5 @@
 /**
- * What an operator can set for a pool: names, units, bounds, defaults. Settings stand in the pool definition and, since the disks must carry
- * all that `import` needs, as rows of the index; the definition wins, as it can be changed while the pool is not mounted.
+ * What an operator can set for a pool: names, units, bounds and defaults. pool-settings.ts stores the values.
  */
 import * as v from 'valibot';
 import { OperatingError } from '../base/errors.js';

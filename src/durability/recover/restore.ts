@@ -8,7 +8,16 @@ import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { ExportReader } from '../../index/export.js';
 import type { IndexStore, Row } from '../../index/index-store.js';
 import { pages } from '../../index/pages.js';
-import { cleanStopKey, encodeSetting, keepUnknownKey, restoringKey } from '../../index/schema/pool-rows.js';
+import {
+  cleanStopKey,
+  encodeSetting,
+  isOperatorSetting,
+  keepUnknownKey,
+  restoringKey,
+  SETTING_ROWS_MAX,
+  settingRange,
+  settingsRevisionOf,
+} from '../../index/schema/pool-rows.js';
 import { parseFreeKey, TABLES } from '../../index/schema/tables.js';
 
 /** Rows that speak of the moment alone. */
@@ -36,6 +45,7 @@ export async function restoreRows({ index, clock, progress }: RestoreOptions, re
   let count = 0;
   let waiting: Row[] = [];
   let bytes = 0;
+  const settings: Row[] = [];
   const put = async (): Promise<void> => {
     const rows = waiting;
     [waiting, bytes] = [[], 0];
@@ -49,13 +59,26 @@ export async function restoreRows({ index, clock, progress }: RestoreOptions, re
   for await (const rows of reader.rows())
     for (const row of rows) {
       if (!wanted(row)) continue;
+      if (isOperatorSetting(row) && settings.length < SETTING_ROWS_MAX) {
+        settings.push(row);
+        continue;
+      }
       waiting.push(row);
       bytes += row.key.length + row.value.length;
       if (bytes >= CHANGE_STEP_BYTES || waiting.length >= CHANGE_STEP_ROWS * 4) await put();
     }
   await put();
+  await restoreSettings(index, settings);
   await index.durable();
-  return count;
+  return count + settings.length;
+}
+
+/** A restore takes the files back in time, but not the settings: the export's replace the pool's only if they are newer. */
+async function restoreSettings(index: IndexStore, exported: readonly Row[]): Promise<void> {
+  const newer = settingsRevisionOf(exported) > settingsRevisionOf(await index.scan(settingRange(SETTING_ROWS_MAX)));
+  await index.transact(async (tx) => {
+    for (const { key, value } of exported) if (newer || (await tx.get(key)) === undefined) tx.put(key, value);
+  });
 }
 
 /**
@@ -71,7 +94,7 @@ async function clear(index: IndexStore, clock: Pick<Clock, 'yield'>): Promise<vo
   const mark = restoringKey();
   for await (const rows of pages(index, { start: Buffer.from([0]), end: Buffer.from([0xff]), limit: CHANGE_STEP_ROWS }, clock))
     await index.transact(async (tx) => {
-      for (const { key } of rows) if (!key.equals(mark)) tx.delete(key);
+      for (const row of rows) if (!row.key.equals(mark) && !isOperatorSetting(row)) tx.delete(row.key);
     });
 }
 

@@ -1,7 +1,7 @@
 /** Rows about the pool itself: its settings, and disks that were declared out. */
-import { ByteReader, ByteWriter } from '../../base/bytes.js';
+import { ByteReader, ByteWriter, DecodeError } from '../../base/bytes.js';
 import type { DiskNumber } from '../../base/ids.js';
-import type { Range } from '../index-store.js';
+import type { Range, Row } from '../index-store.js';
 import { KeyReader, keyOf } from '../keys.js';
 import { checkVersion } from './inode-row.js';
 import { TABLES, parseNumberKey, tableRange } from './tables.js';
@@ -11,6 +11,8 @@ const writer = new ByteWriter(64);
 
 /** A setting by its name; the value is text as the operator gives it. */
 export const settingKey = (name: string): Buffer => keyOf(TABLES.setting).restText(name).end();
+/** More rows than any version keeps in the table of settings. */
+export const SETTING_ROWS_MAX = 256;
 export const settingRange = (limit: number): Range => tableRange(TABLES.setting, limit);
 export const parseSettingKey = (key: Uint8Array): string => new KeyReader(key).restText();
 
@@ -25,6 +27,31 @@ export function decodeSetting(value: Uint8Array): string {
   const text = reader.text();
   reader.end();
   return text;
+}
+
+/** Counts the changes of the operator's settings, so that the newer of two copies can be recognised. */
+export const settingsRevisionKey = (): Buffer => settingKey('.settings-revision');
+
+/** Returns the revision among rows of the table of settings, or 0 if there is none that can be read. */
+export function settingsRevisionOf(rows: readonly Row[]): number {
+  const row = rows.find(({ key }) => key.equals(settingsRevisionKey()));
+  const text = row === undefined ? undefined : settingText(row.value);
+  return text !== undefined && /^\d{1,15}$/.test(text) ? Number(text) : 0;
+}
+
+/** Is this an intact row of a setting that the operator made, or of their revision? */
+export function isOperatorSetting({ key, value }: Row): boolean {
+  if (key[0] !== TABLES.setting || settingText(value) === undefined) return false;
+  return key.equals(settingsRevisionKey()) || !parseSettingKey(key).startsWith('.');
+}
+
+function settingText(value: Uint8Array): string | undefined {
+  try {
+    return decodeSetting(value);
+  } catch (thrown) {
+    if (thrown instanceof DecodeError) return undefined;
+    throw thrown;
+  }
 }
 
 /**
