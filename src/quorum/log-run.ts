@@ -4,12 +4,12 @@
  */
 import { Buffer } from 'node:buffer';
 import { assert, must } from '../base/assert.js';
-import { asOperatingError, OperatingError } from '../base/errors.js';
+import { asOperatingError, isErrno, OperatingError } from '../base/errors.js';
 import type { Disk } from '../disk/disk.js';
 import type { EntryTable } from './entry-table.js';
 import { ownPoint, samePoint } from './point.js';
 import { decodeRecord, followsPoint, recordLength, RECORD_HEADER_BYTES } from './record.js';
-import type { LogEntry, LogPiece, LogPoint, LogRun } from './state-machine.js';
+import type { DurableReplica, LogEntry, LogPiece, LogPoint, LogRun } from './state-machine.js';
 import { BLOCK_BYTES, compareFiles, logName, voterPath } from './voter-format.js';
 import { closeQuietly } from './voter-reader.js';
 
@@ -27,6 +27,21 @@ export function runOf(disk: Disk, table: EntryTable, from: LogPoint, to: number)
     first = last + 1;
   }
   return { from, to: must(table.pointAt(to), 'it has it'), disk, pieces };
+}
+
+/**
+ * Applies the entries behind `from` up to `to`, or as many of them as the disk has room for. A batch needs a journal of all pages that it changes, so on a nearly
+ * full disk a smaller one may fit, and if it deletes rows it makes room for the next.
+ * @throws OperatingError ENOSPC if not even one entry fits; what `apply` throws
+ */
+export async function applySome(replica: DurableReplica, disk: Disk, table: EntryTable, from: LogPoint, to: number): Promise<void> {
+  for (let entries = to - from.position; ; entries = Math.ceil(entries / 4))
+    try {
+      await replica.apply(runOf(disk, table, from, from.position + entries));
+      return;
+    } catch (error) {
+      if (!isErrno(error, 'ENOSPC') || entries === 1 || replica.point === undefined) throw error;
+    }
 }
 
 /** Of the entries `first` … `to` the last one that is in the same file as the first. */

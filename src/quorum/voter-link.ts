@@ -17,7 +17,7 @@ import { LOG_BATCH_BYTES_MAX, LOG_KEPT_BYTES_MAX, LOG_STRETCH_BYTES } from '../b
 import type { Disk } from '../disk/disk.js';
 import type { LinkContext } from './link-context.js';
 import type { VoterFiles } from './log-damage.js';
-import { lastOfFile, runOf } from './log-run.js';
+import { applySome, lastOfFile } from './log-run.js';
 import type { VoterState, VoterStatus } from './quorum-log.js';
 import type { LogRecord } from './record.js';
 import { ReplicaHolder } from './replica-holder.js';
@@ -240,7 +240,7 @@ export class VoterLink {
           await this.#checkFence(disk);
           // In the steps in which the others go: the net effect of each is found once for all.
           const stepEnd = this.#context.history.stretchEnd(point.position) ?? lastOfFile(writer.table, point.position + 1, last);
-          await holder.replica.apply(runOf(disk, writer.table, point, Math.min(stepEnd, last)));
+          await applySome(holder.replica, disk, writer.table, point, Math.min(stepEnd, last));
         }
       });
     } catch (thrown) {

@@ -15,6 +15,8 @@ import { reserveBytes } from './space.js';
 const MARGIN_BYTES_MIN = 32 * MiB;
 /** The margin for a large index: two log files, and SQLite's rollback journal for one batch of scattered deletions. */
 const MARGIN_BYTES_MAX = 160 * MiB;
+/** Between these two bounds the margin is this share of the replica's size. */
+const MARGIN_SHARE = 1 / 4;
 /** Room below this fraction of the margin counts as none. Otherwise writers would wait for the replicas in ever smaller steps. */
 const MARGIN_SLACK = 1 / 16;
 /** With this much free space the exact margin does not matter, and the replica is not opened to learn its size. */
@@ -91,8 +93,8 @@ export class VoterSpace {
     const capacity = await disk.capacity();
     const least = Math.min(MARGIN_BYTES_MIN, reserveBytes(capacity.totalBytes) / 2);
     const known = this.#measured.get(disk)?.marginBytes ?? 0;
-    // Deleting the whole index needs at most about its own size.
+    // A batch of deletions needs a journal of the pages that it changes. A batch whose journal does not fit is applied in smaller parts.
     const needed = capacity.freeBytes > PLENTY_BYTES ? Infinity : await replicaBytes(disk).catch(orElse(known));
-    this.#measured.set(disk, { ...capacity, marginBytes: Math.max(least, Math.min(needed, MARGIN_BYTES_MAX)) });
+    this.#measured.set(disk, { ...capacity, marginBytes: Math.max(least, Math.min(needed * MARGIN_SHARE, MARGIN_BYTES_MAX)) });
   }
 }

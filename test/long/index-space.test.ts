@@ -1,8 +1,15 @@
 /** An idle pool returns the space that its index took: replicas, logs and the working replica. */
-import { mkdir, rm } from 'node:fs/promises';
+import { mkdir, rm, stat, statfs, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
-import { MiB } from '../../src/base/limits.js';
+import { must } from '../../src/base/assert.js';
+import { systemClock } from '../../src/base/clock.js';
+import { KiB, MiB } from '../../src/base/limits.js';
+import { SqliteReplicaStore } from '../../src/index/sqlite-durable.js';
+import { data, DIRECTORY, key } from '../index/durable-place.js';
+import { silent } from '../index/engines.js';
+import { FolderDisk } from '../index/folder-disk.js';
+import { applyFrom } from '../index/runs.js';
 import { TestPool, until } from '../support/pool.js';
 import { run } from '../support/run.js';
 
@@ -18,6 +25,28 @@ for n in range(40):
 async function usedBytes(folder: string): Promise<number> {
   return Number.parseInt((await run('du', ['-sB1', folder], { mayFail: true })).stdout, 10);
 }
+
+t.test('a replica shrinks on a disk that has no room for the journal of a full step', async (test) => {
+  const pool = await TestPool.create(test, { disks: 2, loopBytes: [200 * MiB], raw: true });
+  const [full = '', other = ''] = pool.disks;
+  const replica = await new SqliteReplicaStore({ clock: systemClock, log: silent }).open(new FolderDisk(full), DIRECTORY);
+  test.teardown(() => replica.close());
+  const apply = (rows: readonly number[], value: Buffer | undefined): Promise<void> =>
+    applyFrom(new FolderDisk(other), replica, [data(must(replica.point, 'it stands'), ...rows.map((row) => ({ key: key(row), value })))]);
+  const range = (from: number, count: number): number[] => Array.from({ length: count }, (_, at) => from + at);
+  for (let row = 0; row < 1500; row += 15) await apply(range(row, 15), Buffer.alloc(60_000, row));
+  // The rows at the end of the file stay, so each page that is freed has to be moved.
+  await apply(range(0, 1100), undefined);
+  const { bfree, bsize } = await statfs(full);
+  await writeFile(join(full, 'spare'), Buffer.alloc(200 * KiB));
+  await writeFile(join(full, 'filler'), Buffer.alloc(bfree * bsize)).catch(String);
+  await rm(join(full, 'spare'));
+  const bytes = async (): Promise<number> => (await stat(join(full, DIRECTORY, 'replica.sqlite'))).size;
+  test.ok((await bytes()) > 60 * MiB);
+  while (await replica.shrink());
+  test.ok((await bytes()) < 30 * MiB);
+  test.equal(await replica.verify(() => Promise.resolve()), undefined);
+});
 
 t.test('the space of deleted attributes comes back', async (test) => {
   const pool = await TestPool.create(test, { disks: 3, loopBytes: 300 * MiB });

@@ -97,6 +97,7 @@ export class MemoryDurable implements DurableReplica {
     assert(!this.closed, 'closed');
     const entries = await readRun(run);
     await this.store.held;
+    if (entries.length > this.store.batchEntriesMax) throw new OperatingError('ENOSPC', 'injected: no room for the journal');
     if (this.state.point === undefined || this.store.failing.delete(this.state))
       throw new OperatingError('EIO', 'injected: the replica cannot be written');
     for (const entry of entries) applyEntry(this.state, entry);
@@ -143,6 +144,8 @@ export class MemoryReplicas implements ReplicaStore {
   readonly failing = new Set<MemoryState>();
   /** Nothing can be made from this one, which is not seen before. */
   unreadable: MemoryState | undefined;
+  /** A larger batch finds no room. */
+  batchEntriesMax = Infinity;
   /** No `apply` ends before this. */
   held: Promise<void> | undefined;
   /** No copy ends before this. */

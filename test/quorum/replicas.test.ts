@@ -40,6 +40,21 @@ void t.test('durable replicas follow late, logs are cut behind those of a majori
   await again.close();
 });
 
+void t.test('a batch that finds no room is applied in smaller parts, and the voters stay online', async (t) => {
+  const world = await World.fresh(3);
+  const { log } = await world.open();
+  world.replicas.batchEntriesMax = 3;
+  for (let count = 0; count < 20; count++) put(log, `entry ${count}`);
+  await log.durable(log.head.position);
+  world.clock.advance(REPLICA_INTERVAL_MS);
+  for (let round = 0; round < 10; round++) await quiet();
+  t.same(
+    log.voters().map(({ state, replicaPosition }) => [state, replicaPosition]),
+    Array.from({ length: 3 }, () => ['online', log.head.position]),
+  );
+  await log.close();
+});
+
 void t.test('a durable replica goes no further than the log beside it', async (t) => {
   const world = await World.fresh(3);
   const { log } = await world.open();
