@@ -16,7 +16,7 @@ namespace {
 
 constexpr int64_t kTransferBytesMax = 64 * 1024 * 1024;
 constexpr size_t kTransferBuffersMax = 512;
-constexpr size_t kRecordColumns = 4;
+constexpr size_t kRecordColumns = 5;
 
 // ── Disks ───────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -214,7 +214,7 @@ napi_value read(const Arguments& args, Environment& environment) {
   });
 }
 
-// The bytes: how many were walked over (64 bits), then the prefixes of the records.
+// The bytes: how many were walked over (64 bits), then the prefixes of the records, then their digests (32 bits each).
 napi_value scan(const Arguments& args, Environment& environment) {
   const std::shared_ptr<File> file = environment.file(handleAt(args, 0));
   const int64_t offset = args.integer(1, 0, kSafe);
@@ -227,8 +227,10 @@ napi_value scan(const Arguments& args, Environment& environment) {
   return environment.submit(call, {}, [&] {
     call->start(*file->disk->transfers, [file, offset, count, expected](Outcome& outcome) {
       std::vector<uint8_t> found(sizeof(int64_t));
-      const int64_t walked = scanStretch(file->fd, offset, count, expected.data(), &found);
+      std::vector<uint32_t> digests;
+      const int64_t walked = scanStretch(file->fd, offset, count, expected.data(), &found, &digests);
       std::memcpy(found.data(), &walked, sizeof walked);
+      for (const uint32_t digest : digests) putU32(&*found.insert(found.end(), sizeof digest, 0), digest);
       outcome.kind = Outcome::Kind::kBytes;
       outcome.bytes.reset(static_cast<uint8_t*>(std::malloc(found.size())));
       if (outcome.bytes) std::memcpy(outcome.bytes.get(), found.data(), found.size());
@@ -296,6 +298,7 @@ std::vector<Record> recordsAt(const Arguments& args, const Environment& environm
     record.file = environment.file(static_cast<uint64_t>(args.whole(row[1], 1, kSafe, "a file handle")));
     record.offset = args.whole(row[2], 0, kSafe - static_cast<int64_t>(kHeaderBytes + kShardBytesMax), "a record's offset");
     record.seed = static_cast<uint32_t>(args.whole(row[3], 0, UINT32_MAX, "a seed"));
+    if (row[4] != -1) record.digest = static_cast<uint32_t>(args.whole(row[4], 0, UINT32_MAX, "a digest"));
     std::memcpy(record.prefix.data(), prefixes.data + i * kPrefixBytes, kPrefixBytes);
     records.push_back(std::move(record));
   }
@@ -308,6 +311,15 @@ Shape shapeAt(const Arguments& args, const Code& code) {
   return {code.k, code.m, static_cast<size_t>(shardBytes)};
 }
 
+std::vector<uint32_t> seedsAt(const Arguments& args, const Code& code, size_t at, bool optional) {
+  size_t count;
+  const double* numbers = args.doubles(at, &count);
+  if (count != static_cast<size_t>(code.k + code.m) && !(optional && count == 0)) throwType(args.env, "there must be a seed for each shard");
+  std::vector<uint32_t> seeds(count);
+  for (size_t i = 0; i < count; i++) seeds[i] = static_cast<uint32_t>(args.whole(numbers[i], 0, UINT32_MAX, "a seed"));
+  return seeds;
+}
+
 Route routeAt(const Arguments& args, size_t at) { return args.boolean(at) ? Route::kDirect : Route::kCached; }
 
 napi_value store(const Arguments& args, Environment& environment) {
@@ -315,7 +327,8 @@ napi_value store(const Arguments& args, Environment& environment) {
   const Shape shape = shapeAt(args, code);
   const Bytes data = args.bytes(5);
   if (data.count > shape.shardBytes * static_cast<size_t>(shape.k)) throwType(args.env, "more data than the shards hold");
-  const auto job = std::make_shared<StoreJob>(environment.core, environment.codec, shape, recordsAt(args, environment, code, 3), data.data, data.count);
+  const auto job = std::make_shared<StoreJob>(environment.core, environment.codec, shape, recordsAt(args, environment, code, 3), data.data,
+                                              data.count, seedsAt(args, code, 8, true));
   job->token = static_cast<uint64_t>(args.integer(6, 0, kSafe));
   job->route = routeAt(args, 7);
   return environment.submit(job, {args.value(5)});
@@ -364,6 +377,13 @@ napi_value giveUp(const Arguments& args, Environment& environment) {
 napi_value verify(const Arguments& args, Environment& environment) {
   const Code& code = codeAt(args);
   return environment.submit(std::make_shared<VerifyJob>(environment.core, shapeAt(args, code), recordsAt(args, environment, code, 3)), {});
+}
+
+napi_value compare(const Arguments& args, Environment& environment) {
+  const Code& code = codeAt(args);
+  const auto job = std::make_shared<CompareJob>(environment.core, environment.codec, shapeAt(args, code), recordsAt(args, environment, code, 3),
+                                                seedsAt(args, code, 5, false));
+  return environment.submit(job, {});
 }
 
 // ── Registration ────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -441,6 +461,7 @@ void define(napi_env env, napi_value exports) {
       method<lateShards>("lateShards"),
       method<giveUp>("giveUp"),
       method<verify>("verify"),
+      method<compare>("compare"),
       method<mapSharedMemory>("mapShared"),
       method<unmapSharedMemory>("unmapShared"),
       method<exitAtOnce>("exitAtOnce"),

@@ -29,6 +29,7 @@
         "process-exports.cc",
         "codec.cc",
         "codec-check.cc",
+        "compare.cc",
         "engine.cc",
         "environment.cc",
         "fetch.cc",

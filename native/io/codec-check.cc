@@ -1,6 +1,8 @@
 // See codec-check.h. The expected results follow the definitions in README.md and share no code with codec.cc.
 #include "codec-check.h"
 
+#include <isa-l/crc.h>
+
 #include <algorithm>
 #include <array>
 #include <set>
@@ -116,15 +118,17 @@ std::string checkReconstruction(const Code& code, const std::vector<Shard>& shar
   return outputs.compare(shards, "reconstructing");
 }
 
-std::string checkCrc() {
+// `compute` takes bytes, their count and the register's first value, and returns its last.
+template <typename Compute>
+std::string checkCrc(const std::string& name, uint32_t polynomial, Compute compute) {
   const Shard bytes = noise(kFrameBytes, 7);
   constexpr uint32_t seed = 0x12345678;
   uint32_t expected = seed;
   for (size_t count = 1; count <= bytes.size(); count++) {
     expected ^= bytes[count - 1];
-    for (int bit = 0; bit < 8; bit++) expected = expected >> 1 ^ ((expected & 1) != 0 ? 0x82f63b78u : 0);
+    for (int bit = 0; bit < 8; bit++) expected = expected >> 1 ^ ((expected & 1) != 0 ? polynomial : 0);
     const bool tested = count <= 300 || count == kHeaderCrcAt || count % kShardAlignBytes == 0;
-    if (tested && crc32c(bytes.data(), count, seed) != expected) return "the CRC32C of " + std::to_string(count) + " bytes is wrong";
+    if (tested && compute(bytes.data(), count, seed) != expected) return "the " + name + " of " + std::to_string(count) + " bytes is wrong";
   }
   return "";
 }
@@ -132,7 +136,10 @@ std::string checkCrc() {
 }  // namespace
 
 std::string checkCodec(const Code& code) {
-  std::string failure = checkCrc();
+  std::string failure = checkCrc("CRC32C", 0x82f63b78u, crc32c);
+  // The rows of the index use this one.
+  const auto crc32 = [](const uint8_t* bytes, size_t count, uint32_t seed) { return ~crc32_gzip_refl(~seed, bytes, count); };
+  if (failure.empty()) failure = checkCrc("CRC32", 0xedb88320u, crc32);
   for (const size_t bytes : kLengths) {
     const std::vector<Shard> shards = stripeOf(code, bytes);
     for (const Mask rows : subsets(code.m, code.m))

@@ -8,7 +8,7 @@
 
 namespace ostraka {
 
-// Tests CRC32C, encoding (all parity rows and subsets of them) and reconstruction. The expected results are computed without ISA-L.
+// Tests CRC32C, CRC32, encoding (all parity rows and subsets of them) and reconstruction. The expected results are computed without ISA-L.
 // Returns a description of the first wrong result, or an empty string.
 std::string checkCodec(const Code& code);
 

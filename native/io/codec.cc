@@ -59,12 +59,24 @@ uint32_t frameCrc(const ShardView& shard, size_t shardBytes, uint32_t seed, uint
   return crc32c(kZeros, to - filled, crc);
 }
 
+static size_t framesOf(size_t shardBytes) { return (shardBytes + kFrameBytes - 1) / kFrameBytes; }
+
+static void fillTable(uint8_t* table, const ShardView& shard, size_t shardBytes, uint32_t seed) {
+  for (size_t frame = 0; frame < framesOf(shardBytes); frame++) putU32(table + 4 * frame, frameCrc(shard, shardBytes, seed, static_cast<uint32_t>(frame)));
+}
+
+uint32_t headerDigest(const uint8_t* header, size_t shardBytes) { return crc32c(header + kPrefixBytes, 4 * framesOf(shardBytes), 0); }
+
+uint32_t shardDigest(const ShardView& shard, size_t shardBytes, uint32_t seed) {
+  uint8_t table[4 * kFramesMax];
+  fillTable(table, shard, shardBytes, seed);
+  return crc32c(table, 4 * framesOf(shardBytes), 0);
+}
+
 void fillHeader(uint8_t* header, const uint8_t* prefix, const ShardView& shard, size_t shardBytes, uint32_t seed) {
   std::memcpy(header, prefix, kPrefixBytes);
   std::memset(header + kPrefixBytes, 0, kHeaderBytes - kPrefixBytes);
-  const size_t frames = (shardBytes + kFrameBytes - 1) / kFrameBytes;
-  for (size_t frame = 0; frame < frames; frame++)
-    putU32(header + kPrefixBytes + 4 * frame, frameCrc(shard, shardBytes, seed, static_cast<uint32_t>(frame)));
+  fillTable(header + kPrefixBytes, shard, shardBytes, seed);
   putU32(header + kHeaderCrcAt, crc32c(header, kHeaderCrcAt, 0));
 }
 

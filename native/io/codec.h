@@ -38,6 +38,10 @@ uint32_t frameCrc(const ShardView& shard, size_t shardBytes, uint32_t seed, uint
 // Fills a record's header block: prefix, the frames' CRCs, the header's own CRC.
 void fillHeader(uint8_t* header, const uint8_t* prefix, const ShardView& shard, size_t shardBytes, uint32_t seed);
 
+// The digest of a shard: the CRC32C of its table of frame CRCs, with seed 0. The first reads the table from a header, the second computes it.
+uint32_t headerDigest(const uint8_t* header, size_t shardBytes);
+uint32_t shardDigest(const ShardView& shard, size_t shardBytes, uint32_t seed);
+
 // Is this the header that was expected, undamaged?
 bool headerMatches(const uint8_t* header, const uint8_t* prefix);
 

@@ -38,7 +38,7 @@ class RemakeJob::SourceTask : public Task {
     if (shardBytes > chunkBytes) posix_fadvise(record.file->fd, record.offset, recordBytes, POSIX_FADV_WILLNEED);
     int64_t got = transfer.read(record.offset, header, kHeaderBytes);
     if (got != static_cast<int64_t>(kHeaderBytes)) return got < 0 ? static_cast<int>(-got) : ENODATA;
-    if (!headerMatches(header, record.prefix.data())) return EBADMSG;
+    if (!headerMatches(header, record.prefix.data()) || !record.digestMatches(header, shardBytes)) return EBADMSG;
     for (size_t at = 0; at < shardBytes; at += chunkBytes) {
       const size_t count = std::min(chunkBytes, shardBytes - at);
       got = transfer.read(record.offset + static_cast<int64_t>(kHeaderBytes + at), bytes + at, count);
@@ -75,6 +75,7 @@ class RemakeJob::TargetTask : public Task {
     const uint8_t* const bytes = job_.outputs_[static_cast<size_t>(record.shard)];
     std::vector<uint8_t> header(kHeaderBytes);
     fillHeader(header.data(), record.prefix.data(), {bytes, shardBytes}, shardBytes, record.seed);
+    if (!record.digestMatches(header.data(), shardBytes)) return EILSEQ;
     std::vector<iovec> parts{{header.data(), kHeaderBytes}, {const_cast<uint8_t*>(bytes), shardBytes}};
     const int error = static_cast<int>(-writeAll(record.file->fd, record.offset, parts));
     if (error != 0) return error;

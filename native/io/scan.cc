@@ -9,7 +9,7 @@
 
 namespace ostraka {
 
-int64_t scanStretch(int fd, int64_t offset, size_t bytes, const uint8_t* identity, std::vector<uint8_t>* prefixes) {
+int64_t scanStretch(int fd, int64_t offset, size_t bytes, const uint8_t* identity, std::vector<uint8_t>* prefixes, std::vector<uint32_t>* digests) {
   const Memory memory(bytes);
   const int64_t got = Transfer(fd, Route::kDirect).read(offset, memory.get(), bytes);
   if (got < 0) return got;
@@ -36,6 +36,7 @@ int64_t scanStretch(int fd, int64_t offset, size_t bytes, const uint8_t* identit
     if (getU32(header + kHeaderCrcAt) != crc32c(header, kHeaderCrcAt, 0)) break;
     if (!framesMatch(header, header + kHeaderBytes, 0, shardBytes, getU32(header + kPrefixSeedAt))) break;
     prefixes->insert(prefixes->end(), header, header + kPrefixBytes);
+    digests->push_back(headerDigest(header, shardBytes));
     at += kHeaderBytes + shardBytes;
   }
   return static_cast<int64_t>(at);

@@ -41,7 +41,7 @@ int ReadTask::run(Scratch& scratch) {
     }
     const int64_t got = transfer.read(content + static_cast<int64_t>(at) - static_cast<int64_t>(before), chunk - before, count + before);
     if (got != static_cast<int64_t>(count + before)) return got < 0 ? static_cast<int>(-got) : ENODATA;
-    if (at == first && !headerMatches(header, record_.prefix.data())) return EBADMSG;
+    if (at == first && !(headerMatches(header, record_.prefix.data()) && record_.digestMatches(header, shardBytes_))) return EBADMSG;
     if (!framesMatch(header, chunk, at, count, record_.seed)) return EBADMSG;
     if (target_ != nullptr) {
       const size_t copyFrom = std::max(at, from_);
@@ -72,6 +72,8 @@ class StoreJob::WriteTask : public Task {
       if (!claim) return ETIMEDOUT;
       fillHeader(header, record.prefix.data(), shard, shardBytes, record.seed);
     }
+    if (!record.digestMatches(header, shardBytes)) return EILSEQ;
+    digest_ = headerDigest(header, shardBytes);
     std::vector<iovec> parts;
     parts.push_back({header, kHeaderBytes});
     if (shard.present > 0) parts.push_back({const_cast<uint8_t*>(shard.bytes), shard.present});
@@ -80,14 +82,41 @@ class StoreJob::WriteTask : public Task {
     return static_cast<int>(-Transfer(record.file->fd, store_.route).write(record.offset, std::move(parts)));
   }
 
-  void finished(int error) override { store_.recordDone(index_, error); }
+  void finished(int error) override {
+    // After an error `run` may not have begun, or may still be under way on another thread.
+    if (error == 0) store_.digests_[store_.records_[index_].shard] = digest_;
+    store_.recordDone(index_, error);
+  }
 
  private:
   StoreJob& store_;
   const size_t index_;
+  uint32_t digest_ = 0;
 };
 
-// Computes the parity shards that have a record, then sends them off.
+// Computes the digests that no write has yielded.
+class StoreJob::DigestTask : public Task {
+ public:
+  explicit DigestTask(std::shared_ptr<StoreJob> store) : Task(store), store_(*store) {}
+
+  int run(Scratch&) override {
+    const Claim claim(*this);
+    if (!claim) return ETIMEDOUT;
+    for (size_t shard = 0; shard < store_.seeds_.size(); shard++)
+      if (!store_.digests_[shard]) store_.digests_[shard] = shardDigest(store_.shards_[shard], store_.shape_.shardBytes, store_.seeds_[shard]);
+    return 0;
+  }
+
+  void finished(int error) override {
+    if (error == 0) store_.completeWithDigests();
+    else store_.complete();
+  }
+
+ private:
+  StoreJob& store_;
+};
+
+// Computes the parity shards that have a record or need a digest, then sends off those that have a record.
 class StoreJob::EncodeTask : public Task {
  public:
   explicit EncodeTask(std::shared_ptr<StoreJob> store) : Task(store), store_(*store) {}
@@ -98,6 +127,7 @@ class StoreJob::EncodeTask : public Task {
     store_.parity_ = Memory(static_cast<size_t>(shape.m) * shape.shardBytes);
     for (const Record& record : store_.records_)
       if (record.shard >= shape.k) outputs[record.shard - shape.k] = parityOf(record.shard);
+    for (int shard = shape.k; shard < static_cast<int>(store_.seeds_.size()); shard++) outputs[shard - shape.k] = parityOf(shard);
     const Claim claim(*this);
     if (!claim) return ETIMEDOUT;
     Code::get(shape.k, shape.m).encode(shape.shardBytes, store_.shards_.data(), outputs.data());
@@ -106,16 +136,15 @@ class StoreJob::EncodeTask : public Task {
 
   void finished(int error) override {
     const int k = store_.shape_.k;
+    store_.encoded_ = error == 0;
+    for (int shard = k; error == 0 && shard < k + store_.shape_.m; shard++) store_.shards_[shard] = {parityOf(shard), store_.shape_.shardBytes};
     for (size_t i = 0; i < store_.records_.size(); i++) {
       const int shard = store_.records_[i].shard;
       if (shard < k) continue;
-      if (error != 0) {
-        store_.recordDone(i, error);
-        continue;
-      }
-      store_.shards_[shard] = {parityOf(shard), store_.shape_.shardBytes};
-      store_.push(i);
+      if (error != 0) store_.recordDone(i, error);
+      else store_.push(i);
     }
+    store_.stepDone();
   }
 
  private:
@@ -125,12 +154,14 @@ class StoreJob::EncodeTask : public Task {
 };
 
 StoreJob::StoreJob(std::shared_ptr<Core> core, std::shared_ptr<Queue> codec, const Shape& shape, std::vector<Record> records,
-                   const uint8_t* data, size_t dataBytes)
+                   const uint8_t* data, size_t dataBytes, std::vector<uint32_t> seeds)
     : StripeJob(std::move(core), shape, std::move(records)),
       codec_(std::move(codec)),
+      seeds_(std::move(seeds)),
       outstanding_(records_.size() + 1),
       tasks_(records_.size()) {
   static_assert(kShardsMax <= 32, "a bit for each shard");
+  statuses.reserve(records_.size() + seeds_.size());
   for (int i = 0; i < shape.k; i++) {
     const size_t from = std::min(static_cast<size_t>(i) * shape.shardBytes, dataBytes);
     shards_[i] = {data + from, std::min(shape.shardBytes, dataBytes - from)};
@@ -164,19 +195,34 @@ void StoreJob::giveUp(uint32_t shards) {
 }
 
 void StoreJob::start() {
-  bool parity = false;
+  bool parity = !seeds_.empty() && shape_.m > 0;
   for (const Record& record : records_) parity = parity || record.shard >= shape_.k;
-  if (parity) codec_->push(std::make_shared<EncodeTask>(std::static_pointer_cast<StoreJob>(shared_from_this())), true);
+  if (parity) {
+    outstanding_++;
+    codec_->push(std::make_shared<EncodeTask>(std::static_pointer_cast<StoreJob>(shared_from_this())), true);
+  }
   for (size_t i = 0; i < records_.size(); i++)
     if (records_[i].shard < shape_.k) push(i);
   // The one extra: nothing completes while we are still at it, not even where every push fails at once.
-  if (outstanding_.fetch_sub(1) == 1) complete();
+  stepDone();
 }
 
 void StoreJob::recordDone(size_t record, int error) {
   statuses[record] = error;
   late_ &= ~(1u << records_[record].shard);
-  if (outstanding_.fetch_sub(1) == 1) complete();
+  stepDone();
+}
+
+void StoreJob::stepDone() {
+  if (outstanding_.fetch_sub(1) != 1) return;
+  if (seeds_.empty() || !encoded_) complete();
+  else if (std::all_of(digests_.begin(), digests_.begin() + seeds_.size(), [](const auto& digest) { return digest.has_value(); })) completeWithDigests();
+  else codec_->push(std::make_shared<DigestTask>(std::static_pointer_cast<StoreJob>(shared_from_this())), true);
+}
+
+void StoreJob::completeWithDigests() {
+  for (size_t shard = 0; shard < seeds_.size(); shard++) statuses.push_back(static_cast<int32_t>(*digests_[shard]));
+  complete();
 }
 
 // ── Verify ──────────────────────────────────────────────────────────────────────────────────────────────────────────────

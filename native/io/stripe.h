@@ -1,4 +1,4 @@
-// Storing, fetching, remaking and verifying one blob's shard records on many disks at once: each is one job. The format is in format.h.
+// Storing, fetching, remaking, verifying and comparing one blob's shard records on many disks at once: each is one job. The format is in format.h.
 //
 // The submitter's memory (`data`, `out`) is read under a claim while it is checksummed and coded, by the kernel while it is written to disk, and written
 // under a claim alone: disks read into the memory of their threads, and only what was verified is copied out. So a disk that hangs and
@@ -11,6 +11,7 @@
 #include <cstdint>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <vector>
 
 #include "codec.h"
@@ -34,6 +35,10 @@ struct Record {
   int64_t offset;
   uint32_t seed;
   std::array<uint8_t, kPrefixBytes> prefix;
+  // The digest that the index has for the shard. A record with another one fails with EBADMSG when it is read, and with EILSEQ before it is written.
+  std::optional<uint32_t> digest = std::nullopt;
+
+  bool digestMatches(const uint8_t* header, size_t shardBytes) const { return !digest || *digest == headerDigest(header, shardBytes); }
 };
 
 // Reads bytes from…to of a shard into `target`, or, if that is null, nowhere; verifies header and frames. Returns 0 or an errno.
@@ -79,10 +84,12 @@ class StripeJob : public Job {
 };
 
 // Encodes and writes. Data shards go to their disks at once, straight from `data`; parity follows from a codec thread.
+// If `seeds` has the seeds of all k+m shards, the digests of all of them follow the statuses, also of shards that have no record or did not land.
+// They are left out only if the parity could not be computed.
 class StoreJob : public StripeJob {
  public:
   StoreJob(std::shared_ptr<Core> core, std::shared_ptr<Queue> codec, const Shape& shape, std::vector<Record> records, const uint8_t* data,
-           size_t dataBytes);
+           size_t dataBytes, std::vector<uint32_t> seeds = {});
   void start() override;
   uint32_t late() override { return late_.load(); }
   // What is being written goes on being written, from memory that the submitter may use for something else by then.
@@ -91,10 +98,16 @@ class StoreJob : public StripeJob {
  private:
   class EncodeTask;
   class WriteTask;
+  class DigestTask;
   void push(size_t record);
   void recordDone(size_t record, int error);
+  void stepDone();
+  void completeWithDigests();
 
   const std::shared_ptr<Queue> codec_;
+  const std::vector<uint32_t> seeds_;
+  std::array<std::optional<uint32_t>, kShardsMax> digests_{};
+  bool encoded_ = true;
   std::array<ShardView, kShardsMax> shards_{};
   // All of it in one piece, which is worth huge pages whatever the code.
   Memory parity_;
@@ -209,6 +222,35 @@ class VerifyJob : public StripeJob {
  private:
   class WholeTask;
   void recordDone(size_t record, int error);
+  std::atomic<size_t> outstanding_{0};
+};
+
+// Reads every record whole, computes all k+m shards from the first k good ones in the order given, and compares the others with them. Its results are:
+// a status for each record; the status of the whole (EIO: fewer than k are good); flags for each record; 1 if the data is patterned; and the k+m
+// digests of the computed shards.
+class CompareJob : public StripeJob {
+ public:
+  // The flags, as in src/disk/native-stripe.ts. src/disk/stripe.ts describes them.
+  static constexpr int32_t kDiffers = 1;
+  static constexpr int32_t kDegenerate = 2;
+  // VARIED_BYTE_VALUES_MIN
+  static constexpr size_t kVariedValuesMin = 8;
+
+  CompareJob(std::shared_ptr<Core> core, std::shared_ptr<Queue> codec, const Shape& shape, std::vector<Record> records, std::vector<uint32_t> seeds);
+  void start() override;
+
+ private:
+  class WholeTask;
+  class CodeTask;
+  void stepDone();
+  int compare();
+  int32_t flagsOf(size_t record, const uint8_t* expected) const;
+  bool patterned(const std::array<const uint8_t*, kShardsMax>& shards) const;
+
+  const std::shared_ptr<Queue> codec_;
+  const std::vector<uint32_t> seeds_;
+  const MemoryDemand demand_;
+  std::vector<Memory> read_;
   std::atomic<size_t> outstanding_{0};
 };
 

@@ -22,4 +22,11 @@ export interface Location {
   /** Length of the blob's content. Shards are ceil(bytes / k) rounded up to SHARD_ALIGN_BYTES. */
   readonly bytes: number;
   readonly shards: readonly ShardPlace[];
+  /**
+   * The digest of each shard, missing ones included, from when the blob was first encoded (I6). A blob that version 1 of the location format describes has
+   * none until scrub or heal has compared its parity with its data.
+   */
+  readonly digests?: readonly number[];
+  /** The blob has no digests, its parity disagrees with its data, and the wrong shards cannot be identified. */
+  readonly inconsistent?: true;
 }

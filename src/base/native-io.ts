@@ -19,7 +19,7 @@ export type FileHandle = number & { readonly brand: 'file handle' };
 export type Status = number;
 
 /** The columns of a record table: one row of RECORD_COLUMNS numbers for each shard record. */
-export const RECORD_COLUMNS = 4;
+export const RECORD_COLUMNS = 5;
 
 export interface NativeIo {
   // ── Erasure code and checksums: synchronous, pure ──────────────────────────────────────────────────────────────────────────────
@@ -92,7 +92,7 @@ export interface NativeIo {
   read(file: FileHandle, offset: number, bytes: number): Promise<Buffer | Status>;
   /**
    * Reads up to so many bytes and walks over good records and zeros, see `StripeIo.scan`. Resolves with 8 bytes, how many bytes were walked over (little endian), and
-   * behind them RECORD_PREFIX_BYTES of each record.
+   * behind them RECORD_PREFIX_BYTES of each record, and then 4 bytes of each: its digest.
    * @param identity 32 bytes, 16 … 47 of the prefix of each record of this segment
    */
   scan(file: FileHandle, offset: number, bytes: number, identity: Uint8Array): Promise<Buffer | Status>;
@@ -112,9 +112,12 @@ export interface NativeIo {
   /** The handle is invalid at once; calls in flight finish. */
   close(file: FileHandle): Promise<Status>;
 
-  // ── Stripes: see disk/stripe.ts. `table` has RECORD_COLUMNS numbers a record (shard, file, offset, seed), `prefixes` 256 bytes ───────
+  // ── Stripes: see disk/stripe.ts. `table` has RECORD_COLUMNS numbers a record (shard, file, offset, seed, digest or -1), `prefixes` 256 bytes ──
 
-  /** Resolves with one status for each record, 0 or a positive errno. `token` is for `lateShards` and `giveUp`; 0: none. `direct`: past the page cache, where that can be. */
+  /**
+   * Resolves with one status for each record, 0 or a positive errno. `token` is for `lateShards` and `giveUp`; 0: none. `direct`: past the page cache, where that can be.
+   * @param seeds empty, or those of all k+m shards: then the digests of all shards follow the statuses, unless the parity could not be computed
+   */
   store(
     k: number,
     m: number,
@@ -124,6 +127,7 @@ export interface NativeIo {
     data: Uint8Array,
     token: number,
     direct: boolean,
+    seeds: Float64Array,
   ): Promise<Int32Array>;
   /** Shards of the store of this token that their disks were given and have not written yet, a bit each; 0 when it has ended. */
   lateShards(token: number): number;
@@ -164,6 +168,8 @@ export interface NativeIo {
   hurry(token: number): void;
   /** As `store`: one status for each record. */
   verify(k: number, m: number, shardBytes: number, table: Float64Array, prefixes: Uint8Array): Promise<Int32Array>;
+  /** Resolves with one status for each record, the status of the whole, and what the comparison found. See `CompareJob` in native/io/stripe.h. */
+  compare(k: number, m: number, shardBytes: number, table: Float64Array, prefixes: Uint8Array, seeds: Float64Array): Promise<Int32Array>;
 
   /** One word in memory of the process: more than 0 while any I/O is queued, running, or not yet delivered. */
   readonly busyWord: Int32Array;

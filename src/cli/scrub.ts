@@ -7,7 +7,7 @@ import type { JobAction, JobAnswer } from '../daemon/jobs.js';
 import { jobReport } from '../daemon/status-report.js';
 import type { Context } from './context.js';
 import { printHealth, requestHealth } from './health.js';
-import { formatBytes, type Output } from './output.js';
+import { formatBytes, typedPaths, type Output } from './output.js';
 import { describeJob, formatDuration, formatSince, nowSeconds, parseRate, refuseFailed, requestJob, watchJob } from './watch-job.js';
 import { withPool } from './with-pool.js';
 
@@ -15,6 +15,9 @@ const details = `
 Reads every record on every disk, in the order of the disk, and verifies each frame of it. Then it holds disks and index against each other both ways:
 records that the index names and that are not there are missing, records that nothing names are left over. What is damaged or missing is rebuilt from the
 other disks; a damaged record is kept in "damaged/" on its disk for inspection. Nothing is deleted on suspicion.
+
+Each record is also compared with its digest in the index. Where a blob has no digests, scrub compares its parity with its data, rewrites the shards that it
+can identify as wrong, and stores the digests. If it cannot identify them, it names the files and fails until they are restored or deleted.
 
 On an idle pool scrub goes as fast as the disks do. While the pool is used it takes a hundredth of the time, so that nobody waits for it. Repair, drain and
 rebalance go first. A scrub survives unmounts and crashes: it goes on where it was with the next mount.
@@ -129,6 +132,18 @@ function printResult(output: Output, found: ScrubResult): void {
   else {
     const text = `${found.badRecords} records were damaged and ${found.missingRecords} missing; ${found.repairedRecords} are repaired.`;
     output.line(found.repairedRecords >= damaged ? colours.yellow(text) : colours.red(text));
+  }
+  // The result of a scrub by an earlier version has no such fields.
+  if (found.comparedBlobs > 0)
+    output.line(
+      `Parity was compared with data in ${found.comparedBlobs} blobs without digests; ${found.wrongShards} shards were identified as wrong.`,
+    );
+  if (found.inconsistentBlobs > 0) {
+    output.line(
+      colours.red(`In ${found.inconsistentBlobs} blobs parity and data disagree beyond repair. These files may have wrong content:`),
+    );
+    for (const path of typedPaths(found.inconsistentFiles)) output.line(`  ${path}`);
+    output.line('"ostraka check" lists all such files. Restore them from a backup, or delete them.');
   }
   if (found.unreferencedRecords > 0)
     output.line(`${found.unreferencedRecords} records belong to nothing; they are looked for, and freed when that is certain.`);

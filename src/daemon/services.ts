@@ -23,6 +23,7 @@ import { tableRange, TABLES } from '../index/schema/tables.js';
 import type { ReadableReplica } from '../index/readable-replica.js';
 import type { PoolNamespace } from '../namespace/pool-namespace.js';
 import type { DamageReport, Storage } from '../storage/storage.js';
+import { pathsOfBlobs } from './blob-paths.js';
 import type { JobRunner } from './jobs.js';
 import type { Log } from './logger.js';
 
@@ -141,6 +142,7 @@ export class Services {
         this.#scrubWaits = false;
         this.#wantHeal();
       },
+      pathsOfBlobs: (blobs, most) => pathsOfBlobs(this.#options.index, this.#options.clock, blobs, most),
       isRepairing: () => {
         if (!this.#scrubWaits) this.#wake();
         this.#scrubWaits = true;

@@ -1,6 +1,6 @@
 /**
  * Stripe I/O on real disks: each call is one native call that encodes, checks and reads or writes on the threads of all its disks in parallel.
- * I6: native code verifies header, prefix and every frame that it uses; what does not match is counted on its disk and reported.
+ * I6: native code verifies header, prefix, digest and every frame that it uses; what does not match is counted on its disk and reported.
  */
 import { constants } from 'node:os';
 import { assert, must } from '../base/assert.js';
@@ -10,7 +10,18 @@ import { nativeIo, RECORD_COLUMNS, type NativeIo } from '../base/native-io.js';
 import { NativeFile } from './native-disk.js';
 import { nativeError } from './native-error.js';
 import type { DiskFile } from './disk.js';
-import type { Patience, Remade, ShardFailure, ShardRecord, StoreWatch, Stretch, StripeGeometry, StripeIo } from './stripe.js';
+import type {
+  Comparison,
+  DigestRequest,
+  Patience,
+  Remade,
+  ShardFailure,
+  ShardRecord,
+  StoreWatch,
+  Stretch,
+  StripeGeometry,
+  StripeIo,
+} from './stripe.js';
 
 /**
  * Does a read go past the page cache? What is read ahead does, which is more than a request of the kernel's. So does one request of the full size, as of a reader for whom
@@ -56,6 +67,7 @@ function pack(records: readonly ShardRecord[], writing: boolean): Packed {
       table[row + 1] = file.usableHandle();
       table[row + 2] = record.offset;
       table[row + 3] = record.seed >>> 0;
+      table[row + 4] = record.digest ?? -1;
       prefixes.set(record.prefix, at * RECORD_PREFIX_BYTES);
       usable.push({ record, file });
     } catch (error) {
@@ -82,10 +94,26 @@ function collect(packed: Packed, statuses: Int32Array, action: 'write' | 'read')
       packed.failures.push({ shard: record.shard, error: nativeError(-errno, `${action} in time`, file.directory.directory, file.path) });
       return;
     }
+    // The shard was refused before it reached the disk.
+    if (errno === constants.errno.EILSEQ && action === 'write') {
+      packed.failures.push({ shard: record.shard, error: new OperatingError('EILSEQ', 'the shard does not match its digest') });
+      return;
+    }
     const error = file.directory.stripeFailure(errno, action, file.path);
     packed.failures.push({ shard: record.shard, error });
   });
   return packed.failures;
+}
+
+/** The flags of `CompareJob` in native/io/stripe.h. */
+const COMPARED = { differs: 1, degenerate: 2 } as const;
+const NO_SEEDS = new Float64Array(0);
+
+/** The digests at the end of a native result. */
+function digestsFrom(results: Int32Array, from: number): number[] {
+  const digests: number[] = [];
+  for (let at = from; at < results.length; at++) digests.push((results[at] ?? 0) >>> 0);
+  return digests;
 }
 
 /** Names stripe calls to native code, in this process. */
@@ -150,13 +178,15 @@ export class NativeStripeIo implements StripeIo {
     records: readonly ShardRecord[],
     watch?: StoreWatch,
     streamed = false,
+    digests?: DigestRequest,
   ): Promise<ShardFailure[]> {
     const { k, m, shardBytes } = geometry;
     this.#test(k, m);
     const packed = pack(records, true);
-    if (packed.records.length === 0) return packed.failures;
+    if (packed.records.length === 0 && digests === undefined) return packed.failures;
     const token = ++lastToken;
-    const storing = this.#io.store(k, m, shardBytes, packed.table, packed.prefixes, data, token, streamed);
+    const seeds = digests === undefined ? NO_SEEDS : new Float64Array(digests.seeds);
+    const storing = this.#io.store(k, m, shardBytes, packed.table, packed.prefixes, data, token, streamed, seeds);
     const ended = watch?.({
       late: () => shardsOf(this.#io.lateShards(token)),
       giveUp: (shards) => {
@@ -165,6 +195,7 @@ export class NativeStripeIo implements StripeIo {
     });
     const statuses = await storing;
     ended?.();
+    if (statuses.length > packed.records.length) digests?.computed(digestsFrom(statuses, packed.records.length));
     return collect(packed, statuses, 'write');
   }
 
@@ -222,7 +253,10 @@ export class NativeStripeIo implements StripeIo {
     assert(file instanceof NativeFile, 'a segment on a native disk');
     const found = await this.#io.scan(file.usableHandle(), offset, bytes, identity);
     if (typeof found === 'number') throw nativeError(found, 'scan', file.directory.directory, file.path);
-    return { bytes: found.readUInt32LE(0), prefixes: found.subarray(8) };
+    const count = (found.length - 8) / (RECORD_PREFIX_BYTES + 4);
+    const digestsAt = 8 + count * RECORD_PREFIX_BYTES;
+    const digests = Array.from({ length: count }, (_, index) => found.readUInt32LE(digestsAt + 4 * index));
+    return { bytes: found.readUInt32LE(0), prefixes: found.subarray(8, digestsAt), digests };
   }
 
   async verify(geometry: StripeGeometry, records: readonly ShardRecord[]): Promise<ShardFailure[]> {
@@ -230,5 +264,21 @@ export class NativeStripeIo implements StripeIo {
     if (packed.records.length === 0) return packed.failures;
     const { k, m, shardBytes } = geometry;
     return collect(packed, await this.#io.verify(k, m, shardBytes, packed.table, packed.prefixes), 'read');
+  }
+
+  async compare(geometry: StripeGeometry, records: readonly ShardRecord[], seeds: readonly number[]): Promise<Comparison | undefined> {
+    const { k, m, shardBytes } = geometry;
+    this.#test(k, m);
+    const packed = pack(records, false);
+    const results = await this.#io.compare(k, m, shardBytes, packed.table, packed.prefixes, new Float64Array(seeds));
+    const count = packed.records.length;
+    collect(packed, results, 'read');
+    if (results[count] !== 0) return undefined;
+    const shards = packed.records.flatMap(({ record: { shard } }, index) => {
+      const has = (flag: number): boolean => ((results[count + 1 + index] ?? 0) & flag) !== 0;
+      if (results[index] !== 0) return [];
+      return { shard, differs: has(COMPARED.differs), degenerate: has(COMPARED.degenerate) };
+    });
+    return { shards, patterned: results[2 * count + 1] === 1, digests: digestsFrom(results, 2 * count + 2) };
   }
 }

@@ -1,9 +1,9 @@
 /**
  * Stripe I/O in plain TypeScript over any `DiskFile`s: the simulated twin of native-stripe.ts, with the same bytes on disk.
- * Slow and clear; keeps I6: no byte is handed out before its frame matched its seeded CRC and its header the expected prefix.
+ * Slow and clear; keeps I6: no byte is handed out before its frame matched its seeded CRC and its header the expected prefix and digest.
  */
 import { Buffer } from 'node:buffer';
-import { assert } from '../base/assert.js';
+import { assert, must } from '../base/assert.js';
 import { allSettled, asOperatingError, OperatingError } from '../base/errors.js';
 import { FRAME_BYTES, RECORD_FRAMES_MAX, RECORD_HEADER_BYTES, RECORD_PREFIX_BYTES, SHARD_ALIGN_BYTES } from '../base/limits.js';
 import { crc32c, encodeShard, reconstructShard } from './reference-codec.js';
@@ -11,7 +11,11 @@ import type { DiskFile } from './disk.js';
 import {
   FREED_FIELDS,
   frameSeed,
+  frameTable,
   SCAN_FIELDS,
+  VARIED_BYTE_VALUES_MIN,
+  type Comparison,
+  type DigestRequest,
   type Patience,
   type Remade,
   type ShardFailure,
@@ -30,7 +34,7 @@ function bad(record: ShardRecord, message: string): OperatingError {
   return new OperatingError('EBADMSG', message, { disk: record.file.disk.directory, path: record.file.path });
 }
 
-function encodeHeader(record: ShardRecord, shard: Uint8Array): Buffer {
+function encodeHeader(record: Pick<ShardRecord, 'prefix' | 'seed'>, shard: Uint8Array): Buffer {
   const header = Buffer.alloc(RECORD_HEADER_BYTES);
   header.set(record.prefix, 0);
   for (let frame = 0; frame < framesOf(shard.length); frame++) {
@@ -38,6 +42,22 @@ function encodeHeader(record: ShardRecord, shard: Uint8Array): Buffer {
     header.writeUInt32LE(crc32c(bytes, frameSeed(record.seed, frame)), RECORD_PREFIX_BYTES + 4 * frame);
   }
   header.writeUInt32LE(crc32c(header.subarray(0, HEADER_CRC_OFFSET)), HEADER_CRC_OFFSET);
+  return header;
+}
+
+function headerDigest(header: Uint8Array, shardBytes: number): number {
+  return crc32c(frameTable(header, shardBytes));
+}
+
+function shardDigest(shard: Uint8Array, seed: number): number {
+  return headerDigest(encodeHeader({ prefix: new Uint8Array(), seed }, shard), shard.length);
+}
+
+/** @throws OperatingError EILSEQ: the shard does not have the digest that the record must have */
+function checkedHeader(record: ShardRecord, shard: Uint8Array): Buffer {
+  const header = encodeHeader(record, shard);
+  if (record.digest !== undefined && record.digest !== headerDigest(header, shard.length))
+    throw new OperatingError('EILSEQ', 'the shard does not match its digest');
   return header;
 }
 
@@ -64,6 +84,13 @@ class RecordReader {
     this.failure ??= new OperatingError('ETIME', 'a record was not read in time', { disk: file.disk.directory, path: file.path });
   }
 
+  /** The verified shard, or undefined. */
+  async whole(): Promise<Buffer | undefined> {
+    const frames: Uint8Array[] = [];
+    for (let frame = 0; frame < framesOf(this.#shardBytes); frame++) frames.push((await this.frame(frame)) ?? Buffer.alloc(0));
+    return this.failure ? undefined : Buffer.concat(frames);
+  }
+
   /** The verified frame, or undefined. */
   frame(index: number): Promise<Buffer | undefined> {
     const known = this.#frames.get(index);
@@ -86,13 +113,15 @@ class RecordReader {
   }
 
   async #readHeader(): Promise<Buffer | undefined> {
-    const { file, offset, prefix } = this.#record;
+    const { file, offset, prefix, digest } = this.#record;
     const header = await file.read(offset, RECORD_HEADER_BYTES);
     if (header.length < RECORD_HEADER_BYTES) throw bad(this.#record, 'record header ends early');
     if (header.readUInt32LE(HEADER_CRC_OFFSET) !== crc32c(header.subarray(0, HEADER_CRC_OFFSET)))
       throw bad(this.#record, 'record header is damaged');
     if (Buffer.compare(header.subarray(0, RECORD_PREFIX_BYTES), prefix) !== 0)
       throw bad(this.#record, 'record header belongs to something else');
+    if (digest !== undefined && digest !== headerDigest(header, this.#shardBytes))
+      throw bad(this.#record, 'record does not match the digest in the index');
     return header;
   }
 
@@ -167,7 +196,14 @@ function isRecordOf(header: Buffer, identity: Uint8Array, place: number, magic: 
 }
 
 export class SimulatedStripeIo implements StripeIo {
-  async store(geometry: StripeGeometry, data: Uint8Array, records: readonly ShardRecord[], watch?: StoreWatch): Promise<ShardFailure[]> {
+  async store(
+    geometry: StripeGeometry,
+    data: Uint8Array,
+    records: readonly ShardRecord[],
+    watch?: StoreWatch,
+    _streamed?: boolean,
+    digests?: DigestRequest,
+  ): Promise<ShardFailure[]> {
     check(geometry, records);
     const { k, shardBytes } = geometry;
     assert(data.length <= k * shardBytes, 'data fits the stripe');
@@ -176,8 +212,11 @@ export class SimulatedStripeIo implements StripeIo {
     const dataShards = Array.from({ length: k }, (_, i) => padded.subarray(i * shardBytes, (i + 1) * shardBytes));
     const failures: ShardFailure[] = [];
     const late = new Map<number, () => void>();
+    const shards: Uint8Array[] = [...dataShards];
+    const shardOf = (shard: number): Uint8Array => (shards[shard] ??= encodeShard(dataShards, shard));
+    const known = new Map<number, number>();
     const writes = records.map(async (record) => {
-      const shard = dataShards[record.shard] ?? encodeShard(dataShards, record.shard);
+      const shard = shardOf(record.shard);
       const { disk, path } = record.file;
       const givenUp = new Promise<never>((_, reject) => {
         late.set(record.shard, () => {
@@ -185,7 +224,9 @@ export class SimulatedStripeIo implements StripeIo {
         });
       });
       try {
-        await Promise.race([record.file.write(record.offset, [encodeHeader(record, shard), shard]), givenUp]);
+        const header = checkedHeader(record, shard);
+        known.set(record.shard, headerDigest(header, shardBytes));
+        await Promise.race([record.file.write(record.offset, [header, shard]), givenUp]);
       } catch (thrown) {
         failures.push({ shard: record.shard, error: asOperatingError(thrown, { disk: disk.directory }) });
       }
@@ -193,12 +234,13 @@ export class SimulatedStripeIo implements StripeIo {
     });
     const ended = watch?.({
       late: () => [...late.keys()],
-      giveUp: (shards) => {
-        for (const shard of shards) late.get(shard)?.();
+      giveUp: (given) => {
+        for (const shard of given) late.get(shard)?.();
       },
     });
     await Promise.all(writes);
     ended?.();
+    digests?.computed(digests.seeds.map((seed, shard) => known.get(shard) ?? shardDigest(shardOf(shard), seed)));
     return failures;
   }
 
@@ -261,10 +303,9 @@ export class SimulatedStripeIo implements StripeIo {
     for (const record of sources) {
       if (good.size === k) break;
       const reader = new RecordReader(record, shardBytes);
-      const frames: Uint8Array[] = [];
-      for (let frame = 0; frame < framesOf(shardBytes); frame++) frames.push((await reader.frame(frame)) ?? Buffer.alloc(0));
-      if (reader.failure) failed.push({ shard: record.shard, error: reader.failure });
-      else good.set(record.shard, Buffer.concat(frames));
+      const bytes = await reader.whole();
+      if (bytes) good.set(record.shard, bytes);
+      else failed.push(...failuresOf([reader]));
     }
     if (good.size < k) return { sources: failed, targets: [], enough: false };
     const failures: ShardFailure[] = [];
@@ -272,7 +313,7 @@ export class SimulatedStripeIo implements StripeIo {
       targets.map(async (record) => {
         const shard = good.get(record.shard) ?? reconstructShard(k, good, record.shard);
         try {
-          await record.file.write(record.offset, [encodeHeader(record, shard), shard]);
+          await record.file.write(record.offset, [checkedHeader(record, shard), shard]);
         } catch (thrown) {
           failures.push({ shard: record.shard, error: asOperatingError(thrown, { disk: record.file.disk.directory }) });
         }
@@ -284,6 +325,7 @@ export class SimulatedStripeIo implements StripeIo {
   async scan(file: DiskFile, offset: number, bytes: number, identity: Uint8Array): Promise<Stretch> {
     const content = await file.read(offset, bytes);
     const prefixes: Buffer[] = [];
+    const digests: number[] = [];
     let at = 0;
     while (at + RECORD_HEADER_BYTES <= content.length) {
       const header = content.subarray(at, at + RECORD_HEADER_BYTES);
@@ -302,12 +344,13 @@ export class SimulatedStripeIo implements StripeIo {
       const frames = content.subarray(at + RECORD_HEADER_BYTES, at + RECORD_HEADER_BYTES + shardBytes);
       if (!isRecordOf(header, identity, offset + at) || shardBytes === 0 || frames.length !== shardBytes) break;
       const seed = header.readUInt32LE(SCAN_FIELDS.seed);
-      const again = encodeHeader({ file, shard: 0, offset, prefix: header.subarray(0, RECORD_PREFIX_BYTES), seed }, frames);
+      const again = encodeHeader({ prefix: header.subarray(0, RECORD_PREFIX_BYTES), seed }, frames);
       if (!again.equals(header)) break;
       prefixes.push(header.subarray(0, RECORD_PREFIX_BYTES));
+      digests.push(headerDigest(header, shardBytes));
       at += RECORD_HEADER_BYTES + shardBytes;
     }
-    return { bytes: at, prefixes: Buffer.concat(prefixes) };
+    return { bytes: at, prefixes: Buffer.concat(prefixes), digests };
   }
 
   async verify(geometry: StripeGeometry, records: readonly ShardRecord[]): Promise<ShardFailure[]> {
@@ -316,6 +359,30 @@ export class SimulatedStripeIo implements StripeIo {
     const frames = Array.from({ length: framesOf(geometry.shardBytes) }, (_, frame) => frame);
     await Promise.all(readers.flatMap((reader) => frames.map((frame) => reader.frame(frame))));
     return failuresOf(readers);
+  }
+
+  async compare(geometry: StripeGeometry, records: readonly ShardRecord[], seeds: readonly number[]): Promise<Comparison | undefined> {
+    check(geometry, records);
+    const { k, shardBytes } = geometry;
+    const read = await Promise.all(
+      records.map(async (record) => [record.shard, await new RecordReader(record, shardBytes).whole()] as const),
+    );
+    const good = read.flatMap(([shard, bytes]) => (bytes ? [[shard, bytes] as const] : []));
+    if (good.length < k) return undefined;
+    const sources = new Map(good.slice(0, k));
+    const computed = seeds.map((_, shard) => sources.get(shard) ?? reconstructShard(k, sources, shard));
+    const shards = good.map(([shard, bytes]) => ({
+      shard,
+      differs: !bytes.equals(must(computed[shard], 'a seed for each shard')),
+      degenerate:
+        shard > k && (bytes.every((byte) => byte === 0) || good.some(([other, its]) => other > k && other < shard && its.equals(bytes))),
+    }));
+    const data = computed.slice(0, k);
+    const patterned = data.every(
+      (bytes, shard) =>
+        new Set(bytes).size < VARIED_BYTE_VALUES_MIN || data.some((its, other) => other !== shard && Buffer.compare(its, bytes) === 0),
+    );
+    return { shards, patterned, digests: computed.map((bytes, shard) => shardDigest(bytes, must(seeds[shard], 'one for each'))) };
   }
 
   /** One frame of a data shard, read or reconstructed from the same frame of any k others. */

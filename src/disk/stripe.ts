@@ -5,10 +5,11 @@
  * A record is a header block (RECORD_HEADER_BYTES) followed by the shard's frames (FRAME_BYTES each, the last one may be
  * shorter). Bytes 0 … RECORD_PREFIX_BYTES-1 of the header come from the caller (`prefix`); then follows the table of the
  * frames' CRC32C (little endian, zero-filled to the end), and in the last four bytes the CRC32C (seed 0) of everything before
- * them. Frame f's CRC is seeded with `frameSeed(seed, f)`.
+ * them. Frame f's CRC is seeded with `frameSeed(seed, f)`. A shard's digest is the CRC32C (seed 0) of its table, without the zeros.
  */
 import type { DiskFile } from './disk.js';
 import type { OperatingError } from '../base/errors.js';
+import { FRAME_BYTES, RECORD_PREFIX_BYTES } from '../base/limits.js';
 
 /** The code of one blob. */
 export interface StripeGeometry {
@@ -29,9 +30,14 @@ export interface ShardRecord {
   readonly prefix: Uint8Array;
   /** CRC seed of this blob and shard, 32 bits. */
   readonly seed: number;
+  /** The digest that the shard must have, if it is known. A shard with another digest is neither read nor written. */
+  readonly digest?: number | undefined;
 }
 
-/** A record that could not be used, and why. EBADMSG: a checksum or the prefix did not match. ETIME: it was not waited for. */
+/**
+ * A record that could not be used, and why. EBADMSG: a checksum, the prefix or the digest did not match. ETIME: it was not waited for.
+ * EILSEQ: the shard that was to be written does not have the expected digest, which is no fault of its disk.
+ */
 export interface ShardFailure {
   readonly shard: number;
   readonly error: OperatingError;
@@ -59,6 +65,37 @@ export interface Stretch {
   readonly bytes: number;
   /** RECORD_PREFIX_BYTES of each record, in their order, one behind the other. */
   readonly prefixes: Buffer;
+  /** The digest of each record. */
+  readonly digests: readonly number[];
+}
+
+/** Asks a store for the digests of all k+m shards, including those that have no record or do not land. */
+export interface DigestRequest {
+  /** The CRC seed of each shard. */
+  readonly seeds: readonly number[];
+  /** Called before the store resolves, unless the parity could not be computed. */
+  readonly computed: (digests: readonly number[]) => void;
+}
+
+/** A shard with at least this many different byte values is varied. Fill patterns and nearly empty shards have fewer. Same as in native/io. */
+export const VARIED_BYTE_VALUES_MIN = 8;
+
+/** What a comparison found in one record whose checksums match. */
+export interface ComparedShard {
+  readonly shard: number;
+  /** Its bytes are not those that the k sources yield. */
+  readonly differs: boolean;
+  /** Among the parity shards after the first, this one is all zeros or equal to one with a lower number. */
+  readonly degenerate: boolean;
+}
+
+export interface Comparison {
+  /** The good records, in the order given. The first k were the sources. */
+  readonly shards: readonly ComparedShard[];
+  /** Each data shard, as the sources yield it, is either not varied or equal to another one. Such data can have degenerate parity. */
+  readonly patterned: boolean;
+  /** The digests of all k+m shards as the sources yield them. */
+  readonly digests: readonly number[];
 }
 
 /** Where in a prefix a scan finds what it needs (storage/record.ts lays all of it out; native/io/format.h has the same numbers). */
@@ -89,6 +126,7 @@ export interface StripeIo {
     records: readonly ShardRecord[],
     watch?: StoreWatch,
     streamed?: boolean,
+    digests?: DigestRequest,
   ): Promise<ShardFailure[]>;
   /**
    * Reads content bytes `offset` … `offset + out.length - 1` into `out`, verifying every frame used. Tries the data shards that hold the
@@ -116,6 +154,17 @@ export interface StripeIo {
   scan(file: DiskFile, offset: number, bytes: number, identity: Uint8Array): Promise<Stretch>;
   /** Reads every frame of each record given, and resolves with those that are not good. */
   verify(geometry: StripeGeometry, records: readonly ShardRecord[]): Promise<ShardFailure[]>;
+  /**
+   * Reads each record whole, computes all shards from the first k good ones in the order given, and compares the other good ones with the result.
+   * Resolves with undefined if fewer than k are good.
+   * @param seeds the CRC seed of each of the k+m shards
+   */
+  compare(geometry: StripeGeometry, records: readonly ShardRecord[], seeds: readonly number[]): Promise<Comparison | undefined>;
+}
+
+/** The table of frame CRCs in a record's header. */
+export function frameTable(header: Uint8Array, shardBytes: number): Uint8Array {
+  return header.subarray(RECORD_PREFIX_BYTES, RECORD_PREFIX_BYTES + 4 * Math.ceil(shardBytes / FRAME_BYTES));
 }
 
 /** CRC seed of frame `frame` of a shard: mixes so that neighbours differ in about half their bits. Same as in native/io. */

@@ -16,6 +16,7 @@ import type { Log } from '../namespace/options.js';
 import { recordBytesOf } from '../storage/record.js';
 import { JOB_TURNS, JobUnfinished, type JobContext, type JobKind } from './job.js';
 import { Pace, type Usage } from './pace.js';
+import { countInconsistent, inconsistentText } from './parity.js';
 import { Rebuilder, type RebuilderOptions } from './rebuild.js';
 import { SegmentFiles } from './segment-files.js';
 import {
@@ -114,7 +115,8 @@ export class Heal implements JobKind {
         return result;
       }
       const stuck = recordedBlobs === 0 && healed.blobs === 0 && !healed.lookAgain;
-      if (stuck || round >= HEAL_ROUNDS_MAX || endangeredBlobs === 0) throw new JobUnfinished(this.#reason(result, healed.failure), result);
+      if (stuck || round >= HEAL_ROUNDS_MAX || endangeredBlobs === 0)
+        throw new JobUnfinished(await this.#reason(result, healed.failure), result);
     }
   }
 
@@ -201,7 +203,8 @@ export class Heal implements JobKind {
   async #task({ blob, bad }: EndangeredRow): Promise<Task | undefined> {
     const { ledger } = this.#options.namespace;
     const location = await ledger.locations.find(blob).catch((error: unknown) => ledger.passOver(`blob ${blob}`, error));
-    if (location === undefined) return undefined;
+    // Nothing says which shards of an inconsistent blob are right, so none is rewritten.
+    if (location === undefined || location.inconsistent) return undefined;
     const view = new DiskView(this.#options.disks);
     const shards = [...new Set([...bad, ...view.missing(location)])].sort((a, b) => a - b);
     if (shards.length === 0 || !view.placeable(location, shards)) return undefined;
@@ -212,14 +215,17 @@ export class Heal implements JobKind {
     return { location, shards, spare: Math.max(0, spare), doubtful };
   }
 
-  #reason(result: BlobCount, failure: string | undefined): string {
-    const { endangeredBlobs, outBlobs, unreadableBlobs, damagedRows } = result;
+  async #reason(result: BlobCount, failure: string | undefined): Promise<string> {
+    const { outBlobs, unreadableBlobs, damagedRows } = result;
+    const inconsistent = await countInconsistent(this.#options.namespace.ledger.index, this.#options.clock);
+    const endangeredBlobs = result.endangeredBlobs - inconsistent;
     const reasons: string[] = [];
     if (unreadableBlobs > 0) reasons.push(`${blobs(unreadableBlobs)} have fewer good shards than are needed to read them`);
     if (endangeredBlobs > 0)
       reasons.push(`${blobs(endangeredBlobs)} lack shards that no disk can take now${failure === undefined ? '' : ` (${failure})`}`);
     if (outBlobs > 0) reasons.push(`${blobs(outBlobs)} have shards on disks that are out`);
     const lacking = reasons.length === 0 ? [] : [`${reasons.join('; ')}: bring disks back, replace them, or add one`];
+    if (inconsistent > 0) lacking.unshift(inconsistentText(inconsistent));
     return [...(damagedRows > 0 ? [damagedRowsText(damagedRows)] : []), ...lacking].join('; ');
   }
 }

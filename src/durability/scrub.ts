@@ -2,9 +2,10 @@
  * Scrub: reads everything on all disks, in the order of each disk, and holds it against the index both ways.
  *
  *   for each disk:  scan ──every record: frames verified, its row looked up──▶ walk ──every row: was its record seen?──▶ done
+ *   then:           blobs without digests: their parity is compared with their data (parity-scrub.ts)
  *   at the end:     what was found is recorded as endangered while it goes on; wait until heal has done what it can; the result
  *
- * record → row: one that a row names is good, or damaged and handed to heal. One that no row names may be of a blob that is just being written, so it is looked
+ * record → row: one that a row names is good, or damaged (its checksums or the row's digest do not match) and handed to heal. One that no row names may be of a blob that is just being written, so it is looked
  * at once more later; then it is counted, and the search for stranded records (orphans.ts) is asked to run. Scrub itself deletes nothing.
  * row → record: a row whose record was not seen is looked at in its place; if it is not there, it is missing and handed to heal. What was seen is remembered in
  * bitmaps of bounded size (seen-blobs.ts); what does not fit there, or was seen before a restart, is looked at in its place too.
@@ -12,32 +13,33 @@
  * Fails closed: an index that cannot answer ends it with an error. Rows that cannot be read are counted, and what they may name is left alone. A disk that cannot be read is left out and named in the result.
  * Where it stands, with what it found, is saved every few seconds; a restart repeats no more than that. Run by the daemon's job runner.
  */
-import type { Clock } from '../base/clock.js';
 import { allSettled, asOperatingError, crashOnBug, OperatingError } from '../base/errors.js';
 import type { BlobId, DiskNumber } from '../base/ids.js';
 import { PACE_SHARE, SCRUB_BYTES_PER_MS, SCRUB_DISKS_IN_FLIGHT_MAX, SCRUB_DOUBTS_MAX, SCRUB_SETTLE_MS } from '../base/limits.js';
 import type { Location } from '../base/location.js';
 import type { DiskSet } from '../disk/disk-set.js';
 import { blobKey } from '../index/schema/tables.js';
-import type { Log } from '../namespace/options.js';
-import type { PoolNamespace } from '../namespace/pool-namespace.js';
-import type { RecordCursor, ScannedRecord, ScannedShard, Storage } from '../storage/storage.js';
+import { belongsTo } from '../storage/record.js';
+import type { RecordCursor, ScannedRecord, ScannedShard } from '../storage/storage.js';
 import { locationIn } from './check/rows.js';
 import { JOB_TURNS, JobUnfinished, type JobContext, type JobKind, type JobOptions } from './job.js';
 import { isKnown } from './orphans.js';
-import { checkRate, Pace, rateOf, type Usage } from './pace.js';
+import { checkRate, Pace, rateOf } from './pace.js';
+import { inconsistentText } from './parity.js';
+import {
+  findInconsistencies,
+  newParityCursor,
+  scrubParity,
+  type Inconsistencies,
+  type ParityCounts,
+  type ParityCursor,
+  type ParityScrubOptions,
+} from './parity-scrub.js';
 import { SeenBlobs } from './seen-blobs.js';
 import { damagedRowsText, endangeredRows, measureDisks, stillNamed, surveyBlobs } from './survey.js';
 
-export interface ScrubOptions {
-  readonly namespace: Pick<PoolNamespace, 'ledger'>;
-  readonly storage: Storage;
+export interface ScrubOptions extends ParityScrubOptions {
   readonly disks: Pick<DiskSet, 'members' | 'disk' | 'countError'>;
-  readonly usage: Usage;
-  readonly clock: Clock;
-  readonly log: Log;
-  /** Shards that are bad or missing: records them as endangered, and sees to it that heal runs. Resolves when they are recorded. */
-  readonly repair: (blob: BlobId, shard: number) => Promise<void>;
   /** Is a heal under way, or about to be? */
   readonly isRepairing: () => boolean;
   /** There are records that nothing points to. */
@@ -50,7 +52,7 @@ export interface ScrubCounts {
   segments: number;
   records: number;
   bytes: number;
-  /** Records that a row names with a frame that is bad or cannot be read. */
+  /** Records that a row names with a frame that is bad or cannot be read, or with other content than the blob has. */
   badRecords: number;
   /** Records that a row names and that are not in their place. */
   missingRecords: number;
@@ -61,7 +63,7 @@ export interface ScrubCounts {
 }
 
 /** Its names travel into `--json`. */
-export interface ScrubResult extends ScrubCounts {
+export interface ScrubResult extends ScrubCounts, ParityCounts, Inconsistencies {
   /** Of the bad and missing ones: healed by the end. */
   readonly repairedRecords: number;
   /** Rows of blobs that cannot be read: nobody knows which records are theirs. */
@@ -80,6 +82,7 @@ type DiskCursor =
 interface Cursor {
   readonly disks: Record<string, DiskCursor>;
   readonly counts: ScrubCounts;
+  parity?: ParityCursor;
 }
 
 const nothing: ScrubCounts = {
@@ -127,20 +130,30 @@ export class Scrub implements JobKind {
     };
     const outcomes = await allSettled(Array.from({ length: SCRUB_DISKS_IN_FLIGHT_MAX }, worker));
     for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
-    const { counts } = cursor;
-    context.progress.message = 'waiting for heal';
-    for (; this.#options.isRepairing(); await clock.sleep(REPAIR_LOOK_MS)) await context.checkpoint();
+    await this.#awaitHeal(context);
+    const parity = (cursor.parity ??= newParityCursor());
+    await scrubParity(this.#options, context, parity, () => context.save(cursor));
+    if (parity.counts.wrongShards > 0) await this.#awaitHeal(context);
     context.progress.message = null;
+    const counts = { ...cursor.counts, ...parity.counts, badRecords: cursor.counts.badRecords + parity.counts.wrongShards };
+    const { shards: disputed, ...inconsistencies } = await findInconsistencies(this.#options);
     const skippedDisks = Object.entries(cursor.disks).flatMap(([disk, at]) =>
       at.phase === 'skipped' ? [{ disk: Number(disk), reason: at.reason }] : [],
     );
-    const result = { ...counts, repairedRecords: await this.#repaired(counts), damagedRows, skippedDisks };
+    const result = { ...counts, ...inconsistencies, repairedRecords: await this.#repaired(counts, disputed), damagedRows, skippedDisks };
     const left = counts.badRecords + counts.missingRecords - result.repairedRecords;
     const reasons = skippedDisks.map(({ disk, reason }) => `disk ${disk} was left out (${reason})`);
     if (left > 0) reasons.unshift(`${left} damaged records could not be repaired yet ("ostraka heal" says why)`);
+    if (result.inconsistentBlobs > 0) reasons.unshift(inconsistentText(result.inconsistentBlobs));
+    if (counts.uncomparedBlobs > 0) reasons.push(`the parity of ${counts.uncomparedBlobs} blobs could not be compared with their data`);
     if (damagedRows > 0) reasons.push(damagedRowsText(damagedRows));
     if (reasons.length > 0) throw new JobUnfinished(reasons.join('; '), result);
     return result;
+  }
+
+  async #awaitHeal(context: JobContext): Promise<void> {
+    context.progress.message = 'waiting for heal';
+    for (; this.#options.isRepairing(); await this.#options.clock.sleep(REPAIR_LOOK_MS)) await context.checkpoint();
   }
 
   async #begin(context: JobContext): Promise<{ cursor: Cursor; damagedRows: number }> {
@@ -155,13 +168,14 @@ export class Scrub implements JobKind {
     return { cursor, damagedRows };
   }
 
-  async #repaired({ badRecords, missingRecords }: ScrubCounts): Promise<number> {
+  /** @param disputed endangered shards of inconsistent blobs, which are reported separately */
+  async #repaired({ badRecords, missingRecords }: ScrubCounts, disputed: number): Promise<number> {
     const found = badRecords + missingRecords;
     if (found === 0) return 0;
-    let left = 0;
+    let left = -disputed;
     const { namespace, clock } = this.#options;
     for await (const rows of endangeredRows(namespace.ledger.index, clock)) for (const row of rows) left += row?.bad.length ?? 0;
-    return Math.max(0, found - left);
+    return Math.max(0, found - Math.max(0, left));
   }
 }
 
@@ -253,9 +267,10 @@ class DiskScrub {
     }
     counts.records++;
     this.#context.progress.advance(item.bytes, 1);
-    if (await this.#isNamed(item)) {
+    const location = await this.#namedBy(item);
+    if (location !== undefined) {
       this.#seen.add(item.blob);
-      if (item.state === 'bad') {
+      if (item.state === 'bad' || !belongsTo(item, location)) {
         counts.badRecords++;
         await this.#damaged(item.blob, item.shard);
       }
@@ -270,11 +285,12 @@ class DiskScrub {
     await this.#options.repair(blob, shard);
   }
 
-  /** Does the blob's row name this very record? */
-  async #isNamed({ blob, shard, segment, offset }: ScannedShard): Promise<boolean> {
+  /** The location in the blob's row, if it names the place of this record. */
+  async #namedBy({ blob, shard, segment, offset }: ScannedShard): Promise<Location | undefined> {
     const row = await this.#options.namespace.ledger.index.get(blobKey(blob));
-    const place = row === undefined ? undefined : locationIn(row)?.shards[shard];
-    return place !== undefined && place.disk === this.#disk && place.segment === segment && place.offset === offset;
+    const location = row === undefined ? undefined : locationIn(row);
+    const place = location?.shards[shard];
+    return place?.disk === this.#disk && place.segment === segment && place.offset === offset ? location : undefined;
   }
 
   /** Does anything else know of it: a blob on its way to its row, space that is about to be given back? */
@@ -302,7 +318,7 @@ class DiskScrub {
       await clock.sleep(REPAIR_LOOK_MS);
     }
     let found = 0;
-    for (const record of doubts) if (!(await this.#isNamed(record)) && !(await this.#isKnown(record))) found++;
+    for (const record of doubts) if (!(await this.#namedBy(record)) && !(await this.#isKnown(record))) found++;
     this.#cursor.counts.unreferencedRecords += found;
     if (found > 0) this.#options.onStranded();
   }

@@ -17,7 +17,7 @@ import { keyAfter } from '../index/keys.js';
 import { pages } from '../index/pages.js';
 import { decodeEndangered, decodeLocationRow, encodeEndangered } from '../index/schema/blob-rows.js';
 import { blobKey, endangeredKey, parseBlobKey, tableRange, TABLES } from '../index/schema/tables.js';
-import { decodeLocation, samePlace, sharesDisk } from '../storage/location-codec.js';
+import { decodeLocation, disputedShards, samePlace, sharesDisk } from '../storage/location-codec.js';
 import { recordBytesOf } from '../storage/record.js';
 import { attempt } from './check/rows.js';
 
@@ -191,7 +191,7 @@ export async function countBlobs(
     for (const { location, bad } of blobs) {
       count.blobs++;
       const lost = gone(location);
-      const missing = [...view.missing(location), ...(lost instanceof Promise ? await lost : lost)];
+      const missing = [...view.missing(location), ...disputedShards(location), ...(lost instanceof Promise ? await lost : lost)];
       if (missing.some((shard) => !bad.includes(shard))) unrecorded.set(location.blob, missing);
       if (missing.length > 0 || bad.length > 0) count.endangeredBlobs++;
       else if (view.out(location).length > 0) count.outBlobs++;

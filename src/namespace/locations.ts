@@ -11,7 +11,17 @@ import type { Location } from '../base/location.js';
 import type { IndexStore, Transaction } from '../index/index-store.js';
 import { decodeEndangered, decodeLocationRow, encodeEndangered, encodeLocationRow } from '../index/schema/blob-rows.js';
 import { blobKey, endangeredKey, freeKey, freeRangeOfBlob, parseFreeKey } from '../index/schema/tables.js';
-import { decodeLocation, encodeLocation, MISSING, replacedShards, samePlace, samePlaces, sharesDisk } from '../storage/location-codec.js';
+import {
+  decodeLocation,
+  disputedShards,
+  encodeLocation,
+  MISSING,
+  replacedShards,
+  samePlace,
+  samePlaces,
+  sharesDisk,
+  withDigests,
+} from '../storage/location-codec.js';
 import type { StoredBlob } from '../storage/storage.js';
 
 /** A blob that is stored while no row says so. */
@@ -87,6 +97,12 @@ export class Locations {
     this.#unborn.delete(blob);
   }
 
+  /** The blob's row was changed by another service. Call it at the commit. */
+  changed(blob: BlobId): void {
+    this.#version++;
+    this.#cache.delete(blob);
+  }
+
   /**
    * Somebody moved shards of a blob, and could have left it: `swap`, unless the blob changed since `old`. Two who move shards of one blob at a time know nothing of
    * each other: they may have chosen the same disk, or too many disks of one zone. Nor where a failed sync has moved one of
@@ -95,7 +111,9 @@ export class Locations {
    */
   async move(old: Location, now: Location): Promise<boolean> {
     const haveStayed = (fresh: Location): boolean => samePlaces(this.#current(fresh), fresh);
-    return this.#swap(old, now, (row) => samePlaces(row, old) && haveStayed(replacedShards(now, old)));
+    // Shards that were copied before the blob gained its digests were not compared with them.
+    const isCurrent = (row: Location): boolean => samePlaces(row, old) && (row.digests === undefined || old.digests !== undefined);
+    return this.#swap(old, now, (row) => isCurrent(row) && haveStayed(replacedShards(now, old)));
   }
 
   /**
@@ -116,7 +134,8 @@ export class Locations {
       const shards = row.shards.map((place, shard) =>
         samePlace(place, old.shards[shard] ?? MISSING) ? (now.shards[shard] ?? MISSING) : place,
       );
-      return this.#current({ ...row, shards });
+      const gained = old.digests === undefined && row.digests === undefined ? now.digests : undefined;
+      return this.#current({ ...(gained ? withDigests(row, gained) : row), shards });
     };
     const unborn = this.#unborn.get(blob);
     if (unborn !== undefined) {
@@ -164,7 +183,10 @@ function leftPlaces(before: Location, after: Location, fresh: Location): Locatio
   return [replacedShards(before, after), replacedShards(fresh, after)].filter(({ shards }) => shards.some(({ disk }) => disk !== 0));
 }
 
-/** Shards that heal has to make anew: they are nowhere, or would be lost together with another one. */
-function endangeredShards(location: Location): number[] {
-  return location.shards.flatMap(({ disk }, shard) => (disk === 0 || sharesDisk(location, shard) ? [shard] : []));
+/** Shards that protect nothing: they are nowhere, would be lost together with another one, or are parity that disagrees with the data. */
+export function endangeredShards(location: Location): number[] {
+  const disputed = disputedShards(location);
+  return location.shards.flatMap(({ disk }, shard) =>
+    disk === 0 || sharesDisk(location, shard) || disputed.includes(shard) ? [shard] : [],
+  );
 }

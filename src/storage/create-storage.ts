@@ -17,6 +17,7 @@ import {
 } from '../base/limits.js';
 import type { Location } from '../base/location.js';
 import { Slots } from '../base/slots.js';
+import type { DigestRequest } from '../disk/stripe.js';
 import { Damaged } from './damaged.js';
 import { Freeing } from './freeing.js';
 import { Inspector } from './inspector.js';
@@ -24,10 +25,11 @@ import { MISSING, missingShards } from './location-codec.js';
 import { Moves } from './moves.js';
 import { Pool, presentShards, type StorageOptions } from './pool.js';
 import { Reader } from './reader.js';
-import { geometryOf, shardBytesOf } from './record.js';
+import { geometryOf, recordSeeds, shardBytesOf } from './record.js';
 import { Rebuilder } from './rebuilder.js';
 import type {
   FoundRecord,
+  ParityVerdict,
   PoolCapacity,
   RebuildOptions,
   RecordCursor,
@@ -130,9 +132,12 @@ class BlobStorage implements Storage {
         const blob = makeBlobId(this.#pool.options.epoch, this.#blobs++);
         const shards = Array.from({ length: k + m }, (_, shard) => shard);
         const location: Location = { blob, codec: 0, k, m, bytes: data.length, shards: shards.map(() => MISSING) };
-        const { stripeIo } = this.#pool.options;
-        const fill: Fill = (records, watch) => stripeIo.store(geometryOf(location), data, records, watch, streamed);
-        const result = await this.#writer.write({ purpose: 'store', location, shards, fill, streamed });
+        const { stripeIo, poolId } = this.#pool.options;
+        let digests: readonly number[] | undefined;
+        const request: DigestRequest = { seeds: recordSeeds(poolId, location), computed: (computed) => (digests = computed) };
+        const fill: Fill = (records, watch) =>
+          stripeIo.store(geometryOf(location), data, records, watch, streamed, digests ? undefined : request);
+        const result = await this.#writer.write({ purpose: 'store', location, shards, fill, streamed, digests: () => digests });
         return stored(result.blob.location);
       });
     });
@@ -203,12 +208,16 @@ class BlobStorage implements Storage {
   }
 
   rebuild(location: Location, shards: readonly number[], options?: RebuildOptions): Promise<StoredBlob> {
-    const bytes = (location.k + shards.length) * shardBytesOf(location.bytes, location.k);
+    const bytes = location.digests ? (location.k + shards.length) * shardBytesOf(location.bytes, location.k) : comparedBytes(location);
     return this.#run(() => this.#rebuilds.run(() => this.#rebuilder.rebuild(location, shards, options), bytes));
   }
 
   inspect(location: Location, depth: 'headers' | 'frames', shards?: readonly number[]): Promise<ShardDamage[]> {
     return this.#run(() => this.#inspector.inspect(location, depth, shards));
+  }
+
+  compareParity(location: Location): Promise<ParityVerdict> {
+    return this.#run(() => this.#rebuilds.run(() => this.#reader.compareParity(location), comparedBytes(location)));
   }
 
   segmentFiles(disk: DiskNumber): Promise<readonly SegmentId[]> {
@@ -264,6 +273,11 @@ class BlobStorage implements Storage {
     await this.#freeing.sweep();
     for (const shelf of this.#pool.shelves()) shelf.close();
   }
+}
+
+/** The memory of a comparison: all shards as they were read, and m as they were computed. */
+function comparedBytes({ k, m, bytes }: Location): number {
+  return (k + 2 * m) * shardBytesOf(bytes, k);
 }
 
 function stored(location: Location): StoredBlob {

@@ -15,16 +15,7 @@ import type { Stretch } from '../disk/stripe.js';
 import type { HeldFile } from './file-cache.js';
 import { freedBytesAt } from './freed-record.js';
 import { placeOf, presentShards, type Pool } from './pool.js';
-import {
-  decodePrefix,
-  encodePrefix,
-  geometryOf,
-  headerDamage,
-  prefixOf,
-  recordSeed,
-  segmentIdentity,
-  type RecordHeader,
-} from './record.js';
+import { decodePrefix, geometryOf, headerDamage, prefixOf, recordSeed, segmentIdentity, shardRecord, type RecordHeader } from './record.js';
 import { SegmentWalk, type StrayBytes } from './scanner.js';
 import { listSegments, readSegmentHeader } from './segment-list.js';
 import { SEGMENT_HEADER_BYTES } from './segment-format.js';
@@ -147,7 +138,7 @@ export class Inspector {
         if (stretch === undefined || stretch.bytes === 0) return at;
         const end = at + stretch.bytes;
         next = read(end);
-        for (const header of headersOf(stretch.prefixes)) {
+        for (const header of headersOf(stretch)) {
           if (header === undefined) return at;
           scan.failedReads = 0;
           at = header.offset + RECORD_HEADER_BYTES + header.shardBytes;
@@ -272,16 +263,14 @@ export class Inspector {
     const shelf = this.#pool.shelf(number);
     const { disk } = shelf;
     if (!disk) return undefined;
-    const prefix = encodePrefix(poolId, location, shard);
+    const geometry = geometryOf(location);
     let code: ErrnoName | undefined;
     try {
       const held = await shelf.acquire(segment);
       try {
-        if (depth === 'headers') code = headerDamage(await held.file.read(offset, RECORD_HEADER_BYTES), prefix);
-        else {
-          const record = { shard, file: held.file, offset, prefix, seed: recordSeed(poolId, location.blob, shard) };
-          code = (await stripeIo.verify(geometryOf(location), [record]))[0]?.error.code;
-        }
+        const record = shardRecord(poolId, location, shard, held.file);
+        if (depth === 'headers') code = headerDamage(await held.file.read(offset, RECORD_HEADER_BYTES), record, geometry.shardBytes);
+        else code = (await stripeIo.verify(geometry, [record]))[0]?.error.code;
       } finally {
         held.release();
       }
@@ -295,10 +284,11 @@ export class Inspector {
 }
 
 /** Undefined: a header that says impossible things under a good checksum, which ends it. */
-function* headersOf(prefixes: Buffer): Generator<RecordHeader | undefined, void> {
-  for (let at = 0; at < prefixes.length; at += RECORD_PREFIX_BYTES) {
+function* headersOf({ prefixes, digests }: Stretch): Generator<RecordHeader | undefined, void> {
+  for (const [index, digest] of digests.entries()) {
+    const at = index * RECORD_PREFIX_BYTES;
     try {
-      yield decodePrefix(prefixes.subarray(at, at + RECORD_PREFIX_BYTES));
+      yield decodePrefix(prefixes.subarray(at, at + RECORD_PREFIX_BYTES), digest);
     } catch (error) {
       if (!(error instanceof DecodeError)) throw error;
       yield undefined;
@@ -322,7 +312,7 @@ function stray(disk: DiskNumber, segment: SegmentId, { offset, bytes, code }: St
 }
 
 function scanned(header: RecordHeader, code: ErrnoName | undefined): ScannedShard {
-  const { blob, shard, disk, segment, offset, shardBytes, codec, k, m, blobBytes } = header;
+  const { blob, shard, disk, segment, offset, shardBytes, codec, k, m, blobBytes, digest } = header;
   const bytes = RECORD_HEADER_BYTES + shardBytes;
   const cursor = { segment, offset: offset + bytes };
   return {
@@ -339,6 +329,7 @@ function scanned(header: RecordHeader, code: ErrnoName | undefined): ScannedShar
     k,
     m,
     blobBytes,
+    digest,
     cursor,
   };
 }

@@ -1,6 +1,6 @@
 /**
  * Locations as bytes, for the rows of the index. Compact, since each file has at least one: a segment is written as its distance in
- * epochs from the blob's and a counter, an offset in units of SHARD_ALIGN_BYTES; a 4+2 blob takes about 50 bytes. README.md has
+ * epochs from the blob's and a counter, an offset in units of SHARD_ALIGN_BYTES; a 4+2 blob takes about 75 bytes. README.md has
  * the layout; golden files hold it still. Also here: what two locations of one blob do not share.
  */
 import { assert } from '../base/assert.js';
@@ -9,7 +9,8 @@ import { EPOCH_MAX, makeSegmentId, segmentEpoch, type BlobId } from '../base/ids
 import { BLOB_SHARDS_MAX, SHARD_ALIGN_BYTES } from '../base/limits.js';
 import type { Location, ShardPlace } from '../base/location.js';
 
-const VERSION = 1;
+/** The first byte of a location says what is known of the shards' content. */
+const FORMATS = { plain: 1, digests: 2, inconsistent: 3 } as const;
 const BLOB_COUNTERS = 2 ** 32;
 const SEGMENT_COUNTERS = 2 ** 20;
 
@@ -32,9 +33,11 @@ function unzigzag(value: number): number {
 
 /** Appends a location to a row that is being written. */
 export function writeLocation(writer: ByteWriter, location: Location): void {
-  const { blob, codec, k, m, bytes, shards } = location;
+  const { blob, codec, k, m, bytes, shards, digests, inconsistent } = location;
   assert(shards.length === k + m, () => `location of ${k}+${m} with ${shards.length} shards`);
-  writer.u8(VERSION).u8(codec).u8(k).u8(m).varint(bytes).varint(blob);
+  assert(digests === undefined || (digests.length === k + m && !inconsistent), () => `digests of blob ${blob}`);
+  writer.u8(digests ? FORMATS.digests : inconsistent ? FORMATS.inconsistent : FORMATS.plain);
+  writer.u8(codec).u8(k).u8(m).varint(bytes).varint(blob);
   for (const { disk, segment, offset } of shards) {
     writer.varint(disk);
     if (disk === 0) continue;
@@ -44,6 +47,7 @@ export function writeLocation(writer: ByteWriter, location: Location): void {
       .varint(segment % SEGMENT_COUNTERS)
       .varint(offset / SHARD_ALIGN_BYTES);
   }
+  for (const digest of digests ?? []) writer.u32(digest);
 }
 
 /**
@@ -52,7 +56,7 @@ export function writeLocation(writer: ByteWriter, location: Location): void {
  */
 export function readLocation(reader: ByteReader): Location {
   const version = reader.u8();
-  if (version !== VERSION) throw new DecodeError(`location of version ${version}`);
+  if (version < FORMATS.plain || version > FORMATS.inconsistent) throw new DecodeError(`location of version ${version}`);
   const codec = reader.u8();
   const k = reader.u8();
   const m = reader.u8();
@@ -76,12 +80,13 @@ export function readLocation(reader: ByteReader): Location {
     if (!Number.isSafeInteger(offset)) throw new DecodeError('location too far into a segment');
     shards.push({ disk, segment: makeSegmentId(epoch, counter), offset });
   }
-  return { blob, codec, k, m, bytes, shards };
+  if (version === FORMATS.digests) return { blob, codec, k, m, bytes, shards, digests: shards.map(() => reader.u32()) };
+  return { blob, codec, k, m, bytes, shards, ...(version === FORMATS.inconsistent && { inconsistent: true }) };
 }
 
 /** A location as bytes of its own. */
 export function encodeLocation(location: Location): Buffer {
-  const writer = new ByteWriter(96);
+  const writer = new ByteWriter(128);
   writeLocation(writer, location);
   return writer.copy();
 }
@@ -100,6 +105,16 @@ export function decodeLocation(bytes: Uint8Array): Location {
 /** Shards of a location that are nowhere. */
 export function missingShards(location: Location): number[] {
   return location.shards.flatMap(({ disk }, shard) => (disk === 0 ? [shard] : []));
+}
+
+/** The location with these digests, which settle any disagreement between its shards. */
+export function withDigests({ blob, codec, k, m, bytes, shards }: Location, digests: readonly number[]): Location {
+  return { blob, codec, k, m, bytes, shards, digests };
+}
+
+/** The parity shards of an inconsistent blob. They protect nothing, so the blob counts as endangered, and reads do not use them. */
+export function disputedShards({ k, m, inconsistent }: Location): number[] {
+  return inconsistent ? Array.from({ length: m }, (_, row) => k + row) : [];
 }
 
 /** Is a shard with a lower number on the same disk? Both would be lost with it. */

@@ -2,7 +2,7 @@
  * Reads blobs: opens the records that are on disks that are in, has one stripe call read and verify them, and accounts for what turned out bad. Pins the blob
  * while it reads, so that its space is not given back underneath (I5).
  *
- * Keeps I6: all bytes come from `StripeIo`, which verifies frames against prefix and seed; damage is counted on the disk and reported (I8).
+ * Keeps I6: all bytes come from `StripeIo`, which verifies frames against prefix, seed and digest; damage is counted on the disk and reported (I8).
  */
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
@@ -15,10 +15,13 @@ import { DAMAGE_REPORTS_MAX, FRAME_BYTES, READ_ALONE_BYTES_MAX } from '../base/l
 import type { Location } from '../base/location.js';
 import type { ShardFailure, ShardRecord } from '../disk/stripe.js';
 import type { HeldFile } from './file-cache.js';
+import { judgeParity } from './parity-verdict.js';
 import { placeOf, presentShards, type Pool } from './pool.js';
 import { Prefetcher } from './prefetcher.js';
 import type { Probe, TimedFetch } from './slow-disks.js';
-import { aloneGeometry, encodePrefix, geometryOf, recordSeed } from './record.js';
+import { aloneGeometry, geometryOf, recordSeeds, shardRecord } from './record.js';
+import type { ParityVerdict } from './storage.js';
+import { disagreement, UnverifiedParity } from './unverified-parity.js';
 
 interface Opened {
   readonly shard: number;
@@ -32,6 +35,13 @@ const NOBODY: ReadonlyMap<DiskNumber, Probe> = new Map();
 /** Whether findings are accounted for. quiet: the caller knows that some shards are suspect. */
 type Findings = 'report' | 'quiet';
 
+/** The shards that a read may use without comparing them first. */
+function trustedShards(location: Location): number[] {
+  const present = presentShards(location);
+  const parityRows = location.inconsistent ? 0 : 1;
+  return location.digests ? present : present.filter((shard) => shard < location.k + parityRows);
+}
+
 export class Reader {
   readonly #pool: Pool;
   /** Made with the first: it takes all of its memory at once, and mostly nothing is damaged. */
@@ -39,6 +49,7 @@ export class Reader {
   /** Memory of small reads. */
   readonly #own = new BufferPool(READ_ALONE_BYTES_MAX, { keepMax: OWN_BUFFERS_KEPT });
   readonly #prefetcher: Prefetcher;
+  readonly #parity = new UnverifiedParity((location) => this.compareParity(location));
 
   constructor(pool: Pool) {
     this.#pool = pool;
@@ -56,7 +67,25 @@ export class Reader {
   }
 
   #fetchFromAll(location: Location, offset: number, out: Uint8Array): Promise<void> {
+    if (location.digests === undefined) return this.#fetchWithoutDigests(location, offset, out, 'report');
     return this.#fetch(location, presentShards(location), offset, out, 'report');
+  }
+
+  /** Uses the data shards and the first parity shard if they are enough, and any other parity only after a comparison. */
+  async #fetchWithoutDigests(location: Location, offset: number, out: Uint8Array, findings: Findings): Promise<void> {
+    const all = presentShards(location);
+    const trusted = trustedShards(location);
+    if (trusted.length === all.length) return this.#fetch(location, all, offset, out, findings);
+    const { diskSet } = this.#pool.options;
+    if (trusted.filter((shard) => diskSet.disk(placeOf(location, shard).disk)).length >= location.k)
+      try {
+        await this.#fetch(location, trusted, offset, out, findings);
+        return;
+      } catch (thrown) {
+        crashOnBug(thrown);
+      }
+    if (location.inconsistent) throw disagreement(location.blob);
+    await this.#fetch(await this.#parity.verified(location), all, offset, out, findings);
   }
 
   /**
@@ -122,7 +151,7 @@ export class Reader {
 
   /** Without a shard. False where the others are not enough. */
   async #fetchAround(location: Location, shard: number, offset: number, out: Uint8Array): Promise<boolean> {
-    const rest = presentShards(location).filter((other) => other !== shard);
+    const rest = trustedShards(location).filter((other) => other !== shard);
     if (rest.length < location.k) return false;
     try {
       await this.#fetch(location, rest, offset, out, 'quiet');
@@ -142,6 +171,11 @@ export class Reader {
     const rest = all.filter((shard) => !avoid.includes(shard));
     const out = Buffer.allocUnsafe(location.bytes);
     return this.#pool.pins.with(location.blob, async () => {
+      // Without digests nothing would show that a reconstruction is wrong, so no data shard is avoided.
+      if (location.digests === undefined) {
+        await this.#fetchWithoutDigests(location, 0, out, findings);
+        return out;
+      }
       try {
         await this.#fetch(location, rest, 0, out, findings);
       } catch (error) {
@@ -192,6 +226,33 @@ export class Reader {
     if (made?.enough === true) return made.targets;
     // Fewer than k whole records: frame by frame there may be enough, with what those to avoid have left.
     return stripeIo.store(geometryOf(location), await this.content(location, shards, 'report'), targets);
+  }
+
+  /**
+   * See `Storage.compareParity`.
+   * @param replaced shards that are about to be written again, so that the verdict is complete without them
+   */
+  compareParity(location: Location, replaced: readonly number[] = []): Promise<ParityVerdict> {
+    const { stripeIo, poolId } = this.#pool.options;
+    const present = presentShards(location);
+    const expected = present.filter((shard) => !replaced.includes(shard) && !this.#pool.failed(placeOf(location, shard).disk));
+    return this.#pool.pins.with(location.blob, async () => {
+      const { opened } = await this.#open(location, present, 'quiet');
+      try {
+        const records = this.#records(location, opened);
+        return await judgeParity(location, expected, (order) => {
+          const ordered = order.flatMap((shard) => records.filter((record) => record.shard === shard));
+          return stripeIo.compare(geometryOf(location), ordered, recordSeeds(poolId, location));
+        });
+      } finally {
+        for (const { held } of opened) held.release();
+      }
+    });
+  }
+
+  /** Reports shards that a comparison has found to be wrong. */
+  reportWrong(location: Location, shards: readonly number[]): void {
+    for (const shard of shards) this.#report(location, shard, 'EBADMSG');
   }
 
   /** Copies one record to another place. `bad`: why it cannot be had from its own; then nothing was written. */
@@ -346,14 +407,8 @@ export class Reader {
 
   /** @param as the number of the shard in the call */
   #record(location: Location, { shard, held }: Opened, as: number): ShardRecord {
-    const { poolId } = this.#pool.options;
-    return {
-      shard: as,
-      file: held.file,
-      offset: placeOf(location, shard).offset,
-      prefix: encodePrefix(poolId, location, shard),
-      seed: recordSeed(poolId, location.blob, shard),
-    };
+    const record = shardRecord(this.#pool.options.poolId, location, shard, held.file);
+    return as === shard ? record : { ...record, shard: as };
   }
 
   #account(location: Location, opened: readonly Opened[], failures: readonly ShardFailure[]): void {

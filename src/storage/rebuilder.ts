@@ -13,11 +13,12 @@ import type { Location, ShardPlace } from '../base/location.js';
 import type { ShardFailure, ShardRecord } from '../disk/stripe.js';
 import type { Damaged } from './damaged.js';
 import type { Freeing } from './freeing.js';
-import { MISSING, missingShards, replacedShards } from './location-codec.js';
+import { MISSING, missingShards, replacedShards, withDigests } from './location-codec.js';
 import { placeOf, type Pool } from './pool.js';
 import type { Reader } from './reader.js';
 import { recordBytesOf } from './record.js';
 import type { RebuildOptions, StoredBlob } from './storage.js';
+import { disagreement } from './unverified-parity.js';
 import type { WriteResult, Writer } from './writer.js';
 
 export interface RebuilderParts {
@@ -71,13 +72,31 @@ export class Rebuilder {
   /** Makes shards of the others. */
   async #remake(progress: Progress, shards: readonly number[], { avoid }: RebuildOptions): Promise<void> {
     const { reader, writer } = this.#parts;
-    const from = progress.now;
+    const from = progress.now.digests ? progress.now : await this.#compared(progress, shards);
     const fill = (records: readonly ShardRecord[]): Promise<readonly ShardFailure[]> => reader.remake(from, shards, records);
     const result = await writer.write({ purpose: 'heal', location: without(from, shards), shards, fill, avoid });
-    progress.now = this.#keepPlaces(withPlaces(from, result, shards), progress.before, result.unplaced);
+    progress.now = this.#keepPlaces(withPlaces(progress.now, result, shards), progress.before, result.unplaced);
     progress.unplaced.push(...result.unplaced);
     progress.placed += shards.length - result.unplaced.length;
     progress.reason ??= result.reason;
+  }
+
+  /**
+   * Returns the location of a blob without digests, with the digests that a comparison of its shards yields. A shard that was reconstructed from a wrong
+   * one would agree with it, and the two would outvote the right ones later. The blob keeps the digests only if no shard was absent from the comparison.
+   */
+  async #compared(progress: Progress, replaced: readonly number[]): Promise<Location> {
+    const { reader } = this.#parts;
+    const location = progress.now;
+    const verdict = await reader.compareParity(location, replaced);
+    if (verdict.kind === 'inconsistent' || (verdict.kind === 'unreadable' && location.inconsistent)) throw disagreement(location.blob);
+    // No k records are good as a whole, but each frame may still be good in k of them.
+    if (verdict.kind === 'unreadable') return location;
+    const compared = withDigests(location, verdict.digests);
+    if (!verdict.complete) return compared;
+    progress.now = compared;
+    reader.reportWrong(location, verdict.wrong);
+    return compared;
   }
 
   /** Copies one shard from its place. False: it is not good there. Where no other disk takes it, it stays. */

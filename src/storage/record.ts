@@ -4,7 +4,7 @@
  * a scan without an index decodes them. The rest of a record is made by `StripeIo`. README.md has the layout, byte by byte.
  */
 import { Buffer } from 'node:buffer';
-import { assert } from '../base/assert.js';
+import { assert, must } from '../base/assert.js';
 import { DecodeError } from '../base/bytes.js';
 import { EPOCH_MAX, segmentEpoch, uuidBytes, type BlobId, type DiskNumber, type SegmentId, type Uuid } from '../base/ids.js';
 import {
@@ -17,7 +17,8 @@ import {
 } from '../base/limits.js';
 import type { Location } from '../base/location.js';
 import { nativeIo } from '../base/native-io.js';
-import { SCAN_FIELDS, type StripeGeometry } from '../disk/stripe.js';
+import type { DiskFile } from '../disk/disk.js';
+import { frameTable, SCAN_FIELDS, type ShardRecord, type StripeGeometry } from '../disk/stripe.js';
 
 export const RECORD_MAGIC = Buffer.from('OSTKSHRD', 'latin1');
 const VERSION = 1;
@@ -40,12 +41,18 @@ export interface RecordHeader {
   readonly blob: BlobId;
   readonly blobBytes: number;
   readonly shardBytes: number;
+  /** The digest of the shard, by the header's table of frame checksums. */
+  readonly digest: number;
 }
 
 /** CRC32C of a header block but its last four bytes, as stripe I/O computes it. */
 export function headerCrc(block: Uint8Array): number {
   assert(block.length === RECORD_HEADER_BYTES, () => `header of ${block.length} bytes`);
   return nativeIo().crc32c(block.subarray(0, HEADER_CRC_OFFSET), 0);
+}
+
+function headerDigest(block: Uint8Array, shardBytes: number): number {
+  return nativeIo().crc32c(frameTable(block, shardBytes), 0);
 }
 
 /** Bytes of each shard of a blob. */
@@ -92,6 +99,11 @@ export function recordSeed(pool: Uuid, blob: BlobId, shard: number): number {
   return mix(mix(low, Math.floor(blob / 2 ** 32)), shard);
 }
 
+/** The seeds of all shards of a blob. */
+export function recordSeeds(pool: Uuid, { blob, shards }: Location): number[] {
+  return shards.map((_, shard) => recordSeed(pool, blob, shard));
+}
+
 function putU64(block: Buffer, value: number, at: number): void {
   block.writeUInt32LE(value >>> 0, at);
   block.writeUInt32LE(Math.floor(value / 2 ** 32), at + 4);
@@ -131,7 +143,24 @@ export function encodePrefix(pool: Uuid, location: Location, shard: number): Buf
   return prefix;
 }
 
-/** The same for a record of which only the header is known. */
+/** Everything that stripe I/O verifies when it reads or writes a shard at the place that `location` has for it (I6). */
+export function shardRecord(pool: Uuid, location: Location, shard: number, file: DiskFile): ShardRecord {
+  const prefix = encodePrefix(pool, location, shard);
+  const { offset } = must(location.shards[shard], 'the prefix names this place');
+  return { shard, file, offset, prefix, seed: recordSeed(pool, location.blob, shard), digest: location.digests?.[shard] };
+}
+
+/** Does a record that was found on a disk hold a shard of this blob, and not of a blob with the same number in another history of the pool? */
+export function belongsTo(
+  record: Pick<RecordHeader, 'blob' | 'codec' | 'k' | 'm' | 'blobBytes' | 'shard' | 'digest'>,
+  location: Location,
+): boolean {
+  const { blob, codec, k, m, bytes, digests } = location;
+  const sameBlob = record.blob === blob && record.codec === codec && record.k === k && record.m === m && record.blobBytes === bytes;
+  return sameBlob && (digests === undefined || digests[record.shard] === record.digest);
+}
+
+/** The prefix of a record of which only the header is known. */
 export function prefixOf(pool: Uuid, header: RecordHeader): Buffer {
   const { blob, codec, k, m, blobBytes, shard, disk, segment, offset } = header;
   const nowhere = { disk: 0, segment: 0, offset: 0 };
@@ -139,11 +168,11 @@ export function prefixOf(pool: Uuid, header: RecordHeader): Buffer {
   return encodePrefix(pool, { blob, codec, k, m, bytes: blobBytes, shards }, shard);
 }
 
-/** Why this block is not the header that begins with `prefix`. */
-export function headerDamage(block: Buffer, prefix: Uint8Array): 'ENODATA' | 'EBADMSG' | undefined {
+/** Why this block is not the header of this record. */
+export function headerDamage(block: Buffer, { prefix, digest }: ShardRecord, shardBytes: number): 'ENODATA' | 'EBADMSG' | undefined {
   if (block.length < RECORD_HEADER_BYTES) return 'ENODATA';
   const good = headerCrc(block) === block.readUInt32LE(HEADER_CRC_OFFSET) && block.subarray(0, RECORD_PREFIX_BYTES).equals(prefix);
-  return good ? undefined : 'EBADMSG';
+  return good && (digest === undefined || digest === headerDigest(block, shardBytes)) ? undefined : 'EBADMSG';
 }
 
 /** Could a record begin here? Cheap; `decodeHeader` decides. */
@@ -158,7 +187,7 @@ export function looksLikeRecord(block: Buffer): boolean {
 export function decodeHeader(block: Buffer): RecordHeader {
   if (block.length !== RECORD_HEADER_BYTES || !looksLikeRecord(block)) throw new DecodeError('not a shard record');
   if (headerCrc(block) !== block.readUInt32LE(HEADER_CRC_OFFSET)) throw new DecodeError('checksum of a header');
-  return decodePrefix(block);
+  return decodePrefix(block, headerDigest(block, block.readUInt32LE(SCAN_FIELDS.shardBytes)));
 }
 
 /** The 32 bytes that the prefixes of all records of a segment have in common: pool, disk, epoch, segment. */
@@ -176,7 +205,7 @@ export function segmentIdentity(pool: Uuid, disk: DiskNumber, segment: SegmentId
  * Decodes the prefix of a header whose checksum is known to match.
  * @throws DecodeError unless every field is possible
  */
-export function decodePrefix(block: Buffer): RecordHeader {
+export function decodePrefix(block: Buffer, digest: number): RecordHeader {
   const version = block.readUInt16LE(8);
   if (version !== VERSION) throw new DecodeError(`shard record of version ${version}`);
   const header: RecordHeader = {
@@ -192,6 +221,7 @@ export function decodePrefix(block: Buffer): RecordHeader {
     blob: getU64(block, 56),
     blobBytes: getU64(block, 64),
     shardBytes: block.readUInt32LE(72),
+    digest,
   };
   checkHeader(header);
   if (block.readUInt32LE(76) !== recordSeed(header.pool, header.blob, header.shard)) throw new DecodeError('seed of a record');

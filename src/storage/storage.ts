@@ -38,6 +38,8 @@ export interface ScannedShard extends FoundRecord {
   readonly k: number;
   readonly m: number;
   readonly blobBytes: number;
+  /** The digest of what the record holds. Only the index can say whether it is the right one. */
+  readonly digest: number;
   readonly cursor: RecordCursor;
 }
 
@@ -79,6 +81,15 @@ export interface ShardDamage {
   readonly shard: number;
   readonly code: ErrnoName;
 }
+
+/** What a comparison of a blob's parity with its data showed. */
+export type ParityVerdict =
+  /** Fewer than k shards can be read whole. */
+  | { readonly kind: 'unreadable' }
+  /** The shards disagree, and which are wrong cannot be determined. `complete`: every shard that may still exist took part. */
+  | { readonly kind: 'inconsistent'; readonly complete: boolean }
+  /** These are the digests of the blob. The shards in `wrong` have valid checksums and other content. */
+  | { readonly kind: 'decided'; readonly complete: boolean; readonly digests: readonly number[]; readonly wrong: readonly number[] };
 
 export interface RebuildOptions {
   /** Disks that get none of the shards. Draining and failed ones never do. */
@@ -178,7 +189,9 @@ export interface Storage {
    * Writes the shards anew, in other places (on other disks where needed), and resolves with the new location; the old one stays valid. What is good
    * where it is is copied, and keeps its place if there is no other; what is missing, bad, or on a disk that is out is made of the others. `missing`
    * names those of them that found no place; one that had a place keeps it. A corrupt record is set aside on the way (see `setAside`).
-   * @throws OperatingError EIO: fewer than k shards are good, or no disk is there for any of them; ENOSPC: none has room.
+   * Before a shard of a blob without digests is reconstructed, the others are compared (`compareParity`); the new location may have digests then.
+   * @throws OperatingError EIO: fewer than k shards are good, they disagree, a reconstructed shard does not match its digest, or no disk is there for
+   * any of them; ENOSPC: none has room.
    */
   rebuild(location: Location, shards: readonly number[], options?: RebuildOptions): Promise<StoredBlob>;
   /**
@@ -187,6 +200,8 @@ export interface Storage {
    * @param shards only these
    */
   inspect(location: Location, depth: 'headers' | 'frames', shards?: readonly number[]): Promise<ShardDamage[]>;
+  /** Reads all shards of a blob without digests and compares its parity with its data. Changes nothing and reports nothing to `onDamage`. */
+  compareParity(location: Location): Promise<ParityVerdict>;
   /**
    * The segment files of a disk that is in, as its directory lists them. One that somebody deleted is not read any more, even where it was still open.
    * @throws OperatingError ENODEV: the disk is out; its own error when it cannot be listed

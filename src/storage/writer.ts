@@ -18,7 +18,7 @@ import type { Awaited } from './late-disks.js';
 import { MISSING } from './location-codec.js';
 import { choosePlaces, rotate, shardsThatFit, type Zoned } from './placement.js';
 import { isFull, zonedOf, type Pool } from './pool.js';
-import { encodePrefix, recordBytesOf, recordSeed } from './record.js';
+import { recordBytesOf, shardRecord } from './record.js';
 import type { LiveBlob } from './segment.js';
 import type { Place } from './shelf.js';
 import { tooFewDisks } from './space.js';
@@ -44,6 +44,8 @@ export interface WriteRequest {
   readonly location: Location;
   readonly shards: readonly number[];
   readonly fill: Fill;
+  /** For a new blob: its digests, once `fill` has computed them. */
+  readonly digests?: () => readonly number[] | undefined;
   /** It fills them past the page cache. */
   readonly streamed?: boolean;
   /** Disks that get none of the shards. */
@@ -84,7 +86,8 @@ class Write {
   }
 
   get location(): Location {
-    return { ...this.request.location, shards: this.shards };
+    const digests = this.request.digests?.();
+    return { ...this.request.location, shards: this.shards, ...(digests && { digests }) };
   }
 
   get pending(): number[] {
@@ -104,7 +107,7 @@ export class Writer {
 
   /**
    * Writes the shards. When it resolves, those that landed are tracked for the next sync.
-   * @throws OperatingError ENOSPC (store only), EIO (not heal); what `onDiskOut` threw
+   * @throws OperatingError ENOSPC (store only), EIO (for heal only if a shard does not match its digest); what `onDiskOut` threw
    */
   async write(request: WriteRequest): Promise<WriteResult> {
     const write = new Write(request);
@@ -283,12 +286,18 @@ export class Writer {
     const { blob } = write.request.location;
     for (const { shard, disk, place } of places) write.shards[shard] = { disk, segment: place.segment.id, offset: place.offset };
     const location = write.location;
-    const records = places.map(({ shard, place }): ShardRecord => {
-      const prefix = encodePrefix(poolId, location, shard);
-      return { shard, file: place.segment.file, offset: place.offset, prefix, seed: recordSeed(poolId, blob, shard) };
-    });
+    const records = places.map(({ shard, place }) => shardRecord(poolId, location, shard, place.segment.file));
     for (const landed of places) write.landed.set(landed.shard, landed);
     for (const { shard, error } of await write.request.fill(records, this.#watch(write, places))) {
+      // Another disk would not help: the bytes are wrong.
+      if (error.code === 'EILSEQ')
+        throw new OperatingError(
+          'EIO',
+          `shard ${shard} of blob ${blob} was computed again and does not match its digest, so it was not written`,
+          {
+            hint: 'Test the memory of this machine.',
+          },
+        );
       const landed = must(write.landed.get(shard), () => `no shard ${shard} was to be written`);
       const { segment } = landed.place;
       if (error.code === 'ETIME') write.late.set(landed.disk, segment.disk);

@@ -250,27 +250,30 @@ each('arguments that cannot be are refused before anything starts', 2, async (t,
   const handle = file.usableHandle();
   const prefix = new Uint8Array(RECORD_PREFIX_BYTES);
   const row = (...numbers: number[]): Float64Array => Float64Array.from(numbers);
-  const good = row(0, handle, 0, 1);
+  const good = row(0, handle, 0, 1, -1);
   const geometry: StripeGeometry = { k: 1, m: 1, shardBytes: 4096 };
   const attempts: [string, () => unknown][] = [
     ['an unaligned shard', () => io.verify(1, 1, 4097, good, prefix)],
     ['no shard', () => io.verify(1, 1, 0, good, prefix)],
     ['too large a shard', () => io.verify(1, 1, 512 * FRAME_BYTES + 4096, good, prefix)],
-    ['a shard behind the code', () => io.verify(1, 1, 4096, row(2, handle, 0, 1), prefix)],
-    ['a negative shard', () => io.verify(1, 1, 4096, row(-1, handle, 0, 1), prefix)],
-    ['a shard twice', () => io.verify(1, 1, 4096, row(0, handle, 0, 1, 0, handle, 0, 1), new Uint8Array(512))],
-    ['an unknown file', () => io.verify(1, 1, 4096, row(0, 999_999, 0, 1), prefix)],
-    ['a disk for a file', () => io.verify(1, 1, 4096, row(0, NaN, 0, 1), prefix)],
-    ['a huge offset', () => io.verify(1, 1, 4096, row(0, handle, 2 ** 53, 1), prefix)],
-    ['a fraction of an offset', () => io.verify(1, 1, 4096, row(0, handle, 0.5, 1), prefix)],
-    ['a wide seed', () => io.verify(1, 1, 4096, row(0, handle, 0, 2 ** 32), prefix)],
+    ['a shard behind the code', () => io.verify(1, 1, 4096, row(2, handle, 0, 1, -1), prefix)],
+    ['a negative shard', () => io.verify(1, 1, 4096, row(-1, handle, 0, 1, -1), prefix)],
+    ['a shard twice', () => io.verify(1, 1, 4096, row(0, handle, 0, 1, -1, 0, handle, 0, 1, -1), new Uint8Array(512))],
+    ['an unknown file', () => io.verify(1, 1, 4096, row(0, 999_999, 0, 1, -1), prefix)],
+    ['a disk for a file', () => io.verify(1, 1, 4096, row(0, NaN, 0, 1, -1), prefix)],
+    ['a huge offset', () => io.verify(1, 1, 4096, row(0, handle, 2 ** 53, 1, -1), prefix)],
+    ['a fraction of an offset', () => io.verify(1, 1, 4096, row(0, handle, 0.5, 1, -1), prefix)],
+    ['a wide seed', () => io.verify(1, 1, 4096, row(0, handle, 0, 2 ** 32, -1), prefix)],
+    ['a wide digest', () => io.verify(1, 1, 4096, row(0, handle, 0, 1, 2 ** 32), prefix)],
+    ['too few seeds to store', () => io.store(1, 1, 4096, good, prefix, new Uint8Array(1), 0, false, row(1))],
+    ['no seeds to compare', () => io.compare(1, 1, 4096, good, prefix, row())],
     ['half a row', () => io.verify(1, 1, 4096, good.subarray(0, 3), prefix)],
     ['a short prefix', () => io.verify(1, 1, 4096, good, prefix.subarray(1))],
-    ['too much data', () => io.store(1, 1, 4096, good, prefix, new Uint8Array(4097), 0, false)],
+    ['too much data', () => io.store(1, 1, 4096, good, prefix, new Uint8Array(4097), 0, false, row())],
     ['a range behind the end', () => io.fetch(1, 1, 4096, good, prefix, 1, new Uint8Array(4096), 0, false)],
     ['an offset behind the end', () => io.fetch(1, 1, 4096, good, prefix, 4097, new Uint8Array(0), 0, false)],
     ['a negative offset', () => io.fetch(1, 1, 4096, good, prefix, -1, new Uint8Array(1), 0, false)],
-    ['text for bytes', () => io.store(1, 1, 4096, good, prefix, 'x' as unknown as Uint8Array, 0, false)],
+    ['text for bytes', () => io.store(1, 1, 4096, good, prefix, 'x' as unknown as Uint8Array, 0, false, row())],
   ];
   for (const [what, attempt] of attempts) t.throws(attempt, TypeError, what);
   t.same(await new NativeStripeIo().fetch(geometry, recordsOf(files, 1), 5, new Uint8Array(0)), [], 'nothing of something is fine');

@@ -7,6 +7,7 @@ import { seededRandom } from '../../src/base/clock.js';
 import { FRAME_BYTES, RECORD_HEADER_BYTES, RECORD_PREFIX_BYTES } from '../../src/base/limits.js';
 import type { DiskFile } from '../../src/disk/disk.js';
 import type { ShardRecord, StripeGeometry, StripeIo } from '../../src/disk/stripe.js';
+import { comparisons, digestsAreCompared, storeYieldsDigests } from './digest-conformance.js';
 
 export interface StripeSubject {
   readonly io: StripeIo;
@@ -260,4 +261,8 @@ export function stripeConformance(t: Test, make: (count: number) => Promise<Stri
   each('haste', { k: 4, m: 2, shardBytes }, 4 * shardBytes - 5, hurries);
   each('haste', { k: 4, m: 2, shardBytes: 64 * FRAME_BYTES }, 4 * 64 * FRAME_BYTES - 5, hurries);
   each('misplaced records', { k: 4, m: 2, shardBytes }, 4 * shardBytes, misplaced);
+  each('digests of a store', { k: 4, m: 2, shardBytes }, 3 * shardBytes - 99, storeYieldsDigests);
+  each('digests of a store', { k: 2, m: 0, shardBytes: 4096 }, 77, storeYieldsDigests);
+  each('digests are compared', { k: 4, m: 2, shardBytes }, 4 * shardBytes - 99, digestsAreCompared);
+  each('comparisons', { k: 4, m: 3, shardBytes }, 4 * shardBytes - 99, comparisons);
 }

@@ -11,7 +11,7 @@ import { decodeQuota, encodeQuota, type QuotaRow } from '../../src/index/schema/
 import * as tables from '../../src/index/schema/tables.js';
 import type { LogEntry } from '../../src/quorum/state-machine.js';
 import { decodeLocation } from '../../src/storage/location-codec.js';
-import type { ShardDamage } from '../../src/storage/storage.js';
+import type { ParityVerdict, ShardDamage } from '../../src/storage/storage.js';
 import { openPool, pattern, root, ROOT, rowsByTable, writeFile, type Pool } from '../namespace/fixture.js';
 import type { MemoryStorage } from '../namespace/memory-storage.js';
 
@@ -77,6 +77,8 @@ export interface Case {
   /** What must hold after the repair. */
   readonly then?: (index: IndexStore) => Promise<void>;
   readonly damage?: readonly ShardDamage[];
+  /** The check reads all data, and this is what the comparison of the blob's shards shows. */
+  readonly verdict?: ParityVerdict;
 }
 
 export async function inodeOf(tx: Transaction, ino: number): Promise<InodeRow> {

@@ -5,6 +5,7 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { systemClock } from '../../src/base/clock.js';
+import type { Location } from '../../src/base/location.js';
 import { check, repair } from '../../src/durability/check/check.js';
 import { RULES, type FindingCode } from '../../src/durability/check/finding.js';
 import { decodeEndangered, encodeEndangered, encodeLocationRow, encodeReferences } from '../../src/index/schema/blob-rows.js';
@@ -15,9 +16,10 @@ import * as tables from '../../src/index/schema/tables.js';
 import { decodeCounters, encodeCounters, encodeNumber } from '../../src/index/schema/work-rows.js';
 import { Ledger } from '../../src/namespace/ledger.js';
 import { encodeLocation, MISSING } from '../../src/storage/location-codec.js';
-import type { ShardDamage } from '../../src/storage/storage.js';
+import type { ParityVerdict, ShardDamage } from '../../src/storage/storage.js';
 import { big, blob, direntOf, extentOf, inodeOf, inos, locationOf, pathless, putInode, small, sound, type Case } from './check-pool.js';
 import { locationCases } from './check-location-cases.js';
+import { parityCases } from './check-parity-cases.js';
 import { quotaCases } from './check-quota-cases.js';
 import { contentOf, indexAfter, openPool, root, ROOT } from '../namespace/fixture.js';
 
@@ -399,13 +401,15 @@ const cases: readonly Case[] = [
     },
     stays: true,
   },
+  ...parityCases,
   ...quotaCases,
 ];
 
 const disks = new Set(Array.from({ length: 100 }, (_, index) => index + 1));
-const records = (damage: readonly ShardDamage[]) => ({
-  depth: 'headers' as const,
+const records = (damage: readonly ShardDamage[], verdict?: ParityVerdict) => ({
+  depth: verdict ? ('frames' as const) : ('headers' as const),
   storage: {
+    compareParity: async (location: Location) => (location.blob === blob && verdict ? verdict : sound.storage.compareParity(location)),
     inspect: async (location: { blob: number }) => (location.blob === blob ? [...damage] : []),
     scanRecords: (disk: number) => sound.storage.scanRecords(disk),
   },
@@ -427,7 +431,7 @@ for (const each of cases)
   t.test(`${each.code}: ${each.name}`, async (t) => {
     const { index } = indexAfter(sound.entries);
     await index.transact((tx) => each.break(tx));
-    const options = { index, clock: systemClock, disks, records: records(each.damage ?? []) };
+    const options = { index, clock: systemClock, disks, records: records(each.damage ?? [], each.verdict) };
     const found = await check(options);
     t.same(Object.keys(found.counts).sort(), [each.code, ...(each.also ?? [])].sort(), JSON.stringify(found.findings));
     const before = index.headPosition;

@@ -93,6 +93,7 @@ t.test('scrub finds what rotted of all others, and takes no record for a stray o
     ...rig.options,
     disks: rig.disks,
     repair: async (blob) => void repairs.push(blob),
+    pathsOfBlobs: async () => [],
     isRepairing: () => false,
     onStranded: () => test.fail('nothing is stranded'),
   });

@@ -44,6 +44,7 @@ function scrubOf(rig: DurabilityRig, clock: Clock = hasty): Scrubbed {
         repairs.push(`${blob}/${shard}`);
         await recordEndangered(rig.index, new Map([[blob, [shard]]]));
       },
+      pathsOfBlobs: async () => [],
       isRepairing: () => {
         healing ??= rig
           .heal()

@@ -75,6 +75,7 @@ t.test('scrub and check stop nobody while they go over all blobs', async (test) 
     clock: scrubbed.clock,
     log: () => undefined,
     repair: () => Promise.resolve(),
+    pathsOfBlobs: async () => [],
     isRepairing: () => false,
     onStranded: () => undefined,
   });

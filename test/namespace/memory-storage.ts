@@ -7,7 +7,16 @@ import { assert, must } from '../../src/base/assert.js';
 import { OperatingError, type ErrnoName } from '../../src/base/errors.js';
 import { makeBlobId, makeSegmentId, segmentEpoch, type BlobId, type SegmentId } from '../../src/base/ids.js';
 import type { Location, ShardPlace } from '../../src/base/location.js';
-import type { FoundRecord, PoolCapacity, ScannedRecord, SegmentUse, ShardDamage, Storage, StoredBlob } from '../../src/storage/storage.js';
+import type {
+  FoundRecord,
+  ParityVerdict,
+  PoolCapacity,
+  ScannedRecord,
+  SegmentUse,
+  ShardDamage,
+  Storage,
+  StoredBlob,
+} from '../../src/storage/storage.js';
 
 interface Kept {
   readonly data: Buffer;
@@ -210,13 +219,18 @@ export class MemoryStorage implements Storage {
     );
   }
 
+  /** There are no shards that could disagree. */
+  async compareParity({ shards }: Location): Promise<ParityVerdict> {
+    return { kind: 'decided', complete: true, digests: shards.map(() => 0), wrong: [] };
+  }
+
   async *scanRecords(disk: number): AsyncIterable<ScannedRecord> {
     for (const [blob, { data, places }] of [...this.blobs])
       for (const { shard, place } of [...places.values()])
         if (place.disk === disk) {
           const { k, m } = this;
           const cursor = { segment: place.segment, offset: place.offset + 4096 };
-          const header = { codec: 0, k, m, blobBytes: data.length };
+          const header = { codec: 0, k, m, blobBytes: data.length, digest: 0 };
           yield { kind: 'record', state: 'good', code: undefined, blob, shard, ...place, bytes: 4096, ...header, cursor };
         }
   }

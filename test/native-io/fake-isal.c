@@ -1,5 +1,5 @@
 // A stand-in for libisal.so.2 that runs on any processor. Its tables have 8 bytes for each coefficient, like those of the GFNI routines of ISA-L 2.31.
-// The environment variable FAKE_ISAL_FAULT makes it compute wrong results: "crc", "one-row", "all-rows", "tail" or "decode".
+// The environment variable FAKE_ISAL_FAULT makes it compute wrong results: "crc", "row-crc", "one-row", "all-rows", "tail" or "decode".
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
@@ -24,6 +24,15 @@ __attribute__((constructor)) static void prepare(void) {
 unsigned crc32_iscsi(uint8_t* bytes, int count, unsigned crc) {
   for (int i = 0; i < count; i++) crc = crcs[(crc ^ bytes[i]) & 0xff] ^ crc >> 8;
   return count == 16384 && faulty("crc") ? ~crc : crc;
+}
+
+unsigned crc32_gzip_refl(unsigned crc, const uint8_t* bytes, uint64_t count) {
+  crc = ~crc;
+  for (uint64_t i = 0; i < count; i++) {
+    crc ^= bytes[i];
+    for (int bit = 0; bit < 8; bit++) crc = crc >> 1 ^ (crc & 1 ? 0xedb88320 : 0);
+  }
+  return count == 100 && faulty("row-crc") ? crc : ~crc;
 }
 
 static uint8_t inverse(int a) {

@@ -50,6 +50,7 @@ void t.test('every subset of the parity rows is right with packed tables', async
 void t.test('the self-test finds each kind of wrong result', async (t) => {
   const expected = {
     crc: /^the CRC32C of 16384 bytes is wrong$/,
+    'row-crc': /^the CRC32 of 100 bytes is wrong$/,
     'one-row': /^encoding 64 bytes of shard 4|^reconstructing/,
     'all-rows': /^encoding 64 bytes of shard 5|^reconstructing/,
     tail: /^encoding 333 bytes/,

@@ -11,6 +11,7 @@ import type { OperationKind } from '../../src/disk/simulated-disk.js';
 import { SECTOR_BYTES } from '../../src/disk/simulated-file.js';
 import type { SimulatedMedium } from '../../src/disk/simulated-medium.js';
 import { SHARD_BYTES_MAX, type World } from './world.js';
+import { forgeOtherHistory, forgeWrongParity } from './wrong-shards.js';
 
 export type Fault =
   | 'callFails'
@@ -30,6 +31,8 @@ export type Fault =
   | 'replicaRot'
   | 'lostWrite'
   | 'misdirectedWrite'
+  | 'otherHistory'
+  | 'wrongParity'
   // For histories that aim at something (profiles.ts).
   | 'recordsFindNoSpace'
   | 'segmentSyncFails'
@@ -56,6 +59,8 @@ export const faultWeights: readonly (readonly [Fault, number])[] = [
   ['replicaRot', 2],
   ['lostWrite', 4],
   ['misdirectedWrite', 4],
+  ['otherHistory', 4],
+  ['wrongParity', 4],
 ];
 
 const failing: readonly OperationKind[] = [
@@ -94,6 +99,8 @@ export class Faults {
   readonly #ending = new Map<DiskNumber, (() => void)[]>();
   /** Of disks that come back old. */
   readonly #returning: (() => void)[] = [];
+  /** Blobs may lack digests and have wrong parity. Until a scrub has repaired them, a second loss would make reads return wrong bytes. */
+  #withoutDigests = false;
 
   constructor(world: World) {
     this.#world = world;
@@ -117,6 +124,7 @@ export class Faults {
 
   /** Losses of disks that the pool promises to survive. */
   get #tolerated(): number {
+    if (this.#withoutDigests) return 1;
     const { members, m } = this.#world.membership;
     const voters = members.filter(({ voter }) => voter).length;
     return Math.min(m, Math.floor((voters - 1) / 2));
@@ -201,6 +209,9 @@ export class Faults {
         return this.#rotBelowMark(disk, medium, random);
       case 'replicaRot':
         return this.#rotReplica(disk);
+      case 'otherHistory':
+      case 'wrongParity':
+        return this.#forge(fault, disk, random);
       case 'lostWrite':
         this.silent.add(disk);
         medium.loseNextWrite(place);
@@ -212,6 +223,15 @@ export class Faults {
         return `the next write on "${place}" lands ${shift} bytes further`;
       }
     }
+  }
+
+  #forge(fault: 'otherHistory' | 'wrongParity', disk: DiskNumber, random: Random): string | undefined {
+    if (this.#withoutDigests || (fault === 'wrongParity' && this.impaired.size > 0)) return undefined;
+    const done = fault === 'wrongParity' ? forgeWrongParity(this.#world, disk) : forgeOtherHistory(this.#world, disk, random);
+    if (done === undefined) return undefined;
+    this.silent.add(disk);
+    this.#withoutDigests = fault === 'wrongParity';
+    return done;
   }
 
   #onEnd(disk: DiskNumber, action: () => void): () => void {
@@ -408,6 +428,7 @@ export class Faults {
 
   /** Everything was seen whole. */
   clear(): void {
+    this.#withoutDigests = false;
     this.impaired.clear();
     this.silent.clear();
     this.dead.clear();

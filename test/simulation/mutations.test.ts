@@ -3,6 +3,7 @@
  * and no other. With all rules in force the same histories pass. README.md has the table.
  */
 import t from 'tap';
+import { faultyEncoder } from './digest-mutations.js';
 import { run } from './driver.js';
 import { mutations, slowReads, type Mutation } from './mutations.js';
 import { cutsOnceDurable, profiles, type Profile } from './profiles.js';
@@ -24,7 +25,7 @@ const unreadable = /cannot read/;
 const behind = /recovered \d+ entries/;
 
 const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
-  'write a place once': { invariant: 'I1', profile: profiles.rot, from: 6, caught: [['I1 written once', /is written, after/]] },
+  'write a place once': { invariant: 'I1', profile: profiles.rot, from: 9, caught: [['I1 written once', /is written, after/]] },
   'give each epoch segments of its own': {
     invariant: 'I1',
     profile: profiles.epochs,
@@ -62,7 +63,7 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
     ],
   },
   'wait for a majority': { invariant: 'I4', profile: cutsOnceDurable('write', 1, { disks: 3 }), from: 2, caught: [['I4 durable', behind]] },
-  'look for data behind the barrier': { invariant: 'I4', profile: profiles.cutsWhileFlushing, from: 4, caught: [['bytes', unreadable]] },
+  'look for data behind the barrier': { invariant: 'I4', profile: profiles.cutsWhileFlushing, from: 8, caught: [['bytes', unreadable]] },
   'apply to replicas behind the barrier alone': {
     invariant: 'I4',
     profile: profiles.busy,
@@ -97,6 +98,22 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
       ['I3 one swap', /no version that it had/],
     ],
   },
+  'compare digests in reads': {
+    invariant: 'I6',
+    profile: profiles.otherHistory,
+    caught: [
+      ['bytes', /differs at/],
+      ['I3 one swap', /no version that it had/],
+    ],
+  },
+  'compare digests in a scrub': { invariant: 'I6', profile: profiles.otherHistory, caught: [['heal', /does not match its digest/]] },
+  'compare a rebuilt shard with its digest': {
+    invariant: 'I6',
+    profile: profiles.degradedWrites,
+    caught: [['heal', /does not match its digest/]],
+    control: faultyEncoder,
+  },
+  'compare parity with data': { invariant: 'I8', profile: profiles.wrongParity, caught: [['heal', /does not match its digest/]] },
   'write all shards': {
     invariant: 'I7',
     profile: cutsOnceDurable('save', 1),

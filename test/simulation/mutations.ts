@@ -18,6 +18,7 @@ import type { StorageOptions } from '../../src/storage/create-storage.js';
 import type { Storage } from '../../src/storage/storage.js';
 import { encodePrefix, geometryOf, recordSeed } from '../../src/storage/record.js';
 import { SEGMENT_DIRECTORY, segmentPath } from '../../src/storage/segment-format.js';
+import { digestMutations } from './digest-mutations.js';
 import { over } from './over.js';
 import { onFiles } from './watch.js';
 
@@ -93,7 +94,7 @@ class TrustingStripes extends SimulatedStripeIo {
     const believed = records.map(async (record) => {
       const prefix = await record.file.read(record.offset, RECORD_PREFIX_BYTES).catch(() => record.prefix);
       if (prefix.length < RECORD_PREFIX_BYTES) return record;
-      return { ...record, prefix, seed: Buffer.from(prefix).readUInt32LE(SEED_OFFSET) };
+      return { ...record, digest: undefined, prefix, seed: Buffer.from(prefix).readUInt32LE(SEED_OFFSET) };
     });
     return super.fetch(geometry, await Promise.all(believed), ...rest);
   }
@@ -101,12 +102,13 @@ class TrustingStripes extends SimulatedStripeIo {
 
 /** Writes all shards but the last one, and says that it wrote all. */
 class FewerStripes extends SimulatedStripeIo {
-  override async store(...[geometry, data, records]: Parameters<StripeIo['store']>): ReturnType<StripeIo['store']> {
+  override async store(...[geometry, data, records, ...rest]: Parameters<StripeIo['store']>): ReturnType<StripeIo['store']> {
     const last = geometry.k + geometry.m - 1;
     return super.store(
       geometry,
       data,
       records.filter(({ shard }) => shard !== last || geometry.m === 0),
+      ...rest,
     );
   }
 }
@@ -226,6 +228,7 @@ export const mutations = {
   },
   'verify frames': { stripeIo: new CarelessStripes() },
   'bind records to their places': { stripeIo: new TrustingStripes() },
+  ...digestMutations,
   'write all shards': { stripeIo: new FewerStripes() },
   'wait for m + 1 voters': { quorumOptions: (options) => ({ ...options, acknowledgements: options.acknowledgements - 1 }) },
   'tell of lost writes': { namespace: quietFlushes },

@@ -45,10 +45,12 @@ function shardFault(world: World, location: Location, shard: number): string | u
   const crcs = nativeIo().frameCrcs(record.subarray(RECORD_HEADER_BYTES), recordSeed(world.membership.poolId, location.blob, shard), 0);
   for (let frame = 0; frame * FRAME_BYTES < shardBytes; frame++)
     if (crcs[frame] !== header.readUInt32LE(RECORD_PREFIX_BYTES + 4 * frame)) return `frame ${frame} is damaged`;
+  if (location.digests === undefined) return 'has no digest';
+  if (nativeIo().crc32c(new Uint8Array(crcs.buffer), 0) !== location.digests[shard]) return 'does not match its digest';
   return undefined;
 }
 
-function locationsIn(rows: Rows, table: string): Location[] {
+export function locationsIn(rows: Rows, table: string): Location[] {
   const prefix = Buffer.from(table).toString('hex');
   const found: Location[] = [];
   for (const [key, value] of rows) if (key.startsWith(prefix)) found.push(decodeLocation(decodeLocationRow(value)));

@@ -148,6 +148,19 @@ export const profiles = {
     script.does(0, ['create', 'create', 'save', 'save', 'fsync'], 100);
     script.fault('rot').fault('rot').fault('rot').restart().does(0, ['open', 'read', 'read'], 1000).calm();
   }),
+  /** A disk holds records of another history, and they are read. */
+  otherHistory: profile((script) => {
+    script.does(0, ['create', 'create', 'save', 'save', 'fsync'], 100);
+    script.fault('otherHistory').restart().does(0, ['open', 'read', 'read'], 1000).calm();
+  }),
+  /** Blobs without digests have wrong parity. */
+  wrongParity: profile(
+    (script) => {
+      script.does(0, ['create', 'create', 'save', 'save', 'save', 'fsync'], 100);
+      script.fault('wrongParity').fault('wrongParity').does(0, 'fsync', 1000).calm();
+    },
+    { disks: 5, code: { k: 3, m: 2 } },
+  ),
   /** Records land where others are. */
   misplaced: profile((script) => {
     script.does(0, ['create', 'create', 'save', 'save', 'save', 'fsync'], 100);

@@ -186,7 +186,19 @@ void t.test('headers decode to what was encoded, and to nothing when any bit dif
   const block = must(record, 'record').subarray(0, 4096);
   const { blob, k, m, codec } = location;
   const place = must(location.shards[0], 'shard');
-  t.same(decodeHeader(block), { codec, k, m, shard: 0, pool, epoch: 3, ...place, blob, blobBytes: location.bytes, shardBytes: 20_480 });
+  t.same(decodeHeader(block), {
+    codec,
+    k,
+    m,
+    shard: 0,
+    pool,
+    epoch: 3,
+    ...place,
+    blob,
+    blobBytes: location.bytes,
+    shardBytes: 20_480,
+    digest: crc32c(block.subarray(256, 264)),
+  });
   for (let bit = 0; bit < 8 * 4096; bit += 5) {
     const bad = Buffer.from(block);
     bad.writeUInt8(bad.readUInt8(bit >> 3) ^ (1 << (bit & 7)), bit >> 3);
@@ -293,11 +305,19 @@ void t.test('locations', async (t) => {
     ...location,
     shards: location.shards.map((place, i) => (i === 1 ? { disk: 0, segment: 0, offset: 0 } : place)),
   };
-  const expected = JSON.parse(await golden('storage-locations.json')) as { whole: string; missing: string };
+  const expected = JSON.parse(await golden('storage-locations.json')) as Record<'whole' | 'missing' | 'digests' | 'inconsistent', string>;
   t.equal(encodeLocation(location).toString('hex'), expected.whole);
   t.equal(encodeLocation(missing).toString('hex'), expected.missing);
   t.same(decodeLocation(Buffer.from(expected.whole, 'hex')), location);
   t.same(decodeLocation(Buffer.from(expected.missing, 'hex')), missing);
+  const later = {
+    digests: { ...missing, digests: [1, 0x89abcdef, 0xffffffff] },
+    inconsistent: { ...location, inconsistent: true },
+  } as const;
+  for (const format of ['digests', 'inconsistent'] as const) {
+    t.equal(encodeLocation(later[format]).toString('hex'), expected[format]);
+    t.same(decodeLocation(Buffer.from(expected[format], 'hex')), later[format]);
+  }
   const random = seededRandom(9);
   for (let n = 0; n < 300; n++) {
     const k = 1 + random.below(16);

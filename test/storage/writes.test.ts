@@ -171,10 +171,10 @@ void t.test('a bounded number of stores at a time, first come first served', asy
   const order: number[] = [];
   const inner = backend.stripeIo;
   const counted: StripeIo = {
-    store: async (geometry, data, records) => {
+    store: async (geometry, data, ...rest) => {
       order.push(data.length);
       most = Math.max(most, ++running);
-      const failures = await inner.store(geometry, data, records);
+      const failures = await inner.store(geometry, data, ...rest);
       running--;
       return failures;
     },
@@ -182,6 +182,7 @@ void t.test('a bounded number of stores at a time, first come first served', asy
     remake: (geometry, sources, targets) => inner.remake(geometry, sources, targets),
     scan: (file, offset, bytes, identity) => inner.scan(file, offset, bytes, identity),
     verify: (geometry, records) => inner.verify(geometry, records),
+    compare: (geometry, records, seeds) => inner.compare(geometry, records, seeds),
   };
   const rig = await new Rig({ ...backend, stripeIo: counted }, shape).start();
   await Promise.all(Array.from({ length: 20 }, (_, n) => rig.put(rig.content(1000 + n))));

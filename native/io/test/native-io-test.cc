@@ -226,7 +226,9 @@ static void scans() {
   }
   const auto scan = [&](int64_t from, size_t bytes) {
     std::vector<uint8_t> prefixes;
-    const int64_t walked = scanStretch(fd, from, bytes, identity, &prefixes);
+    std::vector<uint32_t> digests;
+    const int64_t walked = scanStretch(fd, from, bytes, identity, &prefixes, &digests);
+    REQUIRE(digests.size() == prefixes.size() / kPrefixBytes);
     REQUIRE(walked >= 0 && walked <= static_cast<int64_t>(bytes) && prefixes.size() % kPrefixBytes == 0);
     return std::pair<int64_t, size_t>{walked, prefixes.size() / kPrefixBytes};
   };
@@ -325,7 +327,9 @@ static void races() {
                                                    pool.records({0, 4}, offset)));
       else if (i % 2 == 0)
         jobs.push_back(std::make_shared<StoreJob>(submitter.core, submitter.codec, shape, pool.records(range(6), offset), data.back().bytes.get(),
-                                                  data.back().count));
+                                                  data.back().count, std::vector<uint32_t>(6, 1)));
+      else if (i == 5)
+        jobs.push_back(std::make_shared<CompareJob>(submitter.core, submitter.codec, shape, pool.records(range(6), 0), std::vector<uint32_t>(6, 1)));
       else
         // What the job before it may be writing just now.
         jobs.push_back(std::make_shared<FetchJob>(submitter.core, submitter.codec, shape, pool.records(range(6), offset - recordBytes), 0,

@@ -41,6 +41,9 @@ function scrubbedSince(check: JobRun, scrubs: readonly JobRun[]): boolean {
   });
 }
 
+/** Findings that a clean scrub rules out. */
+const RECORD_FINDINGS = ['record', 'blob-lost', 'parity', 'parity-unchecked', 'blob-inconsistent'] as const;
+
 const DEPTH_RANKS = { headers: 1, frames: 2 } as const;
 
 /**
@@ -57,7 +60,10 @@ export function unresolvedFindings(checks: readonly JobRun[], scrubs: readonly J
     const { records, counts, left } = run.result as CheckResult;
     const rank = records ? DEPTH_RANKS[records.depth] : 0;
     if (rank <= newerRank) continue;
-    const inRecords = Math.min(left, (counts.record ?? 0) + (counts['blob-lost'] ?? 0));
+    const inRecords = Math.min(
+      left,
+      RECORD_FINDINGS.reduce((sum, code) => sum + (counts[code] ?? 0), 0),
+    );
     const { metadata } = run.result as CheckResult;
     // Every check and every scrub reads all metadata files.
     const inMetadata = metadata?.damaged ?? 0;

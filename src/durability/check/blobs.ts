@@ -179,6 +179,7 @@ async function checkLocation(
     findings.add('location', { blob }, `the row of blob ${blob} has the location of blob ${location.blob}`);
     return;
   }
+  if (location.inconsistent) findings.add('blob-inconsistent', { blob }, inconsistentMessage(blob));
   const value = await view.get(endangeredKey(blob));
   const known = new Set(value === undefined ? [] : (attempt(() => decodeEndangered(value)) ?? []));
   const nowhere: number[] = [];
@@ -214,6 +215,10 @@ async function checkLocation(
       'the record is dropped',
       dropRow(endangeredKey(blob)),
     );
+}
+
+export function inconsistentMessage(blob: BlobId): string {
+  return `the parity of blob ${blob} disagrees with its data, and the wrong shards cannot be identified: restore its files from a backup`;
 }
 
 /** Adds shards to those that heal is to make anew. */

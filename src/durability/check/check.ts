@@ -30,7 +30,7 @@ export interface CheckOptions {
   /** Those of them that were given up. */
   readonly givenUp?: ReadonlySet<number>;
   /** What to read of the records; 'none': the index alone. */
-  readonly records?: { readonly storage: Pick<Storage, 'inspect' | 'scanRecords'>; readonly depth: RecordDepth };
+  readonly records?: { readonly storage: Pick<Storage, 'inspect' | 'scanRecords' | 'compareParity'>; readonly depth: RecordDepth };
   /** Told what is being looked at, and how many rows or blobs of it were. */
   readonly progress?: (phase: CheckPhase, done: number, total: number) => void;
   /** Called often; throws to end the check early. */
@@ -143,7 +143,7 @@ export async function repair(
   const repaired: Finding[] = [];
   // Once is enough for the records: what is bad is recorded, and heal's work. Unless an earlier stage came first.
   const again = withoutRecords(options);
-  const isOfRecords = ({ code }: Mendable): boolean => code === 'record' || code === 'location';
+  const isOfRecords = ({ code }: Mendable): boolean => ['record', 'location', 'parity', 'blob-inconsistent'].includes(code);
   // While there is less to do each time it goes on; what makes new work is given up at some point.
   for (let round = 0, least = Infinity; round < CHECK_ROUNDS_MAX || checked.report.total < least; round++) {
     least = Math.min(least, checked.report.total);
@@ -167,19 +167,28 @@ export async function repair(
     if (done === 0) break;
     await index.durable();
     const waits = mendable.some((each) => isOfRecords(each) && RULES[each.code].stage > stage);
-    checked = await look(waits ? options : again);
+    // Findings beyond CHECK_FINDINGS_MAX were counted and not repaired.
+    checked = await look(waits || checked.report.total > checked.mendable.length ? options : again);
   }
   return { before, repaired, after: await withLost(checked.report, before, index) };
+}
+
+/** Is it a finding about records that no repair changes, and that the later check of the index alone did not make? */
+function isLasting({ code, repair: what, blob }: Finding, after: CheckReport): boolean {
+  const ofRecords = ['blob-lost', 'blob-inconsistent', 'parity', 'parity-unchecked'].includes(code);
+  return ofRecords && what === undefined && !after.findings.some((again) => again.code === code && again.blob === blob);
 }
 
 /** Records are not looked at again after a repair: what was lost then still is. */
 async function withLost(after: CheckReport, before: CheckReport, index: IndexStore): Promise<CheckReport> {
   if (after.records !== undefined) return after;
   const lost: Finding[] = [];
+  const counts = { ...after.counts };
   for (const finding of before.findings)
-    if (finding.code === 'blob-lost' && finding.blob !== undefined && (await index.get(blobKey(finding.blob))) !== undefined)
+    if (isLasting(finding, after) && finding.blob !== undefined && (await index.get(blobKey(finding.blob))) !== undefined) {
       lost.push(finding);
+      counts[finding.code] = (counts[finding.code] ?? 0) + 1;
+    }
   if (lost.length === 0) return after;
-  const counts = { ...after.counts, 'blob-lost': lost.length };
   return { ...after, counts, findings: [...after.findings, ...lost], total: after.total + lost.length };
 }

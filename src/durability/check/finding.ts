@@ -65,6 +65,9 @@ export const RULES = {
   'quota-count': rule('warning', 3),
   record: rule('error', 2),
   'blob-lost': rule('error', 2),
+  'blob-inconsistent': rule('error', 2),
+  parity: rule('error', 2),
+  'parity-unchecked': rule('warning', 2),
 } as const satisfies Record<string, Rule>;
 
 export type FindingCode = keyof typeof RULES;

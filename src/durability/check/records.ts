@@ -1,4 +1,7 @@
-/** The last part of a check: is every shard of every blob in its place? Headers alone by default; `frames` reads and verifies all data. */
+/**
+ * The last part of a check: is every shard of every blob in its place? Headers alone by default; `frames` reads and verifies all data, and
+ * compares parity with data in blobs that have no digests.
+ */
 import type { BlobId } from '../../base/ids.js';
 import { CHECK_FINDINGS_MAX } from '../../base/limits.js';
 import type { Location } from '../../base/location.js';
@@ -7,8 +10,9 @@ import { decodeEndangered } from '../../index/schema/blob-rows.js';
 import { blobKey, endangeredKey } from '../../index/schema/tables.js';
 import { samePlace } from '../../storage/location-codec.js';
 import type { ShardDamage, Storage } from '../../storage/storage.js';
-import { recordMissing } from './blobs.js';
-import type { Findings } from './finding.js';
+import { judgeBlob, recordVerdict } from '../parity.js';
+import { inconsistentMessage, recordMissing } from './blobs.js';
+import type { Findings, Mend } from './finding.js';
 import { findPlaces } from './lost-places.js';
 import { attempt, blobs, locationIn, type Reading } from './rows.js';
 
@@ -22,7 +26,7 @@ export interface RecordsReport {
 }
 
 interface RecordsOptions extends Reading {
-  readonly storage: Pick<Storage, 'inspect' | 'scanRecords'>;
+  readonly storage: Pick<Storage, 'inspect' | 'scanRecords' | 'compareParity'>;
   /** Which disks the pool has; undefined: not known. */
   readonly disks: ReadonlySet<number> | undefined;
   readonly depth: RecordDepth;
@@ -45,11 +49,38 @@ export async function checkRecords(options: RecordsOptions): Promise<RecordsRepo
       continue;
     }
     const damage = await storage.inspect(location, depth);
-    if ((damage.length > 0 || left(options, location, []) < location.k) && (await confirm(options, location, damage))) damagedBlobs++;
+    const damaged = (damage.length > 0 || left(options, location, []) < location.k) && (await confirm(options, location, damage));
+    const disagrees = depth === 'frames' && location.digests === undefined && !location.inconsistent && (await checkParity(options, blob));
+    if (damaged || disagrees) damagedBlobs++;
     await options.pause(0);
   }
   if (lost.size > 0 && disks !== undefined) await findPlaces({ ...options, disks }, lost);
   return { depth, blobs: count, damagedBlobs };
+}
+
+/** Returns whether the shards of a blob without digests disagree. */
+async function checkParity({ index, storage, findings }: RecordsOptions, blob: BlobId): Promise<boolean> {
+  const judged = await judgeBlob(index, storage, blob);
+  if (judged === undefined) return false;
+  const { verdict } = judged;
+  const mend: Mend = ({ tx }) => recordVerdict(tx, judged);
+  const repair = (text: string): string | undefined => (verdict.kind !== 'unreadable' && verdict.complete ? text : undefined);
+  if (verdict.kind === 'inconsistent') {
+    findings.add('blob-inconsistent', { blob }, inconsistentMessage(blob), repair('the blob is recorded as inconsistent'), mend);
+    return true;
+  }
+  if (verdict.kind === 'decided' && verdict.wrong.length > 0) {
+    const message = `shards ${verdict.wrong.join(', ')} of blob ${blob} have valid checksums but disagree with its other shards`;
+    findings.add('parity', { blob }, message, repair('they are recorded, so that heal rewrites them'), mend);
+    return true;
+  }
+  if (verdict.kind === 'unreadable' || !verdict.complete)
+    findings.add(
+      'parity-unchecked',
+      { blob },
+      `the parity of blob ${blob} was not compared with its data, because not all shards can be read`,
+    );
+  return false;
 }
 
 /** Shards that may be good: what is on a disk that is out comes back with it. */

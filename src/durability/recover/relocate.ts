@@ -1,6 +1,7 @@
 /**
  * Finds blobs again after an index from another time took the place of the pool's own. Records describe themselves, so where an old row and a record disagree the
- * record is right: shards that were moved or healed since have new places. Goes once along all disks, then once along all blobs. Nothing is freed.
+ * record is right: shards that were moved or healed since have new places. A record that does not match the row's digest is of another history and is passed over.
+ * Goes once along all disks, then once along all blobs. Nothing is freed.
  */
 import type { Clock } from '../../base/clock.js';
 import type { BlobId } from '../../base/ids.js';
@@ -10,7 +11,8 @@ import type { DiskSet } from '../../disk/disk-set.js';
 import type { IndexStore } from '../../index/index-store.js';
 import { decodeLocationRow, encodeEndangered, encodeLocationRow } from '../../index/schema/blob-rows.js';
 import { blobKey, endangeredKey, freeRangeOfBlob } from '../../index/schema/tables.js';
-import { decodeLocation, encodeLocation, MISSING, samePlace } from '../../storage/location-codec.js';
+import { decodeLocation, disputedShards, encodeLocation, MISSING, samePlace } from '../../storage/location-codec.js';
+import { belongsTo } from '../../storage/record.js';
 import type { ScannedShard, Storage } from '../../storage/storage.js';
 import { blobs } from '../check/rows.js';
 
@@ -84,8 +86,7 @@ class AlongDisks {
       return;
     }
     const location = decodeLocation(decodeLocationRow(row));
-    if (location.codec !== record.codec || location.k !== record.k || location.m !== record.m || location.bytes !== record.blobBytes)
-      return;
+    if (!belongsTo(record, location)) return;
     const place = location.shards[shard] ?? MISSING;
     const here: ShardPlace = { disk, segment, offset };
     if (samePlace(place, here)) return;
@@ -115,7 +116,8 @@ class AlongDisks {
 /** Writes the location, and what it lacks. */
 async function put(index: IndexStore, location: Location, unreadable: readonly number[] = []): Promise<void> {
   const { blob, shards } = location;
-  const missing = shards.flatMap(({ disk }, shard) => (disk === 0 || unreadable.includes(shard) ? [shard] : []));
+  const bad = [...unreadable, ...disputedShards(location)];
+  const missing = shards.flatMap(({ disk }, shard) => (disk === 0 || bad.includes(shard) ? [shard] : []));
   await index.transact(async (tx) => {
     tx.put(blobKey(blob), encodeLocationRow(encodeLocation(location)));
     if (missing.length > 0) tx.put(endangeredKey(blob), encodeEndangered(missing));
