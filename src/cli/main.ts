@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { Command, CommanderError } from 'commander';
 import { isBug, onBug, reportIfBug } from '../base/bugs.js';
 import { asOperatingError, OperatingError } from '../base/errors.js';
+import '../base/limit-imports.js';
 import { packageRoot } from '../base/package-root.js';
 import { ownFolders } from '../daemon/folders.js';
 import type { Context } from './context.js';

@@ -97,7 +97,8 @@ function daemonEnvironment(): NodeJS.ProcessEnv {
 
 /** How a daemon of this installation is started: program, options of V8, main module. */
 export function daemonCommand(): string[] {
-  return [process.execPath, ...HEAP_FLAGS, ...KEEP_CODE_FLAGS, join(import.meta.dirname, 'main.js')];
+  const preload = `--import=${new URL('../base/limit-imports.js', import.meta.url).href}`;
+  return [process.execPath, ...HEAP_FLAGS, ...KEEP_CODE_FLAGS, preload, join(import.meta.dirname, 'main.js')];
 }
 
 /**

@@ -4,6 +4,7 @@
  * stops everything, which took 20 to 100 ms. And what a busy time left behind in both heaps goes back to the system once the daemon is quiet.
  */
 import type { Cancel, Clock } from '../base/clock.js';
+import { isDescriptorShortage } from '../base/descriptors.js';
 import { MEMORY_CHECK_INTERVAL_MS, MEMORY_GARBAGE_BYTES_MAX, MiB } from '../base/limits.js';
 import { nativeIo } from '../base/native-io.js';
 
@@ -24,8 +25,8 @@ const REST_INTERVAL_MS = 60_000;
 
 /** What is watched and done. */
 export interface ProcessMemory {
-  /** Bytes of buffers outside of V8's heap. */
-  bufferBytes(): number;
+  /** Bytes of buffers outside of V8's heap; undefined if that cannot be measured now. */
+  bufferBytes(): number | undefined;
   /** Processor time of all threads since the start. */
   cpuMs(): number;
   /** Has V8 mark in steps, and on its own threads, what is in use; then it frees the rest. */
@@ -35,7 +36,15 @@ export interface ProcessMemory {
 }
 
 const ownMemory: ProcessMemory = {
-  bufferBytes: () => process.memoryUsage().arrayBuffers,
+  bufferBytes: () => {
+    try {
+      return process.memoryUsage().arrayBuffers;
+    } catch (thrown) {
+      // It opens a file in /proc. The next look may have a descriptor for that.
+      if (isDescriptorShortage(thrown)) return undefined;
+      throw thrown;
+    }
+  },
   cpuMs: () => {
     const { user, system } = process.cpuUsage();
     return (user + system) / 1000;
@@ -72,9 +81,10 @@ function repeat(clock: Clock, intervalMs: number, look: () => void): Cancel {
 }
 
 function lookForGarbage(clock: Clock, memory: ProcessMemory): Cancel {
-  let base = memory.bufferBytes();
+  let base = memory.bufferBytes() ?? Infinity;
   return repeat(clock, MEMORY_CHECK_INTERVAL_MS, () => {
     const bytes = memory.bufferBytes();
+    if (bytes === undefined) return;
     base = Math.min(base, bytes);
     if (bytes <= base + MEMORY_GARBAGE_BYTES_MAX) return;
     memory.beginCollection();

@@ -47,7 +47,7 @@ export class ReplicaThread {
       name: 'ostraka-replica',
       resourceLimits: HEAP_MIB,
       // Not the process's own flags: some of them are for its main module alone.
-      execArgv: [],
+      execArgv: [`--import=${new URL('../base/limit-imports.js', import.meta.url).href}`],
     });
     this.#worker.unref();
     this.#worker.on('message', (reply: Reply) => {
@@ -130,7 +130,9 @@ export class ReplicaThread {
 }
 
 function ended(why: Error, detail: ErrorDetail): Error {
-  const { message } = why;
+  const { message, cause } = why;
   if (isBug(why)) return why;
-  return new OperatingError('EIO', `a replica's thread ended: ${message}`, { ...detail, cause: why });
+  // A thread that cannot start for lack of descriptors says so in its message alone, or in that of a native module that failed to load.
+  const code = /EMFILE|ENFILE|too many open files/i.test(`${message} ${String(cause)}`) ? 'EMFILE' : 'EIO';
+  return new OperatingError(code, `a replica's thread ended: ${message}`, { ...detail, cause: why });
 }

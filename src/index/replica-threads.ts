@@ -69,8 +69,12 @@ export class ReplicaThreads {
     for (const watch of this.#watches) watch();
   }
 
-  /** For `ReplicaClient`. */
+  /** For `ReplicaClient`. A job that finds no free descriptor is queued again. */
   submit(client: ReplicaClient, job: Job): Promise<unknown> {
+    return retryOnShortage(this.#clock, () => this.#enqueue(client, job));
+  }
+
+  #enqueue(client: ReplicaClient, job: Job): Promise<unknown> {
     return new Promise((resolve, reject) => {
       this.#queue.push({ client, job, resolve, reject, slow: false, hung: false });
       this.#next();
@@ -130,7 +134,7 @@ export class ReplicaThreads {
     alive();
     let settle: () => void;
     try {
-      const answer = await retryOnShortage(this.#clock, () => thread.run(task.job, task.client.detail, alive));
+      const answer = await thread.run(task.job, task.client.detail, alive);
       settle = () => {
         task.resolve(answer);
       };
