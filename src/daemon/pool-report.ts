@@ -44,7 +44,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
   const { pool, name, mountpoint, work, stateFolder } = options;
   const [probed, capacity, counted, keptUnknown, state] = await Promise.all([
     probeMembers(pool),
-    pool.storage.capacity(),
+    pool.namespace.space.capacity(),
     pool.contents.current(),
     keepsUnknownSurely(pool.index),
     stateFolder === undefined ? undefined : fileSystemState(stateFolder).then((found) => found && { ...found, path: stateFolder }),

@@ -105,6 +105,7 @@ for (const [what, grow] of Object.entries(growths))
     await mkdir(pool.at('tree'));
     t.ok((await grow(pool.at('tree'))) > 3, 'the index grew until it was refused');
     t.equal((await statfs(pool.mountpoint)).bavail, 0, 'df shows a full pool');
+    t.match(await pool.status(), { free_bytes: 0, health: 'failing' }, 'so does status');
     await pool.remount();
     await truncate(pool.at('file'), 0);
     t.match(await sh('rm -r "$1"', pool.at('tree')), { code: 0, stderr: /^$/ });
