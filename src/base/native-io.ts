@@ -46,7 +46,7 @@ export interface NativeIo {
   // ── Disks: each has a queue and a thread for fetches, one for syncs, and one for all else ──────────────────────────────────────────
 
   createDisk(): DiskHandle;
-  /** Opens the directory; everything else on this disk is resolved below it. Resolves with device and inode as text. */
+  /** Opens the directory; everything else on this disk is resolved below it. Resolves with "FILE-SYSTEM:INODE": see `Capacity.fileSystem`. */
   openDirectory(disk: DiskHandle, path: string): Promise<string | Status>;
   /** 0: `path` leads to the directory that was opened; -ESTALE: to something else; or why not. */
   identityStillAt(disk: DiskHandle, path: string): Promise<Status>;

@@ -30,7 +30,6 @@ const FAILS_CHECK: ReadonlySet<ProblemCode> = new Set([
   'no-quorum',
   'sync-failed',
   'blobs-lost',
-  'scrub-damage',
 ]);
 
 const HELP = `

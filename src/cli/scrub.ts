@@ -93,7 +93,7 @@ export function addScrub(program: Command, context: Context): void {
 function print(output: Output, { job, history }: JobAnswer): void {
   if (isActive(job)) output.line(`scrub: ${describeJob(job)}`);
   else if (job.state === 'idle') output.line('This pool was never scrubbed.');
-  else if (job.result !== null) printResult(output, job.result as ScrubResult);
+  else if (job.result !== null) printResult(output, job.result as ScrubResult, job.state === 'done');
   else output.line(`The last scrub ${job.state === 'failed' ? `failed: ${job.message ?? ''}` : 'was cancelled.'}`);
   if (history.length === 0) return;
   output.line();
@@ -120,15 +120,15 @@ function historyRow(run: JobRun): string[] {
   ];
 }
 
-function printResult(output: Output, found: ScrubResult): void {
+/** @param clean the scrub read everything and left no damage */
+function printResult(output: Output, found: ScrubResult, clean: boolean): void {
   const { colours } = output;
   output.line(
     `${found.disks} disks read: ${formatBytes(found.bytes)} in ${found.records} records of ${found.segments} segments, every frame verified.`,
   );
   const damaged = found.badRecords + found.missingRecords;
-  const complete = found.skippedDisks.length === 0 && found.damagedRows === 0;
   if (damaged === 0)
-    output.line(complete ? colours.green('Nothing is damaged or missing.') : 'The records that could be checked are intact.');
+    output.line(clean ? colours.green('No record is damaged or missing.') : 'The records that were read match their checksums.');
   else {
     const text = `${found.badRecords} records were damaged and ${found.missingRecords} missing; ${found.repairedRecords} are repaired.`;
     output.line(found.repairedRecords >= damaged ? colours.yellow(text) : colours.red(text));

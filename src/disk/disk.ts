@@ -58,7 +58,7 @@ export interface Capacity {
   readonly totalBytes: number;
   /** Free for us (f_bavail). */
   readonly freeBytes: number;
-  /** Names the file system (st_dev as text): directories of one share its space. Left out where unknown. */
+  /** Names the file system, whose directories share its space: st_dev as text, or "btrfs-" and the UUID. Left out where unknown. */
   readonly fileSystem?: string;
 }
 

@@ -41,7 +41,7 @@ t.test('a disk is moved away from a mounted pool', async (t) => {
   for (const args of [['heal'], ['check', '--data'], ['scrub', '--watch']] as const) {
     const { code, stdout } = await verb(pool, args[0], ...args.slice(1));
     t.match(stdout, /Disk 3 .* is offline[^]*Pool health: degraded\.\n$/, args[0]);
-    t.notMatch(stdout, /are whole|as it should be|Nothing is damaged/, args[0]);
+    t.notMatch(stdout, /are whole|as it should be|No record is damaged/, args[0]);
     if (args[0] === 'check') t.equal(code, FOUND);
   }
 

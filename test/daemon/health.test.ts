@@ -118,7 +118,10 @@ t.test('damage stays known until a job that could see it finds it no more', asyn
   const failed = jobRun(1, clean, 'parity is wrong');
   t.equal(scrubDamage([jobRun(2, null, 'it was interrupted'), failed]), 'parity is wrong');
   t.equal(scrubDamage([jobRun(2, clean), failed]), undefined);
-  t.equal(scrubDamage([jobRun(1, { ...clean, skippedDisks: [{}] }, 'a disk was left out')]), undefined);
+  const partial = jobRun(2, { ...clean, skippedDisks: [{}] }, 'a disk was left out');
+  t.equal(scrubDamage([partial]), undefined);
+  t.equal(scrubDamage([partial, failed]), 'parity is wrong', 'a scrub that left out a disk clears nothing');
+  t.match(scrubDamage([jobRun(1, { ...clean, badRecords: 1, inconsistentBlobs: 3 }, 'both')]), /3 blobs/);
 });
 
 const report = (pool: Pool): Promise<StatusReport> => reportPool({ pool, name: 'p', mountpoint: '/m', readOnly: false });

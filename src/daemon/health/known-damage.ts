@@ -2,6 +2,7 @@
 import type { Clock } from '../../base/clock.js';
 import type { FullScrubResult } from '../../durability/metadata/full-scrub.js';
 import { describeLeft } from '../../durability/metadata/report.js';
+import { inconsistentText } from '../../durability/parity.js';
 import type { JobRun } from '../../durability/progress.js';
 import { endangeredRows } from '../../durability/survey.js';
 import type { IndexStore } from '../../index/index-store.js';
@@ -18,18 +19,24 @@ export async function countDamagedBlobs(index: IndexStore, clock: Clock, m: numb
 }
 
 /**
- * Returns the damage that the last complete scrub could not repair and that only another scrub can clear.
+ * Returns the damage that scrub could not repair and that only another scrub can clear. A scrub that could not read
+ * everything clears nothing.
  * @param scrubs newest first
  */
 export function scrubDamage(scrubs: readonly JobRun[]): string | undefined {
-  const last = scrubs.find(({ result }) => result !== null);
-  if (last?.outcome !== 'failed') return undefined;
-  // Offline disks, unrepaired records and damaged rows are observed directly, and stop counting as soon as they are resolved.
-  const { skippedDisks, badRecords, missingRecords, repairedRecords, damagedRows, metadata } = last.result as FullScrubResult;
-  if (metadata !== undefined && metadata.damaged > 0) return describeLeft(metadata);
-  const observed = skippedDisks.length > 0 || badRecords + missingRecords > repairedRecords || damagedRows > 0;
-  // Metadata is unverified because its disk or its voter was offline.
-  return observed || (metadata?.unverified ?? 0) > 0 ? undefined : (last.message ?? 'see "ostraka scrub --status"');
+  for (const { outcome, message, result } of scrubs) {
+    if (result === null) continue;
+    if (outcome === 'done') return undefined;
+    const found = result as FullScrubResult;
+    const { metadata } = found;
+    if (found.inconsistentBlobs > 0) return inconsistentText(found.inconsistentBlobs);
+    if (metadata !== undefined && metadata.damaged > 0) return describeLeft(metadata);
+    if (found.skippedDisks.length > 0 || found.uncomparedBlobs > 0 || (metadata?.unverified ?? 0) > 0) continue;
+    // Unrepaired records and damaged rows are observed directly, and stop counting as soon as they are resolved.
+    const observed = found.badRecords + found.missingRecords > found.repairedRecords || found.damagedRows > 0;
+    return observed ? undefined : (message ?? 'see "ostraka scrub --status"');
+  }
+  return undefined;
 }
 
 /** A scrub that ended in the same second as the check counts as later if it repaired metadata. */

@@ -160,7 +160,8 @@ function* dataProblems(open: OpenPoolFacts): Generator<HealthProblem> {
     const rows = counted(damagedRows, 'row of the index is', 'rows of the index are');
     yield problem('index-damaged', 'endangered', `${rows} damaged. Unmount the pool and run "ostraka check --repair"`);
   }
-  if (scrubDamage !== undefined) yield problem('scrub-damage', 'endangered', `The last scrub left damage: ${scrubDamage}`);
+  if (scrubDamage !== undefined)
+    yield problem('scrub-damage', 'endangered', `A scrub left damage, which counts until a scrub ends clean: ${scrubDamage}`);
   if (checkFindings > 0) {
     const faults = counted(checkFindings, 'fault that was', 'faults that were');
     yield problem(
