@@ -18,6 +18,7 @@ import { BlobWriter } from './blob-writer.js';
 import { Budget } from './budget.js';
 import { BufferPool } from '../base/buffers.js';
 import { Committer } from './commits.js';
+import { isBlobDeleted } from './deleted-blobs.js';
 import { Directories, refuse } from './directories.js';
 import { Fetcher } from './fetcher.js';
 import { FileClock } from './file-clock.js';
@@ -175,6 +176,7 @@ export class PoolNamespace implements Namespace {
     if (damage !== undefined && !readOnly) throw new DecodeError(damage);
     if (inherited !== undefined) await this.inheritance.take(inherited);
     if (readOnly) return;
+    this.#options.storage.onLostBlob((blob) => isBlobDeleted(this.ledger, blob, clock));
     await initialiseNamespace(this.ledger, clock);
     const cuts = await finishCuts(this.ledger, clock);
     const cleared = clearDeadSessions(this.ledger, this.#nodes, { epoch, clock, log, stopped: () => this.#closing }).then(

@@ -104,6 +104,10 @@ class BlobStorage implements Storage {
     return this.#syncer.blocked;
   }
 
+  onLostBlob(isDeleted: (blob: BlobId) => Promise<boolean>): void {
+    this.#syncer.isDeleted = isDeleted;
+  }
+
   get storesInFull(): boolean {
     return this.#pool.storesInFull;
   }
@@ -117,6 +121,11 @@ class BlobStorage implements Storage {
     assert(!this.#closed, 'the storage is closed');
     this.#running++;
     return lastly(work, this.#ended);
+  }
+
+  /** Works like `#run`, for work that opens the segment files of a blob. */
+  #runOn<T>({ shards }: Location, work: () => Promise<T>): Promise<T> {
+    return this.#run(() => this.#pool.withFiles(shards.length, work));
   }
 
   readonly #ended = (): void => {
@@ -149,11 +158,11 @@ class BlobStorage implements Storage {
   }
 
   read(location: Location, offset: number, out: Uint8Array): Promise<void> {
-    return this.#run(() => this.#reader.read(location, offset, out));
+    return this.#runOn(location, () => this.#reader.read(location, offset, out));
   }
 
   verify(location: Location): Promise<boolean> {
-    return this.#run(async () => (await this.#reader.goodShards(location, presentShards(location))).length >= location.k);
+    return this.#runOn(location, async () => (await this.#reader.goodShards(location, presentShards(location))).length >= location.k);
   }
 
   async sync(): Promise<boolean> {
@@ -185,7 +194,7 @@ class BlobStorage implements Storage {
   free(location: Location): Promise<void> {
     return this.#run(async () => {
       this.#syncer.forget(location);
-      await this.#freeing.free(location);
+      await this.#pool.withFiles(location.shards.length, () => this.#freeing.free(location));
       // Not before: whoever asks again has to know where shards went.
       if (missingShards(location).length === 0) this.#moves.forget(location.blob);
     });
@@ -194,7 +203,7 @@ class BlobStorage implements Storage {
   discard(location: Location): Promise<void> {
     return this.#run(async () => {
       this.#syncer.forget(location);
-      await this.#freeing.discard(location);
+      await this.#pool.withFiles(location.shards.length, () => this.#freeing.discard(location));
     });
   }
 
@@ -209,15 +218,15 @@ class BlobStorage implements Storage {
 
   rebuild(location: Location, shards: readonly number[], options?: RebuildOptions): Promise<StoredBlob> {
     const bytes = location.digests ? (location.k + shards.length) * shardBytesOf(location.bytes, location.k) : comparedBytes(location);
-    return this.#run(() => this.#rebuilds.run(() => this.#rebuilder.rebuild(location, shards, options), bytes));
+    return this.#runOn(location, () => this.#rebuilds.run(() => this.#rebuilder.rebuild(location, shards, options), bytes));
   }
 
   inspect(location: Location, depth: 'headers' | 'frames', shards?: readonly number[]): Promise<ShardDamage[]> {
-    return this.#run(() => this.#inspector.inspect(location, depth, shards));
+    return this.#runOn(location, () => this.#inspector.inspect(location, depth, shards));
   }
 
   compareParity(location: Location): Promise<ParityVerdict> {
-    return this.#run(() => this.#rebuilds.run(() => this.#reader.compareParity(location), comparedBytes(location)));
+    return this.#runOn(location, () => this.#rebuilds.run(() => this.#reader.compareParity(location), comparedBytes(location)));
   }
 
   segmentFiles(disk: DiskNumber): Promise<readonly SegmentId[]> {
@@ -271,7 +280,7 @@ class BlobStorage implements Storage {
     for (const shelf of this.#pool.shelves()) await shelf.retireAll();
     await this.#freeing.retry();
     await this.#freeing.sweep();
-    for (const shelf of this.#pool.shelves()) shelf.close();
+    this.#pool.close();
   }
 }
 

@@ -158,6 +158,11 @@ export interface Storage {
    * up (I4). Each `sync` tries again.
    */
   readonly syncBlocked: boolean;
+  /**
+   * Sets the function that `sync` asks before it fails because of a blob. It returns true if the blob's last reference was dropped by an
+   * entry that is in the log. The blob is then given up, and `sync` resolves false.
+   */
+  onLostBlob(isDeleted: (blob: BlobId) => Promise<boolean>): void;
   /** Are as many disks in as a new blob has shards? If not, it is stored with fewer. */
   readonly storesInFull: boolean;
   /** Bytes written since the last sync began. */

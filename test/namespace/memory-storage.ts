@@ -276,6 +276,10 @@ export class MemoryStorage implements Storage {
     };
   }
 
+  onLostBlob(): void {
+    // This storage loses no blobs.
+  }
+
   async indexRoomBytes(): Promise<number> {
     return Infinity;
   }
