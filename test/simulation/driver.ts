@@ -133,6 +133,7 @@ class Driver {
         return;
       }
       case 'fault': {
+        await this.faults.prepare(step.fault, step.seed);
         const done = this.faults.deal(step.fault, step.seed);
         this.#strandedPossible ||= done !== undefined;
         if (done !== undefined) this.#say(done);

@@ -10,6 +10,8 @@ import { DISK_STALL_MS, MiB, RECORD_HEADER_BYTES } from '../../src/base/limits.j
 import type { OperationKind } from '../../src/disk/simulated-disk.js';
 import { SECTOR_BYTES } from '../../src/disk/simulated-file.js';
 import type { SimulatedMedium } from '../../src/disk/simulated-medium.js';
+import { divergedCopy, fingerprint } from './diverged-copy.js';
+import { expect } from './violation.js';
 import { SHARD_BYTES_MAX, type World } from './world.js';
 import { forgeOtherHistory, forgeWrongParity } from './wrong-shards.js';
 
@@ -31,6 +33,7 @@ export type Fault =
   | 'replicaRot'
   | 'lostWrite'
   | 'misdirectedWrite'
+  | 'foreignDisk'
   | 'otherHistory'
   | 'wrongParity'
   // For histories that aim at something (profiles.ts).
@@ -59,6 +62,7 @@ export const faultWeights: readonly (readonly [Fault, number])[] = [
   ['replicaRot', 2],
   ['lostWrite', 4],
   ['misdirectedWrite', 4],
+  ['foreignDisk', 4],
   ['otherHistory', 4],
   ['wrongParity', 4],
 ];
@@ -101,6 +105,10 @@ export class Faults {
   readonly #returning: (() => void)[] = [];
   /** Blobs may lack digests and have wrong parity. Until a scrub has repaired them, a second loss would make reads return wrong bytes. */
   #withoutDigests = false;
+  /** The disks of a copy of the pool, for the next `foreignDisk`. */
+  #copy: Map<DiskNumber, SimulatedMedium> | undefined;
+  /** Disks of a copy that are in the place of their twins. They get no other fault, so that any change to them is the pool's. */
+  readonly #foreign = new Set<SimulatedMedium>();
 
   constructor(world: World) {
     this.#world = world;
@@ -137,13 +145,19 @@ export class Faults {
     return free[random.below(free.length)];
   }
 
+  /** Does what `deal` needs done before, and cannot wait for. A copy is only made of a pool without faults. */
+  async prepare(fault: Fault, seed: number): Promise<void> {
+    const possible = fault === 'foreignDisk' && this.impaired.size === 0 && !this.#world.thin && this.#tolerated > 0;
+    this.#copy = possible ? await divergedCopy(this.#world, seed) : undefined;
+  }
+
   /** @returns what was done; undefined when nothing more may go wrong now */
   deal(fault: Fault, seed: number): string | undefined {
     const random = seededRandom(seed);
     const disk = this.#victim(random);
     if (disk === undefined || this.#world.thin) return undefined;
     const medium = this.#world.medium(disk);
-    if (medium.gone) return undefined;
+    if (medium.gone || this.#foreign.has(medium)) return undefined;
     const done = this.#deal(fault, disk, medium, random);
     if (done === undefined) return undefined;
     this.impaired.add(disk);
@@ -209,6 +223,8 @@ export class Faults {
         return this.#rotBelowMark(disk, medium, random);
       case 'replicaRot':
         return this.#rotReplica(disk);
+      case 'foreignDisk':
+        return this.#swapForTwin(disk, medium, random);
       case 'otherHistory':
       case 'wrongParity':
         return this.#forge(fault, disk, random);
@@ -321,6 +337,35 @@ export class Faults {
     this.#returning.push(end);
     time.after(ms, end);
     return `comes back in ${ms} ms as it is now`;
+  }
+
+  /** The disk's twin from a copy that was opened separately takes its place until the next calm, and must be left untouched. */
+  #swapForTwin(disk: DiskNumber, medium: SimulatedMedium, random: Random): string | undefined {
+    const { machine, time } = this.#world;
+    const twin = this.#copy?.get(disk);
+    if (twin === undefined) return undefined;
+    const directory = this.#world.directory(disk);
+    const before = fingerprint(twin);
+    let due = true;
+    const swap = (): void => {
+      if (due && !medium.gone && machine.mounted(directory) === medium) {
+        machine.vanish(medium);
+        machine.mount(directory, twin);
+        this.#foreign.add(twin);
+      }
+      due = false;
+    };
+    this.#onEnd(disk, () => {
+      due = false;
+      if (!this.#foreign.delete(twin)) return;
+      expect(fingerprint(twin) === before, 'I9 one owner', `the pool wrote to disk ${disk} of a copy${this.#world.describe()}`);
+      machine.comeBack(medium);
+      machine.mount(directory, medium);
+    });
+    const ms = random.below(2000);
+    this.#returning.push(swap);
+    time.after(ms, swap);
+    return `is swapped in ${ms} ms for its twin from a copy of the pool`;
   }
 
   /** Disks that were to come back as they were some time ago do so now: before a loss behind which nothing more may go wrong. */

@@ -23,6 +23,10 @@ interface Expected {
 const SEEDS_MAX = 40;
 const unreadable = /cannot read/;
 const behind = /recovered \d+ entries/;
+const believesCopy = [
+  ['I9 one owner', /wrote to disk \d of a copy/],
+  ['I4 prefix', behind],
+] as const;
 
 const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
   'write a place once': { invariant: 'I1', profile: profiles.rot, from: 9, caught: [['I1 written once', /is written, after/]] },
@@ -136,6 +140,8 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
       ['I4 durable', behind],
     ],
   },
+  'record each leadership on the disks': { invariant: 'I4, I9', profile: profiles.foreignDisks, caught: believesCopy },
+  'give each leadership a random id': { invariant: 'I4, I9', profile: profiles.foreignDisks, caught: believesCopy },
   'search for what a crash stranded': {
     invariant: 'I10',
     profile: profiles.deaths,

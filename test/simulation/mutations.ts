@@ -4,12 +4,14 @@
  */
 import type { Awaitable } from '../../src/base/awaitable.js';
 import { must } from '../../src/base/assert.js';
+import type { Random } from '../../src/base/clock.js';
 import { FRAME_BYTES, RECORD_HEADER_BYTES, RECORD_PREFIX_BYTES } from '../../src/base/limits.js';
 import type { DiskOpener } from '../../src/disk/disk-opener.js';
 import { SimulatedStripeIo } from '../../src/disk/simulated-stripe.js';
 import type { StripeIo } from '../../src/disk/stripe.js';
 import type { IndexStore, Transaction } from '../../src/index/index-store.js';
 import { TABLES } from '../../src/index/schema/tables.js';
+import { LEADERSHIP_ID_BYTES } from '../../src/quorum/lineage-record.js';
 import type { Mutations } from '../../src/quorum/mutations.js';
 import type { OpenQuorumLog, QuorumOptions } from '../../src/quorum/quorum-log.js';
 import { openWithMutations } from '../../src/quorum/recovery.js';
@@ -24,6 +26,7 @@ import { onFiles } from './watch.js';
 
 /** What is put in the place of which part. */
 export interface Mutation {
+  readonly random?: (random: Random) => Random;
   readonly opener?: (opener: DiskOpener) => DiskOpener;
   readonly stripeIo?: StripeIo;
   readonly openQuorumLog?: OpenQuorumLog;
@@ -233,6 +236,10 @@ export const mutations = {
   'wait for m + 1 voters': { quorumOptions: (options) => ({ ...options, acknowledgements: options.acknowledgements - 1 }) },
   'tell of lost writes': { namespace: quietFlushes },
   'ask whether somebody else leads': quorum({ skipFence: true }),
+  'record each leadership on the disks': { quorumOptions: (options) => ({ ...options, lineage: undefined }) },
+  'give each leadership a random id': {
+    random: (random) => over(random, { bytes: (count) => (count === LEADERSHIP_ID_BYTES ? new Uint8Array(count) : random.bytes(count)) }),
+  },
   'search for what a crash stranded': { storage: (storage) => over(storage, { scan: noRecords }) },
   'give back what is freed': { storage: (storage) => over(storage, { free: async () => undefined }) },
   'take a failed sync for final': { opener: syncTwice },

@@ -148,6 +148,11 @@ export const profiles = {
     script.does(0, ['create', 'create', 'save', 'save', 'fsync'], 100);
     script.fault('rot').fault('rot').fault('rot').restart().does(0, ['open', 'read', 'read'], 1000).calm();
   }),
+  /** A disk is swapped for its twin from a copy, while the pool reaches the same epochs as the copy. */
+  foreignDisks: profile((script) => {
+    script.does(0, ['create', 'save', 'fsync'], 100).fault('foreignDisk').restart().restart().restart();
+    script.does(0, ['create', 'save', 'fsync'], 3000).restart().calm();
+  }),
   /** A disk holds records of another history, and they are read. */
   otherHistory: profile((script) => {
     script.does(0, ['create', 'create', 'save', 'save', 'fsync'], 100);

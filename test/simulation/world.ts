@@ -376,6 +376,7 @@ export class World {
 
   #environment(process: PoolProcess): PoolEnvironment {
     const { clock } = process;
+    const random = seededRandom(this.random.below(2 ** 31));
     const opener = simulatedOpener({
       open: (directory, lock) => {
         const disk = this.machine.open(directory, lock, process.host);
@@ -385,7 +386,7 @@ export class World {
     });
     return {
       clock,
-      random: seededRandom(this.random.below(2 ** 31)),
+      random: this.mutation.random?.(random) ?? random,
       opener: this.mutation.opener?.(this.watch.opener(opener, process)) ?? this.watch.opener(opener, process),
       stripeIo: this.mutation.stripeIo ?? new SimulatedStripeIo(),
       replicas: this.replicas.store(),
