@@ -1,18 +1,31 @@
 /** `ostraka scrub`: reads everything on the disks of a pool, and has repaired what is damaged. */
 import type { Command } from 'commander';
 import { InvalidArgumentError } from 'commander';
+import { systemClock } from '../base/clock.js';
+import { isErrno, orElse } from '../base/errors.js';
+import { reachDaemon } from '../daemon/control-client.js';
+import { readDefinition } from '../daemon/pool-definition.js';
+import type { FullScrubResult } from '../durability/metadata/full-scrub.js';
+import { isWaitingMount } from '../frontend/fuse/stale-mount.js';
 import { isActive, type JobRun } from '../durability/progress.js';
 import type { ScrubResult } from '../durability/scrub.js';
 import type { JobAction, JobAnswer } from '../daemon/jobs.js';
 import { jobReport } from '../daemon/status-report.js';
 import type { Context } from './context.js';
 import { printHealth, requestHealth } from './health.js';
+import { printMetadata } from './metadata-report.js';
 import { formatBytes, typedPaths, type Output } from './output.js';
 import { describeJob, formatDuration, formatSince, nowSeconds, parseRate, refuseFailed, requestJob, watchJob } from './watch-job.js';
 import { withPool } from './with-pool.js';
 
+/** The next daemon may have to copy the whole index first. */
+const NEXT_DAEMON_LIMIT_MS = 600_000;
+const NEXT_DAEMON_LOOK_MS = 250;
+
 const details = `
-Reads every record on every disk, in the order of the disk, and verifies each frame of it. Then it holds disks and index against each other both ways:
+First verifies and repairs the pool's metadata on every disk: the replicas, logs and backups of the index, the superblocks and the lineage records.
+
+Then reads every record on every disk, in the order of the disk, and verifies each frame of it. Then it holds disks and index against each other both ways:
 records that the index names and that are not there are missing, records that nothing names are left over. What is damaged or missing is rebuilt from the
 other disks; a damaged record is kept in "damaged/" on its disk for inspection. Nothing is deleted on suspicion.
 
@@ -71,29 +84,63 @@ export function addScrub(program: Command, context: Context): void {
     .option('--json', 'as JSON')
     .addHelpText('after', details)
     .action(async (name: string, options: ScrubArguments) => {
-      const { output } = context;
       const action = actionOf(options);
-      await withPool(context, name, 'scrub', async (client, { unmounted }) => {
-        const rate = options.rate === undefined ? {} : { rate: options.rate === 0 ? null : options.rate };
-        let answer = await requestJob(client, 'scrub', action, action === 'start' ? rate : undefined);
-        const stays = (action === 'start' || action === 'resume') && (options.watch === true || unmounted);
-        if (stays || (options.watch === true && isActive(answer.job))) answer = await watchJob(client, 'scrub');
-        const summary = await requestHealth(client);
-        if (options.json === true) output.json({ job: jobReport(answer.job), history: answer.history, ...summary });
-        else {
-          print(output, answer);
-          output.line();
-          printHealth(output, summary);
-        }
-        if (stays) refuseFailed(answer);
-      });
+      const attempt = { watching: false };
+      try {
+        await runScrub(context, name, action, options, attempt);
+      } catch (error) {
+        // A scrub that finds the working replica damaged has the daemon replaced, and the next daemon continues the scrub.
+        if (!attempt.watching || !isErrno(error, 'ECONNRESET') || !(await nextDaemon(context, name))) throw error;
+        context.output.note('The daemon was replaced. The scrub continues.');
+        await runScrub(context, name, 'status', { ...options, watch: true }, attempt);
+      }
     });
+}
+
+/** @param attempt `watching` is set once the command waits for the end of the scrub */
+async function runScrub(
+  context: Context,
+  name: string,
+  action: JobAction,
+  options: ScrubArguments,
+  attempt: { watching: boolean },
+): Promise<void> {
+  const { output } = context;
+  await withPool(context, name, 'scrub', async (client, { unmounted }) => {
+    const rate = options.rate === undefined ? {} : { rate: options.rate === 0 ? null : options.rate };
+    let answer = await requestJob(client, 'scrub', action, action === 'start' ? rate : undefined);
+    attempt.watching ||= (action === 'start' || action === 'resume') && (options.watch === true || unmounted);
+    if (attempt.watching || (options.watch === true && isActive(answer.job))) answer = await watchJob(client, 'scrub');
+    const summary = await requestHealth(client);
+    if (options.json === true) output.json({ job: jobReport(answer.job), history: answer.history, ...summary });
+    else {
+      print(output, answer);
+      output.line();
+      printHealth(output, summary);
+    }
+    if (attempt.watching) refuseFailed(answer);
+  });
+}
+
+/** Waits while the pool's mount waits for its next daemon. Resolves true if one answers. */
+async function nextDaemon({ folders }: Context, name: string): Promise<boolean> {
+  const definition = await readDefinition(folders, name);
+  const { lastMountpoint } = definition;
+  const endMs = systemClock.monotonicMs() + NEXT_DAEMON_LIMIT_MS;
+  for (let waiting = true; waiting && systemClock.monotonicMs() < endMs;) {
+    await systemClock.sleep(NEXT_DAEMON_LOOK_MS);
+    waiting = lastMountpoint !== null && (await isWaitingMount(lastMountpoint, name).catch(orElse(false)));
+    const client = await reachDaemon(folders, definition);
+    client?.close();
+    if (client !== undefined) return true;
+  }
+  return false;
 }
 
 function print(output: Output, { job, history }: JobAnswer): void {
   if (isActive(job)) output.line(`scrub: ${describeJob(job)}`);
   else if (job.state === 'idle') output.line('This pool was never scrubbed.');
-  else if (job.result !== null) printResult(output, job.result as ScrubResult, job.state === 'done');
+  else if (job.result !== null) printResult(output, job.result as FullScrubResult, job.state === 'done');
   else output.line(`The last scrub ${job.state === 'failed' ? `failed: ${job.message ?? ''}` : 'was cancelled.'}`);
   if (history.length === 0) return;
   output.line();
@@ -121,8 +168,9 @@ function historyRow(run: JobRun): string[] {
 }
 
 /** @param clean the scrub read everything and left no damage */
-function printResult(output: Output, found: ScrubResult, clean: boolean): void {
+function printResult(output: Output, found: FullScrubResult, clean: boolean): void {
   const { colours } = output;
+  if (found.metadata !== undefined) printMetadata(output, found.metadata, ['damaged', 'unverified', 'repaired']);
   output.line(
     `${found.disks} disks read: ${formatBytes(found.bytes)} in ${found.records} records of ${found.segments} segments, every frame verified.`,
   );

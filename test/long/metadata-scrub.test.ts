@@ -15,11 +15,9 @@ async function filled(test: Test): Promise<TestPool> {
   await pool.mount();
   for (let at = 0; at < NAMES; at++) await mkdir(pool.at(`${PREFIX}${at}`));
   await pool.remount();
-  await until(
-    'the replicas are verified',
-    async () => (await pool.daemonLog()).at(-2)?.includes('the replicas of the index were') === true,
-    60_000,
-  );
+  const pid = await pool.pid();
+  const verified = (line: string): boolean => line.includes(`"pid":${pid},`) && line.includes('the replicas of the index were verified');
+  await until('the replicas are verified', async () => (await pool.daemonLog()).some(verified), 60_000);
   return pool;
 }
 
