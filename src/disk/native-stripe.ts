@@ -107,7 +107,13 @@ function collect(packed: Packed, statuses: Int32Array, action: 'write' | 'read')
 
 /** The flags of `CompareJob` in native/io/stripe.h. */
 const COMPARED = { differs: 1, degenerate: 2 } as const;
-const NO_SEEDS = new Float64Array(0);
+/** Native code copies the seeds within the call, so one array serves all calls. */
+const seedScratch = new Float64Array(BLOB_SHARDS_MAX);
+
+function packSeeds(seeds: readonly number[] = []): Float64Array {
+  seedScratch.set(seeds);
+  return seedScratch.subarray(0, seeds.length);
+}
 
 /** The digests at the end of a native result. */
 function digestsFrom(results: Int32Array, from: number): number[] {
@@ -185,7 +191,7 @@ export class NativeStripeIo implements StripeIo {
     const packed = pack(records, true);
     if (packed.records.length === 0 && digests === undefined) return packed.failures;
     const token = ++lastToken;
-    const seeds = digests === undefined ? NO_SEEDS : new Float64Array(digests.seeds);
+    const seeds = packSeeds(digests?.seeds);
     const storing = this.#io.store(k, m, shardBytes, packed.table, packed.prefixes, data, token, streamed, seeds);
     const ended = watch?.({
       late: () => shardsOf(this.#io.lateShards(token)),
@@ -270,7 +276,7 @@ export class NativeStripeIo implements StripeIo {
     const { k, m, shardBytes } = geometry;
     this.#test(k, m);
     const packed = pack(records, false);
-    const results = await this.#io.compare(k, m, shardBytes, packed.table, packed.prefixes, new Float64Array(seeds));
+    const results = await this.#io.compare(k, m, shardBytes, packed.table, packed.prefixes, packSeeds(seeds));
     const count = packed.records.length;
     collect(packed, results, 'read');
     if (results[count] !== 0) return undefined;
