@@ -164,6 +164,9 @@ t.test('a disk that hangs gets one probe, and does not hold up the report', asyn
   let release = (): void => undefined;
   const released = new Promise<void>((resolve) => (release = resolve));
   hanging.probe = () => released.then(probe);
+  // The clock's timers do not keep a process alive. In the daemon, the control socket does.
+  const keepAlive = setInterval(() => undefined, 1000);
+  t.teardown(() => clearInterval(keepAlive));
   const first = probeDisk(hanging, 1);
   t.same(await first, { outcome: 'late' });
   t.equal(probeDisk(hanging), first);
