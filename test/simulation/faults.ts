@@ -37,6 +37,7 @@ export type Fault =
   | 'otherHistory'
   | 'wrongParity'
   // For histories that aim at something (profiles.ts).
+  | 'allRowsRot'
   | 'recordsFindNoSpace'
   | 'segmentSyncFails'
   | 'recordMisplaced';
@@ -222,7 +223,9 @@ export class Faults {
       case 'markRot':
         return this.#rotBelowMark(disk, medium, random);
       case 'replicaRot':
-        return this.#rotReplica(disk);
+        return random.below(2) === 0 ? this.#rotReplica(disk) : this.#rotRows([disk]);
+      case 'allRowsRot':
+        return this.#rotRows(this.#world.membership.members.map(({ number }) => number));
       case 'foreignDisk':
         return this.#swapForTwin(disk, medium, random);
       case 'otherHistory':
@@ -438,6 +441,15 @@ export class Faults {
     this.silent.add(disk);
     replicas.states.set(id, 'damaged');
     return 'its durable replica is damaged';
+  }
+
+  /** A row rots that no batch and no start reads. */
+  #rotRows(disks: readonly DiskNumber[]): string | undefined {
+    const { membership, replicas } = this.#world;
+    const rotten = membership.members.filter(({ number, id }) => disks.includes(number) && replicas.rot(id)).map(({ number }) => number);
+    for (const disk of rotten) this.silent.add(disk);
+    if (rotten.length > 0) this.#world.count('fault: a row of a replica rots');
+    return rotten.length === 0 ? undefined : `a row rots in the durable replicas of ${rotten.join()}`;
   }
 
   /** Bits flip where something was written: other places of a segment are empty for the most part. */

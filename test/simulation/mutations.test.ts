@@ -118,6 +118,11 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
     control: faultyEncoder,
   },
   'compare parity with data': { invariant: 'I8', profile: profiles.wrongParity, caught: [['heal', /does not match its digest/]] },
+  'scrub the replicas': {
+    invariant: 'I8',
+    profile: profiles.rottenReplicas,
+    caught: [['I8 loud', /scrub is done, and the replicas of .* are rotten/]],
+  },
   'write all shards': {
     invariant: 'I7',
     profile: cutsOnceDurable('save', 1),

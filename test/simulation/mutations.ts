@@ -15,6 +15,7 @@ import { LEADERSHIP_ID_BYTES } from '../../src/quorum/lineage-record.js';
 import type { Mutations } from '../../src/quorum/mutations.js';
 import type { OpenQuorumLog, QuorumOptions } from '../../src/quorum/quorum-log.js';
 import { openWithMutations } from '../../src/quorum/recovery.js';
+import type { ReplicaStore } from '../../src/quorum/state-machine.js';
 import type { PoolNamespace } from '../../src/namespace/pool-namespace.js';
 import type { StorageOptions } from '../../src/storage/create-storage.js';
 import type { Storage } from '../../src/storage/storage.js';
@@ -210,6 +211,13 @@ export const slowReads: Mutation = {
 
 const SLOW_READ_MS = 5000;
 
+/** A verification calls every durable replica intact. */
+function unverifiedReplicas(options: QuorumOptions): QuorumOptions {
+  const open: ReplicaStore['open'] = async (...given) =>
+    Object.assign(await options.replicas.open(...given), { verify: async () => undefined });
+  return over(options, { replicas: { open } });
+}
+
 /** All mutations, by what they leave out. */
 export const mutations = {
   'write a place once': { storage: repairInPlace },
@@ -232,6 +240,7 @@ export const mutations = {
   'verify frames': { stripeIo: new CarelessStripes() },
   'bind records to their places': { stripeIo: new TrustingStripes() },
   ...digestMutations,
+  'scrub the replicas': { quorumOptions: unverifiedReplicas },
   'write all shards': { stripeIo: new FewerStripes() },
   'wait for m + 1 voters': { quorumOptions: (options) => ({ ...options, acknowledgements: options.acknowledgements - 1 }) },
   'tell of lost writes': { namespace: quietFlushes },

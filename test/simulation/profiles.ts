@@ -212,6 +212,11 @@ export const profiles = {
     },
     { clients: 2 },
   ),
+  /** A row rots in every durable replica, after the verification that follows the start. Once a scrub has run, the power goes. */
+  rottenReplicas: profile((script) => {
+    script.does(0, ['create', 'create', 'save', 'fsync'], 10_000).fault('allRowsRot').does(0, ['save', 'fsync'], 100);
+    script.calm().powerCut();
+  }),
   /** For longer than the replicas of voters lag behind. */
   busy: profile(
     (script) => {
