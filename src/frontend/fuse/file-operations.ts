@@ -1,11 +1,11 @@
 /** Operations on open files. */
 import { Buffer } from 'node:buffer';
-import { constants } from 'node:fs';
 import { assert } from '../../base/assert.js';
 import { lastly, when, type Awaitable } from '../../base/awaitable.js';
 import { lengthOf } from '../../base/bytes.js';
 import { isErrno } from '../../base/errors.js';
 import { FUSE_IO_BYTES_MAX, READ_ALONE_BYTES_MAX } from '../../base/limits.js';
+import { opensWriteOnly } from '../../namespace/modes.js';
 import type { Attributes, Handle } from '../../namespace/namespace.js';
 import { clearPrivileges } from './attribute-operations.js';
 import type { Context, Operation } from './context.js';
@@ -34,7 +34,7 @@ export function openOperations(context: Context): Map<number, Operation> {
    * Other descriptors keep the cache, which shared mappings need.
    */
   function failsAtOnce(flags: number): number {
-    return (flags & (constants.O_WRONLY | constants.O_RDWR)) === constants.O_WRONLY && namespace.full ? OpenReplyFlag.DIRECT_IO : 0;
+    return opensWriteOnly(flags) && namespace.full ? OpenReplyFlag.DIRECT_IO : 0;
   }
 
   function open(request: Request): Awaitable<void> {
