@@ -10,6 +10,7 @@ import { isMarked } from '../disk/unfinished.js';
 import { formatCode } from './code.js';
 import type { Folders } from './folders.js';
 import { addDefinition, changeDefinition, findDefinition, type PoolDefinition } from './pool-definition.js';
+import { findForeignDisks } from './pool-disks.js';
 import { refuseMountedPool } from './pool-status.js';
 
 export interface ImportOptions {
@@ -27,11 +28,12 @@ export interface Imported {
 
 /**
  * @throws OperatingError ENOENT/EBADMSG a directory is no disk, EINVAL disks of several pools, EIO too few disks, EEXIST the name is another
- * pool's here, EBUSY the pool is mounted.
+ * pool's here, EBUSY the pool is mounted, ESTALE a disk is from another history of the pool.
  */
 export async function importPool({ folders, directories, name: chosen }: ImportOptions): Promise<Imported> {
   const wanted = [...new Set(directories.map((directory) => resolve(directory)))];
   const { pools, failures } = await findPools(nativeOpener(systemClock), wanted);
+  for (const { membership } of pools) await refuseForeignDisks(membership, wanted);
   for (const { error } of failures) throw error;
   const [pool, other] = pools;
   if (pool === undefined || other !== undefined)
@@ -74,6 +76,12 @@ export async function importPool({ folders, directories, name: chosen }: ImportO
     definition = await changeDefinition(folders, name, define);
   }
   return { definition, missing: missing.map(({ directory }) => directory) };
+}
+
+/** The definition must not be made from the membership of another history. */
+async function refuseForeignDisks({ poolId }: Membership, directories: readonly string[]): Promise<void> {
+  for (const [disk, { code, message }] of await findForeignDisks(nativeOpener(systemClock), poolId, directories))
+    throw new OperatingError(code, message, { disk, hint: 'Import the pool without this disk.' });
 }
 
 /** One disk that is not marked tells that the pool was made to the end. */

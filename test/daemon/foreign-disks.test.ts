@@ -2,6 +2,7 @@
 import { mkdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import { importPool } from '../../src/daemon/import-pool.js';
 import type { Pool } from '../../src/daemon/pool.js';
 import { until } from '../support/pool.js';
 import { contentOf, CopiedPool, fingerprint } from './copied-pool.js';
@@ -74,6 +75,8 @@ t.test("the copy's newer membership is not adopted", async (t) => {
   await mkdir(directory);
   await copy.use(async (pool) => pool.members?.add({ directory, zone: undefined }));
   await original.swapIn(copy, 1);
+  const again = { folders: original.folders, directories: original.disks, name: 'again' };
+  await t.rejects(importPool(again), { code: 'ESTALE', message: /disk1 holds a disk from another history/ }, 'nor by import');
   await expectPool(t, original, ['ours'], [1]);
   t.equal(await original.use(async (pool) => pool.diskSet.membership.members.length), 6);
 });
