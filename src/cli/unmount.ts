@@ -11,6 +11,13 @@ import { mountsAt, tablePath } from '../frontend/fuse/mount-table.js';
 import type { Context } from './context.js';
 import { formatBytes, type Output } from './output.js';
 
+/** A daemon of version 0.1 answers with the pid alone. */
+interface StopAnswer {
+  readonly pid: number;
+  readonly stalled_disks?: readonly string[];
+  readonly durable?: boolean;
+}
+
 /** Longer than an unmount usually takes. */
 const PROGRESS_INTERVAL_MS = 2000;
 
@@ -41,10 +48,9 @@ export async function unmountPool({ folders, output }: Context, definition: Pool
   // A stop is answered when it is done; how far it is, is asked beside it.
   const observer = await ControlClient.connect((await daemonPaths(folders, definition)).socket);
   const end = observer && showProgress(observer, output);
-  let stalled: readonly string[];
+  let answer: StopAnswer;
   try {
-    const answer = (await client.request({ verb: 'stop', lazy })) as { pid: number; stalled_disks?: string[] };
-    stalled = answer.stalled_disks ?? [];
+    answer = (await client.request({ verb: 'stop', lazy })) as StopAnswer;
     end?.();
     await client.ended();
     await waitForExit(answer.pid);
@@ -52,10 +58,15 @@ export async function unmountPool({ folders, output }: Context, definition: Pool
     end?.();
     client.close();
   }
-  for (const disk of stalled)
+  for (const disk of answer.stalled_disks ?? [])
     output.warning(
-      `disk ${disk} did not answer, and the pool was closed without it. Everything is durable on the other disks, and this one is brought up to date ` +
-        'at the next mount. Its file system may stay busy until it answers again.',
+      `disk ${disk} did not answer, and the pool was closed without it. The next mount brings it up to date. ` +
+        'Its file system may stay busy until it answers again.',
+    );
+  if (answer.durable === false)
+    output.warning(
+      'the latest changes are not durable, because too few voters were left to store them. They are kept in memory, and a reboot may lose them: ' +
+        'bring the disks back and mount the pool again first.',
     );
   output.line(`Pool "${definition.name}" is unmounted.`);
 }

@@ -420,7 +420,8 @@ export class Daemon {
     this.#control?.stopListening();
     try {
       await this.#pool?.close();
-      if (this.#pool !== undefined) log('info', 'everything is durable, the disks are released');
+      if (this.#pool?.log.hasUndurable === true) log('warn', 'the disks are released, but the latest changes are not durable');
+      else if (this.#pool !== undefined) log('info', 'everything is durable, the disks are released');
     } finally {
       if (this.#pool !== undefined && this.#handedOver === undefined) {
         await rm(paths.pid, { force: true });
@@ -463,7 +464,7 @@ export class Daemon {
         this.#needMount();
         const stalled = watchStalls(pool.diskSet);
         await this.stop(request.lazy);
-        return { pid: process.pid, stalled_disks: stalled() };
+        return { pid: process.pid, stalled_disks: stalled(), durable: pool.log.hasUndurable !== true };
       }
       default:
         return handlePoolRequest(pool, this.#mount?.mountpoint, request);

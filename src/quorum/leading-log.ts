@@ -170,6 +170,10 @@ export class LeadingLog implements QuorumLog {
     return this.#durable;
   }
 
+  get hasUndurable(): boolean {
+    return this.#lastData > this.#durable;
+  }
+
   reserve(payloadBytes: number): Promise<void> | undefined {
     // `append` says why not.
     if (!this.writable || this.#hasRoom(payloadBytes)) return undefined;

@@ -118,6 +118,8 @@ export interface QuorumLog {
   readonly head: LogPoint;
   /** Everything up to here is durable. */
   readonly durablePosition: number;
+  /** Only a log that is led has it: some appended data entry is not durable. Still true after `close` if the majority was lost. */
+  readonly hasUndurable?: boolean;
   /** Waits until an entry of `payloadBytes` fits into the journal; undefined when it does now (no await needed). */
   reserve(payloadBytes: number): Promise<void> | undefined;
   /**

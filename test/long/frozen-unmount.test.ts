@@ -1,5 +1,5 @@
 /** `unmount` returns while a disk is frozen, says so, and loses nothing. The freeze lasts until after the command, so only a stop that gives up on the disk can end. */
-import { mkdir, readdir, readFile } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rename } from 'node:fs/promises';
 import t from 'tap';
 import { freeze, HUNG, MiB } from '../support/hanging-disk.js';
 import { TestPool, until } from '../support/pool.js';
@@ -26,7 +26,22 @@ const cases: Record<string, (pool: TestPool, freezeDisk: Freeze) => Promise<void
   },
 };
 
-t.jobs = Object.keys(cases).length;
+t.jobs = Object.keys(cases).length + 1;
+
+void t.test('without the frozen disk there is no majority: unmount does not call the changes durable', async (test) => {
+  const pool = await TestPool.create(test, { loopBytes: [300 * MiB] });
+  for (const disk of pool.disks.slice(1, 3)) await rename(disk, `${disk}.away`);
+  await pool.mount();
+  const thaw = await freeze(test, pool, HUNG);
+  await mkdir(pool.at('last'));
+  const { stderr } = await pool.ostraka(['unmount', pool.name], { limitMs: LIMIT_MS, mayFail: true });
+  // The stop fails if the majority goes while it waits for it, and warns if the majority had gone before.
+  test.match(stderr, /not durable|cannot be made durable/);
+  await thaw();
+  await pool.mount();
+  test.same(await readdir(pool.mountpoint), ['last']);
+});
+
 for (const [name, prepare] of Object.entries(cases))
   void t.test(`the stop meets the frozen disk ${name}`, async (test) => {
     const pool = await TestPool.create(test, { loopBytes: [300 * MiB] });
@@ -40,6 +55,7 @@ for (const [name, prepare] of Object.entries(cases))
     });
     const { stdout, stderr } = await pool.ostraka(['unmount', pool.name], { limitMs: LIMIT_MS });
     test.match(stdout, /is unmounted/);
+    test.notMatch(stderr, /not durable/);
     test.match(stderr, `disk ${pool.disks[HUNG] ?? ''} did not answer`);
     test.notMatch(
       await readFile('/proc/locks', 'utf8'),
