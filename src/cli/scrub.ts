@@ -191,7 +191,8 @@ function printResult(output: Output, found: FullScrubResult, clean: boolean): vo
       colours.red(`In ${found.inconsistentBlobs} blobs parity and data disagree beyond repair. These files may have wrong content:`),
     );
     for (const path of typedPaths(found.inconsistentFiles)) output.line(`  ${path}`);
-    output.line('"ostraka check" lists all such files. Restore them from a backup, or delete them.');
+    output.line('"ostraka check" lists all such files. Reading the affected parts fails with EIO.');
+    output.line('Restore the files from a backup, or delete them. To copy them as they are, mount the pool with "-o salvage".');
   }
   if (found.unreferencedRecords > 0)
     output.line(`${found.unreferencedRecords} records belong to nothing; they are looked for, and freed when that is certain.`);

@@ -145,6 +145,7 @@ export class Daemon {
       environment: nativeEnvironment(folders, definition, log, this.#options.workingFailed),
       definition,
       readOnly,
+      salvage: mountOptions.salvage,
       log,
       progress,
       onInvalidate: (ino) => {

@@ -4,6 +4,8 @@ import { BINDINGS, type Binding } from '../frontend/mount.js';
 
 export interface MountOptions {
   readonly readOnly: boolean;
+  /** Files that may have wrong content can be read. The mount is read-only then. */
+  readonly salvage: boolean;
   /** Other users may use the mount too; permissions are checked by the kernel in any case. undefined: yes where root mounts. */
   readonly allowOther: boolean | undefined;
   /** The mount point may have content, which the mount hides. */
@@ -27,13 +29,14 @@ const KNOWN: ReadonlySet<string> = new Set([
   'exec',
   'noatime',
   'atime',
+  'salvage',
 ]);
 
 /** What fstab(5) lines carry for others, or what is always so: no device files, no set-user-id programs, times of access as the pool keeps them. */
 const WITHOUT_EFFECT =
   /^(defaults|default_permissions|(no)?suid|(no)?dev|async|(no)?relatime|strictatime|(no)?diratime|(no)?lazytime|(no)?auto|nofail|_netdev|x-[\w.-]+(=.*)?)$/;
 
-export const mountOptionNames = 'ro, rw, allow_other, noallow_other, nonempty, noexec, noatime, binding=NAME';
+export const mountOptionNames = 'ro, rw, allow_other, noallow_other, nonempty, noexec, noatime, salvage, binding=NAME';
 
 /** Whether this is one of the options, or one without effect here. */
 export function isKnownMountOption(name: string): boolean {
@@ -54,7 +57,8 @@ export function parseMountOptions(lists: readonly string[]): MountOptions {
   const either = (yes: string, no: string): boolean | undefined =>
     names.includes(yes) || names.includes(no) ? names.lastIndexOf(yes) > names.lastIndexOf(no) : undefined;
   return {
-    readOnly: either('ro', 'rw') ?? false,
+    readOnly: names.includes('salvage') || (either('ro', 'rw') ?? false),
+    salvage: names.includes('salvage'),
     allowOther: either('allow_other', 'noallow_other'),
     nonEmpty: names.includes('nonempty'),
     noExec: either('noexec', 'exec') ?? false,

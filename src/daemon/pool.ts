@@ -58,6 +58,8 @@ export interface PoolOptions {
   readonly definition: PoolDefinition;
   /** Change nothing that users can see, and say EROFS. */
   readonly readOnly: boolean;
+  /** See `StorageOptions.salvage`. Only for a read-only pool, which copies no such data into new blobs. */
+  readonly salvage?: boolean;
   readonly log: Log;
   /** Told of each step that may take longer. */
   readonly progress: (text: string) => void;
@@ -235,6 +237,7 @@ class Opening {
       clock,
       random,
       log,
+      salvage: this.#options.salvage,
       onDiskOut: (disk) => outDisks.declare(disk),
       onMoved: (old, now) => wires.moved(old, now),
       onDamage: (report) => {

@@ -37,6 +37,8 @@ export interface StorageOptions {
   readonly segmentBytesMax?: number;
   /** Default BLOB_BYTES_MAX; tests have files of many blobs sooner. */
   readonly blobBytesMax?: number;
+  /** Blobs that are recorded as inconsistent are read from their data shards, which may be wrong. Otherwise such reads fail. */
+  readonly salvage?: boolean | undefined;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: (level: 'info' | 'warn' | 'error', message: string, detail?: Record<string, unknown>) => void;

@@ -21,7 +21,7 @@ import { Prefetcher } from './prefetcher.js';
 import type { Probe, TimedFetch } from './slow-disks.js';
 import { aloneGeometry, geometryOf, recordSeeds, shardRecord } from './record.js';
 import type { ParityVerdict } from './storage.js';
-import { disagreement, UnverifiedParity } from './unverified-parity.js';
+import { disagreement, mayBeWrong, UnverifiedParity } from './unverified-parity.js';
 
 interface Opened {
   readonly shard: number;
@@ -60,6 +60,7 @@ export class Reader {
   read(location: Location, offset: number, out: Uint8Array): Promise<void> {
     assert(offset >= 0 && offset + out.length <= location.bytes, () => `read ${offset}+${out.length} of ${location.bytes}`);
     if (out.length === 0) return Promise.resolve();
+    if (location.inconsistent && this.#pool.options.salvage !== true) return Promise.reject(mayBeWrong(location.blob));
     return this.#pool.pins.with(location.blob, () => {
       const alone = this.#holder(location, offset, out.length);
       return alone === undefined ? this.#fetchFromAll(location, offset, out) : this.#fetchAlone(location, alone, offset, out);

@@ -52,3 +52,10 @@ export function disagreement(blob: BlobId): OperatingError {
     hint: 'Bring back any missing disks and run "ostraka scrub". It names the files that must be restored.',
   });
 }
+
+/** The error of a read of a blob that is recorded as inconsistent. */
+export function mayBeWrong(blob: BlobId): OperatingError {
+  return new OperatingError('EIO', `blob ${blob} may hold wrong data, because its parity disagrees with it`, {
+    hint: 'Restore the file from a backup. To read it as it is, mount the pool with "-o salvage".',
+  });
+}

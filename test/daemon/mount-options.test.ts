@@ -5,6 +5,7 @@ import { parseMountOptions } from '../../src/daemon/mount-options.js';
 t.test('mount options', async (t) => {
   t.same(parseMountOptions([]), {
     readOnly: false,
+    salvage: false,
     nonEmpty: false,
     noExec: false,
     noAtime: true,
@@ -13,6 +14,7 @@ t.test('mount options', async (t) => {
   });
   t.match(parseMountOptions(['ro,allow_other', 'nonempty']), { readOnly: true, allowOther: true, nonEmpty: true });
   t.match(parseMountOptions(['noexec,atime']), { noExec: true, noAtime: false });
+  t.match(parseMountOptions(['salvage,rw']), { readOnly: true, salvage: true });
   t.equal(parseMountOptions(['noallow_other']).allowOther, false);
   t.equal(parseMountOptions(['ro,rw']).readOnly, false, 'the last one counts');
   t.same(

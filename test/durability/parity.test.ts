@@ -293,23 +293,28 @@ for (const [name, { m = 2, damage }] of Object.entries(unrepairable))
     test.match(await pool.scrub(), { failure: /^$/, inconsistentBlobs: 0 }, 'until the file is deleted');
   });
 
-t.test('an inconsistent blob is read from its data shards only, and stays inconsistent through moves and losses', async (test) => {
-  const pool = await OneBlob.create(test);
-  const { rig } = pool;
-  for (const shard of [4, 5]) pool.forge(shard, 'noise');
-  await pool.scrub();
-  test.same(await rig.differing(), []);
-  rig.disks.takeOut(pool.diskOf(0));
-  await test.rejects(rig.storage.read(await pool.location(), 0, Buffer.alloc(100)), { code: 'EIO' });
-  await rig.disks.bringBack(pool.diskOf(0));
-  await new Rebuilder(rig.options).rebuild(await pool.location(), [4, 5]);
-  test.equal(await countEndangered(rig.index, systemClock), 1);
-  for (const { disk } of (await pool.location()).shards.slice(4)) {
-    rig.disks.takeOut(disk);
-    rig.setState(disk, 'failed');
-  }
-  test.match(await pool.scrub(), { inconsistentBlobs: 1 });
-});
+t.test(
+  'an inconsistent blob is read only for salvage, from its data shards, and stays inconsistent through moves and losses',
+  async (test) => {
+    const pool = await OneBlob.create(test);
+    const { rig } = pool;
+    for (const shard of [4, 5]) pool.forge(shard, 'noise');
+    await pool.scrub();
+    await test.rejects(rig.storage.read(await pool.location(), 0, Buffer.alloc(100)), { code: 'EIO', message: /may hold wrong data/ });
+    rig.pool.salvage = true;
+    test.same(await rig.differing(), []);
+    rig.disks.takeOut(pool.diskOf(0));
+    await test.rejects(rig.storage.read(await pool.location(), 0, Buffer.alloc(100)), { code: 'EIO' });
+    await rig.disks.bringBack(pool.diskOf(0));
+    await new Rebuilder(rig.options).rebuild(await pool.location(), [4, 5]);
+    test.equal(await countEndangered(rig.index, systemClock), 1);
+    for (const { disk } of (await pool.location()).shards.slice(4)) {
+      rig.disks.takeOut(disk);
+      rig.setState(disk, 'failed');
+    }
+    test.match(await pool.scrub(), { inconsistentBlobs: 1 });
+  },
+);
 
 t.test('a read of a blob without digests never reconstructs from zeroed parity', async (test) => {
   for (const zeroed of [false, true])

@@ -170,6 +170,7 @@ export class Rig {
   readonly poolId: Uuid;
   diskSet: ManualDiskSet;
   storage!: Storage;
+  salvage = false;
   epoch = 0;
   /** The index: where each committed blob is. */
   readonly locations = new Map<BlobId, Location>();
@@ -221,6 +222,7 @@ export class Rig {
     this.diskSet = this.#makeDiskSet();
     for (const { member } of this.diskSet.members()) await this.diskSet.bringBack(member.number).catch(() => undefined);
     const epoch = ++this.epoch;
+    const salvage = (): boolean => this.salvage;
     this.storage = await createStorage({
       poolId: this.poolId,
       epoch,
@@ -232,6 +234,9 @@ export class Rig {
       clock,
       random: this.random,
       log: () => undefined,
+      get salvage() {
+        return salvage();
+      },
       onDiskOut: (disk) => this.onDiskOut(disk),
       onMoved: async (old, now) => {
         // A daemon that died tells nobody.
