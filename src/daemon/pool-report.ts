@@ -15,7 +15,7 @@ import type { CountedContents } from './disk-contents.js';
 import type { FrontEndReport } from './front-end-report.js';
 import { sharedDeviceWarnings, type PlacedDisk } from './health/devices.js';
 import { countDamagedBlobs, scrubDamage, unresolvedFindings } from './health/known-damage.js';
-import { fileSystemState, probeDisk, type Probe } from './health/probe.js';
+import { fileSystemState, probeDisk, takeOffline, type Probe } from './health/probe.js';
 import { deriveHealth, type DiskFacts } from './health/verdict.js';
 import type { MountOptions } from './mount-options.js';
 import type { Pool } from './pool.js';
@@ -119,12 +119,13 @@ interface ExaminedDisk extends DiskFacts, PlacedDisk {
   readonly report: DiskReport;
 }
 
-/** Returns the members as their probes found them. The disk set may need another second to notice that a disk is gone. */
+/** Returns the members as their probes found them. A disk that is reported offline is no longer written to. */
 async function probeMembers({ diskSet }: Pool): Promise<ProbedMember[]> {
   return Promise.all(
     diskSet.members().map(async (each): Promise<ProbedMember> => {
       const probed = each.disk;
       const probe = probed && (await probeDisk(probed));
+      if (probe?.outcome === 'failed' && each.disk === probed) await takeOffline(diskSet, each.member.number, probe.error);
       const { member, state, disk, reason, readOnly, errors, returned, reservedBytes } = each;
       const now = { member, state, disk, reason, readOnly, errors, returned, reservedBytes };
       if (disk === undefined) return { ...now, probe: undefined };

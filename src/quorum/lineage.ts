@@ -122,7 +122,7 @@ export class Lineage implements DiskGate, LeadershipRecorder {
 
   get conflict(): string | undefined {
     if (this.#established !== undefined || (this.#judge().conflicting.length === 0 && !this.admittedForeign)) return undefined;
-    const refused = [...this.#seen.keys()].filter((directory) => this.refusal(directory) !== undefined);
+    const refused = [...this.#seen.keys()].sort().filter((directory) => this.refusal(directory) !== undefined);
     return (
       `its disks hold conflicting histories, and no majority of the voters decides between them (${refused.join(', ')} against the others). ` +
       'A copy of the pool was probably opened separately. Bring back the missing voters, or take away the disks whose history you do not want'

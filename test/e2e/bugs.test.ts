@@ -4,6 +4,7 @@ import { connect } from 'node:net';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import t from 'tap';
+import { pidsOf } from '../support/janitor.js';
 import { TestPool, until } from '../support/pool.js';
 import { run } from '../support/run.js';
 
@@ -15,7 +16,12 @@ t.test('a TypeError during write-back ends the daemon, and the next one has what
   await writeFile(pool.at('fails'), 'bug!'.repeat(100_000)).catch(() => undefined);
   await until('the daemon ends', async () => (await pool.daemonLog()).some((line) => line.includes('ended with 70')));
   t.match((await pool.daemonLog()).join('\n'), /TypeError: injected by the test.*internal error/);
-  await pool.kill9();
+  // The pid file may still name the daemon that ended, while the keeper starts the next one.
+  await until('the keeper and its daemons are gone', async () => {
+    const pids = await pidsOf([pool.root]);
+    for (const pid of pids) await pool.killPid(pid);
+    return pids.length === 0;
+  });
   await run('umount', ['-l', pool.mountpoint], { mayFail: true });
   await pool.mount();
   t.equal(await readFile(pool.at('before'), 'utf8'), 'committed');

@@ -1,9 +1,11 @@
-/** Asks disks how they are right now, for a status report. A probe changes nothing: taking a disk offline is the disk set's job. */
+/** Asks disks how they are right now, for a status report. A probe changes nothing, and the disk set decides what a failure means. */
 import { constants } from 'node:fs';
 import { access, statfs } from 'node:fs/promises';
 import { limitWait, systemClock, type Cancel } from '../../base/clock.js';
 import { asOperatingError, ignoreFailure, type OperatingError } from '../../base/errors.js';
+import type { DiskNumber } from '../../base/ids.js';
 import type { Capacity, Disk } from '../../disk/disk.js';
+import type { DiskSet } from '../../disk/disk-set.js';
 import { PROBE_WAIT_MS } from './limits.js';
 
 /** What the file system below a directory allows. */
@@ -18,6 +20,8 @@ export type Probe =
   | { readonly outcome: 'answered'; readonly capacity: Capacity; readonly fileSystem: FileSystemState | undefined }
   | { readonly outcome: 'failed'; readonly error: OperatingError }
   | { readonly outcome: 'late' };
+
+const LOOK_MS = 10;
 
 /** Probes in progress. A disk that hangs gets one probe, however often the status is requested. */
 const inProgress = new WeakMap<Disk, Promise<Probe>>();
@@ -39,6 +43,15 @@ export function probeDisk(disk: Disk, waitMs = PROBE_WAIT_MS): Promise<Probe> {
   const probe = Promise.race([answered, late]);
   inProgress.set(disk, probe);
   return probe;
+}
+
+/** Tells the disk set of a failed probe, and gives it a moment to take the disk offline. It would otherwise notice up to a second later. */
+export async function takeOffline(diskSet: DiskSet, number: DiskNumber, error: OperatingError): Promise<void> {
+  const disk = diskSet.disk(number);
+  diskSet.reportFailure(number, error);
+  // The disk set answers a missing directory with a probe of its own.
+  const endMs = systemClock.monotonicMs() + (error.code === 'ENOENT' ? PROBE_WAIT_MS : 0);
+  while (disk !== undefined && diskSet.disk(number) === disk && systemClock.monotonicMs() < endMs) await systemClock.sleep(LOOK_MS);
 }
 
 async function ask(disk: Disk): Promise<Probe> {
