@@ -11,7 +11,7 @@ import { mountsAt, tablePath } from '../frontend/fuse/mount-table.js';
 import type { Context } from './context.js';
 import { formatBytes, type Output } from './output.js';
 
-/** A daemon of version 0.1 answers with the pid alone. */
+/** A daemon of format version 1 answers with the pid alone. */
 interface StopAnswer {
   readonly pid: number;
   readonly stalled_disks?: readonly string[];

@@ -39,7 +39,7 @@ export interface CheckResult {
   readonly repaired: number;
   /** What is left after a repair; without one, `total`. */
   readonly left: number;
-  /** Missing in the runs of version 0.1. */
+  /** Missing in the runs of format version 1. */
   readonly metadata?: MetadataReport;
 }
 

@@ -62,7 +62,7 @@ function openVerified(
   try {
     file = new SqliteFile(path, use, create);
     const { point, contents } = file.meta();
-    // Version 0.1 kept no totals in the working replica. They are counted once.
+    // Format version 1 kept no totals in the working replica. They are counted once.
     if (contents === undefined && use === 'working') file.setMeta(point, file.verify(alive));
     else if (wholly || file.bytes() <= REPLICA_CHECK_BYTES_MAX) {
       file.verify(alive);

@@ -174,7 +174,7 @@ export class SqliteFile {
     }
   }
 
-  /** The point and contents in the meta row. `contents` is undefined in a working replica that version 0.1 left. */
+  /** The point and contents in the meta row. `contents` is undefined in a working replica that format version 1 left. */
   meta(): { point: LogPoint; contents: Contents | undefined } {
     const row = this.#db.prepare<[], MetaRow>('SELECT position, epoch, chain, rows, sum FROM meta WHERE id = 1').get();
     if (row === undefined || !Buffer.isBuffer(row.chain) || row.chain.length !== CHAIN_BYTES || !whole(row.position) || !whole(row.epoch))

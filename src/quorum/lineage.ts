@@ -168,7 +168,7 @@ export class Lineage implements DiskGate, LeadershipRecorder {
         return { exists: !isErrno(error, 'ENOENT'), current: undefined, intactSlots: 0 };
       });
     const term = this.#established;
-    // A disk of version 0.1 has no record until a leadership writes one.
+    // A disk of format version 1 has no record until a leadership writes one.
     const missing = stored.exists || term === undefined ? undefined : `${LINEAGE_FILE} is missing`;
     const damaged = `${2 - stored.intactSlots} of the two slots of ${LINEAGE_FILE} cannot be used`;
     const rewrite = async (): Promise<void> => {

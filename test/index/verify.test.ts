@@ -189,7 +189,7 @@ t.test('a large working replica is verified at opening only if no other process 
   test.equal((await working(test, directory)).point, undefined);
 });
 
-t.test('the totals of a working replica of version 0.1 are counted when it is opened', async (test) => {
+t.test('the totals of a working replica of format version 1 are counted when it is opened', async (test) => {
   const first = await working(test);
   withDatabase(first.path, 'UPDATE meta SET rows = NULL, sum = NULL');
   const second = await working(test, first.path.replace(/\/[^/]*$/, ''), () => undefined);

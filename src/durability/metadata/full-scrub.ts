@@ -6,7 +6,7 @@ import type { MetadataAudit } from './metadata-audit.js';
 import { describeLeft, reportOf, type MetadataItem, type MetadataReport } from './report.js';
 
 export interface FullScrubResult extends ScrubResult {
-  /** Missing in the runs of version 0.1. */
+  /** Missing in the runs of format version 1. */
   readonly metadata?: MetadataReport;
 }
 
