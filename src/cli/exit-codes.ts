@@ -10,7 +10,7 @@ export const exitCodes = {
   refused: { code: 4, meaning: 'refused so that nothing is lost: in use, not empty, mounted, or of another pool' },
   disks: { code: 5, meaning: 'the disks do not allow it: too few, damaged, full or unreadable' },
   permission: { code: 6, meaning: 'not permitted for this user' },
-  found: { code: 7, meaning: 'the check found something wrong, and it is still so' },
+  found: { code: 7, meaning: 'check found a fault that remains, or status --check found a pool that is not healthy' },
   repaired: { code: 8, meaning: 'the check found something wrong, and all of it was repaired' },
   internal: { code: 70, meaning: 'an error in Ostraka itself; please report it' },
 } as const;
