@@ -4,7 +4,7 @@
  *
  * Folders that hold sockets and journals belong to the user alone (0700, checked), since `/tmp` and `/dev/shm` are open to all.
  */
-import { chmod, lstat, mkdir, open, readlink, rename, rm, statfs, symlink, writeFile } from 'node:fs/promises';
+import { chmod, lstat, mkdir, open, readlink, rename, rm, stat, statfs, symlink, writeFile } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
 import { systemRandom } from '../base/clock.js';
@@ -95,6 +95,11 @@ export async function ensureFolder(
   } catch (error) {
     throw asOperatingError(error, { path, hint });
   }
+}
+
+/** Returns false also if the path cannot be examined. */
+export function exists(path: string): Promise<boolean> {
+  return stat(path).then(() => true, orElse(false));
 }
 
 /** Makes names that were put there, changed or removed durable. */

@@ -10,10 +10,10 @@
  * are put aside on their disks, and records that no row knows are kept: nothing is ever freed here. Called by the command, which owns the disks for that time (I9).
  */
 import { createReadStream } from 'node:fs';
-import { rm, stat } from 'node:fs/promises';
+import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { assert, must } from '../base/assert.js';
-import { asOperatingError, isErrno, OperatingError, orElse } from '../base/errors.js';
+import { asOperatingError, isErrno, OperatingError } from '../base/errors.js';
 import { EPOCH_MAX, segmentEpoch } from '../base/ids.js';
 import { checkRoom } from '../base/room.js';
 import type { Disk } from '../disk/disk.js';
@@ -31,7 +31,7 @@ import { Lineage } from '../quorum/lineage.js';
 import { highestEpochOn, initialiseVoters, setVoterAside } from '../quorum/open.js';
 import { listSegments } from '../storage/segment-list.js';
 import { nativeEnvironment, type PoolEnvironment } from './environment.js';
-import { ensureFolder, renameDurably, type Folders } from './folders.js';
+import { ensureFolder, exists, renameDurably, type Folders } from './folders.js';
 import { pathsByInode } from './inode-paths.js';
 import { GivenUp } from './given-up.js';
 import type { Log } from './logger.js';
@@ -434,10 +434,6 @@ function withVoters(membership: Membership, present: ReadonlySet<number>): Membe
     const [number, voter] = 'add' in step ? [step.add, true] : [step.remove, false];
     members = members.map((member) => (member.number === number ? { ...member, voter } : member));
   }
-}
-
-function exists(path: string): Promise<boolean> {
-  return stat(path).then(() => true, orElse(false));
 }
 
 /** Gives up what a recovery kept although no row knows it. True when there was something. @throws OperatingError EROFS without a majority */

@@ -3,11 +3,11 @@
  * each name also holds a key of the pool's definition: KIND-KEY-POOL.
  */
 import { Buffer } from 'node:buffer';
-import { readdir, readFile, realpath, rename, stat } from 'node:fs/promises';
+import { readdir, readFile, realpath, rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import { checksum } from '../base/checksums.js';
-import { asOperatingError, ignoreFailure, orElse } from '../base/errors.js';
-import { journalFolder, type Folders, type PoolIdentity } from './folders.js';
+import { asOperatingError, orElse } from '../base/errors.js';
+import { exists, journalFolder, type Folders, type PoolIdentity } from './folders.js';
 
 export type SharedKind = 'journal' | 'mount' | 'written' | 'ghosts' | 'view';
 
@@ -32,10 +32,6 @@ export async function adoptSharedPath(folders: Folders, pool: PoolIdentity, kind
       throw asOperatingError(error, { path: oldPath });
     });
   return path;
-}
-
-async function exists(path: string): Promise<boolean> {
-  return (await stat(path).catch(ignoreFailure)) !== undefined;
 }
 
 async function isMappedByOther(path: string): Promise<boolean> {

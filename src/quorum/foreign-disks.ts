@@ -97,7 +97,8 @@ export function isForeignTo(record: LineageRecord, disk: DiskHistory): boolean {
   return neverShared({ record, log: undefined }, disk) && !supersedes(record, disk);
 }
 
-function formMajority(disks: readonly DiskHistory[], { members }: Membership): boolean {
+/** Do these disks include a majority of the voters of this membership? */
+export function formMajority(disks: readonly DiskHistory[], { members }: Membership): boolean {
   const voters = members.filter(({ voter }) => voter);
   return voters.filter(({ id }) => disks.some(({ diskId }) => diskId === id)).length >= majorityOf(voters.length);
 }

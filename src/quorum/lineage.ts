@@ -20,8 +20,7 @@ import { BASE_FEATURES } from '../disk/features.js';
 import { damageOf, dropCache, type Inspection } from '../disk/media.js';
 import { addFeatures, readSuperblock, type SuperblockDirectory } from '../disk/superblock-file.js';
 import type { Superblock } from '../disk/superblock.js';
-import { majorityOf } from './acknowledgements.js';
-import { historyEnd, isForeignTo, judgeDisks, type DiskHistory, type Verdict } from './foreign-disks.js';
+import { formMajority, historyEnd, isForeignTo, judgeDisks, type DiskHistory, type Verdict } from './foreign-disks.js';
 import { LINEAGE_FILE, readLineage, writeLineage, type StoredLineage } from './lineage-file.js';
 import { emptyLineage, LEADERSHIP_ID_BYTES, mergeLineages, type Leadership, type LineageRecord } from './lineage-record.js';
 import { samePoint } from './point.js';
@@ -133,9 +132,8 @@ export class Lineage implements DiskGate, LeadershipRecorder {
     const { disks, random } = must(this.#pool, 'a disk set is attached');
     const leadership = { epoch, id: Buffer.from(random.bytes(LEADERSHIP_ID_BYTES)).toString('hex') };
     const intact = this.#inUse().filter(({ record }) => record !== undefined);
-    const voters = disks.membership.members.filter(({ voter }) => voter);
     // Only the records of a majority of the voters are sure to name every earlier leadership.
-    const complete = voters.filter(({ id }) => intact.some(({ diskId }) => diskId === id)).length >= majorityOf(voters.length);
+    const complete = formMajority(intact, disks.membership);
     const own: LineageRecord = {
       ...emptyLineage,
       known: [leadership],
