@@ -68,11 +68,11 @@ const bans: readonly Ban[] = [
     // And /proc lies in memory.
     allowed: [
       'src/cli/',
-      'src/index/log-entries.ts',
-      'src/index/replica-worker.ts',
-      'src/index/sqlite-shortage.ts',
-      'src/daemon/logger.ts',
-      'src/daemon/service-manager.ts',
+      'src/index/sqlite/log-entries.ts',
+      'src/index/sqlite/replica-worker.ts',
+      'src/index/sqlite/sqlite-shortage.ts',
+      'src/daemon/process/logger.ts',
+      'src/daemon/process/service-manager.ts',
     ],
   },
 ];
@@ -170,6 +170,6 @@ t.test('the checks find what they are for', async (t) => {
   t.ok(usesGlobalBuffer({ path: 'src/a.ts', text: 'const a = Buffer.alloc(1);' }));
   t.notOk(usesGlobalBuffer({ path: 'src/a.ts', text: "import { Buffer } from 'node:buffer';\n// b\nconst a = Buffer.alloc(1);" }));
   t.notOk(usesGlobalBuffer({ path: 'src/a.ts', text: '// Buffer.alloc(1)\nlet b: Buffer;' }));
-  t.same(banned({ path: 'src/base/clock.ts', text: 'Date.now(); setTimeout(f, 1);' }), []);
+  t.same(banned({ path: 'src/base/async/clock.ts', text: 'Date.now(); setTimeout(f, 1);' }), []);
   t.same(banned({ path: 'src/index/a.ts', text: '// not any; Date.now is banned' }), []);
 });

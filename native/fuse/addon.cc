@@ -1,5 +1,5 @@
 // N-API face of the FUSE channel: arguments, promises, callbacks, the environment's end. No policy. The typed door is
-// src/base/native-fuse.ts, the only caller: arguments are checked there.
+// src/base/native/native-fuse.ts, the only caller: arguments are checked there.
 #define NAPI_VERSION 8
 #include <node_api.h>
 #include <uv.h>
@@ -138,7 +138,7 @@ napi_value throwError(napi_env env, const char* message) {
   return nullptr;
 }
 
-// open(fd, requestBytesMax, batchRequests, batchBytes, outboxBytes, spinMicroseconds, turnMicroseconds, lingerMicroseconds, busy | null, onBatch, onGone)
+// open(fd, requestBytesMax, batchRequests, batchBytes, outboxBytes, spinMicroseconds, tickMicroseconds, lingerMicroseconds, busy | null, onBatch, onGone)
 // -> { handle, memory: ArrayBuffer, outboxStart }
 napi_value Open(napi_env env, napi_callback_info info) {
   const Arguments arguments(env, info);

@@ -130,10 +130,10 @@ void Channel::linger() {
 
 void Channel::turn() {
   if (stopped()) return;
-  const uint64_t turnStart = monotonicMicroseconds();
+  const uint64_t tickStart = monotonicMicroseconds();
   bool spinning = hot_;
-  bool closely = hot_ || turnStart - lastAnswer_ < kCloseMicroseconds;
-  uint64_t idleSince = turnStart;
+  bool closely = hot_ || tickStart - lastAnswer_ < kCloseMicroseconds;
+  uint64_t idleSince = tickStart;
   bool looked = false;  // in vain, since the last answer
   setHot(false);
   for (;;) {
@@ -155,7 +155,7 @@ void Channel::turn() {
     if (count > 0) {
       lastAnswer_ = idleSince = now;
       if (busy()) return;
-      if (now - turnStart >= timing_.turnMicroseconds) break;
+      if (now - tickStart >= timing_.tickMicroseconds) break;
       if (end == BatchEnd::kFull) continue;
       if (!std::exchange(closely, true)) return;
       looked = false;
@@ -164,7 +164,7 @@ void Channel::turn() {
       if (!spinning || busy()) return;
       if (!looked && (timing_.spinMicroseconds == 0 || !spins_.shallLook())) return;
       if (now - idleSince >= timing_.spinMicroseconds) return spins_.inVain();
-      if (now - turnStart >= timing_.turnMicroseconds) break;
+      if (now - tickStart >= timing_.tickMicroseconds) break;
       looked = true;
       relax();
     }

@@ -22,7 +22,7 @@ namespace ostraka::fuse {
 
 struct Timing {
   uint32_t spinMicroseconds;    // after the last request; 0: never
-  uint32_t turnMicroseconds;    // one turn, spinning included
+  uint32_t tickMicroseconds;    // one turn, spinning included
   uint32_t lingerMicroseconds;  // for the next reply to a brief request; 0: never
 };
 

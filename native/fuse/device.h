@@ -60,7 +60,7 @@ enum class BatchEnd {
   kGone,     // unmounted or aborted
 };
 
-// Layout of the region (JavaScript has the same in src/base/native-fuse.ts):
+// Layout of the region (JavaScript has the same in src/base/native/native-fuse.ts):
 //   page 0            control words (uint32): [0] bytes in the outbox, [1] 1 while a batch is delivered, [2] device error,
 //                     [3] 1 while all requests under way are brief ones, [16 + 2i], [17 + 2i] start (in the region) and length of request i
 //   page 1 …          outbox: replies one behind the other, each padded to 8 bytes, its length in its own header

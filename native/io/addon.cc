@@ -1,5 +1,5 @@
 // The exports of the module, one function each: takes arguments apart, checks every bound, and hands over to the plain C++ behind.
-// src/base/native-io.ts is the typed other side and documents each function.
+// src/base/native/native-io.ts is the typed other side and documents each function.
 #include "arguments.h"
 #include "codec-exports.h"
 #include "environment.h"

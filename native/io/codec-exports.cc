@@ -1,4 +1,4 @@
-// See codec-exports.h. src/base/native-io.ts documents each function.
+// See codec-exports.h. src/base/native/native-io.ts documents each function.
 #include "codec-exports.h"
 
 #include <algorithm>

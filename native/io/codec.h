@@ -23,7 +23,7 @@ constexpr size_t kXxh128Bytes = 16;
 // XXH3-128 over pieces one after the other, in canonical (big-endian) byte order.
 void xxh128(const Piece* pieces, size_t count, uint8_t* out);
 
-// The seed of one frame's CRC: mixes so that neighbours differ in about half their bits. The same as in src/disk/stripe.ts.
+// The seed of one frame's CRC: mixes so that neighbours differ in about half their bits. The same as in src/disk/device/stripe.ts.
 uint32_t frameSeed(uint32_t seed, uint32_t frame);
 
 // A shard of which only the first `present` bytes are in memory; the rest, up to its length, are zeros.

@@ -1,4 +1,4 @@
-// The comparing job of stripe.h. It reports which shards disagree; src/storage/parity-verdict.ts decides which of them are wrong.
+// The comparing job of stripe.h. It reports which shards disagree; src/storage/operations/parity-verdict.ts decides which of them are wrong.
 #include <algorithm>
 #include <bitset>
 #include <cerrno>

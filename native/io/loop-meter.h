@@ -14,7 +14,7 @@ namespace ostraka {
 // For the loop's own thread. It does not keep the loop alive.
 class LoopMeter {
  public:
-  // src/daemon/loop-delay.ts reads these as they lie; the buckets are those of src/base/histogram.ts.
+  // src/daemon/process/loop-delay.ts reads these as they lie; the buckets are those of src/base/async/histogram.ts.
   struct Figures {
     double stalls = 0;
     // Those that the thread's processor time alone makes stalls: in the others it waited for a processor, a page or a lock.

@@ -1,4 +1,4 @@
-// See process-exports.h. src/base/native-io.ts documents each function.
+// See process-exports.h. src/base/native/native-io.ts documents each function.
 #include "process-exports.h"
 
 #include <malloc.h>

@@ -1,4 +1,4 @@
-// The export of the second module, ostraka_rows.node, which is an extension of SQLite as well (rows.h). src/base/native-rows.ts is the typed other side.
+// The export of the second module, ostraka_rows.node, which is an extension of SQLite as well (rows.h). src/base/native/native-rows.ts is the typed other side.
 #include <cerrno>
 #include <new>
 #include <utility>

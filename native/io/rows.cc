@@ -21,7 +21,7 @@ namespace {
 // A row that gets shorter by more is put in anew: SQLite puts a page together with its neighbours when a row is deleted, but not when one gets shorter. Where a small
 // file's content was, the page would stay empty.
 constexpr int64_t kShorterBytes = 128;
-// SUM_MODULUS of src/index/sqlite-file.ts.
+// SUM_MODULUS of src/index/sqlite/sqlite-file.ts.
 constexpr uint64_t kSumModulus = uint64_t{1} << 48;
 
 // Ends a function with SQLite's extended code, by which callers tell a full disk from a damaged file.

@@ -104,3 +104,8 @@ export function asOperatingError(thrown: unknown, detail: ErrorDetail = {}): Ope
   const name = typeof code === 'string' && code in numbers ? (code as ErrnoName) : 'EIO';
   return new OperatingError(name, message, { ...detail, cause: thrown });
 }
+
+/** Rejects a caller's request by throwing an `OperatingError`. */
+export function refuse(code: ErrnoName, message: string): never {
+  throw new OperatingError(code, message);
+}

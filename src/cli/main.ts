@@ -5,40 +5,40 @@ import { join } from 'node:path';
 import { Command, CommanderError } from 'commander';
 import { isBug, onBug, reportIfBug } from '../base/bugs.js';
 import { asOperatingError, OperatingError } from '../base/errors.js';
-import '../base/limit-imports.js';
+import '../base/async/limit-imports.js';
 import { packageRoot } from '../base/package-root.js';
-import { ownFolders } from '../daemon/folders.js';
-import type { Context } from './context.js';
-import { exitCodeHelp, exitCodeOf, exitCodes } from './exit-codes.js';
-import { Output } from './output.js';
+import { ownFolders } from '../daemon/config/folders.js';
+import type { Context } from './shared/context.js';
+import { exitCodeHelp, exitCodeOf, exitCodes } from './shared/exit-codes.js';
+import { Output } from './shared/output.js';
 
 type Add = (program: Command, context: Context) => void;
 
 /** In the order in which help shows them. Loaded when asked for: all of them would take longer than most of them run. */
 const verbs = new Map<string, () => Promise<Add>>([
-  ['init', async () => (await import('./init.js')).addInit],
-  ['mount', async () => (await import('./mount.js')).addMount],
-  ['unmount', async () => (await import('./unmount.js')).addUnmount],
-  ['restart', async () => (await import('./restart.js')).addRestart],
-  ['status', async () => (await import('./status.js')).addStatus],
-  ['list', async () => (await import('./list.js')).addList],
-  ['import', async () => (await import('./import.js')).addImport],
-  ['sync', async () => (await import('./sync.js')).addSync],
-  ['where', async () => (await import('./where.js')).addWhere],
-  ['disk', async () => (await import('./disk.js')).addDisk],
-  ['heal', async () => (await import('./heal.js')).addHeal],
-  ['scrub', async () => (await import('./scrub.js')).addScrub],
-  ['rebalance', async () => (await import('./rebalance.js')).addRebalance],
-  ['quota', async () => (await import('./quota.js')).addQuota],
-  ['settings', async () => (await import('./settings.js')).addSettings],
-  ['check', async () => (await import('./check.js')).addCheck],
-  ['recover', async () => (await import('./recover.js')).addRecover],
-  ['index', async () => (await import('./index-command.js')).addIndex],
-  ['systemd', async () => (await import('./systemd.js')).addSystemd],
-  ['install-helper', async () => (await import('./install-helper.js')).addInstallHelper],
-  ['mount-helper', async () => (await import('./mount-helper.js')).addMountHelper],
-  ['unmount-helper', async () => (await import('./mount-helper.js')).addUnmountHelper],
-  ['demo', async () => (await import('./demo.js')).addDemo],
+  ['init', async () => (await import('./pools/init.js')).addInit],
+  ['mount', async () => (await import('./mounting/mount.js')).addMount],
+  ['unmount', async () => (await import('./mounting/unmount.js')).addUnmount],
+  ['restart', async () => (await import('./mounting/restart.js')).addRestart],
+  ['status', async () => (await import('./pools/status.js')).addStatus],
+  ['list', async () => (await import('./pools/list.js')).addList],
+  ['import', async () => (await import('./pools/import.js')).addImport],
+  ['sync', async () => (await import('./pools/sync.js')).addSync],
+  ['where', async () => (await import('./pools/where.js')).addWhere],
+  ['disk', async () => (await import('./maintenance/disk.js')).addDisk],
+  ['heal', async () => (await import('./maintenance/heal.js')).addHeal],
+  ['scrub', async () => (await import('./maintenance/scrub.js')).addScrub],
+  ['rebalance', async () => (await import('./maintenance/rebalance.js')).addRebalance],
+  ['quota', async () => (await import('./pools/quota.js')).addQuota],
+  ['settings', async () => (await import('./pools/settings.js')).addSettings],
+  ['check', async () => (await import('./maintenance/check.js')).addCheck],
+  ['recover', async () => (await import('./maintenance/recover.js')).addRecover],
+  ['index', async () => (await import('./maintenance/index-command.js')).addIndex],
+  ['systemd', async () => (await import('./mounting/systemd.js')).addSystemd],
+  ['install-helper', async () => (await import('./mounting/install-helper.js')).addInstallHelper],
+  ['mount-helper', async () => (await import('./mounting/mount-helper.js')).addMountHelper],
+  ['unmount-helper', async () => (await import('./mounting/mount-helper.js')).addUnmountHelper],
+  ['demo', async () => (await import('./mounting/demo.js')).addDemo],
 ]);
 
 function version(): string {

@@ -13,34 +13,34 @@
 import { closeSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { must } from '../base/assert.js';
-import { systemClock, type Cancel } from '../base/clock.js';
+import { systemClock, type Cancel } from '../base/async/clock.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError, orElse } from '../base/errors.js';
-import { probePath } from '../base/native-fuse.js';
-import { nativeIo } from '../base/native-io.js';
+import type { Log } from '../base/log.js';
+import { probePath } from '../base/native/native-fuse.js';
+import { nativeIo } from '../base/native/native-io.js';
 import { mountBy } from '../frontend/bindings.js';
 import { takeOverFuse } from '../frontend/fuse/mount.js';
-import type { MountState } from '../frontend/fuse/mount-state.js';
+import type { MountState } from '../frontend/fuse/session/mount-state.js';
 import { cleanStaleMount, removeWaitingMount } from '../frontend/fuse/stale-mount.js';
-import type { Mount } from '../frontend/mount.js';
+import type { Mount } from '../frontend/api/mount.js';
 import type { NamespaceOptions } from '../namespace/options.js';
-import { controlFiles } from './control-files.js';
-import type { ControlRequest } from './control-protocol.js';
-import { ControlServer } from './control-server.js';
-import { nativeEnvironment } from './environment.js';
-import { handlePoolRequest } from './dispatch.js';
-import { ensureFolder, linkSocket, poolPaths, unlinkSocket, writePid, type Folders } from './folders.js';
-import { reportFrontEnd } from './front-end-report.js';
-import { pathsOf } from './inode-paths.js';
-import type { Log } from './logger.js';
-import { loopDelay, measureLoop } from './loop-delay.js';
-import type { MountOptions } from './mount-options.js';
-import { openPool, type Pool, type PoolOptions } from './pool.js';
-import { changeDefinition, followMembership, type PoolDefinition } from './pool-definition.js';
-import { reportPool, reportStop } from './pool-report.js';
-import { openWhenFree } from './pool-status.js';
-import { stayReachable } from './reachable.js';
-import { watchStalls } from './stalled-disks.js';
-import type { StatusReport } from './status-report.js';
+import { controlFiles } from './control/control-files.js';
+import type { ControlRequest } from './control/control-protocol.js';
+import { ControlServer } from './control/control-server.js';
+import { nativeEnvironment } from './pool/environment.js';
+import { handlePoolRequest } from './requests/dispatch.js';
+import { ensureFolder, linkSocket, poolPaths, unlinkSocket, writePid, type Folders } from './config/folders.js';
+import { reportFrontEnd } from './control/front-end-report.js';
+import { pathsOf } from './jobs/inode-paths.js';
+import { loopDelay, measureLoop } from './process/loop-delay.js';
+import type { MountOptions } from './config/mount-options.js';
+import { openPool, type Pool, type PoolOptions } from './pool/pool.js';
+import { changeDefinition, followMembership, type PoolDefinition } from './config/pool-definition.js';
+import { reportPool, reportStop } from './requests/pool-report.js';
+import { openWhenFree } from './client/pool-status.js';
+import { stayReachable } from './control/reachable.js';
+import { watchStalls } from './members/stalled-disks.js';
+import type { StatusReport } from './control/status-report.js';
 import {
   keepGhosts,
   openMountState,
@@ -48,9 +48,9 @@ import {
   takeGhosts,
   viewChanged,
   type RecoveredState,
-  type Succession,
-} from './succession.js';
-import { describeInode } from './where.js';
+  type Takeover,
+} from './process/takeover.js';
+import { describeInode } from './requests/where.js';
 
 /** After a lazy unmount, programs that still have files open get this long to finish. */
 const LAZY_LIMIT_MS = 10_000;
@@ -68,7 +68,7 @@ export interface DaemonOptions {
   readonly work?: string | undefined;
   readonly mountOptions: MountOptions;
   /** A mount that is there already, by an earlier process; undefined: it is to be made. */
-  readonly succession?: Succession | undefined;
+  readonly takeover?: Takeover | undefined;
   /** The working index cannot be used any more. The next process makes a new one. */
   readonly workingFailed?: () => void;
   /** The mount of `succession` cannot be gone on with: nobody need keep its connection. */
@@ -104,7 +104,7 @@ export class Daemon {
   /** Why there is no state. */
   #endsBecause: string | undefined;
   /** An earlier process made the mount, and this one goes on with it. */
-  #succession: Succession | undefined;
+  #takeover: Takeover | undefined;
   /** Inodes with changes that the earlier process had not saved, and that are lost. */
   #lost: readonly number[] = [];
   #handedOver: HandedOver | undefined;
@@ -113,7 +113,7 @@ export class Daemon {
 
   constructor(options: DaemonOptions) {
     this.#options = options;
-    this.#succession = options.succession;
+    this.#takeover = options.takeover;
     this.closing = new Promise((resolve) => {
       this.#closingResolve = resolve;
     });
@@ -156,12 +156,12 @@ export class Daemon {
     };
     const open = (): Promise<Pool> => openPool(options);
     // The mount that the last daemon left waits for this one.
-    const pool = await (this.#succession === undefined ? openWhenFree(folders, definition, open) : open());
+    const pool = await (this.#takeover === undefined ? openWhenFree(folders, definition, open) : open());
     this.#pool = pool;
     await writePid(folders, definition.name);
     // The disks are locked: mounts of a dead daemon of this pool, here or where it was mounted last, are nobody's.
     for (const path of new Set([mountpoint, definition.lastMountpoint]))
-      if (typeof path === 'string' && this.#succession === undefined && (await cleanStaleMount(path).catch(orElse(0))) > 0)
+      if (typeof path === 'string' && this.#takeover === undefined && (await cleanStaleMount(path).catch(orElse(0))) > 0)
         log('info', 'the mount of a dead daemon was removed', { path });
     this.#control = await ControlServer.open(paths.socket, (request) => this.#handle(request));
     await linkSocket(folders, definition).catch(ignoreFailure);
@@ -181,25 +181,25 @@ export class Daemon {
     const { folders, definition, log } = this.#options;
     const outdated = recovered.lostChanges || (await viewChanged(folders, definition, recovered));
     const open = (): Promise<MountState | undefined> =>
-      openMountState(folders, definition, this.#succession !== undefined, recovered).catch((error: unknown) => {
+      openMountState(folders, definition, this.#takeover !== undefined, recovered).catch((error: unknown) => {
         this.#endsBecause = asOperatingError(error).message;
         log('warn', `this mount will end with its daemon: ${this.#endsBecause}`);
         return undefined;
       });
     this.#state = await open();
-    if (this.#succession !== undefined && (this.#state?.complete !== true || outdated)) {
+    if (this.#takeover !== undefined && (this.#state?.complete !== true || outdated)) {
       // The kernel would show its cached state for a week.
       log('error', 'the mount of the last daemon cannot be continued, and the pool is mounted again', { outdated });
       for (const path of new Set([this.#options.mountpoint, definition.lastMountpoint]))
         if (typeof path === 'string') await removeWaitingMount(path, definition.name).catch(ignoreFailure);
-      closeSync(this.#succession.connection);
-      this.#succession = undefined;
+      closeSync(this.#takeover.connection);
+      this.#takeover = undefined;
       this.#options.mountLost?.();
       this.#state = await open();
     }
     if (this.#state === undefined) return {};
     const { unsaved, written } = this.#state;
-    if (this.#succession === undefined) return { unsaved, written };
+    if (this.#takeover === undefined) return { unsaved, written };
     const inherited = { ...this.#state.inherited(), ghosts: await takeGhosts(folders, definition) };
     this.#lost = inherited.unsaved.map(({ ino }) => ino);
     return { unsaved, written, inherited };
@@ -224,30 +224,29 @@ export class Daemon {
       log,
       ...(this.#state !== undefined && { state: this.#state }),
     };
-    const succession = this.#succession;
+    const takeover = this.#takeover;
     const state = this.#state;
-    const { inheritance } = pool.namespace;
     const mount =
-      succession !== undefined && state !== undefined
-        ? await takeOverFuse(succession.connection, {
+      takeover !== undefined && state !== undefined
+        ? await takeOverFuse(takeover.connection, {
             ...options,
             state,
             ...(state.hastyDeaths >= HASTY_DEATHS_MAX && {
               loseWrite: (ino, end) => {
-                inheritance.loseWrite(ino, end);
+                pool.namespace.takeover.loseWrite(ino, end);
               },
             }),
             restore: async (cached) => {
-              const restored = new Set(await inheritance.restore(cached));
+              const restored = new Set(await pool.namespace.takeover.restore(cached));
               this.#lost = this.#lost.filter((ino) => !restored.has(ino));
               // Unless it lives for a while.
-              if (!succession.planned) state.hastyDeaths++;
+              if (!takeover.planned) state.hastyDeaths++;
             },
           })
         : await mountBy(binding, options);
     this.#mount = mount;
     await this.#follow(changeDefinition(folders, definition.name, (known) => ({ ...known, lastMountpoint: mount.mountpoint })));
-    log('info', succession !== undefined ? 'goes on with the mount of the last daemon' : 'mounted', {
+    log('info', takeover !== undefined ? 'goes on with the mount of the last daemon' : 'mounted', {
       mountpoint: mount.mountpoint,
       binding,
       epoch: pool.log.epoch,
@@ -428,7 +427,7 @@ export class Daemon {
         await rm(paths.pid, { force: true });
         await unlinkSocket(folders, definition);
         // Where it did not come to serving the last daemon's mount, the next one may.
-        if (this.#succession === undefined || this.#mount !== undefined) await removeMountState(folders, definition).catch(ignoreFailure);
+        if (this.#takeover === undefined || this.#mount !== undefined) await removeMountState(folders, definition).catch(ignoreFailure);
       }
     }
   }

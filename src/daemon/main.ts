@@ -5,25 +5,26 @@
  * next mount recovers, which is safe, and going on would not be. As a service it speaks to systemd (`service-manager.ts`).
  */
 import { onBug } from '../base/bugs.js';
-import { systemClock } from '../base/clock.js';
-import { descriptorLimit, learnDescriptorLimit } from '../base/descriptors.js';
+import { systemClock } from '../base/async/clock.js';
+import { descriptorLimit, learnDescriptorLimit } from '../base/async/descriptors.js';
 import { asOperatingError } from '../base/errors.js';
 import { DAEMON_NICE_STEPS } from '../base/limits.js';
-import { nativeIo } from '../base/native-io.js';
-import { checkDescriptorLimit } from '../storage/descriptor-budget.js';
-import { errorMessage } from './control-protocol.js';
+import type { Log } from '../base/log.js';
+import { nativeIo } from '../base/native/native-io.js';
+import { checkDescriptorLimit } from '../storage/segments/descriptor-budget.js';
+import { errorMessage } from './control/control-protocol.js';
 import { Daemon } from './daemon.js';
-import { ownFolders, poolPaths } from './folders.js';
-import { daemonCommand, type LaunchMessage } from './launch.js';
-import { showLife } from './liveness.js';
-import { stderrLog, type Log } from './logger.js';
-import { keepMemory } from './memory-keeper.js';
-import { parseMountOptions } from './mount-options.js';
-import { readDefinition } from './pool-definition.js';
+import { ownFolders, poolPaths } from './config/folders.js';
+import { daemonCommand, type LaunchMessage } from './client/launch.js';
+import { showLife } from './process/liveness.js';
+import { stderrLog } from './process/logger.js';
+import { keepMemory } from './process/memory-keeper.js';
+import { parseMountOptions } from './config/mount-options.js';
+import { readDefinition } from './config/pool-definition.js';
 import { reopenWhenWritable } from './reopen.js';
-import { serviceManagerOf, type ServiceManager } from './service-manager.js';
-import { summaryOf } from './status-report.js';
-import { becomeSuccessor, CONNECTION_NAME, successionOf, type Succession } from './succession.js';
+import { serviceManagerOf, type ServiceManager } from './process/service-manager.js';
+import { summaryOf } from './control/status-report.js';
+import { execNextDaemon, CONNECTION_NAME, takeoverOf, type Takeover } from './process/takeover.js';
 
 const EXIT_CLEAN = 0;
 const EXIT_NOT_DURABLE = 1;
@@ -62,10 +63,10 @@ class Stops {
   #daemon: Daemon | undefined;
   #listens = false;
 
-  constructor(succession: Succession | undefined, log: Log) {
-    this.waiting = succession?.stop === true;
+  constructor(takeover: Takeover | undefined, log: Log) {
+    this.waiting = takeover?.stop === true;
     this.#log = log;
-    if (succession !== undefined) this.#listen();
+    if (takeover !== undefined) this.#listen();
   }
 
   #listen(): void {
@@ -127,8 +128,8 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
   process.title = `ostraka ${work ?? 'mount'} ${name}`;
   const folders = ownFolders();
   const log = await stderrLog(name, poolPaths(folders, name).log);
-  const succession = successionOf(process.env, process.pid);
-  const stops = new Stops(succession, log);
+  const takeover = takeoverOf(process.env, process.pid);
+  const stops = new Stops(takeover, log);
   const crash = (thrown: unknown): never => die(log, 'internal error', { error: thrown instanceof Error ? thrown.stack : String(thrown) });
   onBug(crash);
   for (const event of ['uncaughtException', 'unhandledRejection'] as const) process.on(event, crash);
@@ -155,7 +156,7 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
       mountpoint: mountpoint === '' ? undefined : mountpoint,
       work,
       mountOptions,
-      succession,
+      takeover,
       ...(mountpoint !== '' && { workingFailed: () => die(log, 'the working index cannot be used any more') }),
       mountLost: () => manager?.discard(CONNECTION_NAME),
       log,
@@ -198,7 +199,7 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
     // Without a connection nothing is mounted, so a stop that was asked for is complete.
     if (handedOver !== undefined && (handedOver.connection !== undefined || !stops.waiting)) {
       const next = { connection: handedOver.connection, stop: stops.waiting };
-      const error = becomeSuccessor(next, handedOver.command);
+      const error = execNextDaemon(next, handedOver.command);
       // Whoever uses the mount must not wait for a process that may not be able to end.
       manager?.discard(CONNECTION_NAME);
       die(log, error.message);

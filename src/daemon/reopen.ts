@@ -1,11 +1,11 @@
 /**
  * Makes a pool that was mounted without a majority writable when its voters return. Every layer needs the epoch of a new leadership for that, so the
- * daemon replaces itself as `ostraka restart` does. The mount stays unless the voters bring changes that it has not shown (succession.ts).
+ * daemon replaces itself as `ostraka restart` does. The mount stays unless the voters bring changes that it has not shown (takeover.ts).
  */
-import type { Clock } from '../base/clock.js';
+import type { Clock } from '../base/async/clock.js';
 import { asOperatingError } from '../base/errors.js';
+import type { Log } from '../base/log.js';
 import type { Daemon } from './daemon.js';
-import type { Log } from './logger.js';
 
 /** Disks are probed once a second, and those of one enclosure return together. */
 const LOOK_MS = 2000;

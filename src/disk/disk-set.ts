@@ -5,11 +5,11 @@
  *
  *   online ──(probe fails, I/O error, stall)──▶ offline ──(probe finds it good and locks it again)──▶ online
  */
-import type { Disk } from './disk.js';
-import type { Member, Membership } from './membership.js';
-import type { Fence } from './membership-writer.js';
+import type { Disk } from './device/disk.js';
+import type { Member, Membership } from './identity/membership.js';
+import type { Fence } from './identity/membership-writer.js';
 import type { OperatingError } from '../base/errors.js';
-import type { DiskNumber } from '../base/ids.js';
+import type { DiskNumber } from '../base/data/ids.js';
 
 /**
  * The device, as it answers: online; suspect: it is in, but a probe is late or calls failed lately, so reads go around it where they can; offline:

@@ -9,8 +9,14 @@
  * An absent disk (not there, or something else in its place) is looked for at every check; one that failed waits longer each time. A new
  * life begins only when all calls of the last one have ended, so no failure of the last one can be taken for one of the new.
  */
-import { limitWait, type Clock } from '../base/clock.js';
+import { limitWait, type Clock } from '../base/async/clock.js';
 import { asOperatingError, ignoreFailure, OperatingError, type ErrnoName } from '../base/errors.js';
+import { TRIAL_MS } from '../base/limits.js';
+import type { DiskHealth, Disk } from './device/disk.js';
+import type { DiskState, SetMember } from './disk-set.js';
+import type { Member } from './identity/membership.js';
+import { ReserveFile } from './device/reserve-file.js';
+import { tryWriting } from './device/trial.js';
 import {
   DISK_PROBE_INTERVAL_MS,
   DISK_RETRY_MS_MAX,
@@ -20,13 +26,7 @@ import {
   DISK_SUSPICION_MS,
   LATE_RETRY_MS_MAX,
   LATE_STEADY_MS,
-  TRIAL_MS,
-} from '../base/limits.js';
-import type { DiskHealth, Disk } from './disk.js';
-import type { DiskState, SetMember } from './disk-set.js';
-import type { Member } from './membership.js';
-import { ReserveFile } from './reserve-file.js';
-import { tryWriting } from './trial.js';
+} from './limits.js';
 
 /** A probe may wait behind queued calls, each of which may take DISK_STALL_MS before the disk itself gives up. */
 const PROBE_LIMIT_MS = 2 * DISK_STALL_MS;

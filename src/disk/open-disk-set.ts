@@ -1,8 +1,8 @@
 /** The disks of a pool on real directories: what the daemon and the command line open. */
-import type { Clock } from '../base/clock.js';
-import type { DiskOpener } from './disk-opener.js';
+import type { Clock } from '../base/async/clock.js';
+import type { DiskOpener } from './identity/disk-opener.js';
 import type { DiskSet } from './disk-set.js';
-import { openNativeDirectory, openNativeDisk } from './native-disk.js';
+import { openNativeDirectory, openNativeDisk } from './device/native-disk.js';
 import { openWatchedDiskSet, type WatchedDiskSetOptions } from './watched-disk-set.js';
 
 /** Opens real directories; `clock` drives their watches for stalls. */

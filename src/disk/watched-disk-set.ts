@@ -5,21 +5,23 @@
  * Keeps I9: all disks that are there are locked before any is used, and one that another process owns refuses the whole pool. Missing is
  * not new: what is not identified by its superblock is never written to.
  */
-import type { Cancel, Clock } from '../base/clock.js';
+import type { Cancel, Clock } from '../base/async/clock.js';
 import { must } from '../base/assert.js';
 import { allSettled, asOperatingError, ignoreFailure, OperatingError, type ErrnoName } from '../base/errors.js';
-import type { DiskNumber, Uuid } from '../base/ids.js';
-import { DISK_PROBE_INTERVAL_MS, DISK_SEARCH_INTERVAL_MS, MEMBERSHIP_TRIES_MAX } from '../base/limits.js';
-import type { Disk } from './disk.js';
-import type { DiskGate } from './disk-gate.js';
-import { forEachBounded, withDirectory, type DiskOpener, type OpenDirectory } from './disk-opener.js';
+import type { DiskNumber, Uuid } from '../base/data/ids.js';
+import { MEMBERSHIP_TRIES_MAX } from '../base/limits.js';
+import type { Log } from '../base/log.js';
+import type { Disk } from './device/disk.js';
+import type { DiskGate } from './identity/disk-gate.js';
+import { forEachBounded, withDirectory, type DiskOpener, type OpenDirectory } from './identity/disk-opener.js';
 import { takesWrites, type DiskChange, type DiskSet, type DiskState, type SetMember } from './disk-set.js';
 import { DiskWatch, shortageCodes, type WatchHost } from './disk-watch.js';
-import { makeDisk } from './initialise-disks.js';
-import { isNewer, type Member, type Membership } from './membership.js';
-import { MembershipWriter, type Fence } from './membership-writer.js';
-import { readSuperblock, updateSuperblock } from './superblock-file.js';
-import type { Superblock } from './superblock.js';
+import { makeDisk } from './identity/initialise-disks.js';
+import { isNewer, type Member, type Membership } from './identity/membership.js';
+import { MembershipWriter, type Fence } from './identity/membership-writer.js';
+import { readSuperblock, updateSuperblock } from './identity/superblock-file.js';
+import type { Superblock } from './identity/superblock.js';
+import { DISK_PROBE_INTERVAL_MS, DISK_SEARCH_INTERVAL_MS } from './limits.js';
 
 export interface WatchedDiskSetOptions {
   readonly opener: DiskOpener;
@@ -30,7 +32,7 @@ export interface WatchedDiskSetOptions {
   readonly searchDirectories?: readonly string[];
   /** Refuses disks from another history. A pool that is being created has none. */
   readonly gate?: DiskGate;
-  readonly log: (level: 'info' | 'warn' | 'error', message: string, detail?: Record<string, unknown>) => void;
+  readonly log: Log;
 }
 
 /** Failures for other reasons than the disk's: a full disk, a bad record, our own doing. */

@@ -1,6 +1,6 @@
 /** Mounting by either binding; the one of a package is loaded only when it is asked for. */
 import { mountFuse, type MountOptions } from './fuse/mount.js';
-import type { Binding, Mount } from './mount.js';
+import type { Binding, Mount } from './api/mount.js';
 
 /**
  * Mounts `options.namespace` and resolves when the mount is usable.

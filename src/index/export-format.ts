@@ -5,12 +5,13 @@
 import { Buffer } from 'node:buffer';
 import { deflateSync, inflateSync } from 'node:zlib';
 import { assert } from '../base/assert.js';
-import { ByteReader, ByteWriter, DecodeError } from '../base/bytes.js';
+import { ByteReader, ByteWriter, DecodeError } from '../base/data/bytes.js';
 import { crashOnBug } from '../base/errors.js';
-import { checksum, CHECKSUM_BYTES, sameBytes } from '../base/checksums.js';
-import { EXPORT_CHUNK_BYTES_MAX, INDEX_KEY_BYTES_MAX, KiB } from '../base/limits.js';
-import type { Row } from './index-store.js';
-import { compareKeys } from './keys.js';
+import { checksum, CHECKSUM_BYTES, sameBytes } from '../base/native/checksums.js';
+import { KiB } from '../base/limits.js';
+import type { Row } from './api/index-store.js';
+import { compareKeys } from './kv/keys.js';
+import { EXPORT_CHUNK_BYTES_MAX, INDEX_KEY_BYTES_MAX } from './limits.js';
 
 const MAGIC = Buffer.from('OSTRAIDX', 'latin1');
 const VERSION = 1;

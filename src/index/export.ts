@@ -3,11 +3,10 @@
  * export` and `import`, by snapshots, and by recovery.
  */
 import { Buffer } from 'node:buffer';
-import { DecodeError } from '../base/bytes.js';
-import { checksum, CHECKSUM_BYTES, sameBytes } from '../base/checksums.js';
-import type { Clock } from '../base/clock.js';
+import { DecodeError } from '../base/data/bytes.js';
+import { checksum, CHECKSUM_BYTES, sameBytes } from '../base/native/checksums.js';
+import type { Clock } from '../base/async/clock.js';
 import { OperatingError } from '../base/errors.js';
-import { EXPORT_CHUNK_BYTES } from '../base/limits.js';
 import {
   chain,
   decodeChunk,
@@ -20,8 +19,9 @@ import {
   PREAMBLE_BYTES,
   type ExportAbout,
 } from './export-format.js';
-import type { IndexView, Row } from './index-store.js';
-import { pages } from './pages.js';
+import type { IndexView, Row } from './api/index-store.js';
+import { pages } from './kv/pages.js';
+import { EXPORT_CHUNK_BYTES } from './limits.js';
 
 /** Rows of one read: the largest there are make some megabytes then. */
 const SCAN_ROWS = 64;

@@ -14,15 +14,15 @@
  */
 import { assert } from '../base/assert.js';
 import { reportedBug } from '../base/bugs.js';
-import { lastly, when, type Awaitable } from '../base/awaitable.js';
+import { withFinally, when, type Awaitable } from '../base/async/awaitable.js';
 import { OperatingError } from '../base/errors.js';
-import type { QuorumLog } from '../quorum/quorum-log.js';
+import type { QuorumLog } from '../quorum/api/quorum-log.js';
 import { Backlog } from './backlog.js';
-import { WRITES_BYTES_MAX } from './entry.js';
-import type { Committed, IndexStore, IndexView, Range, Row, Transaction } from './index-store.js';
-import type { ReadableReplica } from './readable-replica.js';
-import { Turns } from './turns.js';
-import { WriteSet } from './write-set.js';
+import { WRITES_BYTES_MAX } from './kv/entry.js';
+import type { Committed, IndexStore, IndexView, Range, Row, Transaction } from './api/index-store.js';
+import type { ReadableReplica } from './kv/readable-replica.js';
+import { Mutex } from '../base/async/mutex.js';
+import { WriteSet } from './kv/write-set.js';
 
 /** One run of a body. Ends with it: a body that lets its transaction escape fails an assertion. */
 class LogTransaction implements Transaction {
@@ -63,7 +63,7 @@ class LogTransaction implements Transaction {
 class LogIndex implements IndexStore {
   readonly #log: QuorumLog;
   readonly #working: ReadableReplica;
-  readonly #turns = new Turns();
+  readonly #turns = new Mutex();
   readonly #backlog: Backlog;
   /** Commits since the start; tells whether the state changed while a transaction waited. */
   #commits = 0;
@@ -135,7 +135,7 @@ class LogIndex implements IndexStore {
   /** One run of a body; undefined when others committed while it waited for room, so that it must run again. */
   #try<T>(body: (tx: Transaction) => Awaitable<T>, onCommit: (() => void) | undefined): Awaitable<Committed<T> | undefined> {
     const tx = new LogTransaction(this.#working);
-    const ran = lastly(
+    const ran = withFinally(
       () => body(tx),
       () => {
         tx.ended = true;

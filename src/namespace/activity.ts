@@ -1,6 +1,6 @@
 /** How much the namespace is used just now, by those who wait for it: services in the background give way to them. Counted for every request that may reach a disk. */
-import { lastly, type Awaitable } from '../base/awaitable.js';
-import type { Clock } from '../base/clock.js';
+import { withFinally, type Awaitable } from '../base/async/awaitable.js';
+import type { Clock } from '../base/async/clock.js';
 
 export class Activity {
   /** Requests under way. */
@@ -22,6 +22,6 @@ export class Activity {
   during<T>(request: () => Awaitable<T>): Awaitable<T> {
     this.inFlight++;
     this.requests++;
-    return lastly(request, this.#end);
+    return withFinally(request, this.#end);
   }
 }

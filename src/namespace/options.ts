@@ -1,37 +1,12 @@
 /** What a namespace is made of and with. */
-import type { Clock, Random } from '../base/clock.js';
-import type { SlotTable } from '../base/slot-table.js';
-import type { IndexStore } from '../index/index-store.js';
-import type { InodeRow } from '../index/schema/inode-row.js';
-import type { Storage } from '../storage/storage.js';
-import type { InheritedFile } from './files.js';
-import type { Handle, Ino } from './namespace.js';
-import type { UnsavedFile } from './unsaved.js';
-
-export type Log = (level: 'info' | 'warn' | 'error', message: string, detail?: Record<string, unknown>) => void;
-
-/** Looked at each time; all but `uploadBytesMax` may change while the namespace is open. */
-export interface NamespaceSettings {
-  /** ms after which what was written to an open file is committed. */
-  readonly commitIntervalMs: number;
-  /** close: closing a file and changing names wait until durable. */
-  readonly durability: 'interval' | 'close';
-  /** Dirty bytes in memory before writers wait. */
-  readonly uploadBytesMax: number;
-  /** Blob contents kept for readers. */
-  readonly readCacheBytesMax: number;
-}
-
-/** What the kernel goes on with that an earlier process served: its mount is taken over. */
-export interface Inherited {
-  readonly files: readonly InheritedFile[];
-  /** The last handle that it was given. */
-  readonly lastHandle: Handle;
-  /** What that process had not saved. */
-  readonly unsaved: readonly UnsavedFile[];
-  /** Inodes that are gone, and that somebody still holds on to without having them open (a working directory, a pipe). */
-  readonly ghosts: readonly InodeRow[];
-}
+import type { Clock, Random } from '../base/async/clock.js';
+import type { SlotTable } from '../base/data/slot-table.js';
+import type { Log } from '../base/log.js';
+import type { IndexStore } from '../index/api/index-store.js';
+import type { Storage } from '../storage/api/storage.js';
+import type { Ino } from './api/namespace.js';
+import type { NamespaceSettings } from './api/settings.js';
+import type { TakenOverState } from './files/takeover.js';
 
 export interface NamespaceOptions {
   readonly index: IndexStore;
@@ -48,7 +23,7 @@ export interface NamespaceOptions {
   readonly onInvalidate?: (ino: Ino) => void;
   /** Notes in it which files have changes that only this process knows. */
   readonly unsaved?: SlotTable;
-  /** … and what was written to them, where the kernel may be asked for it again (`Inheritance`). */
+  /** … and what was written to them, where the kernel may be asked for it again (`NamespaceTakeover`). */
   readonly written?: SlotTable;
-  readonly inherited?: Inherited;
+  readonly inherited?: TakenOverState;
 }

@@ -2,32 +2,33 @@
  * The namespace of one pool: puts the parts of this folder together and gives each operation of the interface to the one that does it. Made by the
  * daemon, once the index and the data plane are open; closed before them.
  */
-import { when, type Awaitable } from '../base/awaitable.js';
-import { DecodeError } from '../base/bytes.js';
-import { asOperatingError } from '../base/errors.js';
-import type { Location } from '../base/location.js';
-import type { Committed } from '../index/index-store.js';
-import type { InodeRow } from '../index/schema/inode-row.js';
+import { when, type Awaitable } from '../base/async/awaitable.js';
+import { DecodeError } from '../base/data/bytes.js';
+import { asOperatingError, refuse } from '../base/errors.js';
+import type { Location } from '../base/data/location.js';
+import { type Committed, readOnlyError } from '../index/api/index-store.js';
+import { type InodeRow, ROOT_INO } from '../index/schema/inode-row.js';
 import type { QuotaRow } from '../index/schema/quota-row.js';
 import type { Counters } from '../index/schema/work-rows.js';
-import type { StoredBlob } from '../storage/storage.js';
+import type { StoredBlob } from '../storage/api/storage.js';
 import { Activity } from './activity.js';
-import { AttributeChanges } from './attributes.js';
-import { Background } from './background.js';
-import { BlobWriter } from './blob-writer.js';
-import { Budget } from './budget.js';
-import { BufferPool } from '../base/buffers.js';
-import { Committer } from './commits.js';
-import { isBlobDeleted } from './deleted-blobs.js';
-import { Directories, refuse } from './directories.js';
-import { Fetcher } from './fetcher.js';
-import { FileClock } from './file-clock.js';
-import { Files } from './files.js';
-import { Inheritance } from './inheritance.js';
-import { Ledger, readOnlyError } from './ledger.js';
-import { Manifests } from './manifest.js';
-import { ChunkMemory } from './memory.js';
-import { fileType, isDirectory, opensForWrite, PERMISSION_BITS, S_IFDIR, S_IFREG } from './modes.js';
+import { AttributeChanges } from './files/attributes.js';
+import { Background } from '../base/async/background.js';
+import { BlobWriter } from './content/blob-writer.js';
+import { Budget } from './inodes/budget.js';
+import { BufferPool } from '../base/data/buffers.js';
+import { Pins } from '../base/data/pins.js';
+import { Committer } from './write/commits.js';
+import { isBlobDeleted } from './content/deleted-blobs.js';
+import { Directories } from './tree/directories.js';
+import { Fetcher } from './read/fetcher.js';
+import { FileClock } from './api/file-clock.js';
+import { Files } from './files/files.js';
+import { NamespaceTakeover } from './files/takeover.js';
+import { MetadataStore } from './transactions/metadata-store.js';
+import { Manifests } from './read/manifest.js';
+import { ChunkMemory } from './inodes/memory.js';
+import { fileType, isDirectory, opensForWrite, PERMISSION_BITS, S_IFDIR, S_IFREG } from './api/modes.js';
 import type {
   AllocateMode,
   AttributeChange,
@@ -40,23 +41,22 @@ import type {
   Namespace,
   OpenPlace,
   RenameFlags,
-} from './namespace.js';
-import { attributesOf, type Node } from './node.js';
-import { Nodes } from './nodes.js';
+} from './api/namespace.js';
+import { attributesOf, type ActiveInode } from './inodes/active-inode.js';
+import { ActiveInodes } from './inodes/active-inodes.js';
 import type { NamespaceOptions } from './options.js';
-import { Packer } from './packer.js';
-import { Pins } from './pins.js';
-import { placementOf, type Placement } from './placement.js';
-import { Ranges } from './ranges.js';
-import { Reader, type ReadResult } from './reader.js';
-import { QuotaKeeper, type QuotaLimits } from './quota-keeper.js';
-import { clearDeadSessions, finishCuts, initialiseNamespace, ROOT_INO } from './recovery.js';
-import { Renames } from './rename.js';
-import { CommitScheduler } from './scheduler.js';
-import { Space, statusOf } from './space.js';
-import { Unsaved } from './unsaved.js';
-import { Uploads } from './uploads.js';
-import { Xattrs } from './xattrs.js';
+import { Packer } from './packing/packer.js';
+import { placementOf, type Placement } from './read/placement.js';
+import { Ranges } from './files/ranges.js';
+import { Reader, type ReadResult } from './read/reader.js';
+import { QuotaKeeper, type QuotaLimits } from './tree/quota-keeper.js';
+import { clearDeadSessions, finishCuts, initialiseNamespace } from './recovery.js';
+import { Renames } from './tree/rename.js';
+import { CommitScheduler } from './write/scheduler.js';
+import { Space, statusOf } from './content/space.js';
+import { Unsaved } from './inodes/unsaved.js';
+import { WriteBack } from './write/write-back.js';
+import { Xattrs } from './tree/xattrs.js';
 
 /** Window buffers kept while little is written. */
 const WINDOWS_KEPT = 1;
@@ -67,13 +67,13 @@ const FORGET_AFTER_MS = [5, 50, 500];
 export interface NamespaceStatus extends Counters {
   readonly dirtyBytes: number;
   readonly openHandles: number;
-  readonly nodes: number;
+  readonly activeInodes: number;
   readonly pinnedBlobs: number;
 }
 
 export class PoolNamespace implements Namespace {
   /** For the durability services: the way to change rows, and what readers hold on to. */
-  readonly ledger: Ledger;
+  readonly metadataStore: MetadataStore;
   readonly pins = new Pins();
   readonly packer: Packer;
   /** For `setQuota` and `clearQuota`, and for who waits until all is counted. */
@@ -81,10 +81,10 @@ export class PoolNamespace implements Namespace {
   /** For the durability services: who uses the pool just now. */
   readonly activity: Activity;
   /** For who takes a mount over. */
-  readonly inheritance: Inheritance;
+  readonly takeover: NamespaceTakeover;
   readonly #options: NamespaceOptions;
-  readonly #nodes: Nodes;
-  readonly #uploads: Uploads;
+  readonly #activeInodes: ActiveInodes;
+  readonly #writeBack: WriteBack;
   readonly #committer: Committer;
   readonly #scheduler: CommitScheduler;
   readonly #directories: Directories;
@@ -104,65 +104,70 @@ export class PoolNamespace implements Namespace {
     const { index, storage, clock, log, settings, epoch } = options;
     this.#options = options;
     this.activity = new Activity(clock);
-    this.ledger = new Ledger(index, storage, log);
-    const { ledger, pins } = this;
+    this.metadataStore = new MetadataStore(index, storage, log);
+    const { metadataStore, pins } = this;
     this.#background = new Background(log);
-    this.quotas = new QuotaKeeper({ ledger, clock, background: this.#background, stopped: () => this.#closing });
+    this.quotas = new QuotaKeeper({ metadataStore, clock, background: this.#background, stopped: () => this.#closing });
     this.space = new Space(index, storage, clock);
-    this.#budget = new Budget(settings.uploadBytesMax);
+    this.#budget = new Budget(settings.writeBackBytesMax);
     const unsaved = new Unsaved(options.unsaved, options.written);
-    this.#nodes = new Nodes(ledger, epoch, unsaved, this.#background);
+    this.#activeInodes = new ActiveInodes(metadataStore, epoch, unsaved, this.#background);
     this.#windows = new BufferPool(storage.blobBytesMax, {
       // The budget may be overdrawn by what the requests in flight bring.
-      keepMax: WINDOWS_KEPT + 2 * Math.ceil(settings.uploadBytesMax / storage.blobBytesMax),
+      keepMax: WINDOWS_KEPT + 2 * Math.ceil(settings.writeBackBytesMax / storage.blobBytesMax),
       resting: { keepMax: WINDOWS_KEPT, clock },
     });
     const memory = new ChunkMemory(this.#budget, this.#windows);
-    const writer = new BlobWriter(storage, ledger, this.space, this.#windows);
+    const writer = new BlobWriter(storage, metadataStore, this.space, this.#windows);
     const onInvalidate = options.onInvalidate ?? ((): void => undefined);
     const fileClock = new FileClock(clock);
-    const common = { ledger, storage, writer, space: this.space, clock: fileClock, epoch, background: this.#background, unsaved };
-    this.#uploads = new Uploads({ ...common, memory, log, onInvalidate });
-    this.packer = new Packer({ ...common, nodes: this.#nodes, pins, newUpload: () => this.#uploads.newUpload() });
+    const common = { metadataStore, storage, writer, space: this.space, clock: fileClock, epoch, background: this.#background, unsaved };
+    this.#writeBack = new WriteBack({ ...common, memory, log, onInvalidate });
+    this.packer = new Packer({ ...common, activeInodes: this.#activeInodes, pins, newWriteBackId: () => this.#writeBack.newWriteBackId() });
     this.#committer = new Committer({
       ...common,
       memory,
-      uploads: this.#uploads,
+      writeBack: this.#writeBack,
       onPackable: (bytes, file) => {
         this.packer.note(bytes, file);
       },
       onInline: (ino, offsets) => {
         this.packer.noteExtents(ino, offsets);
       },
-      onSettled: (node) => {
-        this.#nodes.settleLater(node);
+      onSettled: (active) => {
+        this.#activeInodes.settleLater(active);
       },
     });
-    this.#scheduler = new CommitScheduler(this.#uploads, this.#committer, this.#budget, this.#background, clock, settings);
-    this.#fetcher = new Fetcher(storage, ledger.locations, pins, () => settings.readCacheBytesMax, clock);
+    this.#scheduler = new CommitScheduler(this.#writeBack, this.#committer, this.#budget, this.#background, clock, settings);
+    this.#fetcher = new Fetcher(storage, metadataStore.locations, pins, () => settings.readCacheBytesMax, clock);
     this.#files = new Files({
       index,
-      nodes: this.#nodes,
-      uploads: this.#uploads,
+      activeInodes: this.#activeInodes,
+      writeBack: this.#writeBack,
       committer: this.#committer,
-      reader: new Reader(ledger, new Manifests(index), this.#fetcher, pins),
+      reader: new Reader(metadataStore, new Manifests(index), this.#fetcher, pins),
       now: () => fileClock.now(),
       settings,
     });
     this.#ranges = new Ranges({
-      ledger,
-      uploads: this.#uploads,
+      metadataStore,
+      writeBack: this.#writeBack,
       committer: this.#committer,
       clock: fileClock,
       onPackable: (ino, bytes) => {
         this.packer.noteCopied(ino, bytes);
       },
     });
-    this.#directories = new Directories(ledger, this.#nodes, fileClock);
-    this.#renames = new Renames(ledger, this.#nodes, this.#directories, fileClock);
-    this.#attributes = new AttributeChanges(ledger, this.#nodes, this.#files, this.#uploads, fileClock);
-    this.#xattrs = new Xattrs(ledger, this.#nodes, fileClock);
-    this.inheritance = new Inheritance(options, { ledger, nodes: this.#nodes, files: this.#files, uploads: this.#uploads });
+    this.#directories = new Directories(metadataStore, this.#activeInodes, fileClock);
+    this.#renames = new Renames(metadataStore, this.#activeInodes, this.#directories, fileClock);
+    this.#attributes = new AttributeChanges(metadataStore, this.#activeInodes, this.#files, this.#writeBack, fileClock);
+    this.#xattrs = new Xattrs(metadataStore, this.#activeInodes, fileClock);
+    this.takeover = new NamespaceTakeover(options, {
+      metadataStore,
+      activeInodes: this.#activeInodes,
+      files: this.#files,
+      writeBack: this.#writeBack,
+    });
   }
 
   /**
@@ -171,22 +176,22 @@ export class PoolNamespace implements Namespace {
    */
   async start(): Promise<void> {
     const { readOnly, clock, epoch, log, inherited } = this.#options;
-    const damage = await this.ledger.load();
+    const damage = await this.metadataStore.load();
     await this.space.refresh();
     if (damage !== undefined && !readOnly) throw new DecodeError(damage);
-    if (inherited !== undefined) await this.inheritance.take(inherited);
+    if (inherited !== undefined) await this.takeover.take(inherited);
     if (readOnly) return;
-    this.#options.storage.onLostBlob((blob) => isBlobDeleted(this.ledger, blob, clock));
-    await initialiseNamespace(this.ledger, clock);
-    const cuts = await finishCuts(this.ledger, clock);
-    const cleared = clearDeadSessions(this.ledger, this.#nodes, { epoch, clock, log, stopped: () => this.#closing }).then(
-      ({ uploads, orphans }) => {
-        if (cuts + uploads + orphans > 0) log('info', 'cleared what the last session left', { cuts, uploads, orphans });
+    this.#options.storage.onLostBlob((blob) => isBlobDeleted(this.metadataStore, blob, clock));
+    await initialiseNamespace(this.metadataStore, clock);
+    const cuts = await finishCuts(this.metadataStore, clock);
+    const cleared = clearDeadSessions(this.metadataStore, this.#activeInodes, { epoch, clock, log, stopped: () => this.#closing }).then(
+      ({ writeBack, orphans }) => {
+        if (cuts + writeBack + orphans > 0) log('info', 'cleared what the last session left', { cuts, writeBack, orphans });
       },
     );
     this.#background.run('clearing of dead sessions', cleared);
     this.packer.start();
-    if (this.ledger.quotas.size > 0) this.quotas.resume();
+    if (this.metadataStore.quotas.size > 0) this.quotas.resume();
   }
 
   #checkWritable(): void {
@@ -209,28 +214,28 @@ export class PoolNamespace implements Namespace {
   /** Something new in the index. What is left on full disks is for deleting: voters without room would refuse that, too. @throws OperatingError ENOSPC */
   #made(change: () => Awaitable<Committed<InodeRow>>): Awaitable<Attributes> {
     this.#checkWritable();
-    return when(this.#uploads.room(), () => when(this.#settled(change), (row) => attributesOf(row, this.#nodes.get(row.ino))));
+    return when(this.#writeBack.room(), () => when(this.#settled(change), (row) => attributesOf(row, this.#activeInodes.get(row.ino))));
   }
 
   status(): NamespaceStatus {
     return {
-      ...this.ledger.counters,
+      ...this.metadataStore.counters,
       dirtyBytes: this.#budget.usedBytes,
       openHandles: this.#files.size,
-      nodes: this.#nodes.size,
+      activeInodes: this.#activeInodes.size,
       pinnedBlobs: this.pins.size,
     };
   }
 
   /** Inodes that are open for writing: the kernel may hold unsaved pages of theirs. */
   writers(): Ino[] {
-    const open = this.#nodes.all().filter((node) => node.handles.some(({ writes }) => writes));
+    const open = this.#activeInodes.all().filter((active) => active.handles.some(({ writes }) => writes));
     return open.map(({ ino }) => ino);
   }
 
   /** Inodes that are gone, and that the kernel still knows: for a process that takes the mount over. */
   ghosts(): InodeRow[] {
-    return this.#nodes.ghosts();
+    return this.#activeInodes.ghosts();
   }
 
   /** Limits what is below a directory. @throws OperatingError ENOENT, ENOTDIR, ENOSPC, EROFS */
@@ -247,13 +252,13 @@ export class PoolNamespace implements Namespace {
 
   /** The quota that an inode counts in, and those around it, the innermost first. @throws OperatingError ESTALE */
   async quotasAround(ino: Ino): Promise<[number, QuotaRow][]> {
-    const { quotas } = this.ledger;
-    return quotas.chain((await this.#nodes.row(ino)).quota).filter(([, { state }]) => state !== 'clearing');
+    const { quotas } = this.metadataStore;
+    return quotas.chain((await this.#activeInodes.row(ino)).quota).filter(([, { state }]) => state !== 'clearing');
   }
 
   /** Shards of a blob were rebuilt elsewhere. False: nothing refers to it, or something else moved shards of it since. */
   moved(old: Location, now: StoredBlob): Promise<boolean> {
-    return this.ledger.locations.move(old, now.location);
+    return this.metadataStore.locations.move(old, now.location);
   }
 
   lookup(parent: Ino, name: string): Awaitable<Attributes | undefined> {
@@ -262,7 +267,7 @@ export class PoolNamespace implements Namespace {
 
   /** Where committed content is, a page from `from` on. @throws OperatingError ESTALE */
   placement(ino: Ino, from: number): Promise<Placement> {
-    return placementOf(this.ledger, this.#nodes, ino, from);
+    return placementOf(this.metadataStore, this.#activeInodes, ino, from);
   }
 
   getattr(ino: Ino, handle?: Handle): Awaitable<Attributes> {
@@ -275,11 +280,11 @@ export class PoolNamespace implements Namespace {
   }
 
   forget(ino: Ino, count: number, told = true): void {
-    if (this.#nodes.forget(ino, count, told)) this.#uploads.lostEnds.forget(ino);
+    if (this.#activeInodes.forget(ino, count, told)) this.#writeBack.staleSizes.forget(ino);
   }
 
   hold(ino: Ino): Promise<() => Promise<void>> {
-    return this.#nodes.hold(ino);
+    return this.#activeInodes.hold(ino);
   }
 
   readlink(ino: Ino): Awaitable<Buffer> {
@@ -311,7 +316,7 @@ export class PoolNamespace implements Namespace {
   rename(parent: Ino, name: string, newParent: Ino, newName: string, flags: RenameFlags): Awaitable<readonly Ino[]> {
     this.#checkWritable();
     // Who looks behind the new name finds what was written before the rename.
-    const committed = when(this.ledger.dirent(parent, name), (source) =>
+    const committed = when(this.metadataStore.dirent(parent, name), (source) =>
       source === undefined ? undefined : this.#files.commitInode(source.ino),
     );
     return when(committed, () => this.#settled(() => this.#renames.rename({ parent, name }, { parent: newParent, name: newName }, flags)));
@@ -349,7 +354,7 @@ export class PoolNamespace implements Namespace {
   async createUnnamed(parent: Ino, mode: number, flags: number, caller: Caller): Promise<{ attributes: Attributes; handle: Handle }> {
     this.#checkWritable();
     this.#files.checkCount();
-    await this.#uploads.room();
+    await this.#writeBack.room();
     let handle = 0;
     const { value } = await this.#directories.makeUnnamed(
       parent,
@@ -360,7 +365,7 @@ export class PoolNamespace implements Namespace {
         handle = this.#files.created(row, flags);
       },
     );
-    return { attributes: attributesOf(value, this.#nodes.get(value.ino)), handle };
+    return { attributes: attributesOf(value, this.#activeInodes.get(value.ino)), handle };
   }
 
   read(ino: Ino, handle: Handle, offset: number, bytes: number): Awaitable<ReadResult> {
@@ -375,7 +380,7 @@ export class PoolNamespace implements Namespace {
     try {
       this.#checkWritable();
     } catch (error) {
-      this.#uploads.refused(this.#files.node(ino, handle), offset + data.length, asOperatingError(error));
+      this.#writeBack.refused(this.#files.active(ino, handle), offset + data.length, asOperatingError(error));
       throw error;
     }
     return this.activity.during(() => this.#files.write(ino, handle, offset, data, caller));
@@ -391,7 +396,7 @@ export class PoolNamespace implements Namespace {
 
   release(ino: Ino, handle: Handle): Awaitable<void> {
     return when(this.#files.release(ino, handle), () => {
-      if (this.#uploads.lostEnds.has(ino)) this.#background.run(`forgetting of inode ${ino}`, this.#haveForgotten(ino));
+      if (this.#writeBack.staleSizes.has(ino)) this.#background.run(`forgetting of inode ${ino}`, this.#haveForgotten(ino));
     });
   }
 
@@ -399,33 +404,36 @@ export class PoolNamespace implements Namespace {
   async #haveForgotten(ino: Ino): Promise<void> {
     for (const afterMs of FORGET_AFTER_MS) {
       await this.#options.clock.sleep(afterMs);
-      const open = (this.#nodes.get(ino)?.handles.length ?? 0) > 0;
-      if (open || this.#closing || !this.#uploads.lostEnds.has(ino)) return;
+      const open = (this.#activeInodes.get(ino)?.handles.length ?? 0) > 0;
+      if (open || this.#closing || !this.#writeBack.staleSizes.has(ino)) return;
       this.#options.onInvalidate?.(ino);
     }
   }
 
   openForWriting(ino: Ino): boolean {
-    return this.#nodes.get(ino)?.openForWriting ?? false;
+    return this.#activeInodes.get(ino)?.openForWriting ?? false;
   }
 
   get full(): boolean {
-    return this.#uploads.full;
+    return this.#writeBack.full;
   }
 
   async seek(ino: Ino, handle: Handle, offset: number, whence: 'data' | 'hole'): Promise<number> {
-    return this.#ranges.seek(this.#files.node(ino, handle), offset, whence);
+    return this.#ranges.seek(this.#files.active(ino, handle), offset, whence);
   }
 
   async allocate(ino: Ino, handle: Handle, offset: number, bytes: number, mode: AllocateMode, caller: Caller): Promise<void> {
     this.#checkWritable();
-    return await this.#ranges.allocate(this.#files.node(ino, handle), offset, bytes, mode, caller);
+    return await this.#ranges.allocate(this.#files.active(ino, handle), offset, bytes, mode, caller);
   }
 
   async copyRange(source: OpenPlace, target: OpenPlace, bytes: number, caller: Caller): Promise<number> {
     this.#checkWritable();
-    const place = ({ ino, handle, offset }: OpenPlace): { node: Node; offset: number } => ({ node: this.#files.node(ino, handle), offset });
-    await this.#uploads.room();
+    const place = ({ ino, handle, offset }: OpenPlace): { active: ActiveInode; offset: number } => ({
+      active: this.#files.active(ino, handle),
+      offset,
+    });
+    await this.#writeBack.room();
     return await this.#ranges.copy(place(source), place(target), bytes, caller);
   }
 
@@ -440,7 +448,7 @@ export class PoolNamespace implements Namespace {
 
   setxattr(ino: Ino, name: string, value: Uint8Array, flags: number): Awaitable<void> {
     this.#checkWritable();
-    return when(this.#uploads.room(), () => this.#xattrs.set(ino, name, value, flags));
+    return when(this.#writeBack.room(), () => this.#xattrs.set(ino, name, value, flags));
   }
 
   getxattr(ino: Ino, name: string): Awaitable<Buffer | undefined> {
@@ -457,14 +465,16 @@ export class PoolNamespace implements Namespace {
   }
 
   async statfs(ino: Ino = ROOT_INO): Promise<FileSystemStatus> {
-    const pool = statusOf(await this.space.capacity(), this.#budget.usedBytes, this.ledger.counters.inodes);
-    const { quotas } = this.ledger;
-    return quotas.size === 0 ? pool : quotas.statusBelow((await this.#nodes.row(ino)).quota, pool);
+    const pool = statusOf(await this.space.capacity(), this.#budget.usedBytes, this.metadataStore.counters.inodes);
+    const { quotas } = this.metadataStore;
+    return quotas.size === 0 ? pool : quotas.statusBelow((await this.#activeInodes.row(ino)).quota, pool);
   }
 
   /** @param unlinkedToo also what was written to files that have no name any more: nobody asks for it, unless the mount is to be taken over */
   async syncAll(unlinkedToo = false): Promise<void> {
-    const changed = this.#nodes.all().filter((node) => node.top !== undefined && !node.restoring && (unlinkedToo || node.row.links > 0));
+    const changed = this.#activeInodes
+      .all()
+      .filter((active) => active.top !== undefined && !active.restoring && (unlinkedToo || active.row.links > 0));
     await this.#scheduler.commitAll(changed);
     if (!this.#options.readOnly) await this.#options.index.durable();
   }

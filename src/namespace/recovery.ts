@@ -2,33 +2,30 @@
  * What a start finds: a new pool gets its root; an old one what its last daemon left in the middle of something. Cuts are finished before anything
  * may grow again; dead uploads and orphans fall in the background, a bounded step at a time (I10).
  */
-import { DecodeError } from '../base/bytes.js';
-import type { Clock } from '../base/clock.js';
+import { DecodeError } from '../base/data/bytes.js';
+import type { Clock } from '../base/async/clock.js';
 import { asOperatingError } from '../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../base/limits.js';
-import type { Row } from '../index/index-store.js';
-import { pages } from '../index/pages.js';
-import type { InodeRow } from '../index/schema/inode-row.js';
+import type { Log } from '../base/log.js';
+import type { Row } from '../index/api/index-store.js';
+import { pages } from '../index/kv/pages.js';
+import { FIRST_COOKIE } from '../index/schema/dirent-row.js';
+import { type InodeRow, ROOT_INO } from '../index/schema/inode-row.js';
 import { inodeKey, orphanKey, parseGarbageKey, parseNumberKey, tableRange, TABLES } from '../index/schema/tables.js';
-import { decodeNumber, decodeUpload } from '../index/schema/work-rows.js';
-import type { Change } from './change.js';
-import { cutStep } from './commits.js';
-import { dropGarbage } from './content.js';
-import { FIRST_COOKIE } from './directories.js';
-import type { Ledger } from './ledger.js';
-import { S_IFDIR } from './modes.js';
-import type { Log } from './options.js';
-import type { Ino } from './namespace.js';
-import type { Nodes } from './nodes.js';
-import { abortUpload } from './parts.js';
-
-export const ROOT_INO = 1;
+import { decodeNumber, decodeWriteBack } from '../index/schema/work-rows.js';
+import type { MetadataTransaction } from './transactions/metadata-transaction.js';
+import { dropGarbage, cutStep } from './content/content.js';
+import type { MetadataStore } from './transactions/metadata-store.js';
+import { S_IFDIR } from './api/modes.js';
+import type { Ino } from './api/namespace.js';
+import type { ActiveInodes } from './inodes/active-inodes.js';
+import { abortWriteBack } from './content/staged-blobs.js';
 
 /** Makes the root if there is none. */
-export async function initialiseNamespace(ledger: Ledger, clock: Clock): Promise<void> {
-  if ((await ledger.index.get(inodeKey(ROOT_INO))) !== undefined) return;
+export async function initialiseNamespace(metadataStore: MetadataStore, clock: Clock): Promise<void> {
+  if ((await metadataStore.index.get(inodeKey(ROOT_INO))) !== undefined) return;
   const now = clock.now();
-  await ledger.change(async (change) => {
+  await metadataStore.change(async (change) => {
     const root: InodeRow = {
       ino: change.newIno(),
       mode: S_IFDIR | 0o755,
@@ -54,42 +51,46 @@ export async function initialiseNamespace(ledger: Ledger, clock: Clock): Promise
 }
 
 /** Rows of a table, some at a time; rows may be deleted while it goes. */
-async function* rowsOf(ledger: Ledger, table: (typeof TABLES)[keyof typeof TABLES], clock: Pick<Clock, 'yield'>): AsyncGenerator<Row> {
-  for await (const rows of pages(ledger.index, tableRange(table, CHANGE_STEP_ROWS), clock)) yield* rows;
+async function* rowsOf(
+  metadataStore: MetadataStore,
+  table: (typeof TABLES)[keyof typeof TABLES],
+  clock: Pick<Clock, 'yield'>,
+): AsyncGenerator<Row> {
+  for await (const rows of pages(metadataStore.index, tableRange(table, CHANGE_STEP_ROWS), clock)) yield* rows;
 }
 
 /** Finishes cuts that were interrupted: nothing may lie behind the end of a file when it is served. */
-export async function finishCuts(ledger: Ledger, clock: Pick<Clock, 'yield'>): Promise<number> {
+export async function finishCuts(metadataStore: MetadataStore, clock: Pick<Clock, 'yield'>): Promise<number> {
   let count = 0;
-  for await (const { key, value } of rowsOf(ledger, TABLES.garbage, clock)) {
+  for await (const { key, value } of rowsOf(metadataStore, TABLES.garbage, clock)) {
     const offset = decodeNumber(value);
     if (offset === 0) continue;
     const content = parseGarbageKey(key);
     count++;
-    const step = async (change: Change): Promise<boolean> => {
+    const step = async (change: MetadataTransaction): Promise<boolean> => {
       const row = await change.inode(content.ino);
       if (row?.generation === content.generation) return cutStep(change, content.ino, offset);
       return dropGarbage(change, content);
     };
-    while (!(await ledger.change(step)).value) await clock.yield();
+    while (!(await metadataStore.change(step)).value) await clock.yield();
   }
   return count;
 }
 
-async function removeOrphan(ledger: Ledger, nodes: Nodes, ino: Ino): Promise<void> {
-  await ledger.change(async (change) => {
+async function removeOrphan(metadataStore: MetadataStore, activeInodes: ActiveInodes, ino: Ino): Promise<void> {
+  await metadataStore.change(async (change) => {
     const row = await change.inode(ino);
     if (row === undefined) change.tx.delete(orphanKey(ino));
-    else if (row.links === 0) await nodes.removeOrphan(change, row);
+    else if (row.links === 0) await activeInodes.removeOrphan(change, row);
   });
 }
 
 /** Ends uploads and removes unlinked files whose daemon died. Resolves with how many there were. */
 export async function clearDeadSessions(
-  ledger: Ledger,
-  nodes: Nodes,
+  metadataStore: MetadataStore,
+  activeInodes: ActiveInodes,
   { epoch, clock, log, stopped }: { readonly epoch: number; readonly clock: Clock; readonly log: Log; readonly stopped: () => boolean },
-): Promise<{ uploads: number; orphans: number }> {
+): Promise<{ writeBack: number; orphans: number }> {
   /** False: it cannot be read, and is left to a check. */
   const isDead = (session: () => number): boolean => {
     try {
@@ -112,23 +113,23 @@ export async function clearDeadSessions(
       return false;
     }
   };
-  let uploads = 0;
-  for await (const { key, value } of rowsOf(ledger, TABLES.upload, clock)) {
+  let writeBack = 0;
+  for await (const { key, value } of rowsOf(metadataStore, TABLES.writeBack, clock)) {
     if (stopped()) break;
-    if (!isDead(() => decodeUpload(value).session)) continue;
-    const upload = parseNumberKey(key);
-    if (await end(`upload ${upload}`, abortUpload(ledger, upload, clock))) uploads++;
+    if (!isDead(() => decodeWriteBack(value).session)) continue;
+    const writeBackId = parseNumberKey(key);
+    if (await end(`upload ${writeBackId}`, abortWriteBack(metadataStore, writeBackId, clock))) writeBack++;
     await clock.yield();
   }
   let orphans = 0;
-  for await (const { key, value } of rowsOf(ledger, TABLES.orphan, clock)) {
+  for await (const { key, value } of rowsOf(metadataStore, TABLES.orphan, clock)) {
     if (stopped()) break;
     if (!isDead(() => decodeNumber(value))) continue;
     const ino = parseNumberKey(key);
     // Somebody still has it open, by the mount that was taken over.
-    if (nodes.get(ino) !== undefined) continue;
-    if (await end(`unlinked inode ${ino}`, removeOrphan(ledger, nodes, ino))) orphans++;
+    if (activeInodes.get(ino) !== undefined) continue;
+    if (await end(`unlinked inode ${ino}`, removeOrphan(metadataStore, activeInodes, ino))) orphans++;
     await clock.yield();
   }
-  return { uploads, orphans };
+  return { writeBack, orphans };
 }

@@ -7,15 +7,15 @@
  * Called by the process that leads the log alone, one change at a time. README.md ("Members") argues why it is right.
  */
 import { ignoreFailure, OperatingError } from '../base/errors.js';
-import type { DiskNumber } from '../base/ids.js';
-import type { Disk } from '../disk/disk.js';
+import type { DiskNumber } from '../base/data/ids.js';
+import type { Disk } from '../disk/device/disk.js';
 import type { DiskSet } from '../disk/disk-set.js';
-import type { Member, Membership } from '../disk/membership.js';
-import { acknowledgementsFor } from './acknowledgements.js';
-import type { Mutations } from './mutations.js';
-import type { QuorumLog, VoterChange } from './quorum-log.js';
-import { highestEpoch } from './voter-format.js';
-import { surveyVoter } from './voter-reader.js';
+import type { Member, Membership } from '../disk/identity/membership.js';
+import { acknowledgementsFor } from './api/acknowledgements.js';
+import type { Mutations } from './api/mutations.js';
+import type { QuorumLog, VoterChange } from './api/quorum-log.js';
+import { highestEpoch } from './format/voter-format.js';
+import { surveyVoter } from './files/voter-reader.js';
 
 export interface ChangingPool {
   readonly log: QuorumLog;

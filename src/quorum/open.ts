@@ -1,14 +1,22 @@
 /** The door of this folder for the daemon: open the log of a pool, and make its voters when the pool is made. */
 import { Buffer } from 'node:buffer';
 import { asOperatingError, OperatingError } from '../base/errors.js';
-import type { Disk } from '../disk/disk.js';
-import { originPoint } from './point.js';
-import type { OpenQuorumLog } from './quorum-log.js';
+import type { Disk } from '../disk/device/disk.js';
+import { originPoint } from './api/point.js';
+import type { OpenQuorumLog } from './api/quorum-log.js';
 import { openWithMutations } from './recovery.js';
-import type { ReplicaStore } from './state-machine.js';
-import { encodeMark, encodePromise, highestEpoch, markName, promiseName, QUORUM_DIRECTORY, REPLICA_DIRECTORY } from './voter-format.js';
-import { surveyVoter } from './voter-reader.js';
-import { createSynced } from './voter-writer.js';
+import type { ReplicaStore } from './api/state-machine.js';
+import {
+  encodeMark,
+  encodePromise,
+  highestEpoch,
+  markName,
+  promiseName,
+  QUORUM_DIRECTORY,
+  REPLICA_DIRECTORY,
+} from './format/voter-format.js';
+import { surveyVoter } from './files/voter-reader.js';
+import { createSynced } from './files/voter-writer.js';
 
 /**
  * Opens the quorum log of a pool. All disks must be locked, and synced (`syncAll`), before. The disks, the journal and the working replica stay

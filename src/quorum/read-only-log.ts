@@ -2,15 +2,15 @@
  * The quorum log without a majority: the working replica shows the most advanced survivor, and appends are refused. It stays read-only, because
  * every layer above would need a new epoch. `worthReopening` tells the daemon when to open the pool again.
  */
-import type { Clock } from '../base/clock.js';
+import type { Clock } from '../base/async/clock.js';
 import { OperatingError } from '../base/errors.js';
-import type { Disk } from '../disk/disk.js';
-import { majorityOf } from './acknowledgements.js';
-import { outcomeOf, type AuditedPart, type AuditOptions } from './audit.js';
-import { originPoint } from './point.js';
-import type { QuorumLog, QuorumOptions, VoterStatus } from './quorum-log.js';
-import { takesMore } from './room-trial.js';
-import type { LogPoint } from './state-machine.js';
+import type { Disk } from '../disk/device/disk.js';
+import { majorityOf } from './api/acknowledgements.js';
+import { outcomeOf, type AuditedPart, type AuditOptions } from './api/audit.js';
+import { originPoint } from './api/point.js';
+import type { QuorumLog, QuorumOptions, VoterStatus } from './api/quorum-log.js';
+import { takesMore } from './files/write-trial.js';
+import type { LogPoint } from './api/state-machine.js';
 
 /** Voters that failed for a reason that no trial shows are tried again after this long. Each try uses up epochs, so tries are rare. */
 const BLIND_RETRY_MS = 10 * 60_000;

@@ -11,24 +11,24 @@
  */
 import { AssertionError, must } from '../base/assert.js';
 import { asOperatingError, crashOnBug, ignoreFailure, OperatingError } from '../base/errors.js';
-import { EPOCH_MAX } from '../base/ids.js';
-import { LOG_BATCH_BYTES_MAX, RECOVERY_ATTEMPTS_MAX } from '../base/limits.js';
-import type { Disk } from '../disk/disk.js';
-import { majorityOf } from './acknowledgements.js';
-import { outcomeOf } from './audit.js';
-import { History } from './history.js';
-import { LeadingLog } from './leading-log.js';
-import type { Mutations } from './mutations.js';
-import { compareAdvance, originPoint } from './point.js';
-import type { OpenedLog, QuorumOptions, VoterState, VoterStatus } from './quorum-log.js';
+import { EPOCH_MAX } from '../base/data/ids.js';
+import type { Disk } from '../disk/device/disk.js';
+import { majorityOf } from './api/acknowledgements.js';
+import { outcomeOf } from './api/audit.js';
+import { History } from './history/history.js';
+import { LeadingLog } from './leader/leading-log.js';
+import type { Mutations } from './api/mutations.js';
+import { compareAdvance, originPoint } from './api/point.js';
+import type { OpenedLog, QuorumOptions, VoterState, VoterStatus } from './api/quorum-log.js';
 import { ReadOnlyLog } from './read-only-log.js';
-import { recoverHistory, type ReadVoter } from './recovered-history.js';
-import { ReplicaHolder, replicasOn } from './replica-holder.js';
-import type { LogPoint } from './state-machine.js';
-import { highestEpoch, type VoterIdentity, type VoterNames } from './voter-format.js';
-import type { PreparedVoter } from './voter-link.js';
-import { readVoter, surveyVoter, type VoterImage } from './voter-reader.js';
-import { writePromise } from './voter-writer.js';
+import { recoverHistory, type ReadVoter } from './history/recovered-history.js';
+import { ReplicaHolder, replicasOn } from './history/replica-holder.js';
+import type { LogPoint } from './api/state-machine.js';
+import { highestEpoch, type VoterIdentity, type VoterNames } from './format/voter-format.js';
+import type { PreparedVoter } from './voters/voter-link.js';
+import { readVoter, surveyVoter, type VoterImage } from './files/voter-reader.js';
+import { writePromise } from './files/voter-writer.js';
+import { LOG_BATCH_BYTES_MAX, RECOVERY_ATTEMPTS_MAX } from './limits.js';
 
 interface Present {
   readonly number: number;

@@ -2,31 +2,29 @@
  * Makes the data plane out of its parts, and hands calls to them. Called by the daemon once the pool's leadership is won (the epoch is known).
  */
 import { assert } from '../base/assert.js';
-import { lastly } from '../base/awaitable.js';
+import { withFinally } from '../base/async/awaitable.js';
 import type { OperatingError } from '../base/errors.js';
-import { makeBlobId, type BlobId, type DiskNumber, type SegmentId } from '../base/ids.js';
+import { makeBlobId, type BlobId, type DiskNumber, type SegmentId } from '../base/data/ids.js';
 import {
   BLOB_BYTES_MAX,
   BLOB_SHARDS_MAX,
   COMMIT_INLINE_BYTES_MAX,
   FRAME_BYTES,
   REBUILD_BYTES_MAX,
-  RECORD_FRAMES_MAX,
   STORES_IN_FLIGHT_MAX,
-  UNSYNCED_BYTES_MAX,
 } from '../base/limits.js';
-import type { Location } from '../base/location.js';
-import { Slots } from '../base/slots.js';
-import type { DigestRequest } from '../disk/stripe.js';
-import { Damaged } from './damaged.js';
-import { Freeing } from './freeing.js';
-import { Inspector } from './inspector.js';
-import { MISSING, missingShards } from './location-codec.js';
-import { Moves } from './moves.js';
-import { Pool, presentShards, type StorageOptions } from './pool.js';
-import { Reader } from './reader.js';
-import { geometryOf, recordSeeds, shardBytesOf } from './record.js';
-import { Rebuilder } from './rebuilder.js';
+import type { Location } from '../base/data/location.js';
+import { Semaphore } from '../base/async/semaphore.js';
+import type { DigestRequest } from '../disk/device/stripe.js';
+import { Damaged } from './operations/damaged.js';
+import { Freeing } from './operations/freeing.js';
+import { Inspector } from './operations/inspector.js';
+import { MISSING, missingShards } from './format/location-codec.js';
+import { Moves } from './operations/moves.js';
+import { Pool, presentShards, type StorageOptions } from './disks/pool.js';
+import { Reader } from './operations/reader.js';
+import { geometryOf, recordSeeds, shardBytesOf } from './format/record.js';
+import { Rebuilder } from './operations/rebuilder.js';
 import type {
   FoundRecord,
   ParityVerdict,
@@ -39,12 +37,13 @@ import type {
   ShardDamage,
   Storage,
   StoredBlob,
-} from './storage.js';
-import { Syncer } from './sync.js';
-import { VoterSpace } from './voter-space.js';
-import { Writer, type Fill } from './writer.js';
+} from './api/storage.js';
+import { Syncer } from './operations/sync.js';
+import { VoterSpace } from './disks/voter-space.js';
+import { RECORD_FRAMES_MAX, UNSYNCED_BYTES_MAX } from './limits.js';
+import { Writer, type Fill } from './operations/writer.js';
 
-export type { StorageOptions } from './pool.js';
+export type { StorageOptions } from './disks/pool.js';
 
 class BlobStorage implements Storage {
   readonly k: number;
@@ -61,8 +60,8 @@ class BlobStorage implements Storage {
   readonly #rebuilder: Rebuilder;
   readonly #voterSpace: VoterSpace;
   readonly #moves = new Moves();
-  readonly #slots = new Slots(STORES_IN_FLIGHT_MAX);
-  readonly #rebuilds = new Slots(REBUILD_BYTES_MAX);
+  readonly #slots = new Semaphore(STORES_IN_FLIGHT_MAX);
+  readonly #rebuilds = new Semaphore(REBUILD_BYTES_MAX);
   #running = 0;
   /** Called when nothing is under way any more. */
   #idle: (() => void) | undefined;
@@ -120,7 +119,7 @@ class BlobStorage implements Storage {
   #run<T>(work: () => Promise<T>): Promise<T> {
     assert(!this.#closed, 'the storage is closed');
     this.#running++;
-    return lastly(work, this.#ended);
+    return withFinally(work, this.#ended);
   }
 
   /** Works like `#run`, for work that opens the segment files of a blob. */

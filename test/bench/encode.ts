@@ -4,9 +4,9 @@
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { systemRandom } from '../../src/base/clock.js';
+import { systemRandom } from '../../src/base/async/clock.js';
 import { MiB } from '../../src/base/limits.js';
-import { nativeIo } from '../../src/base/native-io.js';
+import { nativeIo } from '../../src/base/native/native-io.js';
 
 const k = 4;
 const m = 2;

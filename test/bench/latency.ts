@@ -9,10 +9,10 @@ import { mkdir, rename, rm, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { must } from '../../src/base/assert.js';
-import { durationsOf } from '../../src/base/histogram.js';
+import { durationsOf } from '../../src/base/async/histogram.js';
 import { packageRoot } from '../../src/base/package-root.js';
-import type { FrontEndReport } from '../../src/daemon/front-end-report.js';
-import { STALL_MS } from '../../src/daemon/loop-delay.js';
+import type { FrontEndReport } from '../../src/daemon/control/front-end-report.js';
+import { STALL_MS } from '../../src/daemon/process/loop-delay.js';
 import { TestPool } from '../support/pool.js';
 import { run } from '../support/run.js';
 import { markdownTable } from './report.js';
@@ -108,7 +108,7 @@ const burdens: Record<string, (pool: TestPool, turn: number) => Burden | Promise
 };
 
 /** Turns of the event loop under one burden. */
-class Turns {
+class Mutex {
   readonly #buckets: number[] = [];
   #stalls = 0;
   #ownStalls = 0;
@@ -136,7 +136,7 @@ async function main(teardowns: (() => Promise<void> | void)[]): Promise<void> {
   const pool = await TestPool.create({ teardown: (action) => void teardowns.push(action) });
   await pool.mount();
   await dd(pool, 'big', bigMiB);
-  const found = new Map(Object.keys(burdens).map((name) => [name, { sample: { readMs: [], createMs: [] }, loop: new Turns() }]));
+  const found = new Map(Object.keys(burdens).map((name) => [name, { sample: { readMs: [], createMs: [] }, loop: new Mutex() }]));
   for (let turn = 0; turn < turns; turn++)
     for (const [name, begin] of Object.entries(burdens)) {
       process.stderr.write(`turn ${turn + 1} of ${turns}: ${name}\n`);

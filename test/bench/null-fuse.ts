@@ -24,7 +24,7 @@ import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { packageRoot } from '../../src/base/package-root.js';
 import { mountBy } from '../../src/frontend/bindings.js';
-import type { Binding } from '../../src/frontend/mount.js';
+import type { Binding } from '../../src/frontend/api/mount.js';
 import { NullNamespace } from './null-namespace.js';
 
 const MiB = 1024 * 1024;

@@ -1,7 +1,7 @@
 /** A namespace in memory that costs next to nothing: what the FUSE channel alone can do. Files keep their content up to a limit; beyond it, it is zeros. */
 import { MiB } from '../../src/base/limits.js';
 import { MemoryNamespace } from '../frontend/memory-namespace.js';
-import type { AttributeChange, Attributes, OpenPlace } from '../../src/namespace/namespace.js';
+import type { AttributeChange, Attributes, OpenPlace } from '../../src/namespace/api/namespace.js';
 
 /** Content that programs depend on (git's, say) is smaller. */
 const KEPT_BYTES_MAX = 16 * MiB;

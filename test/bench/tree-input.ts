@@ -1,7 +1,7 @@
 /** The input of tar, rsync, git and find: a sample of this machine's headers, Python and npm files, always the same on the same machine. In shared memory. */
 import { cp, lstat, mkdir, readdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { seededRandom } from '../../src/base/clock.js';
+import { seededRandom } from '../../src/base/async/clock.js';
 import { packageRoot } from '../../src/base/package-root.js';
 import { run } from '../support/run.js';
 

@@ -2,11 +2,11 @@
 import t from 'tap';
 import { mkdir, open, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { exitCodeOf, exitCodes } from '../../src/cli/exit-codes.js';
-import { formatBytes } from '../../src/cli/output.js';
+import { exitCodeOf, exitCodes } from '../../src/cli/shared/exit-codes.js';
+import { formatBytes } from '../../src/cli/shared/output.js';
 import { OperatingError } from '../../src/base/errors.js';
-import { ControlServer } from '../../src/daemon/control-server.js';
-import { foldersOf } from '../../src/daemon/folders.js';
+import { ControlServer } from '../../src/daemon/control/control-server.js';
+import { foldersOf } from '../../src/daemon/config/folders.js';
 import { mainProgram, type Teardown } from '../support/pool.js';
 import { run } from '../support/run.js';
 import { Place, disks } from './place.js';

@@ -3,12 +3,12 @@ import { readFile as readPath } from 'node:fs/promises';
 import t, { type Test } from 'tap';
 import { assert, AssertionError } from '../../src/base/assert.js';
 import { onBug, reportedBug } from '../../src/base/bugs.js';
-import { DecodeError } from '../../src/base/bytes.js';
+import { DecodeError } from '../../src/base/data/bytes.js';
 import { allSettled, asOperatingError, ignoreFailure, orElse } from '../../src/base/errors.js';
-import { nativeIo } from '../../src/base/native-io.js';
-import { openDatabase } from '../../src/index/open-database.js';
-import { ReplicaThread } from '../../src/index/replica-thread.js';
-import { asIndexError } from '../../src/index/sqlite-error.js';
+import { nativeIo } from '../../src/base/native/native-io.js';
+import { openDatabase } from '../../src/index/sqlite/open-database.js';
+import { ReplicaThread } from '../../src/index/sqlite/replica-thread.js';
+import { asIndexError } from '../../src/index/sqlite/sqlite-error.js';
 import { caller, PoolRig } from './pool-rig.js';
 
 /** Records the errors that would have ended the process. */

@@ -1,9 +1,9 @@
 /** Writes and closes files in the pool of a `PoolRig`, says their names, and is killed before anything of them is durable. */
 import { writeSync } from 'node:fs';
 import { join } from 'node:path';
-import { nativeEnvironment } from '../../src/daemon/environment.js';
-import { openPool } from '../../src/daemon/pool.js';
-import { readDefinition } from '../../src/daemon/pool-definition.js';
+import { nativeEnvironment } from '../../src/daemon/pool/environment.js';
+import { openPool } from '../../src/daemon/pool/pool.js';
+import { readDefinition } from '../../src/daemon/config/pool-definition.js';
 import { pattern } from '../namespace/fixture.js';
 import { writeFile } from './pool-rig.js';
 

@@ -3,12 +3,12 @@ import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { must } from '../../src/base/assert.js';
-import { createPool } from '../../src/daemon/create-pool.js';
-import { nativeEnvironment } from '../../src/daemon/environment.js';
-import type { Folders } from '../../src/daemon/folders.js';
-import type { Log } from '../../src/daemon/logger.js';
-import { openPool, type Pool } from '../../src/daemon/pool.js';
-import { readDefinition } from '../../src/daemon/pool-definition.js';
+import type { Log } from '../../src/base/log.js';
+import { createPool } from '../../src/daemon/offline/create-pool.js';
+import { nativeEnvironment } from '../../src/daemon/pool/environment.js';
+import type { Folders } from '../../src/daemon/config/folders.js';
+import { openPool, type Pool } from '../../src/daemon/pool/pool.js';
+import { readDefinition } from '../../src/daemon/config/pool-definition.js';
 import { forgetJournals } from '../support/janitor.js';
 import type { Teardown } from '../support/pool.js';
 

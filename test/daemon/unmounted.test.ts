@@ -4,12 +4,12 @@ import { readFile } from 'node:fs/promises';
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { must } from '../../src/base/assert.js';
-import { withPool } from '../../src/cli/with-pool.js';
-import { Output } from '../../src/cli/output.js';
-import { ControlClient } from '../../src/daemon/control-client.js';
-import { foldersOf, poolPaths, type Folders } from '../../src/daemon/folders.js';
-import type { StatusReport } from '../../src/daemon/status-report.js';
-import { openNativeDirectory } from '../../src/disk/native-disk.js';
+import { withPool } from '../../src/cli/shared/with-pool.js';
+import { Output } from '../../src/cli/shared/output.js';
+import { ControlClient } from '../../src/daemon/client/control-client.js';
+import { foldersOf, poolPaths, type Folders } from '../../src/daemon/config/folders.js';
+import type { StatusReport } from '../../src/daemon/control/status-report.js';
+import { openNativeDirectory } from '../../src/disk/device/native-disk.js';
 import { exists, mainProgram, TestPool, until, type Teardown } from '../support/pool.js';
 
 const silent = { write: () => true };
@@ -70,9 +70,9 @@ t.test('it ends when its command fails, and when it is killed', async (t) => {
   t.match(await pool.status(), { state: 'unmounted', work: null, daemon_pid: null });
 
   const program = `
-    import { withPool } from ${JSON.stringify(new URL('../../src/cli/with-pool.js', import.meta.url).href)};
-    import { Output } from ${JSON.stringify(new URL('../../src/cli/output.js', import.meta.url).href)};
-    import { ownFolders } from ${JSON.stringify(new URL('../../src/daemon/folders.js', import.meta.url).href)};
+    import { withPool } from ${JSON.stringify(new URL('../../src/cli/shared/with-pool.js', import.meta.url).href)};
+    import { Output } from ${JSON.stringify(new URL('../../src/cli/shared/output.js', import.meta.url).href)};
+    import { ownFolders } from ${JSON.stringify(new URL('../../src/daemon/config/folders.js', import.meta.url).href)};
     await withPool({ folders: ownFolders(), output: new Output() }, ${JSON.stringify(pool.name)}, 'scrub', () => new Promise(() => setInterval(() => 0, 1000)));`;
   const command = spawn(process.execPath, ['--input-type=module', '-e', program], { env: pool.env, stdio: 'ignore' });
   t.teardown(() => command.kill('SIGKILL'));

@@ -1,16 +1,16 @@
 /** The watch over a pool's disks, over simulated disks and a clock that the test moves; init and import of disks. */
 import t from 'tap';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { seededRandom } from '../../src/base/clock.js';
+import { seededRandom } from '../../src/base/async/clock.js';
 import { OperatingError } from '../../src/base/errors.js';
-import { withDirectory, type DiskOpener } from '../../src/disk/disk-opener.js';
-import { findPools } from '../../src/disk/find-pools.js';
-import { initialiseDisks } from '../../src/disk/initialise-disks.js';
-import type { Membership } from '../../src/disk/membership.js';
-import { SimulatedMachine } from '../../src/disk/simulated-machine.js';
-import { simulatedOpener } from '../../src/disk/simulated-opener.js';
-import { readSuperblock, updateSuperblock } from '../../src/disk/superblock-file.js';
-import { SUPERBLOCK_FILE } from '../../src/disk/superblock.js';
+import { withDirectory, type DiskOpener } from '../../src/disk/identity/disk-opener.js';
+import { findPools } from '../../src/disk/identity/find-pools.js';
+import { initialiseDisks } from '../../src/disk/identity/initialise-disks.js';
+import type { Membership } from '../../src/disk/identity/membership.js';
+import { SimulatedMachine } from '../support/simulated/machine.js';
+import { simulatedOpener } from '../support/simulated/opener.js';
+import { readSuperblock, updateSuperblock } from '../../src/disk/identity/superblock-file.js';
+import { SUPERBLOCK_FILE } from '../../src/disk/identity/superblock.js';
 import { openWatchedDiskSet, type WatchedDiskSet } from '../../src/disk/watched-disk-set.js';
 import { ManualClock } from './manual-clock.js';
 import { failure } from './failure.js';

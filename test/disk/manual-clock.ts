@@ -1,5 +1,5 @@
 /** A clock that stands still until a test moves it. */
-import type { Cancel, Clock, Time } from '../../src/base/clock.js';
+import type { Cancel, Clock, Time } from '../../src/base/async/clock.js';
 
 interface Timer {
   readonly atMs: number;

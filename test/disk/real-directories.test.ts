@@ -6,12 +6,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t, { type Test } from 'tap';
-import { systemClock, systemRandom } from '../../src/base/clock.js';
-import { newUuid } from '../../src/base/ids.js';
-import { findPools } from '../../src/disk/find-pools.js';
-import { initialiseDisks } from '../../src/disk/initialise-disks.js';
-import type { Membership } from '../../src/disk/membership.js';
-import { openNativeDirectory } from '../../src/disk/native-disk.js';
+import { systemClock, systemRandom } from '../../src/base/async/clock.js';
+import { newUuid } from '../../src/base/data/ids.js';
+import { findPools } from '../../src/disk/identity/find-pools.js';
+import { initialiseDisks } from '../../src/disk/identity/initialise-disks.js';
+import type { Membership } from '../../src/disk/identity/membership.js';
+import { openNativeDirectory } from '../../src/disk/device/native-disk.js';
 import { nativeOpener, openDiskSet } from '../../src/disk/open-disk-set.js';
 import { failure } from './failure.js';
 
@@ -93,7 +93,7 @@ void t.test('I9: another process that owns a disk is named; when it is killed, t
   const { membership } = await newPool(t);
   const program = `
     import { openDiskSet } from ${JSON.stringify(new URL('../../src/disk/open-disk-set.js', import.meta.url).href)};
-    import { systemClock } from ${JSON.stringify(new URL('../../src/base/clock.js', import.meta.url).href)};
+    import { systemClock } from ${JSON.stringify(new URL('../../src/base/async/clock.js', import.meta.url).href)};
     await openDiskSet({ clock: systemClock, membership: JSON.parse(process.argv[1]), log: () => {} });
     process.stdout.write('open');
     setInterval(() => {}, 1000);`;

@@ -1,11 +1,11 @@
 /** A pool's disks on a simulated machine, watched, for tests of the disk set. */
 import type { Test } from 'tap';
-import { seededRandom } from '../../src/base/clock.js';
-import { newUuid } from '../../src/base/ids.js';
-import { initialiseDisks } from '../../src/disk/initialise-disks.js';
-import type { Membership } from '../../src/disk/membership.js';
-import { SimulatedMachine } from '../../src/disk/simulated-machine.js';
-import { simulatedOpener } from '../../src/disk/simulated-opener.js';
+import { seededRandom } from '../../src/base/async/clock.js';
+import { newUuid } from '../../src/base/data/ids.js';
+import { initialiseDisks } from '../../src/disk/identity/initialise-disks.js';
+import type { Membership } from '../../src/disk/identity/membership.js';
+import { SimulatedMachine } from '../support/simulated/machine.js';
+import { simulatedOpener } from '../support/simulated/opener.js';
 import { openWatchedDiskSet, type WatchedDiskSet } from '../../src/disk/watched-disk-set.js';
 import { ManualClock } from './manual-clock.js';
 

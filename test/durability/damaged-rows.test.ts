@@ -1,16 +1,16 @@
 /** Rows about blobs that cannot be read: every job does its work on all other blobs, says so at its end, and gives away nothing that they may name. */
 import t, { type Test } from 'tap';
 import { must } from '../../src/base/assert.js';
-import { systemClock } from '../../src/base/clock.js';
-import type { BlobId } from '../../src/base/ids.js';
-import { blobsThatNeed, namesDisk } from '../../src/durability/disk-use.js';
-import { Drain } from '../../src/durability/drain.js';
-import { JobUnfinished } from '../../src/durability/job.js';
-import { Rebalance } from '../../src/durability/rebalance.js';
-import { Scrub } from '../../src/durability/scrub.js';
-import { measureDisks, recordEndangered } from '../../src/durability/survey.js';
+import { systemClock } from '../../src/base/async/clock.js';
+import type { BlobId } from '../../src/base/data/ids.js';
+import { blobsThatNeed, namesDisk } from '../../src/durability/survey/disk-use.js';
+import { Drain } from '../../src/durability/repair/drain.js';
+import { JobUnfinished } from '../../src/durability/jobs/job.js';
+import { Rebalance } from '../../src/durability/repair/rebalance.js';
+import { Scrub } from '../../src/durability/scrub/scrub.js';
+import { measureDisks, recordEndangered } from '../../src/durability/survey/survey.js';
 import { blobKey, endangeredKey } from '../../src/index/schema/tables.js';
-import { segmentPath } from '../../src/storage/segment-format.js';
+import { segmentPath } from '../../src/storage/format/segment-format.js';
 import { TestContext } from './job-context.js';
 import { DurabilityRig } from './rig.js';
 
@@ -32,7 +32,7 @@ async function damaged(test: Test, disks = 7): Promise<Damaged> {
   const [blob = 0, ...others] = (await rig.locations()).keys();
   const row = must(await rig.index.get(blobKey(blob)), 'its row');
   await put(rig, blobKey(blob), Buffer.from([99]));
-  rig.namespace.ledger.locations.forget(blob);
+  rig.namespace.metadataStore.locations.forget(blob);
   return { rig, blob, others, mend: () => put(rig, blobKey(blob), row) };
 }
 

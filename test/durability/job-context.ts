@@ -1,13 +1,13 @@
 /** A job's surroundings without the daemon: a context that a test can pause, end and read, and disks that come, go and fail as it says. */
-import { systemClock, type Clock } from '../../src/base/clock.js';
+import { systemClock, type Clock } from '../../src/base/async/clock.js';
 import type { SetMember } from '../../src/disk/disk-set.js';
-import type { MemberState } from '../../src/disk/membership.js';
-import { newUuid } from '../../src/base/ids.js';
-import { seededRandom } from '../../src/base/clock.js';
-import type { Disk } from '../../src/disk/disk.js';
-import { JobEnded, type JobContext, type JobOptions } from '../../src/durability/job.js';
-import { Progress } from '../../src/durability/progress.js';
-import type { Disks } from '../../src/durability/survey.js';
+import type { MemberState } from '../../src/disk/identity/membership.js';
+import { newUuid } from '../../src/base/data/ids.js';
+import { seededRandom } from '../../src/base/async/clock.js';
+import type { Disk } from '../../src/disk/device/disk.js';
+import { JobEnded, type JobContext, type JobOptions } from '../../src/durability/jobs/job.js';
+import { Progress } from '../../src/durability/jobs/progress.js';
+import type { Disks } from '../../src/durability/survey/survey.js';
 
 export class TestContext implements JobContext {
   readonly progress: Progress;

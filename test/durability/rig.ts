@@ -3,18 +3,18 @@
  * go, come, fail, drain and join as the test says.
  */
 import { must } from '../../src/base/assert.js';
-import { seededRandom, systemClock } from '../../src/base/clock.js';
-import type { BlobId, DiskNumber } from '../../src/base/ids.js';
+import { seededRandom, systemClock } from '../../src/base/async/clock.js';
+import type { BlobId, DiskNumber } from '../../src/base/data/ids.js';
 import { KiB } from '../../src/base/limits.js';
-import type { Location } from '../../src/base/location.js';
-import type { MemberState } from '../../src/disk/membership.js';
-import { Collector } from '../../src/durability/collector.js';
-import { Heal } from '../../src/durability/heal.js';
-import { surveyBlobs } from '../../src/durability/survey.js';
-import type { Usage } from '../../src/durability/pace.js';
-import type { IndexStore } from '../../src/index/index-store.js';
+import type { Location } from '../../src/base/data/location.js';
+import type { MemberState } from '../../src/disk/identity/membership.js';
+import { Collector } from '../../src/durability/space/collector.js';
+import { Heal } from '../../src/durability/repair/heal.js';
+import { surveyBlobs } from '../../src/durability/survey/survey.js';
+import type { Usage } from '../../src/durability/jobs/pace.js';
+import type { IndexStore } from '../../src/index/api/index-store.js';
 import { createNamespace, type PoolNamespace } from '../../src/namespace/pool-namespace.js';
-import type { Namespace } from '../../src/namespace/namespace.js';
+import type { Namespace } from '../../src/namespace/api/namespace.js';
 import { contentOf, indexAfter, pattern, root, ROOT, writeFile, type Test } from '../namespace/fixture.js';
 import { Rig, simulatedBackend, type PoolShape, type SimulatedBackend } from '../storage/rig.js';
 import { unused } from './job-context.js';
@@ -26,7 +26,7 @@ function openNamespace({ storage, epoch }: Rig, index: IndexStore): Promise<Pool
     clock: systemClock,
     random: seededRandom(epoch),
     log: () => undefined,
-    settings: { commitIntervalMs: 3_600_000, durability: 'interval', uploadBytesMax: 4 << 20, readCacheBytesMax: 1 },
+    settings: { commitIntervalMs: 3_600_000, durability: 'interval', writeBackBytesMax: 4 << 20, readCacheBytesMax: 1 },
     epoch,
     readOnly: false,
   });
@@ -53,7 +53,7 @@ export class DurabilityRig {
     for (let number = members + 1; number <= shape.disks; number++) diskSet.takeOut(number);
     const { index } = indexAfter([]);
     const rig = new DurabilityRig(pool, index, await openNamespace(pool, index));
-    pool.onMoved = (old, now) => rig.namespace.ledger.locations.swap(old, now.location);
+    pool.onMoved = (old, now) => rig.namespace.metadataStore.locations.swap(old, now.location);
     test.teardown(() => rig.#stop());
     return rig;
   }

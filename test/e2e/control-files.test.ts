@@ -15,7 +15,7 @@ import {
   writeFile,
 } from 'node:fs/promises';
 import t from 'tap';
-import { CONTROL_HANDLES_MAX } from '../../src/base/limits.js';
+import { CONTROL_HANDLES_MAX } from '../../src/frontend/limits.js';
 import { TestPool } from '../support/pool.js';
 import { run, type RunResult } from '../support/run.js';
 

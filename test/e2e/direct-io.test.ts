@@ -8,11 +8,11 @@ import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { constants, mkdir, open, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { Uuid } from '../../src/base/ids.js';
+import type { Uuid } from '../../src/base/data/ids.js';
 import { KiB, MiB, RECORD_PREFIX_BYTES } from '../../src/base/limits.js';
-import { openNativeDisk } from '../../src/disk/native-disk.js';
-import { NativeStripeIo } from '../../src/disk/native-stripe.js';
-import { DIRECT_WRITE_OFFSET_MIN } from '../../src/namespace/uploads.js';
+import { openNativeDisk } from '../../src/disk/device/native-disk.js';
+import { NativeStripeIo } from '../../src/disk/device/native-stripe.js';
+import { DIRECT_WRITE_OFFSET_MIN } from '../../src/namespace/write/write-back.js';
 import { TestPool, until } from '../support/pool.js';
 import { run } from '../support/run.js';
 

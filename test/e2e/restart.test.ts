@@ -1,11 +1,11 @@
 /**
  * A mount outlives its daemon: programs that use it notice a pause and nothing else. The daemon is replaced on request, finds a bug in itself, or is killed; then what started it
- * has kept the connection to the kernel, our own keeper or a service manager (which the keeper stands for here; `long/systemd.test.ts` has the real one).
+ * has kept the connection to the kernel, our own keeper or a service manager (which the keeper stands for here; `long/operations/systemd.test.ts` has the real one).
  */
 import t, { type Test } from 'tap';
-import { foldersOf } from '../../src/daemon/folders.js';
-import { readDefinition } from '../../src/daemon/pool-definition.js';
-import { sharedPath } from '../../src/daemon/shared-files.js';
+import { foldersOf } from '../../src/daemon/config/folders.js';
+import { readDefinition } from '../../src/daemon/config/pool-definition.js';
+import { sharedPath } from '../../src/daemon/config/shared-files.js';
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { chmod, mkdir, open, readFile, rm, stat, writeFile } from 'node:fs/promises';

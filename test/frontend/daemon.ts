@@ -9,7 +9,7 @@ import { mountsAt } from '../../src/frontend/fuse/mount-table.js';
 import { MOUNT_TYPE } from '../../src/frontend/fuse/stale-mount.js';
 import { leaveNothing } from '../support/janitor.js';
 import { run } from '../support/run.js';
-import type { Binding } from '../../src/frontend/mount.js';
+import type { Binding } from '../../src/frontend/api/mount.js';
 import type { Teardown } from '../support/pool.js';
 
 export interface DaemonEvent {

@@ -5,10 +5,10 @@
 import { createInterface } from 'node:readline';
 import { AssertionError } from '../../src/base/assert.js';
 import { OperatingError } from '../../src/base/errors.js';
-import { probePath } from '../../src/base/native-fuse.js';
+import { probePath } from '../../src/base/native/native-fuse.js';
 import { mountBy } from '../../src/frontend/bindings.js';
 import { FuseMount, type MountOptions } from '../../src/frontend/fuse/mount.js';
-import type { Binding } from '../../src/frontend/mount.js';
+import type { Binding } from '../../src/frontend/api/mount.js';
 import { MemoryNamespace } from './memory-namespace.js';
 
 interface DaemonOptions extends Partial<Pick<MountOptions, 'readOnly' | 'allowOther' | 'source' | 'byHelper' | 'protocolMinorMax'>> {

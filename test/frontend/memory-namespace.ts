@@ -2,9 +2,9 @@
  * A namespace in plain Maps: what POSIX asks of one, with no disks below. The reference model for tests of front ends and of the real
  * namespace. It does not simulate faults by itself; `failWrites` makes writes to one inode fail.
  */
-import { systemClock, type Clock, type Time } from '../../src/base/clock.js';
+import { systemClock, type Clock, type Time } from '../../src/base/async/clock.js';
 import { OperatingError } from '../../src/base/errors.js';
-import { ACCESS_ACL, decodeAcl, isPlain, modeWithAcl } from '../../src/namespace/acl.js';
+import { ACCESS_ACL, decodeAcl, isPlain, modeWithAcl } from '../../src/namespace/api/acl.js';
 import type {
   AllocateMode,
   AttributeChange,
@@ -17,7 +17,7 @@ import type {
   Namespace,
   OpenPlace,
   RenameFlags,
-} from '../../src/namespace/namespace.js';
+} from '../../src/namespace/api/namespace.js';
 
 const S_IFMT = 0o170000;
 const S_IFDIR = 0o040000;

@@ -1,12 +1,12 @@
 /** One suite for the index store and its replicas, on every engine: random transactions against a plain model, replicas that follow, copy and come back. */
 import t, { type Test } from 'tap';
 import { must } from '../../src/base/assert.js';
-import { seededRandom, type Random } from '../../src/base/clock.js';
-import { decodeWrites } from '../../src/index/entry.js';
-import type { IndexStore } from '../../src/index/index-store.js';
+import { seededRandom, type Random } from '../../src/base/async/clock.js';
+import { decodeWrites } from '../../src/index/kv/entry.js';
+import type { IndexStore } from '../../src/index/api/index-store.js';
 import { createIndexStore } from '../../src/index/log-index.js';
-import { emptyPoint } from '../../src/index/point.js';
-import type { LogEntry } from '../../src/quorum/state-machine.js';
+import { emptyPoint } from '../../src/index/kv/point.js';
+import type { LogEntry } from '../../src/quorum/api/state-machine.js';
 import { engines } from './engines.js';
 import { FakeLog, nextEntry } from './fake-log.js';
 import { applyFrom } from './runs.js';

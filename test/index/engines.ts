@@ -3,13 +3,13 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { mkdirSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { systemClock } from '../../src/base/clock.js';
-import type { Disk } from '../../src/disk/disk.js';
-import { MemoryReplicaStore, MemoryWorkingReplica } from '../../src/index/memory-replica.js';
-import type { ReadableReplica } from '../../src/index/readable-replica.js';
-import { SqliteReplicaStore } from '../../src/index/sqlite-durable.js';
-import { openWorkingReplica } from '../../src/index/sqlite-working.js';
-import type { ReplicaStore } from '../../src/quorum/state-machine.js';
+import { systemClock } from '../../src/base/async/clock.js';
+import type { Disk } from '../../src/disk/device/disk.js';
+import { MemoryReplicaStore, MemoryWorkingReplica } from '../support/simulated/memory-replica.js';
+import type { ReadableReplica } from '../../src/index/kv/readable-replica.js';
+import { SqliteReplicaStore } from '../../src/index/sqlite/sqlite-durable.js';
+import { openWorkingReplica } from '../../src/index/sqlite/sqlite-working.js';
+import type { ReplicaStore } from '../../src/quorum/api/state-machine.js';
 import { FolderDisk } from './folder-disk.js';
 
 export interface Engine {

@@ -2,12 +2,12 @@
 import t from 'tap';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { seededRandom, systemClock } from '../../src/base/clock.js';
+import { seededRandom, systemClock } from '../../src/base/async/clock.js';
 import { packageRoot } from '../../src/base/package-root.js';
 import { exportRows, ExportReader } from '../../src/index/export.js';
 import { encodeChunk, encodeHeader, encodeTrailer, chain, type ExportAbout } from '../../src/index/export-format.js';
-import type { Range, Row } from '../../src/index/index-store.js';
-import { compareKeys, keyOf } from '../../src/index/keys.js';
+import type { Range, Row } from '../../src/index/api/index-store.js';
+import { compareKeys, keyOf } from '../../src/index/kv/keys.js';
 
 const about: ExportAbout = {
   poolId: '00112233445566778899aabbccddeeff',

@@ -4,13 +4,13 @@
  */
 import { assert, must } from '../../src/base/assert.js';
 import { OperatingError } from '../../src/base/errors.js';
-import type { IndexStore } from '../../src/index/index-store.js';
+import type { IndexStore } from '../../src/index/api/index-store.js';
 import { createIndexStore } from '../../src/index/log-index.js';
-import { MemoryWorkingReplica } from '../../src/index/memory-replica.js';
-import { emptyPoint } from '../../src/index/point.js';
-import type { QuorumLog, VoterStatus } from '../../src/quorum/quorum-log.js';
-import { encodeRecord } from '../../src/quorum/record.js';
-import type { EntryKind, LogEntry, LogPoint, WorkingReplica } from '../../src/quorum/state-machine.js';
+import { MemoryWorkingReplica } from '../support/simulated/memory-replica.js';
+import { emptyPoint } from '../../src/index/kv/point.js';
+import type { QuorumLog, VoterStatus } from '../../src/quorum/api/quorum-log.js';
+import { encodeRecord } from '../../src/quorum/format/record.js';
+import type { EntryKind, LogEntry, LogPoint, WorkingReplica } from '../../src/quorum/api/state-machine.js';
 
 /** The entry that follows `before`. Copies the payload. */
 export function nextEntry(before: LogPoint, payload: Uint8Array, epoch = Math.max(1, before.epoch), kind: EntryKind = 'data'): LogEntry {

@@ -2,10 +2,10 @@
 import { constants } from 'node:fs';
 import { mkdir, open, readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { newUuid, type Uuid } from '../../src/base/ids.js';
-import { systemRandom } from '../../src/base/clock.js';
+import { newUuid, type Uuid } from '../../src/base/data/ids.js';
+import { systemRandom } from '../../src/base/async/clock.js';
 import { asOperatingError } from '../../src/base/errors.js';
-import type { Capacity, Disk, DiskFile, DiskHealth } from '../../src/disk/disk.js';
+import type { Capacity, Disk, DiskFile, DiskHealth } from '../../src/disk/device/disk.js';
 
 function unused(): never {
   throw new Error('replicas do not use this');

@@ -1,6 +1,6 @@
 /** An index that answers nothing at once, as an engine on another machine would: whoever has to wait for it does so. */
-import type { IndexStore } from '../../src/index/index-store.js';
-import { over } from '../simulation/over.js';
+import type { IndexStore } from '../../src/index/api/index-store.js';
+import { over } from '../simulation/world/override.js';
 
 /** The same index; each answer is a promise. */
 export function lateIndex(index: IndexStore): IndexStore {

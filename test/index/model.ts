@@ -1,8 +1,8 @@
 /** A plain model of the index: a map by the key's hexadecimal digits, sorted when asked. And random transactions for it. */
-import type { Random } from '../../src/base/clock.js';
-import type { LogEntry } from '../../src/quorum/state-machine.js';
-import { decodeWrites } from '../../src/index/entry.js';
-import type { Range, Row } from '../../src/index/index-store.js';
+import type { Random } from '../../src/base/async/clock.js';
+import type { LogEntry } from '../../src/quorum/api/state-machine.js';
+import { decodeWrites } from '../../src/index/kv/entry.js';
+import type { Range, Row } from '../../src/index/api/index-store.js';
 
 export class Model {
   readonly rows = new Map<string, Buffer>();

@@ -1,6 +1,6 @@
 /** Payloads of log entries, made of a list of writes. */
-import { encodeWrites, writeBytes } from '../../src/index/entry.js';
-import { ENTRY_HEADER_BYTES, putEntry } from '../../src/index/worker-jobs.js';
+import { encodeWrites, writeBytes } from '../../src/index/kv/entry.js';
+import { ENTRY_HEADER_BYTES, putEntry } from '../../src/index/sqlite/worker-jobs.js';
 
 /** One row written or (undefined) deleted. */
 export interface Write {

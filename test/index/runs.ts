@@ -2,11 +2,11 @@
 import { rmSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { must } from '../../src/base/assert.js';
-import type { Disk } from '../../src/disk/disk.js';
-import { emptyPoint } from '../../src/index/point.js';
-import { encodeRecord } from '../../src/quorum/record.js';
-import type { DurableReplica, LogEntry, LogPoint, LogRun } from '../../src/quorum/state-machine.js';
-import { BLOCK_BYTES } from '../../src/quorum/voter-format.js';
+import type { Disk } from '../../src/disk/device/disk.js';
+import { emptyPoint } from '../../src/index/kv/point.js';
+import { encodeRecord } from '../../src/quorum/format/record.js';
+import type { DurableReplica, LogEntry, LogPoint, LogRun } from '../../src/quorum/api/state-machine.js';
+import { BLOCK_BYTES } from '../../src/quorum/format/voter-format.js';
 
 let files = 0;
 

@@ -1,7 +1,7 @@
 /** A history that is the same in every process: the entry behind a point follows from its position alone. */
-import { seededRandom } from '../../src/base/clock.js';
-import { keyOf } from '../../src/index/keys.js';
-import type { LogEntry, LogPoint } from '../../src/quorum/state-machine.js';
+import { seededRandom } from '../../src/base/async/clock.js';
+import { keyOf } from '../../src/index/kv/keys.js';
+import type { LogEntry, LogPoint } from '../../src/quorum/api/state-machine.js';
 import { nextEntry } from './fake-log.js';
 import { payloadOf, type Write } from './payload.js';
 

@@ -2,8 +2,8 @@
 import t from 'tap';
 import { OperatingError } from '../../src/base/errors.js';
 import { LOG_ENTRY_BYTES_MAX } from '../../src/base/limits.js';
-import { decodeWrites } from '../../src/index/entry.js';
-import { keyOf } from '../../src/index/keys.js';
+import { decodeWrites } from '../../src/index/kv/entry.js';
+import { keyOf } from '../../src/index/kv/keys.js';
 import { createFakeIndex } from './fake-log.js';
 
 const key = (number: number): Buffer => keyOf(1).number(number).end();

@@ -1,9 +1,9 @@
 /** What must hold between the rows of every committed state, crash or not, as the pool's own check has it. Throws with what does not. */
 import { strict as assert } from 'node:assert';
-import { systemClock } from '../../src/base/clock.js';
-import type { BlobId } from '../../src/base/ids.js';
+import { systemClock } from '../../src/base/async/clock.js';
+import type { BlobId } from '../../src/base/data/ids.js';
 import { check } from '../../src/durability/check/check.js';
-import type { IndexStore } from '../../src/index/index-store.js';
+import type { IndexStore } from '../../src/index/api/index-store.js';
 import { decodeInode, type InodeRow } from '../../src/index/schema/inode-row.js';
 import { parseBlobKey, parseFreeKey, parseNumberKey } from '../../src/index/schema/tables.js';
 import { rowsByTable } from './fixture.js';

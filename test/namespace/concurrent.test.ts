@@ -1,8 +1,8 @@
 /** Many at one time: replacing files while others read them, packing and collecting all the while. What is read is always one version, whole (I3, I5). */
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
-import { systemClock, seededRandom } from '../../src/base/clock.js';
-import { Collector } from '../../src/durability/collector.js';
+import { systemClock, seededRandom } from '../../src/base/async/clock.js';
+import { Collector } from '../../src/durability/space/collector.js';
 import { checkRows } from './check.js';
 import { contentOf, O_RDONLY, O_RDWR, openPool, pattern, readAll, root, ROOT, writeFile } from './fixture.js';
 import { MemoryStorage } from './memory-storage.js';
@@ -24,7 +24,7 @@ const isVersion = (data: Buffer): boolean => data.length >= 8 && version(data.re
 t.test('files are replaced while they are read, packed and collected', async (test) => {
   const { namespace, storage, index } = await openPool(test, {
     storage: new MemoryStorage(16 * 1024, 1024),
-    settings: { uploadBytesMax: 96 * 1024, readCacheBytesMax: 64 * 1024, commitIntervalMs: 2 },
+    settings: { writeBackBytesMax: 96 * 1024, readCacheBytesMax: 64 * 1024, commitIntervalMs: 2 },
   });
   const collector = new Collector({ namespace, storage, clock: systemClock, log: () => undefined });
   const files = 5;
@@ -83,7 +83,7 @@ t.test('files are replaced while they are read, packed and collected', async (te
 
 t.test('readers of a file that is rewritten in place see what was written', async (test) => {
   const storage = new MemoryStorage(16 * 1024, 1024);
-  const { namespace, index } = await openPool(test, { storage, settings: { commitIntervalMs: 1, uploadBytesMax: 64 * 1024 } });
+  const { namespace, index } = await openPool(test, { storage, settings: { commitIntervalMs: 1, writeBackBytesMax: 64 * 1024 } });
   const collector = new Collector({ namespace, storage, clock: systemClock, log: () => undefined });
   const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
   const { ino } = attributes;
@@ -134,7 +134,7 @@ t.test('readers of a file that is rewritten in place see what was written', asyn
 
 t.test('the pool fails now and then: everything is whole or told', async (test) => {
   const storage = new MemoryStorage(16 * 1024, 1024);
-  const { namespace, index } = await openPool(test, { storage, settings: { commitIntervalMs: 2, uploadBytesMax: 96 * 1024 } });
+  const { namespace, index } = await openPool(test, { storage, settings: { commitIntervalMs: 2, writeBackBytesMax: 96 * 1024 } });
   const random = seededRandom(77);
   const expected = new Map<string, Buffer>();
   let told = 0;

@@ -4,8 +4,8 @@
  */
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
-import { seededRandom, systemClock, type Random } from '../../src/base/clock.js';
-import type { Handle, Ino } from '../../src/namespace/namespace.js';
+import { seededRandom, systemClock, type Random } from '../../src/base/async/clock.js';
+import type { Handle, Ino } from '../../src/namespace/api/namespace.js';
 import { lateIndex } from '../index/late-index.js';
 import { checkRows } from './check.js';
 import { codeOf, contentOf, O_RDWR, O_TRUNC, openPool, pattern, root, ROOT, rowsByTable, type Pool } from './fixture.js';
@@ -140,9 +140,9 @@ for (let seed = 1; seed <= 12; seed++)
     await namespace.idle();
     for (const program of programs) program.forget();
     for (const ino of folders.slice(1)) namespace.forget(ino, 1);
-    test.match(namespace.status(), { openHandles: 0, pinnedBlobs: 0, dirtyBytes: 0, nodes: 0 });
+    test.match(namespace.status(), { openHandles: 0, pinnedBlobs: 0, dirtyBytes: 0, activeInodes: 0 });
     test.equal((await rowsByTable(index)).get('z'), undefined, 'no orphans');
-    const { quotas } = namespace.ledger;
+    const { quotas } = namespace.metadataStore;
     for (const [quota] of quotas.all()) {
       const left = quotas.chain(quota).map(([, { bytesMax = Infinity, usedBytes }]) => bytesMax - usedBytes);
       test.equal(quotas.room(quota).bytes, Math.min(...left), 'nothing is reserved');

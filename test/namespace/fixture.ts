@@ -1,14 +1,14 @@
 /** A pool in memory for tests of the namespace: index, data plane, namespace, and what tests do with them again and again. */
 import type t from 'tap';
 import { must } from '../../src/base/assert.js';
-import { systemClock, seededRandom, type Clock } from '../../src/base/clock.js';
-import { Collector } from '../../src/durability/collector.js';
+import { systemClock, seededRandom, type Clock } from '../../src/base/async/clock.js';
+import { Collector } from '../../src/durability/space/collector.js';
 import { OperatingError } from '../../src/base/errors.js';
-import type { LogEntry } from '../../src/quorum/state-machine.js';
-import { MemoryWorkingReplica } from '../../src/index/memory-replica.js';
+import type { LogEntry } from '../../src/quorum/api/state-machine.js';
+import { MemoryWorkingReplica } from '../support/simulated/memory-replica.js';
 import { createIndexStore } from '../../src/index/log-index.js';
-import type { IndexStore, Range, Row } from '../../src/index/index-store.js';
-import type { Caller, Ino, Namespace } from '../../src/namespace/namespace.js';
+import type { IndexStore, Range, Row } from '../../src/index/api/index-store.js';
+import type { Caller, Ino, Namespace } from '../../src/namespace/api/namespace.js';
 import type { NamespaceOptions } from '../../src/namespace/options.js';
 import { createNamespace, type PoolNamespace } from '../../src/namespace/pool-namespace.js';
 import { FakeLog } from '../index/fake-log.js';
@@ -70,7 +70,7 @@ export async function openPool(test: typeof t | Test, options: PoolSettings = {}
   const settings: Pool['settings'] = {
     commitIntervalMs: 3_600_000,
     durability: 'interval',
-    uploadBytesMax: 1 << 20,
+    writeBackBytesMax: 1 << 20,
     readCacheBytesMax: 512 * 1024,
     ...options.settings,
   };

@@ -1,8 +1,8 @@
 /** Random histories: what processes see, what a crash at any commit leaves (I3, I4, I10), and that nothing is left when everything was deleted. */
 import t from 'tap';
-import { systemClock } from '../../src/base/clock.js';
-import { Collector } from '../../src/durability/collector.js';
-import { freeStranded } from '../../src/durability/orphans.js';
+import { systemClock } from '../../src/base/async/clock.js';
+import { Collector } from '../../src/durability/space/collector.js';
+import { freeStranded } from '../../src/durability/space/orphans.js';
 import { checkRows } from './check.js';
 import { lateIndex } from '../index/late-index.js';
 import { contentOf, openPool, rowsByTable, type Pool } from './fixture.js';
@@ -33,7 +33,7 @@ const withQuotas = (seed: number): boolean => seed > 1000 || seed % 10 === 7;
 for (const seed of [1, 2, 3, 4, 5, 6, 7, 1002, ...moreSeeds()]) {
   t.test(`history ${seed} agrees with the model and leaves nothing behind`, async (test) => {
     // Every other one short of memory, and with commits of its own accord.
-    const settings = seed % 2 === 0 ? { commitIntervalMs: 3, uploadBytesMax: 64 * 1024 } : {};
+    const settings = seed % 2 === 0 ? { commitIntervalMs: 3, writeBackBytesMax: 64 * 1024 } : {};
     const pool = await openPool(test, { storage: smallStorage(), settings, ...(seed % 4 >= 2 && { wrap: lateIndex }) });
     const history = new History(pool, seed, withQuotas(seed));
     for (let step = 0; step < STEPS; step++) {
@@ -55,10 +55,10 @@ for (const seed of [1, 2, 3, 4, 5, 6, 7, 1002, ...moreSeeds()]) {
     test.same([...left.inodes.keys()], [1], 'the root is left');
     test.same([...(await rowsByTable(pool.index)).keys()].sort(), ['c', 'i'], 'and no row of anything else');
     test.equal(pool.storage.blobs.size, 0, 'no blob is left');
-    const { usedBytes, dirtyBytes, openHandles, nodes, pinnedBlobs } = pool.namespace.status();
+    const { usedBytes, dirtyBytes, openHandles, activeInodes, pinnedBlobs } = pool.namespace.status();
     test.same(
-      { usedBytes, dirtyBytes, openHandles, nodes, pinnedBlobs },
-      { usedBytes: 0, dirtyBytes: 0, openHandles: 0, nodes: 0, pinnedBlobs: 0 },
+      { usedBytes, dirtyBytes, openHandles, activeInodes, pinnedBlobs },
+      { usedBytes: 0, dirtyBytes: 0, openHandles: 0, activeInodes: 0, pinnedBlobs: 0 },
     );
   });
 }

@@ -5,8 +5,8 @@
 import { strict as assert } from 'node:assert';
 import { createHash } from 'node:crypto';
 import { must } from '../../src/base/assert.js';
-import { seededRandom, type Random } from '../../src/base/clock.js';
-import type { Handle, Ino } from '../../src/namespace/namespace.js';
+import { seededRandom, type Random } from '../../src/base/async/clock.js';
+import type { Handle, Ino } from '../../src/namespace/api/namespace.js';
 import { codeOf, O_RDWR, O_TRUNC, pattern, readAll, root, ROOT, type Pool } from './fixture.js';
 
 interface ModelFile {
@@ -254,9 +254,9 @@ export class History {
 
   /** Not waited for: what comes next happens while it is counted. */
   async #changeQuota(): Promise<void> {
-    const { quotas, ledger } = this.#pool.namespace;
+    const { quotas, metadataStore } = this.#pool.namespace;
     const { ino } = must(this.#pick([...this.directories.values()]), 'there is the root');
-    const state = ledger.quotas.get(ino)?.state;
+    const state = metadataStore.quotas.get(ino)?.state;
     if (state === undefined || state === 'clearing') await quotas.set(ino, { inodesMax: 1e6, bytesMax: 1e9 });
     else await quotas.clear(ino);
   }
@@ -359,7 +359,7 @@ export class History {
       }
     };
     await remove(must(this.directories.get(ROOT), 'there is the root'));
-    if (namespace.ledger.quotas.get(ROOT) !== undefined) await namespace.quotas.clear(ROOT);
+    if (namespace.metadataStore.quotas.get(ROOT) !== undefined) await namespace.quotas.clear(ROOT);
     await namespace.quotas.settled();
     for (let ino = ROOT + 1; ino < namespace.status().nextIno; ino++) namespace.forget(ino, 1e6);
   }

@@ -3,12 +3,12 @@
  * file that everybody saw.
  */
 import t from 'tap';
-import type { Awaitable } from '../../src/base/awaitable.js';
+import type { Awaitable } from '../../src/base/async/awaitable.js';
 import { must } from '../../src/base/assert.js';
-import { seededRandom, type Random } from '../../src/base/clock.js';
-import { COLUMNS, SlotTable } from '../../src/base/slot-table.js';
-import type { AllocateMode } from '../../src/namespace/namespace.js';
-import { unsavedIn } from '../../src/namespace/unsaved.js';
+import { seededRandom, type Random } from '../../src/base/async/clock.js';
+import { COLUMNS, SlotTable } from '../../src/base/data/slot-table.js';
+import type { AllocateMode } from '../../src/namespace/api/namespace.js';
+import { unsavedIn } from '../../src/namespace/inodes/unsaved.js';
 import { codeOf, contentOf, O_RDWR, openPool, pattern, readAll, root, ROOT, type Pool } from './fixture.js';
 
 const SEEDS = Number(process.env.OSTRAKA_SEEDS ?? 15);
@@ -200,7 +200,7 @@ async function goOn({ pool, ino, handle, unnamed }: History, moment: Moment): Pr
   };
   const entries = pool.log.entries.slice(0, moment.entries);
   const { namespace } = await openPool(t, { storage: pool.storage.copy(), entries, epoch: 2, unsaved, written: notes, inherited });
-  await namespace.inheritance.restore(async function* (_ino, start, end) {
+  await namespace.takeover.restore(async function* (_ino, start, end) {
     for (let at = start; at < end && cached.pages.has(Math.floor(at / PAGE));) {
       const next = Math.min(end, (Math.floor(at / PAGE) + 1) * PAGE);
       yield cached.content.subarray(at, next);

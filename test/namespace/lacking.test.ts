@@ -1,6 +1,6 @@
 /** While disks are out nothing is moved to where it would be protected less (I2): what every voter has stays in the index, what is whole stays whole. */
 import t from 'tap';
-import { PACK_LACKING_BYTES_MIN } from '../../src/base/limits.js';
+import { PACK_LACKING_BYTES_MIN } from '../../src/namespace/limits.js';
 import { ManualClock } from '../disk/manual-clock.js';
 import { checkRows } from './check.js';
 import { collect, contentOf, openPool, pattern, root, ROOT, rowsByTable, until, writeFile, type Pool } from './fixture.js';
@@ -90,12 +90,12 @@ t.test('sparse packs stay what they are', async (test) => {
   for (let file = 20; file < 200; file++) if (file % 10 !== 0) await namespace.unlink(ROOT, `f${file}`, root);
   await collect(pool);
   const { usedBytes, stores } = storage;
-  const drops = namespace.ledger.partialDrops;
+  const drops = namespace.metadataStore.partialDrops;
   storage.lacking = true;
   storage.missing = [0];
   test.same(await namespace.packer.repackAll(), NOTHING);
   test.equal(storage.stores, stores);
-  test.equal(namespace.ledger.partialDrops, drops, 'it remains to be done');
+  test.equal(namespace.metadataStore.partialDrops, drops, 'it remains to be done');
   // The first to find out may be the pack itself.
   storage.lacking = false;
   await namespace.packer.repackAll();

@@ -1,7 +1,7 @@
 /** Settings that change while the namespace is open. */
 import t from 'tap';
-import { BufferPool } from '../../src/base/buffers.js';
-import { ReadCache } from '../../src/namespace/read-cache.js';
+import { BufferPool } from '../../src/base/data/buffers.js';
+import { ReadCache } from '../../src/namespace/read/read-cache.js';
 import { ManualClock } from '../disk/manual-clock.js';
 import { O_RDWR, openPool, pattern, root, ROOT } from './fixture.js';
 

@@ -5,8 +5,8 @@
  */
 import { assert, must } from '../../src/base/assert.js';
 import { OperatingError, type ErrnoName } from '../../src/base/errors.js';
-import { makeBlobId, makeSegmentId, segmentEpoch, type BlobId, type SegmentId } from '../../src/base/ids.js';
-import type { Location, ShardPlace } from '../../src/base/location.js';
+import { makeBlobId, makeSegmentId, segmentEpoch, type BlobId, type SegmentId } from '../../src/base/data/ids.js';
+import type { Location, ShardPlace } from '../../src/base/data/location.js';
 import type {
   FoundRecord,
   ParityVerdict,
@@ -16,7 +16,7 @@ import type {
   ShardDamage,
   Storage,
   StoredBlob,
-} from '../../src/storage/storage.js';
+} from '../../src/storage/api/storage.js';
 
 interface Kept {
   readonly data: Buffer;

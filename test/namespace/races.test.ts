@@ -1,16 +1,16 @@
 /** Orders of events that random tests hit too rarely, each forced by holding a store, a read or the index back. */
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
-import { systemClock } from '../../src/base/clock.js';
+import { systemClock } from '../../src/base/async/clock.js';
 import { OperatingError } from '../../src/base/errors.js';
-import { Collector } from '../../src/durability/collector.js';
-import type { IndexStore } from '../../src/index/index-store.js';
-import { EXTENT_STRETCH_ROWS } from '../../src/base/limits.js';
+import { Collector } from '../../src/durability/space/collector.js';
+import type { IndexStore } from '../../src/index/api/index-store.js';
 import { decodeLocationRow } from '../../src/index/schema/blob-rows.js';
 import { inodeKey, parseNumberKey, TABLES } from '../../src/index/schema/tables.js';
-import { decodeLocation } from '../../src/storage/location-codec.js';
+import { EXTENT_RANGE_ROWS } from '../../src/namespace/limits.js';
+import { decodeLocation } from '../../src/storage/format/location-codec.js';
 import { lateIndex } from '../index/late-index.js';
-import { over } from '../simulation/over.js';
+import { over } from '../simulation/world/override.js';
 import { checkRows } from './check.js';
 import {
   codeOf,
@@ -53,9 +53,9 @@ t.test('I5: a blob that a read in flight wants is not freed', async (test) => {
 
 t.test('a blob goes right behind a move of one of its shards: nobody takes it for one that is there', async (test) => {
   const { namespace } = await openPool(test);
-  const { locations } = namespace.ledger;
+  const { locations } = namespace.metadataStore;
   await writeFile(namespace, ROOT, 'f', pattern(50_000, 1));
-  const [row] = (await rowsByTable(namespace.ledger.index)).get('b') ?? [];
+  const [row] = (await rowsByTable(namespace.metadataStore.index)).get('b') ?? [];
   const old = decodeLocation(decodeLocationRow(must(row, 'it has a blob').value));
   const shards = old.shards.map((place, shard) => (shard === 0 ? { ...place, offset: place.offset + (1 << 20) } : place));
   await Promise.all([locations.swap(old, { ...old, shards }), namespace.unlink(ROOT, 'f', root)]);
@@ -196,7 +196,7 @@ for (const moment of ['while it is stored', 'while its row waits']) {
     await until(() => storage.heldStores === 1);
     let letGo = (): void => undefined;
     if (moment === 'while its row waits') {
-      void namespace.ledger.exclusively(() => new Promise<void>((resolve) => (letGo = resolve)));
+      void namespace.metadataStore.exclusively(() => new Promise<void>((resolve) => (letGo = resolve)));
       storage.letGo();
       await until(() => storage.blobs.size === 1);
       await systemClock.yield();
@@ -295,8 +295,8 @@ t.test('times of an unlinked file that come after its last close, while it is be
   storage.letGo();
   await Promise.all([committed, closed, told]);
   namespace.forget(ino, 1);
-  for (let turn = 0; turn < 1000 && namespace.status().nodes > 0; turn++) await new Promise((resolve) => setTimeout(resolve, 2));
-  test.match(namespace.status(), { nodes: 0, inodes: 1, usedBytes: 0 });
+  for (let turn = 0; turn < 1000 && namespace.status().activeInodes > 0; turn++) await new Promise((resolve) => setTimeout(resolve, 2));
+  test.match(namespace.status(), { activeInodes: 0, inodes: 1, usedBytes: 0 });
 });
 
 t.test('a read between a commit and the answer of the index sees all of the commit', async (test) => {
@@ -321,7 +321,7 @@ t.test('a read between a commit and the answer of the index sees all of the comm
     [from, 'b'],
     [to, 'a'],
   ] as const) {
-    for (let piece = 0; piece < 2 * EXTENT_STRETCH_ROWS; piece++)
+    for (let piece = 0; piece < 2 * EXTENT_RANGE_ROWS; piece++)
       await namespace.write(ino, handle, piece * 100, Buffer.alloc(60, letter), root);
     await namespace.flush(ino, handle);
   }
@@ -374,7 +374,7 @@ for (const way of ['unlinked', 'replaced']) {
     await gone;
     await namespace.idle();
     test.equal((await rowsByTable(index)).get('z'), undefined, 'no orphan');
-    test.match(namespace.status(), { usedBytes: 0, nodes: 1 }, 'only the kernel knows it');
+    test.match(namespace.status(), { usedBytes: 0, activeInodes: 1 }, 'only the kernel knows it');
   });
 }
 

@@ -3,7 +3,7 @@
  * truncation, holes, zeros, copied ranges, syncs, closing, forgotten caches, another mount. What is read must be what the shadow has, at every moment, by every
  * way. One seed makes one history.
  */
-import type { Random } from '../../src/base/clock.js';
+import type { Random } from '../../src/base/async/clock.js';
 import * as c from './constants.js';
 import { Process, ROOT, type Answer } from './process.js';
 import { decodeStat, User } from './user.js';

@@ -1,4 +1,4 @@
-/** A part of the conformance suite on a mount by the package fuse-native; test/long/posix-fuse-native.test.ts runs all of it. */
+/** A part of the conformance suite on a mount by the package fuse-native; test/long/posix/fuse-native.test.ts runs all of it. */
 import t from 'tap';
 import { onOstraka } from './conformance.js';
 import { cannotRun } from './targets.js';

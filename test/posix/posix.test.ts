@@ -1,4 +1,4 @@
-/** A part of the conformance suite; test/long/posix.test.ts runs all of it. */
+/** A part of the conformance suite; test/long/posix/posix.test.ts runs all of it. */
 import t from 'tap';
 import { onExt4, onOstraka } from './conformance.js';
 import { cannotRun } from './targets.js';

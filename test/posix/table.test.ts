@@ -8,8 +8,8 @@ import { fuseNativeExceptions } from './fuse-native-exceptions.js';
 import { differencesTable } from './table.js';
 
 const pages = [
-  { page: 'src/frontend/fuse/README.md', exceptions: ostrakaExceptions, by: 'test/long/posix.test.ts' },
-  { page: 'src/frontend/fuse-native/README.md', exceptions: fuseNativeExceptions, by: 'test/long/posix-fuse-native.test.ts' },
+  { page: 'src/frontend/fuse/README.md', exceptions: ostrakaExceptions, by: 'test/long/posix/posix.test.ts' },
+  { page: 'src/frontend/fuse-native/README.md', exceptions: fuseNativeExceptions, by: 'test/long/posix/fuse-native.test.ts' },
 ];
 
 for (const { page, exceptions, by } of pages)

@@ -6,11 +6,12 @@
  * Calls that change nothing complete at once: with one process they commute with all others.
  */
 import { assert, must } from '../../src/base/assert.js';
-import { checksum } from '../../src/base/checksums.js';
-import type { OperationKind, SimulatedOperation } from '../../src/disk/simulated-disk.js';
-import type { Survival } from '../../src/disk/simulated-file.js';
-import type { Mutations } from '../../src/quorum/mutations.js';
-import type { QuorumLog } from '../../src/quorum/quorum-log.js';
+import { checksum } from '../../src/base/native/checksums.js';
+import type { SimulatedOperation } from '../support/simulated/disk.js';
+import type { Survival } from '../support/simulated/file.js';
+import type { Mutations } from '../../src/quorum/api/mutations.js';
+import type { QuorumLog } from '../../src/quorum/api/quorum-log.js';
+import type { OperationKind } from '../support/simulated/medium.js';
 import type { World } from './world.js';
 import { settle, subsets, type OpenChoices, type Pending } from './world.js';
 

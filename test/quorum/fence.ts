@@ -3,8 +3,8 @@
  * the old one goes on with its calls. What either acknowledged must be in the history that is found in the end (I4, I9).
  */
 import { must } from '../../src/base/assert.js';
-import { journalMemory, memoryJournal } from '../../src/quorum/journal.js';
-import type { Mutations } from '../../src/quorum/mutations.js';
+import { journalMemory, memoryJournal } from '../../src/quorum/files/journal.js';
+import type { Mutations } from '../../src/quorum/api/mutations.js';
 import { MemoryWorking } from './memory-machine.js';
 import { nothing, Run, Violation } from './explorer.js';
 import { poolId, settle, subsets, World, type Pending } from './world.js';

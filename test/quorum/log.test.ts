@@ -2,12 +2,12 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { OperatingError } from '../../src/base/errors.js';
-import { RECOVERY_ATTEMPTS_MAX, VOTER_RETRY_MS } from '../../src/base/limits.js';
-import { acknowledgementsFor } from '../../src/quorum/acknowledgements.js';
-import { journalMemory, memoryJournal } from '../../src/quorum/journal.js';
+import { acknowledgementsFor } from '../../src/quorum/api/acknowledgements.js';
+import { journalMemory, memoryJournal } from '../../src/quorum/files/journal.js';
 import { initialiseVoters } from '../../src/quorum/open.js';
-import type { QuorumLog } from '../../src/quorum/quorum-log.js';
-import { readRecords, readVoter } from '../../src/quorum/voter-reader.js';
+import type { QuorumLog } from '../../src/quorum/api/quorum-log.js';
+import { readRecords, readVoter } from '../../src/quorum/files/voter-reader.js';
+import { RECOVERY_ATTEMPTS_MAX, VOTER_RETRY_MS } from '../../src/quorum/limits.js';
 import { MemoryWorking } from './memory-machine.js';
 import { poolId, put, quiet, settle, World } from './world.js';
 

@@ -3,16 +3,16 @@
  * as the daemon does. Superblocks are the real ones; the watch over disks is left out.
  */
 import { must } from '../../src/base/assert.js';
-import type { Disk } from '../../src/disk/disk.js';
-import { isNewer, type Member, type Membership } from '../../src/disk/membership.js';
-import { MembershipWriter, type Fence, type MembershipMutations } from '../../src/disk/membership-writer.js';
-import type { SimulatedDisk } from '../../src/disk/simulated-disk.js';
-import { createSuperblock, readSuperblock, updateSuperblock } from '../../src/disk/superblock-file.js';
-import { decodeSlot, SUPERBLOCK_FILE } from '../../src/disk/superblock.js';
+import type { Disk } from '../../src/disk/device/disk.js';
+import { isNewer, type Member, type Membership } from '../../src/disk/identity/membership.js';
+import { MembershipWriter, type Fence, type MembershipMutations } from '../../src/disk/identity/membership-writer.js';
+import type { SimulatedDisk } from '../support/simulated/disk.js';
+import { createSuperblock, readSuperblock, updateSuperblock } from '../../src/disk/identity/superblock-file.js';
+import { decodeSlot, SUPERBLOCK_FILE } from '../../src/disk/identity/superblock.js';
 import { changeMembers, votersOf } from '../../src/quorum/change-membership.js';
-import type { Mutations } from '../../src/quorum/mutations.js';
+import type { Mutations } from '../../src/quorum/api/mutations.js';
 import { initialiseVoters } from '../../src/quorum/open.js';
-import type { OpenedLog } from '../../src/quorum/quorum-log.js';
+import type { OpenedLog } from '../../src/quorum/api/quorum-log.js';
 import { directory, poolId, World, type OpenChoices } from './world.js';
 
 export interface MemberMutations extends MembershipMutations, Mutations {}

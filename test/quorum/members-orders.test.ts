@@ -4,7 +4,7 @@
  */
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
-import type { SimulatedOperation } from '../../src/disk/simulated-disk.js';
+import type { SimulatedOperation } from '../support/simulated/disk.js';
 import { Explorer, nothing } from './explorer.js';
 import { MemberWorld } from './member-world.js';
 

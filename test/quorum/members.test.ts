@@ -6,7 +6,7 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { asOperatingError } from '../../src/base/errors.js';
-import { journalMemory, memoryJournal } from '../../src/quorum/journal.js';
+import { journalMemory, memoryJournal } from '../../src/quorum/files/journal.js';
 import { Explorer, nothing, Run } from './explorer.js';
 import { MemberWorld } from './member-world.js';
 import { anyStart, driven } from './member-starts.js';

@@ -4,8 +4,8 @@
  */
 import { assert, must } from '../../src/base/assert.js';
 import { OperatingError } from '../../src/base/errors.js';
-import type { Disk } from '../../src/disk/disk.js';
-import { readRun } from '../../src/quorum/log-run.js';
+import type { Disk } from '../../src/disk/device/disk.js';
+import { readRun } from '../../src/quorum/files/log-run.js';
 import type {
   DurableReplica,
   LogEntry,
@@ -16,8 +16,8 @@ import type {
   ReplicaStore,
   WorkingCopy,
   WorkingReplica,
-} from '../../src/quorum/state-machine.js';
-import { originPoint } from '../../src/quorum/point.js';
+} from '../../src/quorum/api/state-machine.js';
+import { originPoint } from '../../src/quorum/api/point.js';
 
 /** What a replica holds: the payloads of all data entries so far, as text, and where it stands. */
 export interface MemoryState {

@@ -3,7 +3,7 @@
  * all rules in force (exhaustive.test.ts, fencing.test.ts and the control runs here).
  */
 import t from 'tap';
-import type { Mutations } from '../../src/quorum/mutations.js';
+import type { Mutations } from '../../src/quorum/api/mutations.js';
 import { check, Explorer, nothing, Run, Violation } from './explorer.js';
 import { fence } from './fence.js';
 import { World, type Pending } from './world.js';

@@ -5,8 +5,8 @@
  */
 import t from 'tap';
 import { assert, must } from '../../src/base/assert.js';
-import { seededRandom, type Random } from '../../src/base/clock.js';
-import type { QuorumLog } from '../../src/quorum/quorum-log.js';
+import { seededRandom, type Random } from '../../src/base/async/clock.js';
+import type { QuorumLog } from '../../src/quorum/api/quorum-log.js';
 import { settle, World } from './world.js';
 
 const ACTIONS = 60;

@@ -3,18 +3,18 @@
  * complete, crashes, and copies the state of the disks so that one crash can be recovered from in many ways.
  */
 import { assert, must } from '../../src/base/assert.js';
-import { checksum } from '../../src/base/checksums.js';
-import { seededRandom, type Clock } from '../../src/base/clock.js';
-import type { Uuid } from '../../src/base/ids.js';
-import type { SimulatedDisk, SimulatedOperation } from '../../src/disk/simulated-disk.js';
-import type { Survival } from '../../src/disk/simulated-file.js';
-import { SimulatedMachine } from '../../src/disk/simulated-machine.js';
-import type { SimulatedMedium } from '../../src/disk/simulated-medium.js';
-import { acknowledgementsFor } from '../../src/quorum/acknowledgements.js';
-import { journalMemory, memoryJournal } from '../../src/quorum/journal.js';
-import type { Mutations } from '../../src/quorum/mutations.js';
+import { checksum } from '../../src/base/native/checksums.js';
+import { seededRandom, type Clock } from '../../src/base/async/clock.js';
+import type { Uuid } from '../../src/base/data/ids.js';
+import type { SimulatedDisk, SimulatedOperation } from '../support/simulated/disk.js';
+import type { Survival } from '../support/simulated/file.js';
+import { SimulatedMachine } from '../support/simulated/machine.js';
+import type { SimulatedMedium } from '../support/simulated/medium.js';
+import { acknowledgementsFor } from '../../src/quorum/api/acknowledgements.js';
+import { journalMemory, memoryJournal } from '../../src/quorum/files/journal.js';
+import type { Mutations } from '../../src/quorum/api/mutations.js';
 import { initialiseVoters } from '../../src/quorum/open.js';
-import type { OpenedLog, QuorumLog, QuorumOptions } from '../../src/quorum/quorum-log.js';
+import type { OpenedLog, QuorumLog, QuorumOptions } from '../../src/quorum/api/quorum-log.js';
 import { openWithMutations } from '../../src/quorum/recovery.js';
 import { MemoryReplicas, MemoryWorking } from './memory-machine.js';
 

@@ -6,17 +6,17 @@
  *     ─▶ drained disks are empty, and leave ─▶ heal counts, check finds nothing
  */
 import { must } from '../../src/base/assert.js';
-import type { CheckResult } from '../../src/daemon/check-job.js';
-import type { Pool } from '../../src/daemon/pool.js';
-import { nextVoterStep } from '../../src/daemon/voter-placement.js';
-import type { JobOptions } from '../../src/durability/job.js';
-import type { Job } from '../../src/durability/progress.js';
-import type { Faults } from './faults.js';
+import type { CheckResult } from '../../src/daemon/jobs/check-job.js';
+import type { Pool } from '../../src/daemon/pool/pool.js';
+import { nextVoterStep } from '../../src/daemon/members/voter-placement.js';
+import type { JobOptions } from '../../src/durability/jobs/job.js';
+import type { Job } from '../../src/durability/jobs/progress.js';
+import type { Faults } from './world/faults.js';
 import type { Operator } from './operator.js';
 import { badShards, heldAtRest, leftSegments, recordsOn, strandedRecords } from './oracle.js';
-import { has } from './replicas.js';
+import { has } from './world/replicas.js';
 import { expect, type Rule } from './violation.js';
-import type { World } from './world.js';
+import type { World } from './world/world.js';
 
 /** Everything that can be whole again is by then: heal tries again every ten minutes at the latest. */
 const CALM_MS = 30 * 60_000;

@@ -4,19 +4,19 @@
 import { onBug, reportedBug } from '../../src/base/bugs.js';
 import { must } from '../../src/base/assert.js';
 import { OperatingError } from '../../src/base/errors.js';
-import { seededRandom } from '../../src/base/clock.js';
-import type { CheckResult } from '../../src/daemon/check-job.js';
+import { seededRandom } from '../../src/base/async/clock.js';
+import type { CheckResult } from '../../src/daemon/jobs/check-job.js';
 import { Calm } from './calm.js';
-import { Client } from './client.js';
-import { Faults } from './faults.js';
-import { removeGhosts, writeOn } from './ghost.js';
+import { Client } from './clients/client.js';
+import { Faults } from './world/faults.js';
+import { removeGhosts, writeOn } from './clients/stale-process.js';
 import { describeStep, type History, type Step } from './history.js';
-import type { Mutation } from './mutations.js';
+import type { Mutation } from './mutations/mutation.js';
 import { Operator } from './operator.js';
 import { checkAccounting, checkSnapshots } from './oracle.js';
-import { has } from './replicas.js';
+import { has } from './world/replicas.js';
 import { expect, Violation } from './violation.js';
-import { World } from './world.js';
+import { World } from './world/world.js';
 
 /** A client that waits for a disk is left alone. */
 const PATIENCE_MS = 100;

@@ -3,12 +3,12 @@
  * that is how a failing one is shrunk.
  */
 import { must } from '../../src/base/assert.js';
-import { seededRandom, type Random } from '../../src/base/clock.js';
-import { operationWeights, type Operation } from './client.js';
-import { faultWeights, type Fault } from './faults.js';
+import { seededRandom, type Random } from '../../src/base/async/clock.js';
+import { operationWeights, type Operation } from './clients/client.js';
+import { faultWeights, type Fault } from './world/faults.js';
 import type { DiskChangeName, JobName } from './operator.js';
-import type { JobAction } from '../../src/daemon/jobs.js';
-import type { Shape } from './world.js';
+import type { JobAction } from '../../src/daemon/jobs/jobs.js';
+import type { Shape } from './world/world.js';
 
 export type Step =
   /** One operation of a client; the next step comes `afterMs` later, answered or not. */

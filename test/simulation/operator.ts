@@ -2,18 +2,18 @@
  * The operator of a pool in simulation: starts, pauses and cancels jobs, and changes the disks, by the requests that the command makes. Answers may come
  * late, or never, when the daemon dies meanwhile; what was answered must stand from then on, whatever happens (I4, I7).
  */
-import { seededRandom, type Random } from '../../src/base/clock.js';
+import { seededRandom, type Random } from '../../src/base/async/clock.js';
 import { OperatingError } from '../../src/base/errors.js';
-import type { DiskNumber } from '../../src/base/ids.js';
-import { handleDiskRequest, type DiskAnswer, type DiskRequest } from '../../src/daemon/disk-requests.js';
-import type { JobAction } from '../../src/daemon/jobs.js';
-import type { Pool } from '../../src/daemon/pool.js';
-import type { Member } from '../../src/disk/membership.js';
-import type { Job } from '../../src/durability/progress.js';
-import type { JobOptions } from '../../src/durability/job.js';
-import type { Faults } from './faults.js';
+import type { DiskNumber } from '../../src/base/data/ids.js';
+import { handleDiskRequest, type DiskAnswer, type DiskRequest } from '../../src/daemon/requests/disk-requests.js';
+import type { JobAction } from '../../src/daemon/jobs/jobs.js';
+import type { Pool } from '../../src/daemon/pool/pool.js';
+import type { Member } from '../../src/disk/identity/membership.js';
+import type { Job } from '../../src/durability/jobs/progress.js';
+import type { JobOptions } from '../../src/durability/jobs/job.js';
+import type { Faults } from './world/faults.js';
 import { expect } from './violation.js';
-import type { World } from './world.js';
+import type { World } from './world/world.js';
 
 export type JobName = 'scrub' | 'heal' | 'rebalance' | 'check' | 'snapshot' | 'drain';
 export type DiskChangeName = 'add' | 'drain' | 'cancelDrain' | 'replace' | 'remove';

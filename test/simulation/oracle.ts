@@ -4,22 +4,23 @@
  */
 import { strict as assert } from 'node:assert';
 import { must } from '../../src/base/assert.js';
-import { segmentEpoch, type BlobId, type DiskNumber } from '../../src/base/ids.js';
-import { FRAME_BYTES, RECORD_HEADER_BYTES, RECORD_PREFIX_BYTES, SHARD_ALIGN_BYTES } from '../../src/base/limits.js';
+import { segmentEpoch, type BlobId, type DiskNumber } from '../../src/base/data/ids.js';
+import { FRAME_BYTES, RECORD_PREFIX_BYTES, SHARD_ALIGN_BYTES } from '../../src/base/limits.js';
 import { OperatingError } from '../../src/base/errors.js';
-import type { Location } from '../../src/base/location.js';
-import { nativeIo } from '../../src/base/native-io.js';
-import { parseSnapshotName, SNAPSHOT_DIRECTORY } from '../../src/durability/snapshots.js';
+import type { Location } from '../../src/base/data/location.js';
+import { nativeIo } from '../../src/base/native/native-io.js';
+import { parseBackupName, BACKUP_DIRECTORY } from '../../src/durability/recover/index-backups.js';
 import { ExportReader } from '../../src/index/export.js';
 import { decodeLocationRow } from '../../src/index/schema/blob-rows.js';
-import { decodeHeader, encodePrefix, geometryOf, looksLikeRecord, recordSeed } from '../../src/storage/record.js';
-import { decodeLocation } from '../../src/storage/location-codec.js';
-import { parseSegmentName, segmentPath, SEGMENT_DIRECTORY, SEGMENT_HEADER_BYTES } from '../../src/storage/segment-format.js';
-import type { Rows } from './replicas.js';
+import { decodeHeader, encodePrefix, geometryOf, looksLikeRecord, recordSeed } from '../../src/storage/format/record.js';
+import { decodeLocation } from '../../src/storage/format/location-codec.js';
+import { parseSegmentName, segmentPath, SEGMENT_DIRECTORY, SEGMENT_HEADER_BYTES } from '../../src/storage/format/segment-format.js';
+import { RECORD_HEADER_BYTES } from '../../src/storage/limits.js';
+import type { Rows } from './world/replicas.js';
 import { checkRows } from '../namespace/check.js';
-import { difference } from './trace.js';
+import { difference } from './world/trace.js';
 import { Violation } from './violation.js';
-import type { World } from './world.js';
+import type { World } from './world/world.js';
 
 export interface BadShard {
   readonly blob: BlobId;
@@ -128,7 +129,7 @@ export async function checkSnapshots(world: World, wasDamaged: (disk: DiskNumber
   for (const { number } of world.membership.members) {
     const medium = world.medium(number);
     for (const path of medium.paths()) {
-      const snapshot = path.startsWith(`${SNAPSHOT_DIRECTORY}/`) ? parseSnapshotName(path.slice(SNAPSHOT_DIRECTORY.length + 1)) : undefined;
+      const snapshot = path.startsWith(`${BACKUP_DIRECTORY}/`) ? parseBackupName(path.slice(BACKUP_DIRECTORY.length + 1)) : undefined;
       if (snapshot === undefined) continue;
       count++;
       const rows = new Map<string, Buffer>();
@@ -154,10 +155,16 @@ async function* piecesOf(bytes: Buffer): AsyncGenerator<Buffer, void, undefined>
 /** What a process holds on to although nobody uses the pool; undefined: nothing. What it counts as it goes is as if it had been counted now. */
 export function heldAtRest(world: World): string | undefined {
   const { namespace, storage } = must(world.process?.pool, 'an open pool');
-  const { dirtyBytes, openHandles, pinnedBlobs, nodes } = namespace.status();
-  const held = { dirtyBytes, openHandles, pinnedBlobs, nodes: nodes - namespace.ghosts().length, unsyncedBytes: storage.unsyncedBytes };
+  const { dirtyBytes, openHandles, pinnedBlobs, activeInodes } = namespace.status();
+  const held = {
+    dirtyBytes,
+    openHandles,
+    pinnedBlobs,
+    activeInodes: activeInodes - namespace.ghosts().length,
+    unsyncedBytes: storage.unsyncedBytes,
+  };
   for (const [what, count] of Object.entries(held)) if (count !== 0) return `${what} is ${count}`;
-  const { quotas } = namespace.ledger;
+  const { quotas } = namespace.metadataStore;
   for (const [quota] of quotas.all()) {
     const left = Math.min(...quotas.chain(quota).map(([, { bytesMax = Infinity, usedBytes }]) => bytesMax - usedBytes));
     const { bytes } = quotas.room(quota);

@@ -1,6 +1,6 @@
 /** Histories in which the simulation once found something, shrunk and named after what went wrong. */
 import t from 'tap';
-import type { Operation } from './client.js';
+import type { Operation } from './clients/client.js';
 import { run } from './driver.js';
 import { historyOf, type History, type Step } from './history.js';
 

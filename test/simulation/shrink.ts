@@ -1,7 +1,7 @@
 /** Makes a failing history short: leaves out steps, many at first, as long as it still fails in the same way. */
 import { run } from './driver.js';
 import type { History } from './history.js';
-import type { Mutation } from './mutations.js';
+import type { Mutation } from './mutations/mutation.js';
 import { Violation } from './violation.js';
 
 /** Histories that are tried at most. */

@@ -1,10 +1,10 @@
 /** What a process strands that was taken over, and writes when its successor has searched already (I10). */
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
-import { seededRandom } from '../../src/base/clock.js';
-import { writeOn } from './ghost.js';
+import { seededRandom } from '../../src/base/async/clock.js';
+import { writeOn } from './clients/stale-process.js';
 import { strandedRecords } from './oracle.js';
-import { World } from './world.js';
+import { World } from './world/world.js';
 
 /** By then the search for stranded records has come to its end, and whoever has nothing to do writes no more: it does not notice that it was taken over. */
 const QUIET_MS = 10_000;

@@ -2,22 +2,20 @@
  * Watches what processes do while they do it, for rules that no look at the outcome would show broken: where they write in segments (I1), and what their
  * entries say of shards that were left out (I2). What it finds is thrown by the driver after the step.
  */
-import { segmentEpoch } from '../../src/base/ids.js';
+import { segmentEpoch } from '../../src/base/data/ids.js';
 import { MiB } from '../../src/base/limits.js';
-import type { Disk, DiskFile } from '../../src/disk/disk.js';
-import type { DiskOpener } from '../../src/disk/disk-opener.js';
-import type { SimulatedDisk } from '../../src/disk/simulated-disk.js';
-import type { SimulatedMedium } from '../../src/disk/simulated-medium.js';
-import { visitWrites } from '../../src/index/entry.js';
+import type { DiskOpener } from '../../src/disk/identity/disk-opener.js';
+import type { SimulatedMedium } from '../support/simulated/medium.js';
+import { visitWrites } from '../../src/index/kv/entry.js';
 import { decodeLocationRow } from '../../src/index/schema/blob-rows.js';
 import { TABLES } from '../../src/index/schema/tables.js';
-import type { LogEntry } from '../../src/quorum/state-machine.js';
-import { decodeLocation, missingShards } from '../../src/storage/location-codec.js';
-import { parseSegmentName, SEGMENT_DIRECTORY } from '../../src/storage/segment-format.js';
-import { over } from './over.js';
-import type { Rows } from './replicas.js';
+import type { LogEntry } from '../../src/quorum/api/state-machine.js';
+import { decodeLocation, missingShards } from '../../src/storage/format/location-codec.js';
+import { parseSegmentName, SEGMENT_DIRECTORY } from '../../src/storage/format/segment-format.js';
+import { over, onFiles } from './world/override.js';
+import type { Rows } from './world/replicas.js';
 import { Violation, type Rule } from './violation.js';
-import type { PoolProcess } from './world.js';
+import type { PoolProcess } from './world/pool-process.js';
 
 /** With so little left a disk may refuse a shard. */
 const FULL_BYTES = 8 * MiB;
@@ -111,20 +109,4 @@ export class Watch {
       );
     });
   }
-}
-
-/** An opener whose files have some members replaced, as `change` says when they are opened. */
-export function onFiles(inner: DiskOpener, change: (file: DiskFile, disk: SimulatedDisk) => Partial<DiskFile>): DiskOpener {
-  return over(inner, {
-    openDisk: async (path, identify, forReading) => {
-      const disk = await inner.openDisk(path, identify, forReading);
-      const outer: Disk = over(disk, {
-        open: async (name, mode) => {
-          const file = await disk.open(name, mode);
-          return over(file, { disk: outer, ...change(file, disk as SimulatedDisk) });
-        },
-      });
-      return outer;
-    },
-  });
 }

@@ -2,7 +2,7 @@
 import type { Test } from 'tap';
 import { must } from '../../src/base/assert.js';
 import { FRAME_BYTES, KiB } from '../../src/base/limits.js';
-import type { Location } from '../../src/base/location.js';
+import type { Location } from '../../src/base/data/location.js';
 import { codeOf, type PoolShape, type Rig } from './rig.js';
 
 type Make = (shape: PoolShape) => Promise<Rig>;

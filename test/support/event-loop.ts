@@ -1,5 +1,5 @@
 /** Whether work on the main thread lets others have their turn. */
-import type { Awaitable } from '../../src/base/awaitable.js';
+import type { Awaitable } from '../../src/base/async/awaitable.js';
 
 /** How often the event loop goes round until `work` is done: promises that resolve at once do not let it. */
 export async function turnsDuring(work: () => Awaitable<unknown>): Promise<number> {

@@ -1,7 +1,7 @@
 /** What a test has on the machine goes, also when the test is killed in the midst of it. */
 import t from 'tap';
-import { readDefinition } from '../../src/daemon/pool-definition.js';
-import { sharedPath } from '../../src/daemon/shared-files.js';
+import { readDefinition } from '../../src/daemon/config/pool-definition.js';
+import { sharedPath } from '../../src/daemon/config/shared-files.js';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';

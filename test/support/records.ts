@@ -1,15 +1,16 @@
 /** Makes the damage that checksums cannot see: records with other content and valid checksums, and locations without digests. */
-import { RECORD_HEADER_BYTES, RECORD_PREFIX_BYTES } from '../../src/base/limits.js';
-import type { Location } from '../../src/base/location.js';
-import { nativeIo } from '../../src/base/native-io.js';
-import type { SimulatedFile } from '../../src/disk/simulated-file.js';
-import { SCAN_FIELDS } from '../../src/disk/stripe.js';
-import type { IndexStore } from '../../src/index/index-store.js';
+import { RECORD_PREFIX_BYTES } from '../../src/base/limits.js';
+import type { Location } from '../../src/base/data/location.js';
+import { nativeIo } from '../../src/base/native/native-io.js';
+import type { SimulatedFile } from './simulated/file.js';
+import { SCAN_FIELDS } from '../../src/disk/device/stripe.js';
+import type { IndexStore } from '../../src/index/api/index-store.js';
 import { decodeLocationRow, encodeLocationRow } from '../../src/index/schema/blob-rows.js';
 import { tableRange, TABLES } from '../../src/index/schema/tables.js';
-import type { Locations } from '../../src/namespace/locations.js';
-import { decodeLocation, encodeLocation } from '../../src/storage/location-codec.js';
-import { headerCrc } from '../../src/storage/record.js';
+import type { Locations } from '../../src/namespace/transactions/locations.js';
+import { decodeLocation, encodeLocation } from '../../src/storage/format/location-codec.js';
+import { headerCrc } from '../../src/storage/format/record.js';
+import { RECORD_HEADER_BYTES } from '../../src/storage/limits.js';
 
 /** More blobs than any test that uses this has. */
 const BLOBS_MAX = 1000;

@@ -1,12 +1,12 @@
 /** Reads what is known about damage in an open pool: the table of endangered blobs, and the results of scrub and check. */
-import type { Clock } from '../../base/clock.js';
+import type { Clock } from '../../base/async/clock.js';
 import type { FullScrubResult } from '../../durability/metadata/full-scrub.js';
 import { describeLeft } from '../../durability/metadata/report.js';
-import { inconsistentText } from '../../durability/parity.js';
-import type { JobRun } from '../../durability/progress.js';
-import { endangeredRows } from '../../durability/survey.js';
-import type { IndexStore } from '../../index/index-store.js';
-import type { CheckResult } from '../check-job.js';
+import { inconsistentText } from '../../durability/survey/parity.js';
+import type { JobRun } from '../../durability/jobs/progress.js';
+import { endangeredRows } from '../../durability/survey/survey.js';
+import type { IndexStore } from '../../index/api/index-store.js';
+import type { CheckResult } from '../jobs/check-job.js';
 
 /** Counts the endangered blobs, and those among them that lack more shards than the code has parity. */
 export async function countDamagedBlobs(index: IndexStore, clock: Clock, m: number): Promise<{ endangered: number; lost: number }> {

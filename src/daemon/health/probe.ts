@@ -1,12 +1,12 @@
 /** Asks disks how they are right now, for a status report. A probe changes nothing, and the disk set decides what a failure means. */
 import { constants } from 'node:fs';
 import { access, statfs } from 'node:fs/promises';
-import { limitWait, systemClock, type Cancel } from '../../base/clock.js';
+import { limitWait, systemClock, type Cancel } from '../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, type OperatingError } from '../../base/errors.js';
-import type { DiskNumber } from '../../base/ids.js';
-import type { Capacity, Disk } from '../../disk/disk.js';
+import type { DiskNumber } from '../../base/data/ids.js';
+import type { Capacity, Disk } from '../../disk/device/disk.js';
 import type { DiskSet } from '../../disk/disk-set.js';
-import { PROBE_WAIT_MS } from './limits.js';
+import { PROBE_WAIT_MS } from '../limits.js';
 
 /** What the file system below a directory allows. */
 export interface FileSystemState {

@@ -3,9 +3,9 @@
  * every command shows its result (I8). Each problem has a level, and the pool's health is the worst level. A pool is
  * `good` only if it is open, its disks have just answered, and no problem was found.
  */
-import type { Membership } from '../../disk/membership.js';
-import type { DiskReport, HealthProblem, PoolHealth, ProblemCode, TroubleReport, VoterReport } from '../status-report.js';
-import { DISK_FREE_BYTES_MIN, FREE_INODES_MIN, POOL_FREE_BYTES_MIN, STATE_FREE_BYTES_MIN } from './limits.js';
+import type { Membership } from '../../disk/identity/membership.js';
+import type { DiskReport, HealthProblem, PoolHealth, ProblemCode, TroubleReport, VoterReport } from '../control/status-report.js';
+import { DISK_FREE_BYTES_MIN, FREE_INODES_MIN, POOL_FREE_BYTES_MIN, STATE_FREE_BYTES_MIN } from '../limits.js';
 import type { FileSystemState } from './probe.js';
 
 export interface DiskFacts {

@@ -2,9 +2,8 @@
  * The rules of blobs: a row for exactly those that something refers to, as many references as are counted, what is missing recorded, nothing both free and in
  * use. References are counted for a bounded run of blobs at a time, with a pass over all extents for each.
  */
-import { CHECK_BLOBS_MAX } from '../../base/limits.js';
-import type { BlobId } from '../../base/ids.js';
-import type { Location } from '../../base/location.js';
+import type { BlobId } from '../../base/data/ids.js';
+import type { Location } from '../../base/data/location.js';
 import { decodeEndangered, decodeReferences, encodeEndangered, encodeReferences } from '../../index/schema/blob-rows.js';
 import {
   blobKey,
@@ -12,16 +11,17 @@ import {
   freeKey,
   parseBlobKey,
   parseFreeKey,
-  parsePartKey,
-  partKey,
+  parseStagedBlobKey,
+  stagedBlobKey,
   referencesKey,
   TABLES,
-  uploadKey,
+  writeBackKey,
 } from '../../index/schema/tables.js';
-import { samePlace } from '../../storage/location-codec.js';
+import { samePlace } from '../../storage/format/location-codec.js';
+import { CHECK_BLOBS_MAX } from '../limits.js';
 import type { Findings } from './finding.js';
-import { dropRow } from './mend.js';
-import { attempt, blobs, extents, keysOf, locationIn, type Reading } from './rows.js';
+import { dropRow } from './repairs.js';
+import { attempt, blobs, extents, keysOf, locationIn, type Reading } from '../survey/rows.js';
 
 /** Others have their turn after so many rows that are asked for one by one. */
 const BLOBS_BETWEEN_PAUSES = 128;
@@ -89,7 +89,7 @@ export async function checkBlobs(reading: Reading, findings: Findings, options: 
       break;
     }
     await countExtents(reading, findings, run);
-    await countParts(reading, findings, run, first);
+    await countStagedBlobs(reading, findings, run, first);
     for (let index = 0; index < run.size; index++) {
       await checkReferences(reading, findings, options, run.ids[index] ?? 0, run.references[index] ?? 0);
       if (index % BLOBS_BETWEEN_PAUSES === 0) await reading.pause(0);
@@ -115,12 +115,12 @@ async function countExtents(reading: Reading, findings: Findings, run: Run): Pro
   }
 }
 
-async function countParts(reading: Reading, findings: Findings, run: Run, report: boolean): Promise<void> {
-  for await (const { upload, blob } of keysOf(reading, TABLES.part, parsePartKey)) {
-    const stray = (await reading.view.get(uploadKey(upload))) === undefined;
+async function countStagedBlobs(reading: Reading, findings: Findings, run: Run, report: boolean): Promise<void> {
+  for await (const { writeBackId, blob } of keysOf(reading, TABLES.stagedBlob, parseStagedBlobKey)) {
+    const stray = (await reading.view.get(writeBackKey(writeBackId))) === undefined;
     if (stray && report) {
-      const message = `blob ${blob} is part of upload ${upload}, which is not there`;
-      findings.add('part-stray', { blob }, message, 'the part is dropped', dropRow(partKey(upload, blob)));
+      const message = `blob ${blob} is part of upload ${writeBackId}, which is not there`;
+      findings.add('part-stray', { blob }, message, 'the part is dropped', dropRow(stagedBlobKey(writeBackId, blob)));
     }
     if (!run.covers(blob)) continue;
     const at = run.indexOf(blob);
@@ -129,9 +129,9 @@ async function countParts(reading: Reading, findings: Findings, run: Run, report
       findings.add(
         'blob-missing',
         { blob },
-        `upload ${upload} has blob ${blob}, of which nothing is known`,
+        `upload ${writeBackId} has blob ${blob}, of which nothing is known`,
         'the part is dropped',
-        dropRow(partKey(upload, blob)),
+        dropRow(stagedBlobKey(writeBackId, blob)),
       );
   }
 }

@@ -7,20 +7,20 @@
  * `repair` does what the findings say, one transaction for each, stage by stage, and checks again until nothing can be done any more. Nothing is dropped that
  * holds data: what lost its name goes to /lost+found. It is called on a pool that nobody uses. Fails closed: an error of reading ends it.
  */
-import type { Clock } from '../../base/clock.js';
-import { CHECK_FINDINGS_MAX, CHECK_ROUNDS_MAX } from '../../base/limits.js';
-import type { IndexStore } from '../../index/index-store.js';
+import type { Clock } from '../../base/async/clock.js';
+import type { IndexStore } from '../../index/api/index-store.js';
 import { blobKey, TABLES } from '../../index/schema/tables.js';
-import type { Ledger } from '../../namespace/ledger.js';
-import type { Storage } from '../../storage/storage.js';
+import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
+import type { Storage } from '../../storage/api/storage.js';
+import { CHECK_FINDINGS_MAX, CHECK_ROUNDS_MAX } from '../limits.js';
 import { checkBlobs } from './blobs.js';
 import { checkContents } from './contents.js';
 import { checkCounters, checkEncoding, type Census } from './encoding.js';
-import { Findings, RULES, type Finding, type FindingCode, type Mendable } from './finding.js';
+import { Findings, RULES, type Finding, type FindingCode, type Repairable } from './finding.js';
 import { checkNames } from './names.js';
 import { checkQuotas } from './quotas.js';
 import { checkRecords, type RecordDepth, type RecordsReport } from './records.js';
-import type { Reading } from './rows.js';
+import type { Reading } from '../survey/rows.js';
 
 export interface CheckOptions {
   readonly index: IndexStore;
@@ -51,7 +51,7 @@ export interface CheckReport {
 
 interface Checked {
   readonly report: CheckReport;
-  readonly mendable: readonly Mendable[];
+  readonly repairable: readonly Repairable[];
 }
 
 /** Looks at everything and changes nothing. */
@@ -100,7 +100,7 @@ async function look(options: CheckOptions): Promise<Checked> {
       total: findings.total,
       records: found,
     };
-    return { report, mendable: findings.all };
+    return { report, repairable: findings.all };
   } finally {
     view.close();
   }
@@ -108,11 +108,11 @@ async function look(options: CheckOptions): Promise<Checked> {
 
 /** Rows that refer to blobs, or decide which content is whose, cannot be read: then nobody can say that a blob is not needed. */
 function refersDoubtfully({ damaged }: Census): boolean {
-  return [TABLES.extent, TABLES.part, TABLES.inode].some((table) => damaged.has(table));
+  return [TABLES.extent, TABLES.stagedBlob, TABLES.inode].some((table) => damaged.has(table));
 }
 
 /** Without the function that repairs it. */
-function shown({ code, severity, message, repair: what, ino, blob, parent, name }: Mendable): Finding {
+function shown({ code, severity, message, repair: what, ino, blob, parent, name }: Repairable): Finding {
   const place = { ...(ino !== undefined && { ino }), ...(blob !== undefined && { blob }), ...(parent !== undefined && { parent, name }) };
   return { code, severity, message, repair: what, ...place };
 }
@@ -135,28 +135,28 @@ export interface RepairReport {
  * @param told of the steps of each stage before the first of them is done
  */
 export async function repair(
-  options: CheckOptions & { readonly ledger: Ledger; readonly told?: (steps: readonly Finding[]) => Promise<void> | void },
+  options: CheckOptions & { readonly metadataStore: MetadataStore; readonly told?: (steps: readonly Finding[]) => Promise<void> | void },
 ): Promise<RepairReport> {
-  const { index, ledger, told } = options;
+  const { index, metadataStore, told } = options;
   let checked = await look(options);
   const before = checked.report;
   const repaired: Finding[] = [];
   // Once is enough for the records: what is bad is recorded, and heal's work. Unless an earlier stage came first.
   const again = withoutRecords(options);
-  const isOfRecords = ({ code }: Mendable): boolean => ['record', 'location', 'parity', 'blob-inconsistent'].includes(code);
+  const isOfRecords = ({ code }: Repairable): boolean => ['record', 'location', 'parity', 'blob-inconsistent'].includes(code);
   // While there is less to do each time it goes on; what makes new work is given up at some point.
   for (let round = 0, least = Infinity; round < CHECK_ROUNDS_MAX || checked.report.total < least; round++) {
     least = Math.min(least, checked.report.total);
-    const mendable = checked.mendable.filter(({ mend }) => mend !== undefined);
-    const stage = Math.min(...mendable.map(({ code }) => RULES[code].stage));
-    const steps = mendable.filter(({ code }) => RULES[code].stage === stage);
+    const repairable = checked.repairable.filter(({ mend }) => mend !== undefined);
+    const stage = Math.min(...repairable.map(({ code }) => RULES[code].stage));
+    const steps = repairable.filter(({ code }) => RULES[code].stage === stage);
     if (steps.length > 0) await told?.(steps.map(shown));
     let done = 0;
     for (const finding of steps) {
       const { mend } = finding;
       if (mend === undefined) continue;
       await options.checkpoint?.();
-      const { value } = await ledger.change((change) => {
+      const { value } = await metadataStore.change((change) => {
         change.quotas.enforced = false;
         return mend(change);
       });
@@ -166,9 +166,9 @@ export async function repair(
     }
     if (done === 0) break;
     await index.durable();
-    const waits = mendable.some((each) => isOfRecords(each) && RULES[each.code].stage > stage);
+    const waits = repairable.some((each) => isOfRecords(each) && RULES[each.code].stage > stage);
     // Findings beyond CHECK_FINDINGS_MAX were counted and not repaired.
-    checked = await look(waits || checked.report.total > checked.mendable.length ? options : again);
+    checked = await look(waits || checked.report.total > checked.repairable.length ? options : again);
   }
   return { before, repaired, after: await withLost(checked.report, before, index) };
 }

@@ -2,10 +2,10 @@
 import type { InodeRow } from '../../index/schema/inode-row.js';
 import { garbageKey, inodeKey } from '../../index/schema/tables.js';
 import { decodeNumber, encodeNumber } from '../../index/schema/work-rows.js';
-import { S_IFREG } from '../../namespace/modes.js';
+import { S_IFREG } from '../../namespace/api/modes.js';
 import type { Findings } from './finding.js';
-import { adopt, changeInode } from './mend.js';
-import { attempt, extents, inodes, Peeked, type ContentExtent, type FoundInode, type Reading } from './rows.js';
+import { adopt, changeInode } from './repairs.js';
+import { attempt, extents, inodes, Peeked, type ContentExtent, type FoundInode, type Reading } from '../survey/rows.js';
 
 /** One content: what its extents are together. */
 interface Content {

@@ -4,16 +4,16 @@
  */
 import { decodeInode } from '../../index/schema/inode-row.js';
 import { cleanStopKey, encodeSetting, keepUnknownKey, parseSettingKey, restoringKey } from '../../index/schema/pool-rows.js';
-import { inodeKey, parseGarbageKey, parsePartKey, TABLES } from '../../index/schema/tables.js';
+import { inodeKey, parseGarbageKey, parseStagedBlobKey, TABLES } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
-import type { Change } from '../../namespace/change.js';
-import type { Mend } from './finding.js';
-import { attempt, DECODERS } from './rows.js';
+import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
+import type { Repair } from './finding.js';
+import { attempt, DECODERS } from '../survey/rows.js';
 
 export interface Remedy {
   /** What the repair does, in words. */
   readonly repair: string;
-  readonly mend: Mend;
+  readonly mend: Repair;
 }
 
 /** Their content follows from other rows, or is written anew when it is needed. */
@@ -30,10 +30,10 @@ const DERIVED: ReadonlySet<number> = new Set([
 export function remedyOf(table: number, key: Buffer): Remedy | undefined {
   if (DERIVED.has(table)) return dropped(key, 'the row is dropped; what it said is made again from other rows');
   switch (table) {
-    case TABLES.upload:
+    case TABLES.writeBack:
       return dropped(key, 'the unfinished upload is dropped; its parts are looked at next');
-    case TABLES.part:
-      if (attempt(() => parsePartKey(key)) === undefined) return undefined;
+    case TABLES.stagedBlob:
+      if (attempt(() => parseStagedBlobKey(key)) === undefined) return undefined;
       return rewritten(key, 'the row is written anew: its key says everything', async () => encodeNumber(0));
     case TABLES.free:
       return dropped(key, 'the row is dropped; the next mount searches the disks for space that nothing points to', [cleanStopKey()]);
@@ -51,7 +51,7 @@ export function remedyOf(table: number, key: Buffer): Remedy | undefined {
 }
 
 /** Is it still there, and still damaged? */
-async function isDamaged({ tx }: Change, key: Buffer): Promise<boolean> {
+async function isDamaged({ tx }: MetadataTransaction, key: Buffer): Promise<boolean> {
   const value = await tx.get(key);
   return value !== undefined && attempt(() => ({ decoded: DECODERS.get(key[0] ?? 0)?.({ key, value }) })) === undefined;
 }
@@ -68,7 +68,7 @@ function dropped(key: Buffer, repair: string, also: readonly Buffer[] = []): Rem
 }
 
 /** @param value undefined: the row is dropped after all */
-function rewritten(key: Buffer, repair: string, value: (change: Change) => Promise<Buffer | undefined>): Remedy {
+function rewritten(key: Buffer, repair: string, value: (change: MetadataTransaction) => Promise<Buffer | undefined>): Remedy {
   return {
     repair,
     mend: async (change) => {

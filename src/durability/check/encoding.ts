@@ -3,15 +3,15 @@
  * that can be made again from others are dropped by a repair, and made again by the rules that miss them.
  */
 import { Buffer } from 'node:buffer';
-import { DecodeError } from '../../base/bytes.js';
+import { DecodeError } from '../../base/data/bytes.js';
 import { decodeInode } from '../../index/schema/inode-row.js';
-import type { Row } from '../../index/index-store.js';
-import { KeyReader } from '../../index/keys.js';
+import type { Row } from '../../index/api/index-store.js';
+import { KeyReader } from '../../index/kv/keys.js';
 import { countersKey, parseNumberKey, TABLES } from '../../index/schema/tables.js';
 import { decodeCounters, type Counters } from '../../index/schema/work-rows.js';
 import { remedyOf } from './damaged-rows.js';
 import type { Findings } from './finding.js';
-import { attempt, DECODERS, pagesOf, parseDirent, type Reading } from './rows.js';
+import { attempt, DECODERS, pagesOf, parseDirent, type Reading } from '../survey/rows.js';
 
 /** Tables whose keys begin with the number of an inode. */
 const BY_INODE: ReadonlySet<number> = new Set([

@@ -1,6 +1,6 @@
 /** Which files are in these blobs? One pass over all extents; asked by check, which names files, and by recovery. */
-import type { BlobId } from '../../base/ids.js';
-import { extents, type Reading } from './rows.js';
+import type { BlobId } from '../../base/data/ids.js';
+import { extents, type Reading } from '../survey/rows.js';
 
 /** Inodes that refer to each of the blobs, each once. */
 export async function filesOfBlobs(reading: Reading, blobs: ReadonlySet<BlobId>): Promise<Map<BlobId, number[]>> {

@@ -2,8 +2,8 @@
  * What a check finds: every rule that can be broken has a code here, with how bad that is and in which order it is repaired. README.md of this folder
  * shows the same as a table.
  */
-import type { BlobId } from '../../base/ids.js';
-import type { Change } from '../../namespace/change.js';
+import type { BlobId } from '../../base/data/ids.js';
+import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 
 /** error: something cannot be reached or read, or might be lost; warning: bookkeeping is wrong, all data is there. */
 export type Severity = 'error' | 'warning';
@@ -91,15 +91,15 @@ export interface Finding extends FindingPlace {
 }
 
 /** What a repair does in its transaction; it looks again first. Resolves false when there was nothing to do any more. */
-export type Mend = (change: Change) => Promise<boolean>;
+export type Repair = (change: MetadataTransaction) => Promise<boolean>;
 
-export interface Mendable extends Finding {
-  readonly mend: Mend | undefined;
+export interface Repairable extends Finding {
+  readonly mend: Repair | undefined;
 }
 
 /** Collects findings: the first ones as they are, all by their number. */
 export class Findings {
-  readonly all: Mendable[] = [];
+  readonly all: Repairable[] = [];
   readonly counts = new Map<FindingCode, number>();
   readonly #max: number;
 
@@ -114,7 +114,7 @@ export class Findings {
     return total;
   }
 
-  add(code: FindingCode, place: FindingPlace, message: string, repair?: string, mend?: Mend): void {
+  add(code: FindingCode, place: FindingPlace, message: string, repair?: string, mend?: Repair): void {
     this.counts.set(code, (this.counts.get(code) ?? 0) + 1);
     if (this.all.length >= this.#max) return;
     const { severity } = RULES[code];

@@ -2,18 +2,18 @@
  * Blobs whose rows do not say any more where they are: records describe themselves, so nothing but the row is lost. Goes once along all disks, only where there is
  * such a row.
  */
-import type { BlobId, DiskNumber } from '../../base/ids.js';
+import type { BlobId, DiskNumber } from '../../base/data/ids.js';
 import { OperatingError } from '../../base/errors.js';
-import { COLLECT_BLOBS_MAX } from '../../base/limits.js';
-import type { Location, ShardPlace } from '../../base/location.js';
+import type { Location, ShardPlace } from '../../base/data/location.js';
 import { encodeLocationRow } from '../../index/schema/blob-rows.js';
 import { cleanStopKey } from '../../index/schema/pool-rows.js';
 import { blobKey, freeRangeOfBlob } from '../../index/schema/tables.js';
-import { encodeLocation, MISSING, missingShards, samePlace } from '../../storage/location-codec.js';
-import type { ScannedShard, Storage } from '../../storage/storage.js';
+import { encodeLocation, MISSING, missingShards, samePlace } from '../../storage/format/location-codec.js';
+import type { ScannedShard, Storage } from '../../storage/api/storage.js';
+import { COLLECT_BLOBS_MAX } from '../limits.js';
 import { recordMissing } from './blobs.js';
-import type { Findings, Mend } from './finding.js';
-import { locationIn, type Reading } from './rows.js';
+import type { Findings, Repair } from './finding.js';
+import { locationIn, type Reading } from '../survey/rows.js';
 
 export interface LostPlacesOptions extends Reading {
   readonly storage: Pick<Storage, 'scanRecords'>;
@@ -75,7 +75,7 @@ function locationFrom(records: readonly ScannedShard[]): Location | undefined {
   return { blob, codec, k, m, bytes, shards };
 }
 
-function rewritten(location: Location): Mend {
+function rewritten(location: Location): Repair {
   const { blob } = location;
   const missing = missingShards(location);
   return async (mending) => {

@@ -3,9 +3,8 @@
  * their directories; what has to be counted by inode is counted for a bounded range of inodes at a time, with a pass over all entries for each.
  */
 import { Buffer } from 'node:buffer';
-import { CHECK_INODES_MAX } from '../../base/limits.js';
 import { decodeDirent, decodeOrder } from '../../index/schema/dirent-row.js';
-import { INODE_HAS_XATTRS, type InodeRow } from '../../index/schema/inode-row.js';
+import { INODE_HAS_XATTRS, type InodeRow, ROOT_INO } from '../../index/schema/inode-row.js';
 import {
   direntKey,
   direntRange,
@@ -20,12 +19,12 @@ import {
   TABLES,
   xattrRange,
 } from '../../index/schema/tables.js';
-import { fileType, isDirectory, S_IFDIR, S_IFLNK } from '../../namespace/modes.js';
+import { fileType, isDirectory, S_IFDIR, S_IFLNK } from '../../namespace/api/modes.js';
+import { CHECK_INODES_MAX } from '../limits.js';
 import type { Findings } from './finding.js';
-import { adopt, changeInode, dropRow, namesIn, removeName, rewriteName } from './mend.js';
-import { attempt, dirents, inodeAt, inodes, keysOf, orders, Peeked, type Dirent, type Order, type Reading } from './rows.js';
+import { adopt, changeInode, dropRow, namesIn, removeName, rewriteName } from './repairs.js';
+import { attempt, dirents, inodeAt, inodes, keysOf, orders, Peeked, type Dirent, type Order, type Reading } from '../survey/rows.js';
 
-const ROOT_INO = 1;
 const REMOVED = 'the name is removed';
 
 /** Names as people read them. */

@@ -3,16 +3,14 @@
  * quotas. While one is being counted, marks and what is around what are on their way, and only the numbers are looked at.
  */
 import { decodeQuota, type QuotaRow } from '../../index/schema/quota-row.js';
-import { INODE_HAD_NAMES, type InodeRow } from '../../index/schema/inode-row.js';
+import { INODE_HAD_NAMES, type InodeRow, ROOT_INO } from '../../index/schema/inode-row.js';
 import { parseNumberKey, TABLES } from '../../index/schema/tables.js';
-import { isDirectory } from '../../namespace/modes.js';
-import { Quotas } from '../../namespace/quotas.js';
+import { isDirectory } from '../../namespace/api/modes.js';
+import { Quotas } from '../../namespace/transactions/quotas.js';
 import type { Census } from './encoding.js';
 import type { Findings } from './finding.js';
-import { changeInode } from './mend.js';
-import { dirents, inodeAt, inodes, rowsOf, type Dirent, type Reading } from './rows.js';
-
-const ROOT_INO = 1;
+import { changeInode } from './repairs.js';
+import { dirents, inodeAt, inodes, rowsOf, type Dirent, type Reading } from '../survey/rows.js';
 
 interface Usage {
   inodes: number;

@@ -2,19 +2,19 @@
  * The last part of a check: is every shard of every blob in its place? Headers alone by default; `frames` reads and verifies all data, and
  * compares parity with data in blobs that have no digests.
  */
-import type { BlobId } from '../../base/ids.js';
-import { CHECK_FINDINGS_MAX } from '../../base/limits.js';
-import type { Location } from '../../base/location.js';
-import type { IndexStore } from '../../index/index-store.js';
+import type { BlobId } from '../../base/data/ids.js';
+import type { Location } from '../../base/data/location.js';
+import type { IndexStore } from '../../index/api/index-store.js';
 import { decodeEndangered } from '../../index/schema/blob-rows.js';
 import { blobKey, endangeredKey } from '../../index/schema/tables.js';
-import { samePlace } from '../../storage/location-codec.js';
-import type { ShardDamage, Storage } from '../../storage/storage.js';
-import { judgeBlob, recordVerdict } from '../parity.js';
+import { samePlace } from '../../storage/format/location-codec.js';
+import type { ShardDamage, Storage } from '../../storage/api/storage.js';
+import { CHECK_FINDINGS_MAX } from '../limits.js';
+import { judgeBlob, recordVerdict } from '../survey/parity.js';
 import { inconsistentMessage, recordMissing } from './blobs.js';
-import type { Findings, Mend } from './finding.js';
+import type { Findings, Repair } from './finding.js';
 import { findPlaces } from './lost-places.js';
-import { attempt, blobs, locationIn, type Reading } from './rows.js';
+import { attempt, blobs, locationIn, type Reading } from '../survey/rows.js';
 
 export type RecordDepth = 'headers' | 'frames';
 
@@ -63,7 +63,7 @@ async function checkParity({ index, storage, findings }: RecordsOptions, blob: B
   const judged = await judgeBlob(index, storage, blob);
   if (judged === undefined) return false;
   const { verdict } = judged;
-  const mend: Mend = ({ tx }) => recordVerdict(tx, judged);
+  const mend: Repair = ({ tx }) => recordVerdict(tx, judged);
   const repair = (text: string): string | undefined => (verdict.kind !== 'unreadable' && verdict.complete ? text : undefined);
   if (verdict.kind === 'inconsistent') {
     findings.add('blob-inconsistent', { blob }, inconsistentMessage(blob), repair('the blob is recorded as inconsistent'), mend);

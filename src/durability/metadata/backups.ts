@@ -2,15 +2,15 @@
  * Verifies the index backups on the disks, and repairs them. A damaged copy is replaced by an intact copy of the same backup. If there is none, a new backup is
  * taken and the damaged file, which no recovery could use, is removed.
  */
-import type { Clock } from '../../base/clock.js';
+import type { Clock } from '../../base/async/clock.js';
 import { isErrno, OperatingError } from '../../base/errors.js';
-import type { DiskNumber } from '../../base/ids.js';
-import type { Disk } from '../../disk/disk.js';
-import { damageOf, dropCache } from '../../disk/media.js';
+import type { DiskNumber } from '../../base/data/ids.js';
+import type { Disk } from '../../disk/device/disk.js';
+import { damageOf, dropCache } from '../../disk/device/media.js';
 import { ExportReader } from '../../index/export.js';
-import { afterRepair, failureOf, outcomeOf, type Outcome } from '../../quorum/audit.js';
-import type { Pause } from '../../quorum/state-machine.js';
-import { listSnapshots, readSnapshot, SNAPSHOT_DIRECTORY } from '../snapshots.js';
+import { afterRepair, failureOf, outcomeOf, type Outcome } from '../../quorum/api/audit.js';
+import type { Pause } from '../../quorum/api/state-machine.js';
+import { listBackups, readBackup, BACKUP_DIRECTORY } from '../recover/index-backups.js';
 import type { MetadataItem } from './report.js';
 
 /** Writes backups; the daemon's snapshot jobs do. */
@@ -44,7 +44,7 @@ export async function auditBackups(options: BackupAuditOptions): Promise<Metadat
   const copies: Copy[] = [];
   for (const { number, disk } of disks) {
     const failure = await failureOf(async () => {
-      for (const { name } of await listSnapshots(disk, clock.now().seconds)) {
+      for (const { name } of await listBackups(disk, clock.now().seconds)) {
         const outcome = await verifyCopy(disk, name, options);
         if (outcome !== undefined) copies.push({ number, disk, name, outcome });
       }
@@ -73,7 +73,7 @@ export async function auditBackups(options: BackupAuditOptions): Promise<Metadat
 /** Resolves with undefined if the backup has expired since it was listed. */
 async function verifyCopy(disk: Disk, name: string, { pause, clock }: BackupAuditOptions): Promise<Outcome | undefined> {
   async function* paced(): AsyncGenerator<Uint8Array, void, undefined> {
-    for await (const piece of readSnapshot(disk, name)) {
+    for await (const piece of readBackup(disk, name)) {
       yield piece;
       await pause(piece.length);
     }
@@ -81,7 +81,7 @@ async function verifyCopy(disk: Disk, name: string, { pause, clock }: BackupAudi
   const file = { expired: false };
   const outcome = await outcomeOf(async () => {
     try {
-      await dropCache(disk, `${SNAPSHOT_DIRECTORY}/${name}`);
+      await dropCache(disk, `${BACKUP_DIRECTORY}/${name}`);
       await (await ExportReader.open(paced(), name)).verify(clock);
       return undefined;
     } catch (error) {
@@ -103,10 +103,10 @@ async function takeVerified(writer: BackupWriter, options: BackupAuditOptions): 
 async function removeIfDamaged(disk: Disk, name: string, options: BackupAuditOptions): Promise<void> {
   if ((await verifyCopy(disk, name, options))?.state === 'verified') return;
   try {
-    await disk.unlink(`${SNAPSHOT_DIRECTORY}/${name}`);
+    await disk.unlink(`${BACKUP_DIRECTORY}/${name}`);
   } catch (error) {
     // Taking the new backup may have expired it.
     if (!isErrno(error, 'ENOENT')) throw error;
   }
-  await disk.syncDirectory(SNAPSHOT_DIRECTORY);
+  await disk.syncDirectory(BACKUP_DIRECTORY);
 }

@@ -1,7 +1,7 @@
 /** The scrub job as the operator sees it: first the pool's metadata (metadata-audit.ts), then the shards (../scrub.ts), with one cursor and one result. */
-import { JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../job.js';
-import { rateOf } from '../pace.js';
-import type { Scrub, ScrubResult } from '../scrub.js';
+import { JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
+import { rateOf } from '../jobs/pace.js';
+import type { Scrub, ScrubResult } from '../scrub/scrub.js';
 import type { MetadataAudit } from './metadata-audit.js';
 import { describeLeft, reportOf, type MetadataItem, type MetadataReport } from './report.js';
 

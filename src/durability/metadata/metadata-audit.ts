@@ -2,19 +2,19 @@
  * Verifies and repairs everything that a pool keeps besides shards: superblocks and lineage records, the voters' replicas and logs, the working replica, and
  * index backups. Scrub and check run all of it. The replicas are also verified once after each start, because a start does not read them.
  */
-import type { Cancel, Clock } from '../../base/clock.js';
-import { PACE_SHARE } from '../../base/limits.js';
-import type { Disk } from '../../disk/disk.js';
+import type { Cancel, Clock } from '../../base/async/clock.js';
+import type { Log } from '../../base/log.js';
+import type { Disk } from '../../disk/device/disk.js';
 import type { DiskSet } from '../../disk/disk-set.js';
-import type { Inspection } from '../../disk/media.js';
-import { inspectSuperblock } from '../../disk/superblock-file.js';
-import type { ReadableReplica } from '../../index/readable-replica.js';
-import type { Log } from '../../namespace/options.js';
-import { afterRepair, failureOf, outcomeOf, type Outcome } from '../../quorum/audit.js';
-import type { QuorumLog } from '../../quorum/quorum-log.js';
-import type { Pause } from '../../quorum/state-machine.js';
-import { JobEnded } from '../job.js';
-import { Pace, type Usage } from '../pace.js';
+import type { Inspection } from '../../disk/device/media.js';
+import { inspectSuperblock } from '../../disk/identity/superblock-file.js';
+import type { ReadableReplica } from '../../index/kv/readable-replica.js';
+import { afterRepair, failureOf, outcomeOf, type Outcome } from '../../quorum/api/audit.js';
+import type { QuorumLog } from '../../quorum/api/quorum-log.js';
+import type { Pause } from '../../quorum/api/state-machine.js';
+import { JobEnded } from '../jobs/job.js';
+import { Pace, type Usage } from '../jobs/pace.js';
+import { PACE_SHARE } from '../limits.js';
 import { auditBackups, type BackupWriter, type NumberedDisk } from './backups.js';
 import { describeItem, reportOf, type MetadataItem } from './report.js';
 

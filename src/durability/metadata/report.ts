@@ -1,6 +1,6 @@
 /** The result of verifying what a pool keeps besides shards. It is part of the results of scrub and check, and its names appear in `--json`. */
-import type { DiskNumber } from '../../base/ids.js';
-import type { AuditedPart, Outcome } from '../../quorum/audit.js';
+import type { DiskNumber } from '../../base/data/ids.js';
+import type { AuditedPart, Outcome } from '../../quorum/api/audit.js';
 
 export type MetadataPart = AuditedPart['part'] | 'superblock' | 'lineage' | 'backup';
 

@@ -3,18 +3,18 @@
  * record is right: shards that were moved or healed since have new places. A record that does not match the row's digest is of another history and is passed over.
  * Goes once along all disks, then once along all blobs. Nothing is freed.
  */
-import type { Clock } from '../../base/clock.js';
-import type { BlobId } from '../../base/ids.js';
-import { LOST_BLOBS_MAX } from '../../base/limits.js';
-import type { Location, ShardPlace } from '../../base/location.js';
+import type { Clock } from '../../base/async/clock.js';
+import type { BlobId } from '../../base/data/ids.js';
+import type { Location, ShardPlace } from '../../base/data/location.js';
 import type { DiskSet } from '../../disk/disk-set.js';
-import type { IndexStore } from '../../index/index-store.js';
+import type { IndexStore } from '../../index/api/index-store.js';
 import { decodeLocationRow, encodeEndangered, encodeLocationRow } from '../../index/schema/blob-rows.js';
 import { blobKey, endangeredKey, freeRangeOfBlob } from '../../index/schema/tables.js';
-import { decodeLocation, disputedShards, encodeLocation, MISSING, samePlace } from '../../storage/location-codec.js';
-import { belongsTo } from '../../storage/record.js';
-import type { ScannedShard, Storage } from '../../storage/storage.js';
-import { blobs } from '../check/rows.js';
+import { decodeLocation, disputedShards, encodeLocation, MISSING, samePlace } from '../../storage/format/location-codec.js';
+import { belongsTo } from '../../storage/format/record.js';
+import type { ScannedShard, Storage } from '../../storage/api/storage.js';
+import { LOST_BLOBS_MAX } from '../limits.js';
+import { blobs } from '../survey/rows.js';
 
 export interface RelocateOptions {
   readonly index: IndexStore;

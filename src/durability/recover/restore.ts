@@ -3,11 +3,11 @@
  * recovery is finished: a pool in which it stands is not served, so a restore that was cut off is begun again and never half used.
  */
 import { Buffer } from 'node:buffer';
-import type { Clock } from '../../base/clock.js';
+import type { Clock } from '../../base/async/clock.js';
 import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { ExportReader } from '../../index/export.js';
-import type { IndexStore, Row } from '../../index/index-store.js';
-import { pages } from '../../index/pages.js';
+import type { IndexStore, Row } from '../../index/api/index-store.js';
+import { pages } from '../../index/kv/pages.js';
 import {
   cleanStopKey,
   encodeSetting,

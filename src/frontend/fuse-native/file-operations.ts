@@ -1,7 +1,7 @@
 /** Operations on open files, and on extended attributes. */
 import { Buffer } from 'node:buffer';
 import { OperatingError } from '../../base/errors.js';
-import { isVirtual, refuseVirtual, virtualValue } from '../fuse/virtual-attributes.js';
+import { isVirtual, refuseVirtual, virtualValue } from '../fuse/session/virtual-attributes.js';
 import { madeMode, type Context } from './operations.js';
 import { faithful, statNumbers } from './values.js';
 

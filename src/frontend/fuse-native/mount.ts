@@ -4,15 +4,14 @@
  */
 import { Buffer } from 'node:buffer';
 import { readdir, readlink } from 'node:fs/promises';
-import { systemClock, type Clock } from '../../base/clock.js';
+import { systemClock, type Clock } from '../../base/async/clock.js';
 import { crashOnBug, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
-import { fuseUnmount } from '../../base/native-fuse.js';
-import { NATIVE_END_INTERVAL_MS, NATIVE_END_SOON_MS, NATIVE_OPTION_BYTES_MAX } from '../../base/limits.js';
-import type { OperationStats } from '../fuse/meters.js';
+import { fuseUnmount } from '../../base/native/native-fuse.js';
 import { mountsAt, placeOf, type MountEntry } from '../fuse/mount-table.js';
 import { takeAway, usableMountpoint, usableSource } from '../fuse/mountpoint.js';
 import { mayMount, MOUNT_SUBTYPE } from '../fuse/stale-mount.js';
-import type { Connection, Mount, MountRequest, MountStats } from '../mount.js';
+import type { Connection, Mount, MountRequest, MountStats, OperationStats } from '../api/mount.js';
+import { NATIVE_END_INTERVAL_MS, NATIVE_END_SOON_MS, NATIVE_OPTION_BYTES_MAX } from '../limits.js';
 import { loadLibrary } from './library.js';
 import { OpenFiles } from './open-files.js';
 import { Paths } from './paths.js';

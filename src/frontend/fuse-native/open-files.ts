@@ -1,6 +1,6 @@
 /** Open files: the package keeps a number of 31 bits for each, which stands for an inode and a handle of the namespace. */
 import { must } from '../../base/assert.js';
-import type { Handle, Ino } from '../../namespace/namespace.js';
+import type { Handle, Ino } from '../../namespace/api/namespace.js';
 
 const NUMBER_MAX = 2 ** 31 - 1;
 

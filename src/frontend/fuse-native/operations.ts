@@ -1,9 +1,10 @@
 /** What each operation of libfuse does with the namespace: names, attributes, listings. `file-operations.ts` has open files, `attribute-operations.ts` extended attributes. */
 import { Buffer } from 'node:buffer';
 import { OperatingError } from '../../base/errors.js';
-import { FUSE_REQUESTS_MAX, SYMLINK_BYTES_MAX } from '../../base/limits.js';
-import type { AttributeChange, Caller, DirectoryEntry, Ino, Namespace } from '../../namespace/namespace.js';
-import type { Describe } from '../fuse/virtual-attributes.js';
+import { SYMLINK_BYTES_MAX } from '../../base/limits.js';
+import type { AttributeChange, Caller, DirectoryEntry, Ino, Namespace } from '../../namespace/api/namespace.js';
+import type { Describe } from '../api/mount.js';
+import { FUSE_REQUESTS_MAX } from '../limits.js';
 import type { OpenFiles } from './open-files.js';
 import type { Paths } from './paths.js';
 import { entryNumbers, faithful, statfsNumbers, statNumbers, textOf, timeOf } from './values.js';

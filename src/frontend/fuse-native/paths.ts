@@ -7,8 +7,8 @@
  */
 import { LRUCache } from 'lru-cache';
 import { OperatingError } from '../../base/errors.js';
-import { NATIVE_PATHS_MAX } from '../../base/limits.js';
-import type { Caller, Ino, Namespace } from '../../namespace/namespace.js';
+import type { Caller, Ino, Namespace } from '../../namespace/api/namespace.js';
+import { NATIVE_PATHS_MAX } from '../limits.js';
 import { faithful, nameOf } from './values.js';
 
 const ROOT: Ino = 1;

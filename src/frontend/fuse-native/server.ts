@@ -5,12 +5,13 @@
  *   serving --stop()--> refusing --nothing under way, handles released--> drained
  */
 import { isBug } from '../../base/bugs.js';
-import type { Clock } from '../../base/clock.js';
+import type { Clock } from '../../base/async/clock.js';
 import { crashOnBug, errnoNumber } from '../../base/errors.js';
-import type { Log } from '../fuse/context.js';
-import { failureOf } from '../fuse/errors.js';
-import { RequestMeters, type OperationStats } from '../fuse/meters.js';
-import { Opcode } from '../fuse/protocol.js';
+import type { Log } from '../../base/log.js';
+import { failureOf } from '../fuse/wire/errors.js';
+import { RequestMeters } from '../fuse/session/meters.js';
+import { Opcode } from '../fuse/wire/protocol.js';
+import type { OperationStats } from '../api/mount.js';
 import { FileOperations, XattrOperations } from './file-operations.js';
 import { OPERATION_NUMBERS, OPERATIONS, type Handler, type Library, type Operation } from './library.js';
 import { AttributeOperations, NameOperations, type Context } from './operations.js';

@@ -1,9 +1,9 @@
 /** What the package takes and gives, as we have it: names, attributes, times, whole numbers in halves. */
 import { Buffer } from 'node:buffer';
-import type { Time } from '../../base/clock.js';
+import type { Time } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
 import { NAME_BYTES_MAX } from '../../base/limits.js';
-import type { Attributes, FileSystemStatus } from '../../namespace/namespace.js';
+import type { Attributes, FileSystemStatus } from '../../namespace/api/namespace.js';
 
 const HALF = 2 ** 32;
 const BLOCK_BYTES = 4096;

@@ -1,6 +1,6 @@
 /**
  * The front end: takes batches of requests from a channel, has each served by the namespace and answered exactly once. Pure with respect to
- * the kernel: mount.ts gives it a real channel, tests one of their own.
+ * the kernel: api/mount.ts gives it a real channel, tests one of their own.
  *
  * It keeps: a request is answered whatever its handler does (an unexpected exception is EIO and a log line); a batch's memory is not used
  * after the batch; requests and write bytes under way are bounded (the channel is paused). I8: what fails is answered with its errno.
@@ -11,33 +11,34 @@
  */
 import { Buffer } from 'node:buffer';
 import { isBug, reportedBug, reportIfBug } from '../../base/bugs.js';
-import type { Awaitable } from '../../base/awaitable.js';
+import type { Awaitable } from '../../base/async/awaitable.js';
 import { errnoNumber } from '../../base/errors.js';
-import type { Clock } from '../../base/clock.js';
-import { FUSE_REQUESTS_MAX, FUSE_WRITE_BYTES_MAX } from '../../base/limits.js';
-import type { FuseChannel } from '../../base/native-fuse.js';
-import type { Ino, Namespace } from '../../namespace/namespace.js';
-import { attributeOperations, xattrOperations } from './attribute-operations.js';
-import type { Context, Log, Operation } from './context.js';
-import { decodeBatchForget, decodeForget, decodeInit, decodeInterrupt } from './decode.js';
-import { directoryOperations } from './directory-operations.js';
-import { encodeInit, type Validity } from './encode.js';
-import { failureOf } from './errors.js';
-import { fileOperations, openOperations } from './file-operations.js';
-import { ioctlOperations } from './ioctl-operations.js';
-import { Interrupts, isDying } from './interrupts.js';
-import { nameOperations } from './name-operations.js';
-import { RequestMeters, type OperationStats } from './meters.js';
-import { MountState } from './mount-state.js';
-import { negotiate, type Negotiated } from './negotiate.js';
-import { Outbox, type ReplyChannel } from './outbox.js';
-import { Priming } from './priming.js';
-import { rangeOperations } from './range-operations.js';
-import { FUSE_MAJOR, INIT_OUT_BYTES, Opcode, opcodeName } from './protocol.js';
-import { Request, requestNumber } from './request.js';
-import { refusals, resentOperations, type LoseWrite } from './resent.js';
-import { Retries } from './retries.js';
-import type { Describe } from './virtual-attributes.js';
+import type { Clock } from '../../base/async/clock.js';
+import type { Log } from '../../base/log.js';
+import type { FuseChannel } from '../../base/native/native-fuse.js';
+import type { Ino, Namespace } from '../../namespace/api/namespace.js';
+import type { OperationStats, Describe } from '../api/mount.js';
+import { FUSE_REQUESTS_MAX, FUSE_WRITE_BYTES_MAX } from '../limits.js';
+import { attributeOperations, xattrOperations } from './operations/attribute-operations.js';
+import type { Context, Operation } from './operations/context.js';
+import { decodeBatchForget, decodeForget, decodeInit, decodeInterrupt } from './wire/decode.js';
+import { directoryOperations } from './operations/directory-operations.js';
+import { encodeInit, type Validity } from './wire/encode.js';
+import { failureOf } from './wire/errors.js';
+import { fileOperations, openOperations } from './operations/file-operations.js';
+import { ioctlOperations } from './operations/ioctl-operations.js';
+import { Interrupts, isDying } from './session/interrupts.js';
+import { nameOperations } from './operations/name-operations.js';
+import { RequestMeters } from './session/meters.js';
+import { MountState } from './session/mount-state.js';
+import { negotiate, type Negotiated } from './wire/negotiate.js';
+import { Outbox, type ReplyChannel } from './session/outbox.js';
+import { Priming } from './cache/priming.js';
+import { rangeOperations } from './operations/range-operations.js';
+import { FUSE_MAJOR, INIT_OUT_BYTES, Opcode, opcodeName } from './wire/protocol.js';
+import { Request, requestNumber } from './wire/request.js';
+import { refusals, resentOperations, type LoseWrite } from './operations/resent.js';
+import { Retries } from './session/retries.js';
 
 /** What the front end needs of a channel. */
 export type RequestChannel = ReplyChannel & Pick<FuseChannel, 'memory' | 'start' | 'length' | 'pause' | 'resume' | 'awaitsBrief'>;

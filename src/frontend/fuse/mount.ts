@@ -3,38 +3,36 @@
  * returns unmounts. The calling process serves the mount on its event loop, so it must never do blocking I/O below the mount point.
  */
 import { writeFile } from 'node:fs/promises';
-import { systemClock, type Clock } from '../../base/clock.js';
+import { systemClock, type Clock } from '../../base/async/clock.js';
 import { crashOnBug, errnoNumber, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { FUSE_IO_BYTES_MAX, KiB } from '../../base/limits.js';
+import { FuseChannel, fuseMount, fuseUnmount, type FuseChannelCounters } from '../../base/native/native-fuse.js';
+import type { CachedContent } from '../../namespace/files/takeover.js';
+import type { Ino } from '../../namespace/api/namespace.js';
+import type { Connection, Mount, MountRequest, MountStats, OperationStats } from '../api/mount.js';
 import {
   FUSE_BATCH_BYTES,
-  FUSE_IO_BYTES_MAX,
   FUSE_OUTBOX_BYTES,
   FUSE_DIRTY_BYTES_MAX,
   FUSE_READAHEAD_BYTES,
   FUSE_SLOTS,
   FUSE_SPIN_MICROSECONDS,
-  FUSE_TURN_MICROSECONDS,
+  FUSE_TICK_MICROSECONDS,
   FUSE_VALIDITY_SECONDS,
-  KiB,
-} from '../../base/limits.js';
-import { FuseChannel, fuseMount, fuseUnmount, type FuseChannelCounters } from '../../base/native-fuse.js';
-import type { CachedContent } from '../../namespace/inheritance.js';
-import type { Ino } from '../../namespace/namespace.js';
-import type { Connection, Mount, MountRequest, MountStats } from '../mount.js';
-import { ControlDirectory, isControlInode, type ControlFile } from './control-directory.js';
-import { ControlNamespace } from './control-namespace.js';
-import { encodeInvalidateEntry, encodeInvalidateInode, encodePrune, encodeResend } from './encode.js';
+} from '../limits.js';
+import { ControlDirectory, isControlInode, type ControlFile } from './session/control-directory.js';
+import { ControlNamespace } from './session/control-namespace.js';
+import { encodeInvalidateEntry, encodeInvalidateInode, encodePrune, encodeResend } from './wire/encode.js';
 import { FuseFrontEnd } from './front-end.js';
-import { Invalidations } from './invalidations.js';
-import type { OperationStats } from './meters.js';
-import type { MountState } from './mount-state.js';
+import { Invalidations } from './cache/invalidations.js';
+import type { MountState } from './session/mount-state.js';
 import { mountNumber, mountsAt, mountTable, placeOf, type MountEntry } from './mount-table.js';
 import { stillMounted, takeAway, usableMountpoint, usableSource } from './mountpoint.js';
-import type { Negotiated } from './negotiate.js';
-import type { LoseWrite } from './resent.js';
-import { Notifications } from './notifications.js';
-import { Retrieval } from './retrieval.js';
-import { FUSE_MINOR_PRUNE, IN_HEADER_BYTES, WRITE_IN_BYTES } from './protocol.js';
+import type { Negotiated } from './wire/negotiate.js';
+import type { LoseWrite } from './operations/resent.js';
+import { Notifications } from './cache/notifications.js';
+import { Retrieval } from './cache/retrieval.js';
+import { FUSE_MINOR_PRUNE, IN_HEADER_BYTES, WRITE_IN_BYTES } from './wire/protocol.js';
 import { MOUNT_SUBTYPE, MOUNT_TYPE, mayMount } from './stale-mount.js';
 
 export interface MountOptions extends MountRequest {
@@ -121,7 +119,7 @@ export class FuseMount implements Mount {
       batchBytes: FUSE_BATCH_BYTES,
       outboxBytes: FUSE_OUTBOX_BYTES,
       spinMicroseconds: options.spinMicroseconds ?? FUSE_SPIN_MICROSECONDS,
-      turnMicroseconds: FUSE_TURN_MICROSECONDS,
+      tickMicroseconds: FUSE_TICK_MICROSECONDS,
       lingerMicroseconds: LINGER_MICROSECONDS,
       busyWord: options.busyWord,
       mount: entry && mountNumber(entry),

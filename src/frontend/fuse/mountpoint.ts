@@ -1,7 +1,7 @@
 /** Places to mount on, and taking a mount away from one: what both bindings share. */
 import { realpath, stat } from 'node:fs/promises';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
-import { fuseUnmount } from '../../base/native-fuse.js';
+import { fuseUnmount } from '../../base/native/native-fuse.js';
 import { mountsAt, mountTable, placeOf, type MountEntry } from './mount-table.js';
 import { MOUNT_SUBTYPE } from './stale-mount.js';
 

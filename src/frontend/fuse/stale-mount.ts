@@ -5,10 +5,10 @@
  * Where all that could serve a mount was killed at once, `ostraka-waiter` too, while the kernel wrote back, everybody there hangs: a thread that waits for the write-back cannot
  * end, and has the connection open, which therefore does not end, and so neither does the write-back. Such a connection is cut here.
  */
-import type { Clock } from '../../base/clock.js';
-import { systemClock } from '../../base/clock.js';
+import type { Clock } from '../../base/async/clock.js';
+import { systemClock } from '../../base/async/clock.js';
 import { errnoNumber } from '../../base/errors.js';
-import { cutAbandoned, fuseUnmount, probePath } from '../../base/native-fuse.js';
+import { cutAbandoned, fuseUnmount, probePath } from '../../base/native/native-fuse.js';
 import { mountsAt, type MountEntry } from './mount-table.js';
 
 /** File system type of our mounts. */

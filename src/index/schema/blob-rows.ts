@@ -2,7 +2,7 @@
  * Rows about blobs. A location is opaque here: the data plane encodes it. A blob that something refers to has a row in the table blob; how many refer to
  * it stands in the table references where it is more than one. When the last reference goes, the location moves to the table free.
  */
-import { ByteReader, ByteWriter, DecodeError } from '../../base/bytes.js';
+import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
 import { checkVersion } from './inode-row.js';
 import { TABLES } from './tables.js';
 

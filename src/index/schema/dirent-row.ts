@@ -1,7 +1,10 @@
 /** Rows of directories: name → inode, cookie → entry; and symbolic links' targets and extended attributes. */
 import { Buffer } from 'node:buffer';
-import { ByteReader, ByteWriter } from '../../base/bytes.js';
+import { ByteReader, ByteWriter } from '../../base/data/bytes.js';
 import { checkVersion } from './inode-row.js';
+
+/** The cookie of a directory's first entry. Cookies 1 and 2 belong to `.` and `..`. */
+export const FIRST_COOKIE = 3;
 
 const VERSION = 1;
 const writer = new ByteWriter(512);

@@ -1,7 +1,7 @@
 /** An extent's row: a stretch of a content, as bytes in the row itself or as a range of a blob. */
-import { Arena } from '../../base/arena.js';
-import { ByteReader, ByteWriter, DecodeError } from '../../base/bytes.js';
-import type { BlobId } from '../../base/ids.js';
+import { Arena } from '../../base/data/arena.js';
+import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
+import type { BlobId } from '../../base/data/ids.js';
 import { checkVersion } from './inode-row.js';
 
 const VERSION = 1;

@@ -1,6 +1,9 @@
 /** An inode's row. Immutable: a change makes a new object, so that caches can hand the same one to everybody. */
-import { ByteReader, ByteWriter, DecodeError } from '../../base/bytes.js';
-import type { Time } from '../../base/clock.js';
+import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
+import type { Time } from '../../base/async/clock.js';
+
+/** The inode number of the root directory. FUSE uses the same number for the root of a mount. */
+export const ROOT_INO = 1;
 
 /** What a row has at its end, by its version: old rows, and those of files below no quota, stay as they were. */
 const VERSIONS: ReadonlyMap<number, { readonly birth: boolean; readonly quota: boolean }> = new Map([

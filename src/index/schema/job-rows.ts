@@ -2,9 +2,9 @@
  * Rows of long-running jobs, so that they survive a restart: for each kind one row while a run is under way (what was asked for, where it stands), and one for
  * each of its last runs. What belongs to the kind itself (options, cursor, result) is JSON text, which this folder does not look into.
  */
-import { ByteReader, ByteWriter, DecodeError } from '../../base/bytes.js';
-import type { Range } from '../index-store.js';
-import { KeyReader, keyOf } from '../keys.js';
+import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
+import type { Range } from '../api/index-store.js';
+import { KeyReader, keyOf } from '../kv/keys.js';
 import { checkVersion } from './inode-row.js';
 import { TABLES, tableRange } from './tables.js';
 

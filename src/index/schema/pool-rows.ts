@@ -1,8 +1,8 @@
 /** Rows about the pool itself: its settings, and disks that were declared out. */
-import { ByteReader, ByteWriter, DecodeError } from '../../base/bytes.js';
-import type { DiskNumber } from '../../base/ids.js';
-import type { Range, Row } from '../index-store.js';
-import { KeyReader, keyOf } from '../keys.js';
+import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
+import type { DiskNumber } from '../../base/data/ids.js';
+import type { Range, Row } from '../api/index-store.js';
+import { KeyReader, keyOf } from '../kv/keys.js';
 import { checkVersion } from './inode-row.js';
 import { TABLES, parseNumberKey, tableRange } from './tables.js';
 

@@ -2,7 +2,7 @@
  * A quota's row: limits on everything below a directory, and what is there. Its number is the directory's inode. Immutable, as an inode's row is. What is
  * counted changes in the same transaction as what it counts.
  */
-import { ByteReader, ByteWriter, DecodeError } from '../../base/bytes.js';
+import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
 import { checkVersion } from './inode-row.js';
 
 const VERSION = 1;

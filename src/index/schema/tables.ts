@@ -2,10 +2,10 @@
  * The key space: which tables there are, and how their keys are built and taken apart. README.md has the same as a table. Tags are letters, so that a
  * dump can be read by eye; a tag is never given another meaning.
  */
-import type { BlobId } from '../../base/ids.js';
+import type { BlobId } from '../../base/data/ids.js';
 import { XATTR_PAGE_ROWS } from '../../base/limits.js';
-import type { Range } from '../index-store.js';
-import { KeyReader, keyOf } from '../keys.js';
+import type { Range } from '../api/index-store.js';
+import { KeyReader, keyOf } from '../kv/keys.js';
 
 const tag = (letter: string): number => letter.charCodeAt(0);
 
@@ -23,12 +23,12 @@ export const TABLES = {
   symlink: tag('l'),
   endangered: tag('m'),
   order: tag('o'),
-  part: tag('p'),
+  stagedBlob: tag('p'),
   quota: tag('q'),
   references: tag('r'),
   setting: tag('s'),
   quotaWalk: tag('t'),
-  upload: tag('u'),
+  writeBack: tag('u'),
   diskOut: tag('v'),
   xattr: tag('x'),
   orphan: tag('z'),
@@ -99,12 +99,12 @@ export const parseFreeKey = (key: Uint8Array): { blob: BlobId; serial: number } 
   return parsed;
 };
 
-export const uploadKey = (upload: number): Buffer => keyOf(TABLES.upload).number(upload).end();
-export const partKey = (upload: number, blob: BlobId): Buffer => keyOf(TABLES.part).number(upload).number(blob).end();
-export const partRange = (upload: number, limit: number): Range => keyOf(TABLES.part).number(upload).range(limit);
-export const parsePartKey = (key: Uint8Array): { upload: number; blob: BlobId } => {
+export const writeBackKey = (writeBackId: number): Buffer => keyOf(TABLES.writeBack).number(writeBackId).end();
+export const stagedBlobKey = (writeBackId: number, blob: BlobId): Buffer => keyOf(TABLES.stagedBlob).number(writeBackId).number(blob).end();
+export const stagedBlobRange = (writeBackId: number, limit: number): Range => keyOf(TABLES.stagedBlob).number(writeBackId).range(limit);
+export const parseStagedBlobKey = (key: Uint8Array): { writeBackId: number; blob: BlobId } => {
   const reader = new KeyReader(key);
-  const parsed = { upload: reader.number(), blob: reader.number() };
+  const parsed = { writeBackId: reader.number(), blob: reader.number() };
   reader.end();
   return parsed;
 };

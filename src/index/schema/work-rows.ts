@@ -2,25 +2,25 @@
  * Rows of work in progress, which a crash leaves behind for the next owner: uploads and their parts, unlinked open files, content that waits for
  * being dropped, files with content to pack. And the counters of the pool.
  */
-import { ByteReader, ByteWriter } from '../../base/bytes.js';
+import { ByteReader, ByteWriter } from '../../base/data/bytes.js';
 import { checkVersion } from './inode-row.js';
 
 const VERSION = 1;
 const writer = new ByteWriter(64);
 
 /** `session`: the epoch of the daemon that owns the upload; it dies with it. */
-export interface UploadRow {
+export interface WriteBackRow {
   readonly session: number;
   /** 0: none (a pack). */
   readonly ino: number;
 }
 
-export function encodeUpload(row: UploadRow): Buffer {
+export function encodeWriteBack(row: WriteBackRow): Buffer {
   return writer.reset().u8(VERSION).varint(row.session).varint(row.ino).copy();
 }
 
 /** @throws DecodeError */
-export function decodeUpload(value: Uint8Array): UploadRow {
+export function decodeWriteBack(value: Uint8Array): WriteBackRow {
   const reader = new ByteReader(value);
   checkVersion(reader, VERSION, 'upload');
   const row = { session: reader.varint(), ino: reader.varint() };

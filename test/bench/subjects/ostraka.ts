@@ -2,7 +2,7 @@
 import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { KEEP_CODE_FLAGS } from '../../../src/daemon/launch.js';
+import { KEEP_CODE_FLAGS } from '../../../src/daemon/client/launch.js';
 import { forgetJournals } from '../../support/janitor.js';
 import { mainProgram, until } from '../../support/pool.js';
 import { run, type RunResult } from '../../support/run.js';

@@ -1,0 +1,99 @@
+/**
+ * Clock, timers and randomness. Everything above takes them from here, so that a pool can run in simulation from one seed.
+ */
+import { performance } from 'node:perf_hooks';
+import { randomBytes, randomInt } from 'node:crypto';
+import { nativeIo } from '../native/native-io.js';
+
+const NANOSECONDS = 1_000_000_000n;
+
+/** Cancels a timer; calling it twice, or after the timer fired, does nothing. */
+export type Cancel = () => void;
+
+export interface Clock {
+  /** Milliseconds that only grow; for intervals. */
+  monotonicMs(): number;
+  /** Time since 1970, by the tick (1–10 ms) with which the kernel dates files, so that its dates and ours are in order; for file times. */
+  now(): Time;
+  /** Runs `action` once after `delayMs`. The timer alone does not keep the process alive. */
+  after(delayMs: number, action: () => void): Cancel;
+  /** Resolves after `delayMs`. */
+  sleep(delayMs: number): Promise<void>;
+  /** Gives the event loop a turn: other I/O and timers run before the promise resolves. */
+  yield(): Promise<void>;
+}
+
+/** A point in time, UTC. `nanoseconds` is 0 … 999,999,999. */
+export interface Time {
+  readonly seconds: number;
+  readonly nanoseconds: number;
+}
+
+export interface Random {
+  /** `count` random bytes. */
+  bytes(count: number): Uint8Array;
+  /** A whole number from 0 to `below` - 1. */
+  below(below: number): number;
+}
+
+/** The machine's clock. */
+export const systemClock: Clock = {
+  monotonicMs: () => performance.now(),
+  now() {
+    const nanoseconds = nativeIo().kernelTime();
+    return { seconds: Number(nanoseconds / NANOSECONDS), nanoseconds: Number(nanoseconds % NANOSECONDS) };
+  },
+  after(delayMs, action) {
+    const timer = setTimeout(action, delayMs);
+    timer.unref();
+    return () => {
+      clearTimeout(timer);
+    };
+  },
+  sleep: (delayMs) => new Promise((resolve) => setTimeout(resolve, delayMs)),
+  yield: () => new Promise((resolve) => setImmediate(resolve)),
+};
+
+/** A timer that is later by this was not late alone: nothing in this process ran. */
+const STOPPED_MS = 1000;
+
+/**
+ * Runs `action` when something has not come for `limitMs`. Where this process was stopped meanwhile (SIGSTOP, a container that is paused), what it waits for may have been, or came
+ * unseen: then all that time begins anew.
+ */
+export function limitWait(clock: Clock, limitMs: number, action: () => void): Cancel {
+  const dueMs = clock.monotonicMs() + limitMs;
+  let cancel = clock.after(limitMs, () => {
+    if (clock.monotonicMs() <= dueMs + STOPPED_MS) action();
+    else cancel = limitWait(clock, limitMs, action);
+  });
+  return () => {
+    cancel();
+  };
+}
+
+/** The machine's randomness. */
+export const systemRandom: Random = {
+  bytes: (count) => randomBytes(count),
+  below: (below) => Math.floor((randomInt(2 ** 47) / 2 ** 47) * below),
+};
+
+/** Randomness from a seed (mulberry32; Tommy Ettinger's public-domain generator), for simulation and tests. */
+export function seededRandom(seed: number): Random {
+  let state = seed >>> 0;
+  const next = (): number => {
+    state = (state + 0x6d2b79f5) >>> 0;
+    let t = state;
+    t = Math.imul(t ^ (t >>> 15), t | 1);
+    t ^= t + Math.imul(t ^ (t >>> 7), t | 61);
+    return (t ^ (t >>> 14)) >>> 0;
+  };
+  return {
+    bytes(count) {
+      const out = new Uint8Array(count);
+      for (let i = 0; i < count; i++) out[i] = next() & 0xff;
+      return out;
+    },
+    below: (below) => Math.floor((next() / 2 ** 32) * below),
+  };
+}

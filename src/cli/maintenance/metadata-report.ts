@@ -1,0 +1,25 @@
+/** Prints what scrub and check found in the pool's metadata. */
+import { describeItem, PART_NAMES, type MetadataPart, type MetadataReport } from '../../durability/metadata/report.js';
+import type { AuditState } from '../../quorum/api/audit.js';
+import type { Output } from '../shared/output.js';
+
+/** For example "Metadata verified: 5 index replicas, 1 working replica, 5 logs, 6 superblocks, 6 lineage records, 3 index backups." */
+function verifiedText({ verified }: MetadataReport): string {
+  const parts = (Object.keys(PART_NAMES) as MetadataPart[]).map(
+    (part) => `${verified[part]} ${PART_NAMES[part]}${verified[part] === 1 ? '' : 's'}`,
+  );
+  return `Metadata verified: ${parts.join(', ')}.`;
+}
+
+/** @param states the problems that get a line each */
+export function printMetadata(output: Output, report: MetadataReport, states: readonly Exclude<AuditState, 'verified'>[]): void {
+  const { colours } = output;
+  output.line(verifiedText(report));
+  const shown = report.problems.filter(({ state }) => state !== 'verified' && states.includes(state));
+  for (const item of shown) {
+    const text = describeItem(item).replace(/^./, (first) => first.toUpperCase());
+    output.line(item.state === 'repaired' ? colours.yellow(text) : colours.red(text));
+  }
+  const more = states.reduce((sum, state) => sum + report[state], 0) - shown.length;
+  if (more > 0) output.line(`The daemon's log names ${more} more.`);
+}

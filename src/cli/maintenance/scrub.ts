@@ -1,0 +1,210 @@
+/** `ostraka scrub`: reads everything on the disks of a pool, and has repaired what is damaged. */
+import type { Command } from 'commander';
+import { InvalidArgumentError } from 'commander';
+import { systemClock } from '../../base/async/clock.js';
+import { isErrno, orElse } from '../../base/errors.js';
+import { reachDaemon } from '../../daemon/client/control-client.js';
+import { readDefinition } from '../../daemon/config/pool-definition.js';
+import type { FullScrubResult } from '../../durability/metadata/full-scrub.js';
+import { isWaitingMount } from '../../frontend/fuse/stale-mount.js';
+import { isActive, type JobRun } from '../../durability/jobs/progress.js';
+import type { ScrubResult } from '../../durability/scrub/scrub.js';
+import type { JobAction, JobAnswer } from '../../daemon/jobs/jobs.js';
+import { jobReport } from '../../daemon/control/status-report.js';
+import type { Context } from '../shared/context.js';
+import { printHealth, requestHealth } from '../shared/health.js';
+import { printMetadata } from './metadata-report.js';
+import { formatBytes, typedPaths, type Output } from '../shared/output.js';
+import {
+  describeJob,
+  formatDuration,
+  formatSince,
+  nowSeconds,
+  parseRate,
+  refuseFailed,
+  requestJob,
+  watchJob,
+} from '../shared/watch-job.js';
+import { withPool } from '../shared/with-pool.js';
+
+/** The next daemon may have to copy the whole index first. */
+const NEXT_DAEMON_LIMIT_MS = 600_000;
+const NEXT_DAEMON_LOOK_MS = 250;
+
+const details = `
+First verifies and repairs the pool's metadata on every disk: the replicas, logs and backups of the index, the superblocks and the lineage records.
+
+Then reads every record on every disk, in the order of the disk, and verifies each frame of it. Then it holds disks and index against each other both ways:
+records that the index names and that are not there are missing, records that nothing names are left over. What is damaged or missing is rebuilt from the
+other disks; a damaged record is kept in "damaged/" on its disk for inspection. Nothing is deleted on suspicion.
+
+Each record is also compared with its digest in the index. Where a blob has no digests, scrub compares its parity with its data, rewrites the shards that it
+can identify as wrong, and stores the digests. If it cannot identify them, it names the files and fails until they are restored or deleted.
+
+On an idle pool scrub goes as fast as the disks do. While the pool is used it takes a hundredth of the time, so that nobody waits for it. Repair, drain and
+rebalance go first. A scrub survives unmounts and crashes: it goes on where it was with the next mount.
+
+On a mounted pool the command starts scrub and returns, unless --watch is given. A pool that is not mounted is opened for it, and the command stays to the end.
+A scrub that runs already is not started twice; --rate changes its bound.
+
+Examples:
+  ostraka scrub photos                   start it, or see how far it is
+  ostraka scrub photos --watch           and stay, with a bar
+  ostraka scrub photos --rate 200M       at most 200 MiB a second, of all disks together
+  ostraka scrub photos --pause           until --resume, also over unmounts
+  ostraka scrub photos --status --json   how far it is, and its last runs
+`;
+
+interface ScrubArguments {
+  readonly watch?: boolean;
+  readonly rate?: number;
+  readonly pause?: boolean;
+  readonly resume?: boolean;
+  readonly cancel?: boolean;
+  readonly status?: boolean;
+  readonly json?: boolean;
+}
+
+function rateOption(text: string): number {
+  const rate = parseRate(text);
+  if (rate === undefined) throw new InvalidArgumentError('A rate is a number of bytes a second, such as 200M.');
+  return rate;
+}
+
+/** What the options ask for. */
+function actionOf(options: ScrubArguments): JobAction {
+  if (options.pause === true) return 'pause';
+  if (options.resume === true) return 'resume';
+  if (options.cancel === true) return 'cancel';
+  return options.status === true ? 'status' : 'start';
+}
+
+export function addScrub(program: Command, context: Context): void {
+  program
+    .command('scrub')
+    .description('read and verify everything on the disks, and repair what is damaged')
+    .argument('<NAME>', 'the pool')
+    .option('--watch', 'stay and show how far it is, until it ends')
+    .option('--rate <BYTES>', 'read at most so much a second (K, M, G); 0 for no bound', rateOption)
+    .option('--pause', 'interrupt it')
+    .option('--resume', 'go on')
+    .option('--cancel', 'end it; the next one begins anew')
+    .option('--status', 'start nothing, show how far it is and the last runs')
+    .option('--json', 'as JSON')
+    .addHelpText('after', details)
+    .action(async (name: string, options: ScrubArguments) => {
+      const action = actionOf(options);
+      const attempt = { watching: false };
+      try {
+        await runScrub(context, name, action, options, attempt);
+      } catch (error) {
+        // A scrub that finds the working replica damaged has the daemon replaced, and the next daemon continues the scrub.
+        if (!attempt.watching || !isErrno(error, 'ECONNRESET') || !(await nextDaemon(context, name))) throw error;
+        context.output.note('The daemon was replaced. The scrub continues.');
+        await runScrub(context, name, 'status', { ...options, watch: true }, attempt);
+      }
+    });
+}
+
+/** @param attempt `watching` is set once the command waits for the end of the scrub */
+async function runScrub(
+  context: Context,
+  name: string,
+  action: JobAction,
+  options: ScrubArguments,
+  attempt: { watching: boolean },
+): Promise<void> {
+  const { output } = context;
+  await withPool(context, name, 'scrub', async (client, { unmounted }) => {
+    const rate = options.rate === undefined ? {} : { rate: options.rate === 0 ? null : options.rate };
+    let answer = await requestJob(client, 'scrub', action, action === 'start' ? rate : undefined);
+    attempt.watching ||= (action === 'start' || action === 'resume') && (options.watch === true || unmounted);
+    if (attempt.watching || (options.watch === true && isActive(answer.job))) answer = await watchJob(client, 'scrub');
+    const summary = await requestHealth(client);
+    if (options.json === true) output.json({ job: jobReport(answer.job), history: answer.history, ...summary });
+    else {
+      print(output, answer);
+      output.line();
+      printHealth(output, summary);
+    }
+    if (attempt.watching) refuseFailed(answer);
+  });
+}
+
+/** Waits while the pool's mount waits for its next daemon. Resolves true if one answers. */
+async function nextDaemon({ folders }: Context, name: string): Promise<boolean> {
+  const definition = await readDefinition(folders, name);
+  const { lastMountpoint } = definition;
+  const endMs = systemClock.monotonicMs() + NEXT_DAEMON_LIMIT_MS;
+  for (let waiting = true; waiting && systemClock.monotonicMs() < endMs;) {
+    await systemClock.sleep(NEXT_DAEMON_LOOK_MS);
+    waiting = lastMountpoint !== null && (await isWaitingMount(lastMountpoint, name).catch(orElse(false)));
+    const client = await reachDaemon(folders, definition);
+    client?.close();
+    if (client !== undefined) return true;
+  }
+  return false;
+}
+
+function print(output: Output, { job, history }: JobAnswer): void {
+  if (isActive(job)) output.line(`scrub: ${describeJob(job)}`);
+  else if (job.state === 'idle') output.line('This pool was never scrubbed.');
+  else if (job.result !== null) printResult(output, job.result as FullScrubResult, job.state === 'done');
+  else output.line(`The last scrub ${job.state === 'failed' ? `failed: ${job.message ?? ''}` : 'was cancelled.'}`);
+  if (history.length === 0) return;
+  output.line();
+  output.table(
+    ['FINISHED', 'TOOK', 'READ', 'RECORDS', 'BAD', 'MISSING', 'REPAIRED', 'LEFT OVER', 'OUTCOME'],
+    history.map((run) => historyRow(run)),
+    [2, 3, 4, 5, 6, 7],
+  );
+}
+
+function historyRow(run: JobRun): string[] {
+  const found = run.result as ScrubResult | null;
+  const count = (of: (result: ScrubResult) => number): string => (found === null ? '-' : String(of(found)));
+  return [
+    formatSince(run.finishedAt, nowSeconds()),
+    formatDuration(run.finishedAt - run.startedAt),
+    formatBytes(run.doneBytes),
+    String(run.doneItems),
+    count(({ badRecords }) => badRecords),
+    count(({ missingRecords }) => missingRecords),
+    count(({ repairedRecords }) => repairedRecords),
+    count(({ unreferencedRecords }) => unreferencedRecords),
+    run.message ?? run.outcome,
+  ];
+}
+
+/** @param clean the scrub read everything and left no damage */
+function printResult(output: Output, found: FullScrubResult, clean: boolean): void {
+  const { colours } = output;
+  if (found.metadata !== undefined) printMetadata(output, found.metadata, ['damaged', 'unverified', 'repaired']);
+  output.line(
+    `${found.disks} disks read: ${formatBytes(found.bytes)} in ${found.records} records of ${found.segments} segments, every frame verified.`,
+  );
+  const damaged = found.badRecords + found.missingRecords;
+  if (damaged === 0)
+    output.line(clean ? colours.green('No record is damaged or missing.') : 'The records that were read match their checksums.');
+  else {
+    const text = `${found.badRecords} records were damaged and ${found.missingRecords} missing; ${found.repairedRecords} are repaired.`;
+    output.line(found.repairedRecords >= damaged ? colours.yellow(text) : colours.red(text));
+  }
+  // The result of a scrub by an earlier version has no such fields.
+  if (found.comparedBlobs > 0)
+    output.line(
+      `Parity was compared with data in ${found.comparedBlobs} blobs without digests; ${found.wrongShards} shards were identified as wrong.`,
+    );
+  if (found.inconsistentBlobs > 0) {
+    output.line(
+      colours.red(`In ${found.inconsistentBlobs} blobs parity and data disagree beyond repair. These files may have wrong content:`),
+    );
+    for (const path of typedPaths(found.inconsistentFiles)) output.line(`  ${path}`);
+    output.line('"ostraka check" lists all such files. Reading the affected parts fails with EIO.');
+    output.line('Restore the files from a backup, or delete them. To copy them as they are, mount the pool with "-o salvage".');
+  }
+  if (found.unreferencedRecords > 0)
+    output.line(`${found.unreferencedRecords} records belong to nothing; they are looked for, and freed when that is certain.`);
+  if (found.strayBytes > 0) output.line(`${formatBytes(found.strayBytes)} are no records at all: damaged ones, or what a power cut tore.`);
+  for (const { disk, reason } of found.skippedDisks) output.line(colours.red(`Disk ${disk} was left out: ${reason}`));
+}

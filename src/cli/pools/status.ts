@@ -1,0 +1,149 @@
+/** `ostraka status`: disks, health and space of a pool, for people or as JSON. */
+import type { Command } from 'commander';
+import { readDefinition } from '../../daemon/config/pool-definition.js';
+import { poolStatus } from '../../daemon/client/pool-status.js';
+import { jobOf, type JobReport, type StatusReport } from '../../daemon/control/status-report.js';
+import { isActive } from '../../durability/jobs/progress.js';
+import type { Context } from '../shared/context.js';
+import { exitCodeOf, exitCodes } from '../shared/exit-codes.js';
+import { printFrontEnd } from './front-end-status.js';
+import { countText } from '../maintenance/heal.js';
+import { healthWord } from '../shared/health.js';
+import { allPools } from './list.js';
+import { formatBytes, formatLevel, type Output } from '../shared/output.js';
+import { describeJob, formatSince, lastRunText, nowSeconds } from '../shared/watch-job.js';
+
+const HELP = `
+The disks are probed before the answer is given. Health is one of:
+  good        no problem was found
+  degraded    redundancy is reduced, or a fault needs attention
+  endangered  some data is damaged or incomplete, but can be read
+  failing     writes fail, or some data cannot be read
+  unknown     the pool is not mounted, and its disks show no problem
+
+With --check the exit code is 0 only if the health of every pool shown is good.
+It is 7 for any other health, and if no pool is known.
+
+Example:
+  ostraka status photos
+  ostraka status photos --check >/dev/null || echo 'the pool needs attention'
+  ostraka status photos --json | jq .problems
+`;
+
+export function addStatus(program: Command, { folders, output }: Context): void {
+  program
+    .command('status')
+    .description('show the disks, health and space of a pool, or of all pools known here')
+    .argument('[NAME]', 'the pool')
+    .option('-v, --verbose', 'also what was agreed with the kernel, requests by operation, and how long they took')
+    .option('--check', 'exit with a non-zero code unless all is healthy')
+    .option('--json', 'as JSON with stable names; a list unless a pool is named')
+    .addHelpText('after', HELP)
+    .action(async (name: string | undefined, options: { json?: boolean; verbose?: boolean; check?: boolean }) => {
+      const reports: StatusReport[] = [];
+      if (name === undefined) {
+        const { pools, failure } = await allPools({ folders, output });
+        reports.push(...pools.map(({ report }) => report));
+        // Whoever watches pools by this command must not take one that is missing for one that is well.
+        if (failure !== undefined) process.exitCode = exitCodeOf(failure);
+      } else reports.push(await poolStatus(folders, await readDefinition(folders, name)));
+      const healthy = reports.length > 0 && reports.every(({ health }) => health === 'good');
+      if (options.check === true && !healthy) process.exitCode ??= exitCodes.found.code;
+      if (options.json === true) output.json(name === undefined ? reports : reports[0]);
+      else if (reports.length === 0) output.line('No pools are known here. "ostraka init" makes one, "ostraka import" takes one over.');
+      else
+        for (const [index, report] of reports.entries()) {
+          if (index > 0) output.line();
+          print(output, report);
+          if (options.verbose === true) printFrontEnd(output, report.front_end);
+        }
+    });
+}
+
+function print(output: Output, report: StatusReport): void {
+  const { colours } = output;
+  const mark = (text: string, fine: boolean): string => (fine ? colours.green(text) : colours.red(text));
+  const fields: [string, string][] = [
+    ['pool', colours.bold(report.pool)],
+    ['state', report.state === 'mounted' ? `mounted at ${report.mountpoint ?? '?'}` : stateText(report)],
+  ];
+  fields.push(['health', report.health === 'unknown' ? 'unknown (the pool is not open)' : healthWord(output, report.health)]);
+  fields.push(['code', report.code]);
+  if (report.log !== null) {
+    fields.push(
+      [
+        'space',
+        `${formatBytes(report.used_bytes)} used, ${formatBytes(report.free_bytes)} free of ${formatBytes(report.usable_bytes)} usable`,
+      ],
+      ['objects', String(report.objects)],
+      ['endangered', endangeredText(output, report)],
+      ['counted', lastCountText(report)],
+      ['log', `position ${report.log.position}, durable to ${report.log.durable_position}, epoch ${report.log.epoch}`],
+      ['daemon', `process ${report.daemon_pid ?? '?'}`],
+    );
+  }
+  for (const [label, text] of fields) output.line(`${label.padStart(10)}  ${text}`);
+  printJobs(output, report.jobs);
+  for (const message of report.messages) output.line(`${' '.repeat(12)}${colours.yellow(message)}`);
+  output.line();
+  output.table(
+    ['DISK', 'STATE', 'USED', 'SHARDS', 'FREE', 'LEVEL', 'ERRORS', 'VOTER', 'ZONE'],
+    report.disks.map((disk) => {
+      const voter = report.voters.find(({ path }) => path === disk.path);
+      const there = disk.present;
+      return [
+        disk.role === 'witness' ? `${disk.path} (witness)` : disk.path,
+        mark(disk.state, disk.state === 'online'),
+        there && disk.role === 'data' && report.log !== null ? formatBytes(disk.used_bytes) : '-',
+        disk.shard_bytes === null ? '-' : formatBytes(disk.shard_bytes),
+        there ? formatBytes(disk.free_bytes) : '-',
+        formatLevel(disk.level),
+        disk.errors === 0 ? '0' : colours.red(String(disk.errors)),
+        voter === undefined ? '-' : voter.state === 'unknown' ? 'yes' : mark(voter.state, voter.state === 'online'),
+        disk.zone ?? '-',
+      ];
+    }),
+    [2, 3, 4, 5, 6],
+  );
+  const untold = report.disks.filter(({ reason }) => reason !== null && !report.messages.some((message) => message.includes(reason)));
+  const footer = [
+    ...untold.map(({ path, reason }) => `${path}: ${reason ?? ''}`),
+    ...report.warnings.map((warning) => `${colours.yellow('warning:')} ${warning}`),
+  ];
+  if (footer.length > 0) output.line();
+  for (const line of footer) output.line(line);
+}
+
+function hasMissingDisks({ problems }: StatusReport): boolean {
+  return problems.some(({ code }) => code === 'disks-missing');
+}
+
+function endangeredText({ colours }: Output, report: StatusReport): string {
+  if (report.endangered_blobs > 0) return colours.red(`${report.endangered_blobs} blobs lack shards`);
+  return hasMissingDisks(report) ? colours.red('every blob with a shard on an unavailable disk') : 'nothing';
+}
+
+function lastCountText(report: StatusReport): string {
+  const count = report.last_count;
+  if (count === null) return 'not yet ("ostraka heal" counts all blobs)';
+  const { whole, blobs, endangered_blobs: endangeredBlobs, out_blobs: outBlobs, damaged_rows: damagedRows, counted_at: countedAt } = count;
+  // An old count must not contradict what is known now.
+  if (whole && report.health !== 'good') return `${blobs} blobs, ${formatSince(countedAt, nowSeconds())}`;
+  return countText({ whole, blobs, endangeredBlobs, outBlobs, damagedRows, countedAt });
+}
+
+/** Jobs under way, and how the last scrub ended. */
+function printJobs(output: Output, jobs: readonly JobReport[]): void {
+  for (const job of jobs) {
+    const active = isActive(job);
+    if (active) output.line(`${job.kind.padStart(10)}  ${describeJob(jobOf(job))}`);
+    else if (job.kind === 'scrub') output.line(`${job.kind.padStart(10)}  ${lastRunText(job)}`);
+    else if (job.state === 'failed') output.line(`${job.kind.padStart(10)}  ${output.colours.yellow(`failed: ${job.message ?? ''}`)}`);
+  }
+}
+
+function stateText(report: StatusReport): string {
+  if (report.state === 'read-only') return `read-only, mounted at ${report.mountpoint ?? '?'}`;
+  if (report.state === 'dead') return `its daemon died; the mount at ${report.mountpoint ?? '?'} is cleaned up by the next "ostraka mount"`;
+  return report.work === null ? report.state : `${report.state} (${report.work} running)`;
+}

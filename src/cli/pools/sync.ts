@@ -1,0 +1,101 @@
+/**
+ * `ostraka sync`: returns when all that was written before is durable. sync(2) and syncfs(2) do not wait for a FUSE file system, so each file with
+ * open writers is fsynced through the mount, from this process (never the daemon, which would wait for itself); then the daemon waits for its barrier.
+ */
+import { Buffer } from 'node:buffer';
+import { constants } from 'node:fs';
+import { open, type FileHandle } from 'node:fs/promises';
+import { SingleBar } from 'cli-progress';
+import type { Command } from 'commander';
+import * as v from 'valibot';
+import { OperatingError, asOperatingError } from '../../base/errors.js';
+import { reachDaemon } from '../../daemon/client/control-client.js';
+import { readDefinition } from '../../daemon/config/pool-definition.js';
+import { refuseOpenPool } from '../../daemon/client/pool-status.js';
+import type { Context } from '../shared/context.js';
+
+const FSYNCS_IN_FLIGHT = 4;
+const PROGRESS_AFTER_MS = 2000;
+
+const writersSchema = v.object({ mountpoint: v.string(), paths: v.array(v.string()) });
+
+export function addSync(program: Command, { folders, output }: Context): void {
+  program
+    .command('sync')
+    .description('return when everything written before is durable on the disks')
+    .argument('<NAME>', 'the pool')
+    .addHelpText('after', '\nExample:\n  ostraka sync photos\n')
+    .action(async (name: string) => {
+      const definition = await readDefinition(folders, name);
+      const client = await reachDaemon(folders, definition);
+      if (client === undefined) {
+        await refuseOpenPool(definition);
+        // Nothing is said of a daemon that was killed: what it had not made durable, the next mount does.
+        throw new OperatingError('ENOTCONN', `pool "${name}" is not mounted, and nothing was synced`, {
+          hint: 'What was written before "ostraka unmount" returned is durable.',
+        });
+      }
+      try {
+        const { mountpoint, paths } = v.parse(writersSchema, await client.request({ verb: 'writers' }));
+        const [first, ...others] = await fsyncAll(mountpoint, paths);
+        await client.request({ verb: 'sync' });
+        for (const { path = '', message } of others) output.warning(`${path}: ${message}`);
+        if (first !== undefined) throw first;
+      } finally {
+        client.close();
+      }
+      output.line(`Everything written to pool "${name}" before is durable.`);
+    });
+}
+
+/**
+ * Resolves with what went wrong: one file keeps no other from the disks.
+ * @param paths below the mount point, one character a byte.
+ */
+async function fsyncAll(mountpoint: string, paths: readonly string[]): Promise<OperatingError[]> {
+  const failures: OperatingError[] = [];
+  const bar = new SingleBar({ format: 'files {bar} {value}/{total}', stream: process.stderr, noTTYOutput: false, hideCursor: true });
+  const timer = setTimeout(() => {
+    bar.start(paths.length, 0);
+  }, PROGRESS_AFTER_MS);
+  let next = 0;
+  let done = 0;
+  const work = async (): Promise<void> => {
+    for (let path = paths[next++]; path !== undefined; path = paths[next++]) {
+      await fsyncFile(Buffer.concat([Buffer.from(mountpoint + '/'), Buffer.from(path, 'latin1')])).catch((error: unknown) => {
+        failures.push(asOperatingError(error));
+      });
+      bar.update(++done);
+    }
+  };
+  try {
+    await Promise.all(Array.from({ length: FSYNCS_IN_FLIGHT }, work));
+  } finally {
+    clearTimeout(timer);
+    bar.stop();
+  }
+  return failures;
+}
+
+async function fsyncFile(name: Buffer): Promise<void> {
+  const path = name.toString();
+  let file: FileHandle;
+  try {
+    file = await open(name, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
+  } catch (error) {
+    const { code, message } = asOperatingError(error);
+    // Unlinked or renamed meanwhile: then it is not this name's content that has to last, and the daemon's own sync covers the rename.
+    if (code === 'ENOENT' || code === 'ELOOP') return;
+    throw new OperatingError(code, `what was written last to a file that is still open may not be durable: ${message}`, {
+      path,
+      hint: 'Everything else is. Close this file, or let this user read it, and sync again.',
+    });
+  }
+  try {
+    await file.sync();
+  } catch (error) {
+    throw asOperatingError(error, { path, hint: 'The file system lost unsaved changes of this file; write it again.' });
+  } finally {
+    await file.close();
+  }
+}

@@ -1,0 +1,8 @@
+/** What every verb works with. */
+import type { Folders } from '../../daemon/config/folders.js';
+import type { Output } from './output.js';
+
+export interface Context {
+  readonly folders: Folders;
+  readonly output: Output;
+}

@@ -1,0 +1,128 @@
+/** Builds the status of a pool that no daemon has open, from the superblocks and the file systems of its disks. */
+import { systemClock } from '../../base/async/clock.js';
+import { OperatingError } from '../../base/errors.js';
+import type { Member } from '../../disk/identity/membership.js';
+import { nativeOpener } from '../../disk/open-disk-set.js';
+import { votersOf } from '../../quorum/change-membership.js';
+import { parseCode } from '../config/code.js';
+import type { Folders } from '../config/folders.js';
+import { sharedDeviceWarnings, type PlacedDisk } from '../health/devices.js';
+import { fileSystemState } from '../health/probe.js';
+import { deriveHealth, type DiskFacts } from '../health/verdict.js';
+import { inspectDisks, newestMembership, type Inspected } from '../members/inspect.js';
+import { following, type PoolDefinition } from '../config/pool-definition.js';
+import { findForeignDisks } from '../pool/pool-disks.js';
+import { shownState, type DiskReport, type StatusReport, type VoterReport } from '../control/status-report.js';
+
+type Inspections = Map<string, Inspected | OperatingError>;
+
+interface ExaminedDisk extends DiskFacts, PlacedDisk {
+  readonly report: DiskReport;
+}
+
+/** @param deadMount the mount point that a dead daemon left behind, if any */
+export async function reportClosedPool(folders: Folders, known: PoolDefinition, deadMount: string | undefined): Promise<StatusReport> {
+  const inspections: Inspections = new Map();
+  const membership = newestMembership(await inspectMembers(known, inspections));
+  // Another machine may have added or removed disks since the definition was written.
+  const definition = membership === undefined ? known : following(known, membership);
+  const found = await inspectMembers(definition, inspections);
+  const examined = await Promise.all(
+    definition.members.map((member) =>
+      examine(
+        { state: 'active', voter: false, zone: undefined, ...membership?.members.find(({ id }) => id === member.id), ...member },
+        found.find(({ superblock }) => superblock.diskId === member.id),
+        inspections.get(member.directory),
+      ),
+    ),
+  );
+  const disks = examined.map(({ report }) => report);
+  const voters = disks.filter(({ voter }) => voter).map(voterReport);
+  const state = await fileSystemState(folders.state);
+  const { health, problems } = deriveHealth({
+    code: parseCode(definition.code),
+    disks: examined,
+    voters,
+    votersNeeded: membership === undefined ? 0 : votersOf(membership).acknowledgements,
+    stateFolder: state && { ...state, path: folders.state },
+    deadMount,
+    open: undefined,
+  });
+  return {
+    pool: definition.name,
+    pool_id: definition.poolId,
+    state: deadMount === undefined ? 'unmounted' : 'dead',
+    health,
+    problems,
+    warnings: await sharedDeviceWarnings(examined.filter(({ report }) => report.role === 'data')),
+    messages: problems.map(({ message }) => message),
+    code: definition.code,
+    mountpoint: deadMount ?? null,
+    work: null,
+    disks,
+    voters,
+    usable_bytes: 0,
+    used_bytes: 0,
+    free_bytes: 0,
+    endangered_blobs: 0,
+    last_count: null,
+    troubles: [],
+    jobs: [],
+    objects: 0,
+    log: null,
+    daemon_pid: null,
+    front_end: null,
+  };
+}
+
+/** Inspects the members' directories that are not in `inspections` yet, and returns all disks of this pool's own history found so far. */
+async function inspectMembers({ members, poolId }: PoolDefinition, inspections: Inspections): Promise<Inspected[]> {
+  const directories = members.map(({ directory }) => directory).filter((directory) => !inspections.has(directory));
+  for (const [index, result] of (await inspectDisks(directories)).entries()) inspections.set(directories[index] ?? '', result);
+  const readable = [...inspections.values()].flatMap((result) => (result instanceof OperatingError ? [] : [result.directory]));
+  if (directories.length > 0)
+    for (const [directory, refusal] of await findForeignDisks(nativeOpener(systemClock), poolId, readable))
+      inspections.set(directory, refusal);
+  return [...inspections.values()].filter(
+    (result): result is Inspected => !(result instanceof OperatingError) && result.superblock.membership.poolId === poolId,
+  );
+}
+
+/** @param inPlace what is at the member's own directory; `disk` may have been found at another member's */
+async function examine(
+  member: Member,
+  disk: Inspected | undefined,
+  inPlace: Inspected | OperatingError | undefined,
+): Promise<ExaminedDisk> {
+  const { directory, id, number, role, zone, voter } = member;
+  const fileSystem = disk && (await fileSystemState(disk.directory));
+  const { totalBytes = 0, freeBytes = 0 } = disk?.capacity ?? {};
+  const report: DiskReport = {
+    path: directory,
+    id,
+    number,
+    role,
+    zone: zone ?? null,
+    state: shownState(disk === undefined ? 'offline' : 'online', member.state, false),
+    present: disk !== undefined,
+    reason: disk !== undefined ? null : inPlace instanceof OperatingError ? inPlace.message : 'another disk is at this place',
+    voter,
+    size_bytes: totalBytes,
+    used_bytes: totalBytes - freeBytes,
+    free_bytes: freeBytes,
+    free_inodes: fileSystem?.freeInodes ?? null,
+    shards: null,
+    shard_bytes: null,
+    reserve_bytes: 0,
+    other_bytes: null,
+    level: null,
+    counted_at: null,
+    errors: 0,
+  };
+  const readOnly = fileSystem?.readOnly === true;
+  return { report, readOnly, unanswered: undefined, emptied: false, directory, zone, fileSystem: disk?.capacity.fileSystem };
+}
+
+function voterReport({ path, present }: DiskReport): VoterReport {
+  return { path, state: present ? 'unknown' : 'absent', reason: null, synced_position: 0, replica_position: 0 };
+}

@@ -1,0 +1,191 @@
+/**
+ * What an operator can set for a pool: names, units, bounds and defaults. pool-settings.ts stores the values.
+ */
+import * as v from 'valibot';
+import { OperatingError } from '../../base/errors.js';
+import { KiB, MiB, GiB } from '../../base/limits.js';
+import { integer } from '../../base/data/schemas.js';
+import type { NamespaceSettings } from '../../namespace/api/settings.js';
+import { READ_CACHE_BYTES_MAX, WRITE_BACK_BYTES_MAX } from '../limits.js';
+
+const COMMIT_INTERVAL_MS_MIN = 50;
+const COMMIT_INTERVAL_MS_MAX = 60_000;
+const CACHE_BYTES_MIN = 1 * MiB;
+const WRITE_BACK_BYTES_MIN = 16 * MiB;
+const MEMORY_BYTES_MAX = 16 * GiB;
+const HOUR_MS = 3_600_000;
+const BACKUP_INTERVAL_MS_MIN = HOUR_MS / 6;
+const BACKUP_INTERVAL_MS_MAX = 24 * 365 * HOUR_MS;
+const BACKUP_KEEP_MAX = 1000;
+
+/** As stored; what is not set has its default. Unknown keys of a newer version are refused, not dropped. */
+export const settingsSchema = v.strictObject({
+  durability: v.optional(v.picklist(['interval', 'close'])),
+  commitIntervalMs: v.optional(integer(COMMIT_INTERVAL_MS_MIN, COMMIT_INTERVAL_MS_MAX)),
+  readCacheBytes: v.optional(integer(CACHE_BYTES_MIN, MEMORY_BYTES_MAX)),
+  uploadMemoryBytes: v.optional(integer(WRITE_BACK_BYTES_MIN, MEMORY_BYTES_MAX)),
+  snapshotIntervalMs: v.optional(integer(BACKUP_INTERVAL_MS_MIN, BACKUP_INTERVAL_MS_MAX)),
+  snapshotKeep: v.optional(integer(1, BACKUP_KEEP_MAX)),
+});
+
+export type StoredSettings = v.InferOutput<typeof settingsSchema>;
+
+/** All settings, with defaults filled in. */
+export type Settings = { readonly [Key in keyof StoredSettings]-?: NonNullable<StoredSettings[Key]> };
+
+export const defaultSettings: Settings = {
+  durability: 'interval',
+  commitIntervalMs: 1000,
+  readCacheBytes: READ_CACHE_BYTES_MAX,
+  uploadMemoryBytes: WRITE_BACK_BYTES_MAX,
+  snapshotIntervalMs: 24 * HOUR_MS,
+  snapshotKeep: 7,
+};
+
+export function effectiveSettings(stored: StoredSettings): Settings {
+  return { ...defaultSettings, ...stored };
+}
+
+/** What the namespace looks at, as it is in force. A class: V8 keeps an object that is written down with getters as a dictionary, and each look into it is a search. */
+export class LiveSettings implements NamespaceSettings {
+  readonly writeBackBytesMax: number;
+  readonly #inForce: () => Settings;
+
+  constructor(inForce: () => Settings) {
+    this.#inForce = inForce;
+    this.writeBackBytesMax = inForce().uploadMemoryBytes;
+  }
+
+  get commitIntervalMs(): number {
+    return this.#inForce().commitIntervalMs;
+  }
+
+  get durability(): 'interval' | 'close' {
+    return this.#inForce().durability;
+  }
+
+  get readCacheBytesMax(): number {
+    return this.#inForce().readCacheBytes;
+  }
+}
+
+/** One setting as the operator sees it. */
+export interface SettingKey {
+  readonly key: string;
+  readonly field: keyof Settings;
+  readonly summary: string;
+  readonly values: string;
+  /** Takes effect on a mounted pool at once. */
+  readonly live: boolean;
+  parse(text: string): StoredSettings;
+  format(settings: Settings): string;
+}
+
+const durationMs = (text: string): number | undefined => {
+  const match = /^(\d+(?:\.\d+)?)(ms|s|min|h|d)?$/.exec(text);
+  if (match === null) return undefined;
+  return Math.round(
+    Number(match[1]) * { ms: 1, s: 1000, min: 60_000, h: HOUR_MS, d: 24 * HOUR_MS }[(match[2] ?? 's') as 'ms' | 's' | 'min' | 'h' | 'd'],
+  );
+};
+
+/** A size as people give it: 512, 64K, 1.5GiB, 2tb. undefined: it is none. */
+export const sizeBytes = (text: string): number | undefined => {
+  const match = /^(\d+(?:\.\d+)?)\s*(?:([kmgtp])(?:i?b)?|b)?$/i.exec(text);
+  if (match === null) return undefined;
+  const units = { k: KiB, m: MiB, g: GiB, t: 1024 * GiB, p: 1024 * 1024 * GiB, '': 1 };
+  const unit = units[(match[2] ?? '').toLowerCase() as keyof typeof units];
+  return Math.round(Number(match[1]) * unit);
+};
+
+const formatSize = (bytes: number): string =>
+  bytes % MiB === 0 ? `${bytes / MiB}MiB` : bytes % KiB === 0 ? `${bytes / KiB}KiB` : `${bytes}`;
+
+function refuse(key: SettingKey, text: string): never {
+  throw new OperatingError('EINVAL', `"${text}" is not a value of ${key.key}`, { hint: `Give ${key.values}.` });
+}
+
+function checked(key: SettingKey, text: string, value: unknown): StoredSettings {
+  const parsed = v.safeParse(settingsSchema, { [key.field]: value });
+  return parsed.success && value !== undefined ? parsed.output : refuse(key, text);
+}
+
+export const settingKeys: readonly SettingKey[] = [
+  {
+    key: 'durability',
+    field: 'durability',
+    summary: 'when close and rename return: once safe from the death of the daemon (interval), or once on the disks (close)',
+    values: 'interval or close',
+    live: true,
+    parse(text) {
+      return checked(this, text, text);
+    },
+    format: (settings) => settings.durability,
+  },
+  {
+    key: 'commit-interval',
+    field: 'commitIntervalMs',
+    summary: 'how long what is committed may wait for the disks when nobody asks',
+    values: 'a time from 50ms to 60s, such as 500ms or 2s',
+    live: true,
+    parse(text) {
+      return checked(this, text, durationMs(text));
+    },
+    format: ({ commitIntervalMs }) => (commitIntervalMs % 1000 === 0 ? `${commitIntervalMs / 1000}s` : `${commitIntervalMs}ms`),
+  },
+  {
+    key: 'read-cache',
+    field: 'readCacheBytes',
+    summary: 'memory for file contents that were read or are read ahead',
+    values: 'a size from 1MiB to 16GiB',
+    live: true,
+    parse(text) {
+      return checked(this, text, sizeBytes(text));
+    },
+    format: (settings) => formatSize(settings.readCacheBytes),
+  },
+  {
+    key: 'upload-memory',
+    field: 'uploadMemoryBytes',
+    summary: 'memory for written data that is not on the disks yet',
+    values: 'a size from 16MiB to 16GiB',
+    live: false,
+    parse(text) {
+      return checked(this, text, sizeBytes(text));
+    },
+    format: (settings) => formatSize(settings.uploadMemoryBytes),
+  },
+  {
+    key: 'snapshot-interval',
+    field: 'snapshotIntervalMs',
+    summary: 'how often a snapshot of the index is put on the disks',
+    values: 'a time from 10min to 365d, such as 6h or 1d',
+    live: true,
+    parse(text) {
+      return checked(this, text, durationMs(text));
+    },
+    format: ({ snapshotIntervalMs }) =>
+      snapshotIntervalMs % HOUR_MS === 0 ? `${snapshotIntervalMs / HOUR_MS}h` : `${snapshotIntervalMs}ms`,
+  },
+  {
+    key: 'snapshot-keep',
+    field: 'snapshotKeep',
+    summary: 'how many snapshots of the index each disk keeps',
+    values: 'a number from 1 to 1000',
+    live: true,
+    parse(text) {
+      return checked(this, text, /^\d+$/.test(text) ? Number(text) : undefined);
+    },
+    format: (settings) => String(settings.snapshotKeep),
+  },
+];
+
+/** @throws OperatingError EINVAL that lists the keys there are. */
+export function settingKey(name: string): SettingKey {
+  const found = settingKeys.find((key) => key.key === name);
+  if (found === undefined)
+    throw new OperatingError('EINVAL', `there is no setting "${name}"`, {
+      hint: `Settings are ${settingKeys.map((key) => key.key).join(', ')}.`,
+    });
+  return found;
+}

@@ -1,0 +1,185 @@
+/**
+ * The daemon's end of the control socket: accepts connections of our own user (mode 0600 in a folder of mode 0700), checks each request, and
+ * answers it. Opened after the pool's disks are locked, so a socket file that is there belongs to a dead process and may be replaced (I9).
+ */
+import { Buffer } from 'node:buffer';
+import { chmod, lstat, rm } from 'node:fs/promises';
+import { createServer, type Server, type Socket } from 'node:net';
+import { dirname } from 'node:path';
+import * as v from 'valibot';
+import { systemClock } from '../../base/async/clock.js';
+import { asOperatingError, crashOnBug, ignoreFailure, OperatingError } from '../../base/errors.js';
+import {
+  CONTROL_CONNECTIONS_MAX,
+  CONTROL_LINE_BYTES_MAX,
+  errorMessage,
+  requestSchema,
+  type ControlAnswer,
+  type ControlRequest,
+} from './control-protocol.js';
+import { ensureFolder } from '../config/folders.js';
+import { LineReader } from './line-reader.js';
+
+/** How long answers that are being worked on may take when the server closes. */
+const LAST_ANSWERS_MS = 1000;
+/** sun_path's length on Linux, without the final zero. */
+const SOCKET_PATH_BYTES_MAX = 107;
+
+/** Does what a request asks; what it resolves with is the answer. */
+export type ControlHandler = (request: ControlRequest) => Promise<unknown>;
+
+export class ControlServer {
+  readonly #path: string;
+  #server: Server;
+  #listening = true;
+  readonly #connections = new Set<Socket>();
+  /** Answers that are being worked on. */
+  readonly #answering = new Set<Promise<void>>();
+  readonly #handler: ControlHandler;
+  #onIdle: (() => void)[] = [];
+
+  private constructor(path: string, handler: ControlHandler) {
+    this.#path = path;
+    this.#handler = handler;
+    this.#server = this.#newServer();
+  }
+
+  #newServer(): Server {
+    const server = createServer((socket) => {
+      this.#serve(socket);
+    });
+    // A failed accept(2), as when descriptors run out, costs that connection only.
+    server.on('error', ignoreFailure);
+    server.maxConnections = CONTROL_CONNECTIONS_MAX;
+    return server;
+  }
+
+  /** @throws OperatingError ENAMETOOLONG, or why the socket cannot be made. */
+  static async open(path: string, handler: ControlHandler): Promise<ControlServer> {
+    if (Buffer.byteLength(path) > SOCKET_PATH_BYTES_MAX)
+      throw new OperatingError('ENAMETOOLONG', `a socket's path has at most ${SOCKET_PATH_BYTES_MAX} bytes`, {
+        path,
+        hint: 'Set OSTRAKA_RUN_DIR to a shorter path.',
+      });
+    const control = new ControlServer(path, handler);
+    await control.#listen();
+    return control;
+  }
+
+  async #listen(): Promise<void> {
+    const path = this.#path;
+    try {
+      await rm(path, { force: true });
+      await new Promise<void>((resolve, reject) => {
+        this.#server.once('error', reject);
+        this.#server.listen(path, resolve);
+      });
+      await chmod(path, 0o600);
+    } catch (error) {
+      throw asOperatingError(error, { path });
+    }
+  }
+
+  /** Listens anew where the socket's file is gone, with its folder perhaps; open connections stay. True: it was. @throws OperatingError as `open` */
+  async restore(): Promise<boolean> {
+    const there = (await lstat(this.#path).catch(ignoreFailure)) !== undefined;
+    if (there || !this.#listening) return false;
+    await ensureFolder(dirname(this.#path), true);
+    // First, for this removes whatever has the name.
+    this.#server.close();
+    this.#server = this.#newServer();
+    await this.#listen();
+    if (!this.#listening) this.#server.close();
+    return this.#listening;
+  }
+
+  #serve(socket: Socket): void {
+    this.#connections.add(socket);
+    socket.on('close', () => {
+      this.#connections.delete(socket);
+      if (this.#connections.size === 0) for (const resolve of this.#onIdle.splice(0)) resolve();
+    });
+    // The other side went away: nobody is left to tell.
+    socket.on('error', () => socket.destroy());
+    socket.setEncoding('utf8');
+    const reader = new LineReader(CONTROL_LINE_BYTES_MAX);
+    let turn = Promise.resolve();
+    socket.on('data', (text) => {
+      let lines: string[];
+      try {
+        lines = reader.add(String(text));
+      } catch (thrown) {
+        crashOnBug(thrown);
+        socket.destroy();
+        return;
+      }
+      // One request at a time; what arrives meanwhile waits in the kernel's buffer.
+      for (const line of lines) {
+        socket.pause();
+        turn = turn.then(async () => {
+          const answer = await this.#answer(line);
+          if (socket.writable) socket.write(JSON.stringify(answer) + '\n');
+          socket.resume();
+        });
+        const answering = turn.finally(() => this.#answering.delete(answering));
+        this.#answering.add(answering);
+      }
+    });
+  }
+
+  async #answer(line: string): Promise<ControlAnswer> {
+    try {
+      const request = v.safeParse(requestSchema, JSON.parse(line, refuseNul));
+      if (!request.success)
+        throw new OperatingError('EPROTO', 'the daemon does not understand this request', {
+          hint: 'Command and daemon are of different versions: "ostraka restart" has the installed one take over.',
+        });
+      return { ok: (await this.#handler(request.output)) ?? null };
+    } catch (error) {
+      return { error: errorMessage(asOperatingError(error)) };
+    }
+  }
+
+  /** Connections that are open. */
+  get connections(): number {
+    return this.#connections.size;
+  }
+
+  /** Resolves when no connection is open (any more). */
+  idle(): Promise<void> {
+    return new Promise((resolve) => {
+      if (this.#connections.size === 0) resolve();
+      else this.#onIdle.push(resolve);
+    });
+  }
+
+  /** Takes no more requests. The socket's file goes. Connections that wait for an answer stay. */
+  stopListening(): void {
+    this.#listening = false;
+    this.#server.close();
+  }
+
+  /** Ends all connections, after what is about to be answered has been sent. */
+  async close(): Promise<void> {
+    this.stopListening();
+    await Promise.race([Promise.all(this.#answering), systemClock.sleep(LAST_ANSWERS_MS)]);
+    await Promise.all(
+      [...this.#connections].map(
+        (socket) =>
+          new Promise<void>((resolve) => {
+            socket.once('close', () => {
+              resolve();
+            });
+            socket.end();
+            socket.resume();
+          }),
+      ),
+    );
+  }
+}
+
+/** Node throws a TypeError for a path with a NUL byte, which the daemon would take for a programmer error. No request needs that byte. */
+function refuseNul(_key: string, value: unknown): unknown {
+  if (typeof value === 'string' && value.includes('\0')) throw new OperatingError('EINVAL', 'the request contains a NUL byte');
+  return value;
+}

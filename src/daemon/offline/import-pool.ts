@@ -1,0 +1,107 @@
+/** `ostraka import`: finds out from superblocks alone what pool some directories belong to, and writes its definition. Disks are not changed. */
+import { resolve } from 'node:path';
+import { systemClock } from '../../base/async/clock.js';
+import { OperatingError } from '../../base/errors.js';
+import { withDirectory } from '../../disk/identity/disk-opener.js';
+import { findPools } from '../../disk/identity/find-pools.js';
+import type { Member, Membership } from '../../disk/identity/membership.js';
+import { nativeOpener } from '../../disk/open-disk-set.js';
+import { isMarked } from '../../disk/identity/unfinished.js';
+import { formatCode } from '../config/code.js';
+import type { Folders } from '../config/folders.js';
+import { addDefinition, changeDefinition, findDefinition, type PoolDefinition } from '../config/pool-definition.js';
+import { findForeignDisks } from '../pool/pool-disks.js';
+import { refuseMountedPool } from '../client/pool-status.js';
+
+export interface ImportOptions {
+  readonly folders: Folders;
+  readonly directories: readonly string[];
+  /** The pool's name here; its own name unless given. */
+  readonly name: string | undefined;
+}
+
+export interface Imported {
+  readonly definition: PoolDefinition;
+  /** Directories, as they were known last, of members that were not given. */
+  readonly missing: readonly string[];
+}
+
+/**
+ * @throws OperatingError ENOENT/EBADMSG a directory is no disk, EINVAL disks of several pools, EIO too few disks, EEXIST the name is another
+ * pool's here, EBUSY the pool is mounted, ESTALE a disk is from another history of the pool.
+ */
+export async function importPool({ folders, directories, name: chosen }: ImportOptions): Promise<Imported> {
+  const wanted = [...new Set(directories.map((directory) => resolve(directory)))];
+  const { pools, failures } = await findPools(nativeOpener(systemClock), wanted);
+  for (const { membership } of pools) await refuseForeignDisks(membership, wanted);
+  for (const { error } of failures) throw error;
+  const [pool, other] = pools;
+  if (pool === undefined || other !== undefined)
+    throw new OperatingError(
+      'EINVAL',
+      `the disks are of ${pools.length} pools: ${pools.map(({ membership }) => `"${membership.poolName}"`).join(', ')}`,
+      {
+        hint: 'Import one pool at a time.',
+      },
+    );
+  const { membership, missing } = pool;
+  checkEnough(membership, missing);
+  await checkFinished(membership, [...pool.found.values()]);
+  const name = chosen ?? membership.poolName;
+  const define = (known?: PoolDefinition): PoolDefinition => {
+    if (known !== undefined && known.poolId !== membership.poolId)
+      throw new OperatingError('EEXIST', `another pool is known here as "${name}"`, {
+        hint: 'Give this one another name here: --name NAME.',
+      });
+    return {
+      version: 1,
+      name,
+      poolId: membership.poolId,
+      code: formatCode(membership),
+      members: membership.members.map(({ number, id, role, directory }) => {
+        const before = known?.members.find((member) => member.id === id)?.directory;
+        return { number, id, role, directory: pool.found.get(number) ?? before ?? directory };
+      }),
+      // The first command that opens the pool copies the settings from the disks.
+      settings: known?.settings ?? {},
+      ...(known?.synced !== undefined && { synced: known.synced }),
+      lastMountpoint: known?.lastMountpoint ?? null,
+    };
+  };
+  const existing = await findDefinition(folders, name);
+  let definition = define(existing);
+  if (existing === undefined) await addDefinition(folders, definition);
+  else {
+    await refuseMountedPool(folders, existing);
+    definition = await changeDefinition(folders, name, define);
+  }
+  return { definition, missing: missing.map(({ directory }) => directory) };
+}
+
+/** The definition must not be made from the membership of another history. */
+async function refuseForeignDisks({ poolId }: Membership, directories: readonly string[]): Promise<void> {
+  for (const [disk, { code, message }] of await findForeignDisks(nativeOpener(systemClock), poolId, directories))
+    throw new OperatingError(code, message, { disk, hint: 'Import the pool without this disk.' });
+}
+
+/** One disk that is not marked tells that the pool was made to the end. */
+async function checkFinished({ poolName }: Membership, directories: readonly string[]): Promise<void> {
+  const marked = await Promise.all(directories.map((directory) => withDirectory(nativeOpener(systemClock), directory, isMarked)));
+  if (!marked.every(Boolean)) return;
+  throw new OperatingError('EINVAL', `making pool "${poolName}" was cut off, and nothing is in it`, {
+    hint: 'Make it again with "ostraka init".',
+  });
+}
+
+/** As many data disks must be there that every blob can be read: at most m are missing. Without a majority of voters it is read-only. */
+function checkEnough(membership: Membership, missing: readonly Member[]): void {
+  const absent = missing.filter(({ role }) => role === 'data');
+  if (absent.length <= membership.m) return;
+  throw new OperatingError(
+    'EIO',
+    `pool "${membership.poolName}" is coded ${formatCode(membership)}, and ${absent.length} of its disks are not given`,
+    {
+      hint: `At most ${membership.m} may be missing. Give also those last seen at ${absent.map(({ directory }) => directory).join(', ')}.`,
+    },
+  );
+}

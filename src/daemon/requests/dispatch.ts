@@ -1,0 +1,36 @@
+/** Answers the control requests that concern only the open pool. The daemon answers those that concern its mount or its own life. */
+import type { ControlRequest } from '../control/control-protocol.js';
+import { handleDiskRequest, lookAtDisks } from './disk-requests.js';
+import type { Pool } from '../pool/pool.js';
+import { handleQuotaRequest } from './quota-requests.js';
+import { whereIs } from './where.js';
+
+type PoolRequest = Exclude<ControlRequest, { verb: 'stop-progress' | 'status' | 'writers' | 'release' | 'restart' | 'stop' }>;
+
+/** @param mountpoint undefined while the pool is not mounted */
+export async function handlePoolRequest(pool: Pool, mountpoint: string | undefined, request: PoolRequest): Promise<unknown> {
+  switch (request.verb) {
+    case 'where':
+      return whereIs(pool, request.ino, request.from);
+    case 'sync':
+      await pool.namespace.syncAll();
+      return {};
+    case 'settings':
+      return { pending: (await pool.changeSettings(request.settings)).map(({ key }) => key), settings: pool.settingsStore.stored };
+    case 'job':
+      if (request.action === 'start') await lookAtDisks(pool);
+      return pool.jobs.request(request.kind, request.action, request.options);
+    case 'findings':
+      return pool.check.findings(request.list, request.from);
+    case 'disk-add':
+    case 'disk-drain':
+    case 'disk-replace':
+    case 'disk-remove':
+      return handleDiskRequest(pool, request);
+    case 'quota-set':
+    case 'quota-clear':
+    case 'quota-show':
+    case 'quota-list':
+      return handleQuotaRequest(pool, mountpoint, request);
+  }
+}

@@ -1,0 +1,287 @@
+/** Fills in the status of an open pool. */
+import { DecodeError } from '../../base/data/bytes.js';
+import { systemClock } from '../../base/async/clock.js';
+import { EPOCH_MAX, EPOCH_WARNED, type DiskNumber } from '../../base/data/ids.js';
+import type { SetMember } from '../../disk/disk-set.js';
+import { shortageCodes } from '../../disk/disk-watch.js';
+import type { DrainResult } from '../../durability/repair/drain.js';
+import type { HealResult } from '../../durability/repair/heal.js';
+import { keepsUnknown } from '../../durability/space/orphans.js';
+import { diskLevel } from '../../durability/survey/survey.js';
+import { votersOf } from '../../quorum/change-membership.js';
+import { formatCode } from '../config/code.js';
+import type { StopProgress } from '../control/control-protocol.js';
+import type { CountedContents } from '../jobs/disk-contents.js';
+import type { FrontEndReport } from '../control/front-end-report.js';
+import { sharedDeviceWarnings, type PlacedDisk } from '../health/devices.js';
+import { countDamagedBlobs, scrubDamage, unresolvedFindings } from '../health/known-damage.js';
+import { fileSystemState, probeDisk, takeOffline, type Probe } from '../health/probe.js';
+import { deriveHealth, type DiskFacts } from '../health/verdict.js';
+import type { MountOptions } from '../config/mount-options.js';
+import type { Pool } from '../pool/pool.js';
+import { jobReport, shownState, type CountReport, type DiskReport, type StatusReport, type VoterReport } from '../control/status-report.js';
+
+export interface ReportOptions {
+  readonly pool: Pool;
+  readonly name: string;
+  readonly mountpoint: string | undefined;
+  /** Open without a mount for this verb. */
+  readonly work?: string | undefined;
+  /** The folder on this machine that holds the working replica. */
+  readonly stateFolder?: string;
+  /** Mounted read-only because the operator wanted it so. */
+  readonly readOnly: boolean;
+  /** Until fewer files are open no other daemon can go on with the mount. */
+  readonly tooManyFiles?: boolean | undefined;
+  /** Of the mount, where there is one. */
+  readonly frontEnd?: FrontEndReport | null;
+  /** Why none ever can. */
+  readonly endsBecause?: string | undefined;
+}
+
+/** Probes the disks, and reports the pool as it is afterwards. A disk that hangs delays the report by a few seconds. */
+export async function reportPool(options: ReportOptions): Promise<StatusReport> {
+  const { pool, name, mountpoint, work, stateFolder } = options;
+  const [probed, capacity, counted, keptUnknown, state] = await Promise.all([
+    probeMembers(pool),
+    pool.namespace.space.capacity(),
+    pool.contents.current(),
+    keepsUnknownSurely(pool.index),
+    stateFolder === undefined ? undefined : fileSystemState(stateFolder).then((found) => found && { ...found, path: stateFolder }),
+  ]);
+  const { log, jobs } = pool;
+  const { membership } = pool.diskSet;
+  const { endangered, lost } = await countDamagedBlobs(pool.index, systemClock, membership.m);
+  const status = pool.namespace.status();
+  const emptied = emptiedDisks(pool, counted);
+  const examined = probed.map((each) => examine(each, endangered > 0, counted, emptied));
+  const disks = examined.map(({ report }) => report);
+  const voters = voterReports(pool);
+  const troubles = (pool.services?.troubles() ?? []).map(({ service, error }) => ({ service, code: error.code, message: error.message }));
+  // Only heal's count knows which endangered blobs also have shards on the disks that are offline.
+  const lastHeal = endangered > 0 && disks.some(({ present }) => !present) ? jobs.lastResult('heal') : undefined;
+  const { health, problems } = deriveHealth({
+    code: membership,
+    disks: examined,
+    voters,
+    votersNeeded: votersOf(membership).acknowledgements,
+    stateFolder: state,
+    deadMount: undefined,
+    open: {
+      readOnlyReason: pool.readOnlyReason,
+      syncFailure: pool.storage.syncFailure?.message,
+      writeRefusal: capacity.refusal?.message,
+      freeBytes: capacity.usableFreeBytes,
+      endangeredBlobs: endangered,
+      lostBlobs: Math.max(lost, (lastHeal?.result as HealResult | undefined)?.unreadableBlobs ?? 0),
+      damagedRows: counted?.damagedRows ?? 0,
+      scrubDamage: scrubDamage(jobs.history('scrub')),
+      checkFindings: unresolvedFindings(jobs.history('check'), jobs.history('scrub')),
+      troubles,
+    },
+  });
+  return {
+    pool: name,
+    pool_id: membership.poolId,
+    state: mountpoint === undefined ? 'unmounted' : options.readOnly || pool.readOnlyReason !== undefined ? 'read-only' : 'mounted',
+    health,
+    problems,
+    warnings: await sharedDeviceWarnings(examined.filter(({ report }) => report.role === 'data')),
+    messages: [...problems.map(({ message }) => message), ...notes(options, emptied, keptUnknown)],
+    code: formatCode(membership),
+    mountpoint: mountpoint ?? null,
+    work: work ?? null,
+    disks,
+    voters,
+    usable_bytes: capacity.usableBytes,
+    used_bytes: status.usedBytes,
+    free_bytes: capacity.usableFreeBytes,
+    endangered_blobs: endangered,
+    last_count: lastCount(pool),
+    troubles,
+    jobs: jobs
+      .all()
+      .filter(({ state }) => state !== 'idle')
+      .map(jobReport),
+    objects: status.inodes,
+    log: { epoch: log.epoch, position: log.head.position, durable_position: log.durablePosition },
+    daemon_pid: process.pid,
+    front_end: options.frontEnd ?? null,
+  };
+}
+
+interface ProbedMember extends SetMember {
+  /** Undefined for a disk that is offline. */
+  readonly probe: Probe | undefined;
+}
+
+interface ExaminedDisk extends DiskFacts, PlacedDisk {
+  readonly report: DiskReport;
+}
+
+/** Returns the members as their probes found them. A disk that is reported offline is no longer written to. */
+async function probeMembers({ diskSet }: Pool): Promise<ProbedMember[]> {
+  return Promise.all(
+    diskSet.members().map(async (each): Promise<ProbedMember> => {
+      const probed = each.disk;
+      const probe = probed && (await probeDisk(probed));
+      if (probe?.outcome === 'failed' && each.disk === probed) await takeOffline(diskSet, each.member.number, probe.error);
+      const { member, state, disk, reason, readOnly, errors, returned, reservedBytes } = each;
+      const now = { member, state, disk, reason, readOnly, errors, returned, reservedBytes };
+      if (disk === undefined) return { ...now, probe: undefined };
+      // The disk went offline and came back while the probe ran.
+      if (disk !== probed) return { ...now, probe: await probeDisk(disk) };
+      if (probe?.outcome === 'failed' && !shortageCodes.has(probe.error.code))
+        return { ...now, state: 'offline', disk: undefined, reason: probe.error, probe: undefined };
+      return { ...now, state: probe?.outcome === 'late' ? 'suspect' : state, probe };
+    }),
+  );
+}
+
+function examine(
+  each: ProbedMember,
+  endangered: boolean,
+  counted: CountedContents | undefined,
+  emptied: ReadonlySet<DiskNumber>,
+): ExaminedDisk {
+  const { member, probe } = each;
+  const answer = probe?.outcome === 'answered' ? probe : undefined;
+  const report = diskReport(each, endangered, counted);
+  return {
+    report,
+    readOnly: each.readOnly || answer?.fileSystem?.readOnly === true,
+    unanswered: probe?.outcome === 'failed' ? probe.error.message : probe?.outcome === 'late' ? 'it did not answer in time' : undefined,
+    emptied: emptied.has(member.number),
+    directory: report.path,
+    zone: member.zone,
+    fileSystem: answer?.capacity.fileSystem,
+  };
+}
+
+function diskReport(each: ProbedMember, endangered: boolean, counted: CountedContents | undefined): DiskReport {
+  const { member, state, disk, reason, errors, returned, reservedBytes, probe } = each;
+  const { capacity, fileSystem } = probe?.outcome === 'answered' ? probe : {};
+  const usedBytes = capacity === undefined ? 0 : capacity.totalBytes - capacity.freeBytes;
+  // A witness has none, and a disk that is out keeps what it had.
+  const content =
+    member.role === 'data' && counted !== undefined ? (counted.disks.get(member.number) ?? { shards: 0, bytes: 0 }) : undefined;
+  return {
+    path: disk?.directory ?? member.directory,
+    id: member.id,
+    number: member.number,
+    role: member.role,
+    zone: member.zone ?? null,
+    state: shownState(state, member.state, endangered && returned && member.role === 'data'),
+    present: disk !== undefined,
+    reason: reason?.message ?? null,
+    voter: member.voter,
+    size_bytes: capacity?.totalBytes ?? 0,
+    used_bytes: usedBytes,
+    free_bytes: capacity?.freeBytes ?? 0,
+    free_inodes: fileSystem?.freeInodes ?? null,
+    shards: content?.shards ?? null,
+    shard_bytes: content?.bytes ?? null,
+    reserve_bytes: reservedBytes,
+    other_bytes: content === undefined || capacity === undefined ? null : Math.max(0, usedBytes - content.bytes - reservedBytes),
+    level: content === undefined || capacity === undefined ? null : diskLevel(content.bytes, capacity.freeBytes),
+    counted_at: content === undefined ? null : (counted?.countedAt ?? null),
+    errors,
+  };
+}
+
+function lastCount({ jobs }: Pool): CountReport | null {
+  const found = jobs.lastResult('heal')?.result as HealResult | undefined;
+  if (found === undefined) return null;
+  // Earlier versions did not count damaged rows.
+  const { whole, blobs, endangeredBlobs, outBlobs, damagedRows = 0, countedAt } = found;
+  return { whole, blobs, endangered_blobs: endangeredBlobs, out_blobs: outBlobs, damaged_rows: damagedRows, counted_at: countedAt };
+}
+
+function voterReports(pool: Pool): VoterReport[] {
+  const members = new Map(pool.diskSet.members().map((each) => [each.member.number, each]));
+  return pool.log.voters().map((voter) => {
+    const found = members.get(voter.number);
+    return {
+      path: found?.disk?.directory ?? found?.member.directory ?? `disk ${voter.number}`,
+      state: voter.state,
+      reason: voter.reason ?? null,
+      synced_position: voter.syncedPosition,
+      replica_position: voter.replicaPosition,
+    };
+  });
+}
+
+function drainingDisks(pool: Pool): DiskNumber[] {
+  const { members } = pool.diskSet.membership;
+  return members.filter(({ role, state }) => role === 'data' && state === 'draining').map(({ number }) => number);
+}
+
+/** Disks that were drained, and wait only for being removed. */
+function emptiedDisks(pool: Pool, counted: CountedContents | undefined): ReadonlySet<DiskNumber> {
+  // Before the last run a disk may have been taken back, and filled.
+  const last = pool.jobs.isActive('drain') ? undefined : pool.jobs.history('drain')[0];
+  const drained = new Set((last?.result as DrainResult | null | undefined)?.emptyDisks);
+  // Since then it may have got new data, which goes there while the others are too few.
+  const filledAgain = (number: DiskNumber): boolean => counted?.disks.has(number) === true && counted.beganAt > (last?.finishedAt ?? 0);
+  // One that is out is not being filled: there a count since then will do, also while others are drained.
+  const holdsNothing = (number: DiskNumber): boolean =>
+    pool.diskSet.disk(number) === undefined &&
+    counted?.outDisks.has(number) === true &&
+    !counted.disks.has(number) &&
+    counted.damagedRows === 0;
+  return new Set(drainingDisks(pool).filter((number) => (drained.has(number) && !filledAgain(number)) || holdsNothing(number)));
+}
+
+/** Nothing is given up while nobody can say. */
+async function keepsUnknownSurely(index: Pool['index']): Promise<boolean> {
+  try {
+    return await keepsUnknown(index);
+  } catch (error) {
+    if (error instanceof DecodeError) return true;
+    throw error;
+  }
+}
+
+function drainMessages(pool: Pool, emptied: ReadonlySet<DiskNumber>): string[] {
+  return drainingDisks(pool).map((number) =>
+    emptied.has(number)
+      ? `Disk ${number} is empty: remove it with "ostraka disk remove".`
+      : `Disk ${number} is being drained${pool.jobs.isActive('drain') ? '' : ', which is not under way now: "ostraka disk drain" goes on with it'}.`,
+  );
+}
+
+/** Returns what the operator should know although it does not affect the pool's health. */
+function notes(
+  { pool, mountpoint, readOnly: wanted, tooManyFiles, endsBecause }: ReportOptions,
+  emptied: ReadonlySet<DiskNumber>,
+  keptUnknown: boolean,
+): string[] {
+  const found = [...pool.settingsStore.notices];
+  if (pool.readOnlyReason === undefined && wanted && mountpoint !== undefined) found.push('The pool was mounted read-only.');
+  if (pool.readOnlyReason === undefined && pool.log.epoch > EPOCH_WARNED)
+    found.push(`The pool can be opened ${EPOCH_MAX - pool.log.epoch} times more, then only be read: copy its files to a new one in time.`);
+  if (tooManyFiles === true)
+    found.push('So many files are open that the mount would end with its daemon, and "ostraka restart" is refused, until fewer are.');
+  if (endsBecause !== undefined)
+    found.push(`The mount will end with its daemon: ${endsBecause}. Make room in /dev/shm, unmount the pool and mount it again.`);
+  if (keptUnknown)
+    found.push('Recovery kept data that belongs to no file. If no files are missing, delete it with "ostraka recover --discard-unknown".');
+  found.push(...drainMessages(pool, emptied));
+  return found;
+}
+
+/** What is left to do before a pool is closed; undefined: it is not open yet. */
+export function reportStop(
+  pool: Pool | undefined,
+  step: StopProgress['step'],
+  { mountpoint, mountOptions }: { readonly mountpoint: string | undefined; readonly mountOptions: MountOptions },
+): StopProgress {
+  return {
+    step,
+    opened_for: mountpoint !== undefined ? 'mount' : mountOptions.readOnly ? 'reading' : 'command',
+    dirty_bytes: pool?.namespace.status().dirtyBytes ?? 0,
+    unsynced_bytes: pool?.storage.unsyncedBytes ?? 0,
+    changes: pool === undefined ? 0 : Math.max(0, pool.log.head.position - pool.log.durablePosition),
+    late_disks: (pool?.diskSet.members() ?? []).filter(({ state }) => state === 'suspect').map(({ member }) => member.directory),
+  };
+}

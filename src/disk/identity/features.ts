@@ -1,0 +1,21 @@
+/**
+ * Required features: parts of the on-disk format that a program must understand before it opens a pool. Every superblock lists the features that
+ * its pool uses, and a program refuses a pool that lists one it does not know. README.md describes each feature.
+ */
+import { OperatingError } from '../../base/errors.js';
+
+/** Every leadership writes these formats, so a pool gains them when it is first opened with a majority of its voters. */
+export const BASE_FEATURES: readonly string[] = ['lineage', 'shard-digests'];
+
+const KNOWN_FEATURES: ReadonlySet<string> = new Set(BASE_FEATURES);
+
+/** @throws OperatingError ENOTSUP, naming the features that this program does not know. */
+export function checkFeatures(features: readonly string[], directory: string): void {
+  const unknown = features.filter((feature) => !KNOWN_FEATURES.has(feature));
+  if (unknown.length === 0) return;
+  const names = unknown.map((feature) => `"${feature}"`).join(', ');
+  throw new OperatingError('ENOTSUP', `the pool requires features that this version of ostraka does not have: ${names}`, {
+    disk: directory,
+    hint: 'Use a newer release of ostraka. Nothing was changed.',
+  });
+}

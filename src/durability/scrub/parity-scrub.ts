@@ -1,0 +1,126 @@
+/** The part of a scrub that compares parity with data. It reads only blobs without digests, and most of them gain digests, so it reads each of them once. */
+import type { Clock } from '../../base/async/clock.js';
+import type { BlobId } from '../../base/data/ids.js';
+import type { Log } from '../../base/log.js';
+import type { PoolNamespace } from '../../namespace/pool-namespace.js';
+import { recordBytesOf } from '../../storage/format/record.js';
+import type { Storage } from '../../storage/api/storage.js';
+import type { JobContext } from '../jobs/job.js';
+import { Pace, rateOf, type Usage } from '../jobs/pace.js';
+import { PACE_SHARE } from '../limits.js';
+import { inconsistentBlobs, judgeBlob, recordVerdict } from '../survey/parity.js';
+import { surveyBlobs } from '../survey/survey.js';
+
+/** A scrub's result is kept in the index, so it names only this many files. `check` names all of them. */
+const NAMED_FILES_MAX = 16;
+
+export interface ParityScrubOptions {
+  readonly namespace: Pick<PoolNamespace, 'metadataStore'>;
+  readonly storage: Storage;
+  readonly usage: Usage;
+  readonly clock: Clock;
+  readonly log: Log;
+  /** Shards that are bad or missing: records them as endangered, and sees to it that heal runs. Resolves when they are recorded. */
+  readonly repair: (blob: BlobId, shard: number) => Promise<void>;
+  /** Returns the paths of at most `most` files that have data in these blobs. */
+  readonly pathsOfBlobs: (blobs: ReadonlySet<BlobId>, most: number) => Promise<string[]>;
+}
+
+/** The names travel into `--json`. */
+export interface ParityCounts {
+  /** Blobs without digests whose parity was compared with their data. */
+  comparedBlobs: number;
+  /** Shards of those blobs that had valid checksums and wrong content. */
+  wrongShards: number;
+  /** Blobs without digests that could not be compared, because some of their shards could not be read. */
+  uncomparedBlobs: number;
+}
+
+/** How far the comparison is. It is saved with the scrub's cursor. */
+export interface ParityCursor {
+  after?: BlobId;
+  readonly counts: ParityCounts;
+}
+
+export interface Inconsistencies {
+  /** Blobs whose parity disagrees with their data, and whose wrong shards cannot be identified. */
+  readonly inconsistentBlobs: number;
+  /** The first files that have data in those blobs: paths below the mount point, one character a byte. */
+  readonly inconsistentFiles: readonly string[];
+}
+
+export function newParityCursor(): ParityCursor {
+  return { counts: { comparedBlobs: 0, wrongShards: 0, uncomparedBlobs: 0 } };
+}
+
+/** Goes on from the cursor to the last blob. @param save saves the cursor */
+export async function scrubParity(
+  options: ParityScrubOptions,
+  context: JobContext,
+  cursor: ParityCursor,
+  save: () => Promise<void>,
+): Promise<void> {
+  const { namespace, clock, usage } = options;
+  const pace = new Pace({ clock, usage, share: PACE_SHARE });
+  for await (const { blobs } of surveyBlobs(namespace.metadataStore.index, clock, cursor.after)) {
+    await context.checkpoint();
+    for (const { location } of blobs) {
+      if (location.digests !== undefined) continue;
+      context.progress.message = `comparing parity with data, ${cursor.counts.comparedBlobs} blobs so far`;
+      await context.checkpoint();
+      const beginMs = clock.monotonicMs();
+      await compareBlob(options, location.blob, cursor.counts);
+      cursor.after = location.blob;
+      await save();
+      await clock.yield();
+      const bytes = location.shards.length * recordBytesOf(location.bytes, location.k);
+      await pace.after(
+        clock.monotonicMs() - beginMs,
+        bytes,
+        () => context.wanted(),
+        () => rateOf(context.options),
+      );
+    }
+  }
+}
+
+async function compareBlob({ namespace, storage, log, repair }: ParityScrubOptions, blob: BlobId, counts: ParityCounts): Promise<void> {
+  const { index, locations } = namespace.metadataStore;
+  const judged = await judgeBlob(index, storage, blob);
+  if (judged === undefined) return;
+  const { value: recorded } = await index.transact(
+    (tx) => recordVerdict(tx, judged),
+    () => {
+      locations.changed(blob);
+    },
+  );
+  if (!recorded) {
+    const now = await locations.find(blob);
+    if (now !== undefined && now.digests === undefined) counts.uncomparedBlobs++;
+    return;
+  }
+  counts.comparedBlobs++;
+  const { verdict } = judged;
+  if (verdict.kind !== 'decided') {
+    log('error', `the parity of blob ${blob} disagrees with its data, and the wrong shards cannot be identified`, { blob });
+    return;
+  }
+  for (const shard of verdict.wrong) {
+    counts.wrongShards++;
+    log('warn', `scrub found that shard ${shard} of blob ${blob} disagrees with the other shards`, { blob, shard });
+    await repair(blob, shard);
+  }
+}
+
+/** What is recorded as inconsistent now. `shards` counts the endangered shards of those blobs, which no heal will repair. */
+export async function findInconsistencies(options: ParityScrubOptions): Promise<Inconsistencies & { readonly shards: number }> {
+  const named = new Set<BlobId>();
+  let count = 0;
+  let shards = 0;
+  for await (const found of inconsistentBlobs(options.namespace.metadataStore.index, options.clock)) {
+    count++;
+    shards += found.shards;
+    if (named.size < NAMED_FILES_MAX) named.add(found.blob);
+  }
+  return { inconsistentBlobs: count, inconsistentFiles: count === 0 ? [] : await options.pathsOfBlobs(named, NAMED_FILES_MAX), shards };
+}

@@ -1,0 +1,186 @@
+/** Operations on open files. */
+import { Buffer } from 'node:buffer';
+import { assert } from '../../../base/assert.js';
+import { withFinally, when, type Awaitable } from '../../../base/async/awaitable.js';
+import { lengthOf } from '../../../base/data/bytes.js';
+import { isErrno } from '../../../base/errors.js';
+import { FUSE_IO_BYTES_MAX, READ_ALONE_BYTES_MAX } from '../../../base/limits.js';
+import { opensWriteOnly } from '../../../namespace/api/modes.js';
+import type { Attributes, Handle } from '../../../namespace/api/namespace.js';
+import { clearPrivileges } from './attribute-operations.js';
+import type { Context, Operation } from './context.js';
+import { isControlInode } from '../session/control-directory.js';
+import {
+  decodeClose,
+  decodeCreate,
+  decodeFsync,
+  decodeOpen,
+  decodeRead,
+  decodeTmpfile,
+  decodeWrite,
+  type WriteIn,
+} from '../wire/decode.js';
+import { encodeEntry, encodeOpen, encodeSize } from '../wire/encode.js';
+import { checked, unsure } from './name-operations.js';
+import {
+  ENTRY_OUT_BYTES,
+  FSYNC_DATA_ONLY,
+  OPEN_KILL_SUIDGID,
+  OPEN_OUT_BYTES,
+  Opcode,
+  OpenReplyFlag,
+  WRITE_OUT_BYTES,
+  WriteFlag,
+} from '../wire/protocol.js';
+import type { Request } from '../wire/request.js';
+
+/** Where handles come from, and where they go. */
+export function openOperations(context: Context): Map<number, Operation> {
+  const { namespace, outbox, validity, state, priming } = context;
+
+  /**
+   * On a full pool a write-only descriptor bypasses the page cache, so that `write` itself fails. A shell ignores errors from `close`.
+   * Other descriptors keep the cache, which shared mappings need.
+   */
+  function failsAtOnce(flags: number): number {
+    return opensWriteOnly(flags) && namespace.full ? OpenReplyFlag.DIRECT_IO : 0;
+  }
+
+  function open(request: Request): Awaitable<void> {
+    const { flags, openFlags } = decodeOpen(request);
+    const cleared = (openFlags & OPEN_KILL_SUIDGID) === 0 ? undefined : clearPrivileges(context, request);
+    return when(cleared, () =>
+      when(namespace.open(request.ino, flags, request), (handle) => {
+        state.opened(handle, request.ino, flags, false, request.number());
+        priming.opened(request.ino, handle, flags);
+        // Nobody writes behind the kernel's back: what it has cached stays good.
+        const caching = isControlInode(request.ino) ? OpenReplyFlag.DIRECT_IO : OpenReplyFlag.KEEP_CACHE | failsAtOnce(flags);
+        encodeOpen(outbox.memory, outbox.reserve(request, OPEN_OUT_BYTES), handle, caching);
+      }),
+    );
+  }
+
+  function create(request: Request): Awaitable<void> {
+    const { name, mode, flags } = decodeCreate(request);
+    const created = namespace.create(request.ino, checked(name), mode, flags, request);
+    return made(request, flags, false, unsure(context, created, [[request.ino, name]]));
+  }
+
+  /** O_TMPFILE. */
+  function createUnnamed(request: Request): Awaitable<void> {
+    const { mode, flags } = decodeTmpfile(request);
+    return made(request, flags, true, namespace.createUnnamed(request.ino, mode, flags, request));
+  }
+
+  type Made = Awaitable<{ attributes: Attributes; handle: Handle }>;
+
+  function made(request: Request, flags: number, unnamed: boolean, file: Made): Awaitable<void> {
+    return when(file, ({ attributes, handle }) => {
+      state.opened(handle, attributes.ino, flags, unnamed, request.number());
+      priming.created(attributes.ino);
+      const at = outbox.reserve(request, ENTRY_OUT_BYTES + OPEN_OUT_BYTES);
+      encodeOpen(outbox.memory, encodeEntry(outbox.memory, at, attributes, validity), handle, OpenReplyFlag.KEEP_CACHE);
+    });
+  }
+
+  function release(request: Request): Awaitable<void> {
+    const handle = decodeClose(request);
+    // The file is open for as long as this commits what was written through mmap: a daemon that takes over in between has to know it.
+    const released = withFinally(
+      () => namespace.release(request.ino, handle),
+      () => {
+        state.closed(handle);
+      },
+    );
+    return when(released, () => {
+      outbox.done(request);
+    });
+  }
+
+  return new Map<number, Operation>([
+    [Opcode.OPEN, open],
+    [Opcode.CREATE, create],
+    [Opcode.TMPFILE, createUnnamed],
+    [Opcode.RELEASE, release],
+  ]);
+}
+
+export function fileOperations(context: Context): Map<number, Operation> {
+  const { namespace, outbox } = context;
+
+  function read(request: Request): Awaitable<void> {
+    const { handle, offset, bytes } = decodeRead(request);
+    request.brief = bytes <= READ_ALONE_BYTES_MAX;
+    return when(namespace.read(request.ino, handle, offset, Math.min(bytes, FUSE_IO_BYTES_MAX)), (content) => {
+      try {
+        const total = lengthOf(content.pieces);
+        assert(total <= bytes, 'a read returned more bytes than were requested');
+        outbox.pieces(request, content.pieces);
+      } finally {
+        content.release();
+      }
+    });
+  }
+
+  function write(request: Request): Awaitable<void> {
+    const asked = decodeWrite(request);
+    // The namespace clears the bits for every user but root, even if the kernel does not ask for it.
+    const clears = (asked.flags & WriteFlag.KILL_SUIDGID) !== 0 || (request.uid !== 0 && (asked.flags & WriteFlag.CACHE) === 0);
+    if (!clears) return writeNow(request, asked);
+    const data = Buffer.from(asked.data); // the batch's memory does not outlive an await
+    return clearPrivileges(context, request).then(() => writeNow(request, { ...asked, data }));
+  }
+
+  function writeNow(request: Request, { handle, offset, flags, data }: WriteIn): Awaitable<void> {
+    let written: Awaitable<number>;
+    try {
+      written = namespace.write(request.ino, handle, offset, data, request);
+    } catch (thrown) {
+      refused(request, flags, data.length, thrown);
+      return;
+    }
+    if (written instanceof Promise) return writeLater(request, flags, written, data.length);
+    encodeSize(outbox.memory, outbox.reserve(request, WRITE_OUT_BYTES), written);
+  }
+
+  async function writeLater(request: Request, flags: number, writing: Promise<number>, length: number): Promise<void> {
+    context.writing(length);
+    try {
+      const written = await writing;
+      encodeSize(outbox.memory, outbox.reserve(request, WRITE_OUT_BYTES), written);
+    } catch (thrown) {
+      refused(request, flags, length, thrown);
+    } finally {
+      context.writing(-length);
+    }
+  }
+
+  /** @throws what came of the write, where the kernel is to hear of it */
+  function refused(request: Request, flags: number, length: number, thrown: unknown): void {
+    const cached = (flags & WriteFlag.CACHE) !== 0;
+    if (cached) context.writebackFailed(request.ino);
+    // The kernel makes EIO of every failure of write-back but ENOSPC. Who has the file open hears of this one from GETATTR, FSYNC or FLUSH.
+    if (!cached || !isErrno(thrown, 'EDQUOT')) throw thrown;
+    encodeSize(outbox.memory, outbox.reserve(request, WRITE_OUT_BYTES), length);
+  }
+
+  function flush(request: Request): Awaitable<void> {
+    return when(namespace.flush(request.ino, decodeClose(request)), () => {
+      outbox.done(request);
+    });
+  }
+
+  async function fsync(request: Request): Promise<void> {
+    const { handle, flags } = decodeFsync(request);
+    request.brief = true;
+    await namespace.fsync(request.ino, handle, (flags & FSYNC_DATA_ONLY) !== 0);
+    outbox.done(request);
+  }
+
+  return new Map<number, Operation>([
+    [Opcode.READ, read],
+    [Opcode.WRITE, write],
+    [Opcode.FLUSH, flush],
+    [Opcode.FSYNC, fsync],
+  ]);
+}

@@ -1,0 +1,128 @@
+/** INIT: what the kernel offers, what we take, and why. A pure function. */
+import { FUSE_IO_BYTES_MAX } from '../../../base/limits.js';
+import { FUSE_BACKGROUND_MAX } from '../../limits.js';
+import type { InitIn } from './decode.js';
+import type { InitOut } from './encode.js';
+import {
+  FUSE_MAJOR,
+  FUSE_MINOR_EXPIRE,
+  FUSE_MINOR_EXTENSIONS,
+  FUSE_MINOR_MAX,
+  FUSE_MINOR_MIN,
+  InitFlag,
+  type InitFlagName,
+  PAGE_BYTES,
+} from './protocol.js';
+
+/** What both sides agreed on. */
+export interface Negotiated {
+  readonly major: number;
+  readonly minor: number;
+  /** The kernel's own newest minor version. */
+  readonly kernelMinor: number;
+  /** Flags taken. */
+  readonly names: readonly InitFlagName[];
+  /** Flags that the kernel offered and that were left alone. */
+  readonly left: readonly InitFlagName[];
+  /** SETXATTR carries eight bytes more. */
+  readonly setxattrExtended: boolean;
+  /** A name can be told to have run out, without more. Kernels before Linux 6.2 forget it at once, and unmount what is mounted below it. */
+  readonly expiresNames: boolean;
+}
+
+/** Taken where the kernel offers them; the reasons are in README.md. Everything else is left alone, POSIX and BSD locks too. */
+const WANTED: ReadonlySet<InitFlagName> = new Set<InitFlagName>([
+  'ASYNC_READ',
+  'EXPORT_SUPPORT',
+  'BIG_WRITES',
+  'DONT_MASK',
+  'DO_READDIRPLUS',
+  'READDIRPLUS_AUTO',
+  'ASYNC_DIO',
+  'WRITEBACK_CACHE',
+  'PARALLEL_DIROPS',
+  'POSIX_ACL',
+  'ABORT_ERROR',
+  'MAX_PAGES',
+  'CACHE_SYMLINKS',
+  'EXPLICIT_INVAL_DATA',
+  'HANDLE_KILLPRIV_V2',
+  'SETXATTR_EXT',
+  'INIT_EXT',
+  'SECURITY_CTX',
+]);
+
+/** `again`: the kernel speaks a newer major version and will ask once more in ours. `refused`: too old for us. */
+export type Negotiation =
+  { readonly kind: 'agreed'; readonly negotiated: Negotiated; readonly reply: InitOut } | { readonly kind: 'again' | 'refused' };
+
+const flagNames = Object.keys(InitFlag) as InitFlagName[];
+
+/** Names of the flags in INIT's two words. */
+function named(flags: number, flags2: number): InitFlagName[] {
+  return flagNames.filter((name) => {
+    const bit = InitFlag[name];
+    return bit < 32 ? ((flags >>> bit) & 1) === 1 : ((flags2 >>> (bit - 32)) & 1) === 1;
+  });
+}
+
+/** The two words again. */
+function words(names: readonly InitFlagName[]): { flags: number; flags2: number } {
+  let [flags, flags2] = [0, 0];
+  for (const name of names) {
+    const bit = InitFlag[name];
+    if (bit < 32) flags |= 1 << bit;
+    else flags2 |= 1 << (bit - 32);
+  }
+  return { flags: flags >>> 0, flags2: flags2 >>> 0 };
+}
+
+/** What was agreed on, as six numbers: minor versions, and two words of flags each, taken and left. */
+export function wordsOf({ minor, kernelMinor, names, left }: Negotiated): number[] {
+  const [taken, others] = [words(names), words(left)];
+  return [minor, kernelMinor, taken.flags, taken.flags2, others.flags, others.flags2];
+}
+
+/** The contrary of `wordsOf`. */
+export function negotiatedFrom([
+  minor = 0,
+  kernelMinor = 0,
+  flags = 0,
+  flags2 = 0,
+  leftFlags = 0,
+  leftFlags2 = 0,
+]: readonly number[]): Negotiated {
+  return agreed(minor, kernelMinor, named(flags, flags2), named(leftFlags, leftFlags2));
+}
+
+function agreed(minor: number, kernelMinor: number, names: readonly InitFlagName[], left: readonly InitFlagName[]): Negotiated {
+  const expiresNames = minor >= FUSE_MINOR_EXPIRE || left.includes('HAS_EXPIRE_ONLY');
+  return { major: FUSE_MAJOR, minor, kernelMinor, names, left, setxattrExtended: names.includes('SETXATTR_EXT'), expiresNames };
+}
+
+/** @param minorMax the newest version to speak: a test has a new kernel do as an old one */
+export function negotiate(offer: InitIn, minorMax = FUSE_MINOR_MAX): Negotiation {
+  if (offer.major > FUSE_MAJOR) return { kind: 'again' };
+  if (offer.major < FUSE_MAJOR || offer.minor < FUSE_MINOR_MIN) return { kind: 'refused' };
+  const minor = Math.min(offer.minor, minorMax);
+  // The second word counts only if the first one says that it is there.
+  const extended = ((offer.flags >>> InitFlag.INIT_EXT) & 1) === 1;
+  const offered = named(offer.flags, extended ? offer.flags2 : 0);
+  const taken = (name: InitFlagName): boolean => WANTED.has(name) && (name !== 'SECURITY_CTX' || minor >= FUSE_MINOR_EXTENSIONS);
+  const names = offered.filter(taken);
+  const left = offered.filter((name) => !taken(name));
+  return {
+    kind: 'agreed',
+    negotiated: agreed(minor, offer.minor, names, left),
+    reply: {
+      major: FUSE_MAJOR,
+      minor,
+      maxReadaheadBytes: FUSE_IO_BYTES_MAX,
+      ...words(names),
+      maxBackground: FUSE_BACKGROUND_MAX,
+      congestionThreshold: Math.floor((FUSE_BACKGROUND_MAX * 3) / 4),
+      maxWriteBytes: FUSE_IO_BYTES_MAX,
+      maxPages: FUSE_IO_BYTES_MAX / PAGE_BYTES,
+    },
+  };
+}

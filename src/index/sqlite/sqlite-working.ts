@@ -1,0 +1,459 @@
+/**
+ * The working replica: serves the index store's reads and follows the log. What was applied lies in memory first (`unwritten-rows.ts`); a thread writes it to a
+ * SQLite file in the daemon's state directory, its net effect in large steps. The file is named by the boot and never synced: a kill of the daemon leaves
+ * it at its last commit, from where logs and journal go on; another boot's file is deleted. The daemon opens it, the quorum log drives it.
+ *
+ *   unusable (point undefined) ──rebuildFrom──▶ following ──apply──▶ following
+ *      ▲                                           │
+ *      └────────── damage, failed write ───────────┘  (its file is removed at once, so that the next start makes a new one)
+ *
+ *   apply ──▶ active ──so many rows, bytes, or ms──▶ writing ──thread──▶ file
+ *                                                       ▲        │ no space
+ *                                                       └────────┘ a second later
+ *
+ * Reads look into active, writing and the file, in this order. At most one batch is being written; when the next one is full, `room` makes commits wait, or
+ * refuses them while the machine's own disk is full.
+ */
+import { mkdir, readdir, readFile, rename, rm } from 'node:fs/promises';
+import { rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { assert, must } from '../../base/assert.js';
+import { DecodeError } from '../../base/data/bytes.js';
+import type { Cancel, Clock } from '../../base/async/clock.js';
+import { reportIfBug } from '../../base/bugs.js';
+import { ignoreFailure, OperatingError, type ErrnoName } from '../../base/errors.js';
+import type { Log } from '../../base/log.js';
+import type { DurableReplica, LogEntry, LogPoint, Pause, WorkingCopy } from '../../quorum/api/state-machine.js';
+import type { Range, Row } from '../api/index-store.js';
+import { WORKING_IDLE_MS, WORKING_VIEW_WAL_BYTES_MAX, WORKING_WRITE_BYTES, WORKING_WRITE_MS, WORKING_WRITE_ROWS } from '../limits.js';
+import { follows } from '../kv/point.js';
+import { checkRange, type ReadableReplica, type ReplicaView } from '../kv/readable-replica.js';
+import { withCopy } from './sqlite-copy.js';
+import { SqliteView } from './sqlite-view.js';
+import { SqliteDurableReplica } from './sqlite-durable.js';
+import { asIndexError, DamagedFileError, isDamage } from './sqlite-error.js';
+import { SqliteFile } from './sqlite-file.js';
+import { JobError } from './replica-thread.js';
+import { ReplicaThreads, type ReplicaClient } from './replica-threads.js';
+import { UnwrittenRows } from './unwritten-rows.js';
+import { Verifications } from './verifications.js';
+import { clonePoint } from './worker-jobs.js';
+
+export interface WorkingReplicaOptions {
+  /** Absolute path of a directory that is this pool's own, on a disk of the machine. Created if it is not there. */
+  readonly directory: string;
+  /** Names this boot of the machine: `currentBootId()`. */
+  readonly bootId: string;
+  readonly clock: Clock;
+  readonly log: Log;
+  /**
+   * It cannot be used any more, and the next start makes a new one. May not return. Without this no process would take over, so a file that an earlier process
+   * left is verified when it is opened, whatever its size.
+   */
+  readonly onFailed?: (() => void) | undefined;
+}
+
+const SHRINK_PAUSE_MS = 50;
+
+const HINT = 'restart the daemon: it makes a new working replica from a voter';
+
+/** The machine's own disk is full, or its file system has turned read-only after an error: the file stands where it stood. */
+const refusals: ReadonlySet<ErrnoName> = new Set(['ENOSPC', 'EROFS', 'EMFILE']);
+
+function refused(directory: string, then: string, cause: OperatingError): OperatingError {
+  if (cause.code === 'EMFILE')
+    return new OperatingError('EROFS', 'the working index cannot be opened: too many open files', {
+      hint: `Raise the limit. ${then}`,
+      cause,
+    });
+  const full = cause.code === 'ENOSPC';
+  const what = full ? 'is full' : 'takes no writes';
+  const hint = full ? `Free space there (${cause.message}).` : 'Check the kernel log (dmesg) and repair the file system.';
+  const message = `this machine's own disk ${what}: the working index cannot be written there`;
+  return new OperatingError(cause.code, message, { path: directory, hint: `${hint} ${then}`, cause });
+}
+
+/** The kernel's name for this boot. */
+export async function currentBootId(): Promise<string> {
+  return (await readFile('/proc/sys/kernel/random/boot_id', 'utf8')).trim();
+}
+
+/** Opens the working replica that an earlier process of this boot left; where there is none, or a damaged one, it has no point. */
+export async function openWorkingReplica(options: WorkingReplicaOptions): Promise<SqliteWorkingReplica> {
+  const replica = new SqliteWorkingReplica(options);
+  try {
+    await replica.open();
+  } catch (error) {
+    await replica.close();
+    throw error;
+  }
+  return replica;
+}
+
+export class SqliteWorkingReplica implements ReadableReplica {
+  readonly #options: WorkingReplicaOptions;
+  readonly #path: string;
+  /** With a thread of its own: commits wait for it, and must not wait for voters' disks. */
+  readonly #worker: ReplicaClient;
+  /** For reading; the thread has another one. */
+  #file: SqliteFile | undefined;
+  /** It is in a transaction. */
+  #reading = false;
+  #point: LogPoint | undefined;
+  #active = new UnwrittenRows();
+  #writing: UnwrittenRows | undefined;
+  /** The write under way; rejects with bugs alone. */
+  #written: Promise<void> | undefined;
+  /** Where the file stands when that write is done, or stands now. */
+  #filePoint: LogPoint | undefined;
+  /** Why the last write was put off. */
+  #trouble: OperatingError | undefined;
+  /** Rows travel to the thread in it; kept for the next ones. */
+  #memory = new SharedArrayBuffer(0);
+  #cancelWrite: Cancel | undefined;
+  /** Those that are open keep the write-ahead file from starting over. */
+  readonly #views = new Set<SqliteView>();
+  readonly #verifications = new Verifications((call) => this.#exclusive(call));
+  #lastCall: Promise<unknown> = Promise.resolve();
+  /** One copy is lent at a time. */
+  #lastCopy: Promise<unknown> = Promise.resolve();
+  #cancelShrink: Cancel | undefined;
+  #shrinking = false;
+
+  /** Use `openWorkingReplica`. */
+  constructor(options: WorkingReplicaOptions) {
+    assert(/^[0-9a-zA-Z-]+$/.test(options.bootId), `not a boot id: ${options.bootId}`);
+    this.#options = options;
+    this.#path = join(options.directory, `working-${options.bootId}.sqlite`);
+    this.#worker = this.#newThread();
+  }
+
+  #newThread(): ReplicaClient {
+    const options = this.#options;
+    const detail = { path: this.#path, hint: HINT };
+    return new ReplicaThreads(options.clock).client(detail, {
+      hung() {
+        options.log('error', 'the working replica hangs; its thread is left behind', detail);
+      },
+      returned() {
+        options.log('info', 'a call on the working replica that hung has returned', detail);
+      },
+    });
+  }
+
+  get point(): LogPoint | undefined {
+    return this.#point;
+  }
+
+  /** Bytes of its files are bounded by the rows; path for messages and tests. */
+  get path(): string {
+    return this.#path;
+  }
+
+  /** @throws OperatingError when the directory cannot be used. */
+  async open(): Promise<void> {
+    const { directory, log } = this.#options;
+    try {
+      await mkdir(directory, { recursive: true, mode: 0o700 });
+      let there = false;
+      for (const name of await readdir(directory)) {
+        if (!/^working-.*\.sqlite/.test(name)) continue;
+        const path = join(directory, name);
+        if (path === this.#path) there = true;
+        else if (path !== `${this.#path}-wal` && path !== `${this.#path}-shm`) await rm(path, { force: true });
+      }
+      if (!there) return;
+      const point = await this.#worker.request<'check'>({ kind: 'check', path: this.#path, wholly: this.#options.onFailed === undefined });
+      if (point !== undefined) await this.#stand(false);
+      else log('warn', 'the working replica is damaged and will be made anew', { path: this.#path });
+    } catch (error) {
+      throw asIndexError(error, { path: this.#path, hint: `see that ${directory} can be written to` });
+    }
+  }
+
+  async #stand(create: boolean): Promise<void> {
+    const point = await this.#worker.request<'stand'>({ kind: 'stand', path: this.#path, create });
+    this.#file = new SqliteFile(this.#path, 'reading', false);
+    this.#point = point;
+    this.#filePoint = point;
+    this.#verifications.restart();
+    this.#shrinkIn(WORKING_IDLE_MS);
+  }
+
+  apply(entry: LogEntry): void {
+    const { point } = entry;
+    follows(this.#point, point);
+    this.#following();
+    if (entry.kind === 'data') this.#active.apply(point.position, entry.payload);
+    this.#point = point;
+    if (this.#full() && this.#trouble === undefined) this.#write();
+    else this.#writeIn(WORKING_WRITE_MS);
+  }
+
+  #writeIn(ms: number): void {
+    this.#cancelWrite ??= this.#options.clock.after(ms, () => {
+      this.#cancelWrite = undefined;
+      this.#write();
+    });
+  }
+
+  #full(): boolean {
+    return this.#active.bytes >= WORKING_WRITE_BYTES || this.#active.size >= WORKING_WRITE_ROWS;
+  }
+
+  room(): Promise<void> | undefined {
+    // Before the log takes the entry: it cannot be applied here.
+    this.#following();
+    if (!this.#full()) return undefined;
+    if (this.#trouble !== undefined) throw this.#trouble;
+    return this.#written;
+  }
+
+  get trouble(): OperatingError | undefined {
+    return this.#trouble;
+  }
+
+  get(key: Uint8Array): Buffer | undefined {
+    const file = this.#following();
+    const active = this.#active.get(key);
+    const unwritten = active === undefined ? this.#writing?.get(key) : active;
+    if (unwritten !== undefined) return unwritten ?? undefined;
+    try {
+      this.#read(file);
+      return file.get(key);
+    } catch (error) {
+      throw this.#fail(error);
+    }
+  }
+
+  /** Reads between two batches are one transaction: to begin one costs as much as to read a few rows. While the thread writes, one would keep it from its checkpoint. */
+  #read(file: SqliteFile): void {
+    if (this.#reading || this.#writing !== undefined || this.#shrinking) return;
+    file.beginReading();
+    this.#reading = true;
+  }
+
+  scan(range: Range): Row[] {
+    checkRange(range);
+    const file = this.#following();
+    const inFile = ({ start, end, limit, reverse }: Range): Row[] => {
+      this.#read(file);
+      return file.scan(start, end, limit, reverse === true);
+    };
+    const writing = this.#writing;
+    const below = writing === undefined ? inFile : (asked: Range): Row[] => writing.scan(asked, inFile);
+    try {
+      return this.#active.scan(range, below);
+    } catch (error) {
+      throw this.#fail(error);
+    }
+  }
+
+  view(): ReplicaView {
+    this.#following();
+    // What the file may lack lies over it, whether or not the thread writes it meanwhile.
+    const layers = [this.#writing, this.#active].flatMap((rows) => (rows === undefined ? [] : [rows.held()]));
+    const point = must(this.#point, 'it follows');
+    try {
+      const close = (): void => void this.#views.delete(view);
+      const fail = (error: unknown): void => {
+        if (this.#point !== undefined) this.#fail(error);
+      };
+      const view = new SqliteView(this.#path, { point, layers }, close, fail);
+      this.#views.add(view);
+      return view;
+    } catch (error) {
+      // Somebody deleted the file, say: what is open serves on.
+      throw isDamage(error) ? this.#fail(error) : asIndexError(error, { path: this.#path, hint: HINT });
+    }
+  }
+
+  /** Has everything written that was applied: a kill of the daemon from here on leaves at least this. @throws OperatingError it cannot be used any more */
+  async flush(): Promise<void> {
+    this.#following();
+    while (this.#writing !== undefined || this.#point !== this.#filePoint) {
+      this.#write();
+      await this.#written;
+      this.#following();
+      if (this.#trouble !== undefined) throw this.#trouble;
+    }
+  }
+
+  verify(pause: Pause): Promise<string | undefined> {
+    return this.#verifications.run(async (tally) => {
+      this.#following();
+      return this.#worker.request<'verify'>({ kind: 'verify', path: this.#path, use: 'working', tally });
+    }, pause);
+  }
+
+  discard(damage: string): void {
+    this.#fail(new DamagedFileError(damage));
+  }
+
+  lendCopy(use: (copy: WorkingCopy) => Promise<void>): Promise<void> {
+    const lent = this.#lastCopy.then(async () => {
+      // Not `flush`, which never ends while entries keep coming.
+      await this.#written;
+      this.#write();
+      await this.#written;
+      this.#following();
+      // The copy has a thread of its own, because commits wait for the one that writes.
+      await withCopy(this.#path, this.#newThread(), use);
+    });
+    this.#lastCopy = lent.catch(reportIfBug);
+    return lent;
+  }
+
+  /** Writes and the steps of verifications take turns. */
+  #exclusive<T>(call: () => Promise<T>): Promise<T> {
+    const done = this.#lastCall.then(call);
+    this.#lastCall = done.catch(reportIfBug);
+    return done;
+  }
+
+  #shrinkIn(ms: number): void {
+    this.#cancelShrink?.();
+    this.#cancelShrink = this.#options.clock.after(ms, () => void this.#shrink());
+  }
+
+  /** Frees unused pages and the write-ahead file, a step at a time, until the next write postpones it. */
+  async #shrink(): Promise<void> {
+    const file = this.#file;
+    if (file === undefined || this.#writing !== undefined || this.#shrinking) return;
+    // A view keeps the write-ahead file from starting over, so shrinking would only make that grow.
+    if (this.#views.size > 0) return this.#shrinkIn(WORKING_IDLE_MS);
+    const at = this.#filePoint;
+    this.#shrinking = true;
+    try {
+      file.endReading();
+      this.#reading = false;
+      const more = await this.#worker.request<'shrink'>({ kind: 'shrink', path: this.#path, use: 'working' });
+      if (more && this.#file === file && this.#filePoint === at) this.#shrinkIn(SHRINK_PAUSE_MS);
+    } catch (error) {
+      if (this.#file === file) this.#fail(error);
+      else ignoreFailure(error);
+    } finally {
+      this.#shrinking = false;
+    }
+  }
+
+  /** Gives the thread what there is, or once more what it had no space for, unless it is still at it. */
+  #write(): void {
+    if (this.#written !== undefined || this.#point === undefined) return;
+    if (this.#writing === undefined && this.#point === this.#filePoint) return;
+    this.#cancelWrite?.();
+    this.#cancelWrite = undefined;
+    this.#file?.endReading();
+    this.#reading = false;
+    if (this.#writing === undefined) {
+      this.#writing = this.#active;
+      this.#filePoint = this.#point;
+      this.#active = new UnwrittenRows();
+    }
+    this.#written = this.#writeRows(this.#writing, must(this.#filePoint, 'it has a file'));
+  }
+
+  async #writeRows(rows: UnwrittenRows, point: LogPoint): Promise<void> {
+    try {
+      const packed = rows.pack((least) => {
+        if (this.#memory.byteLength < least) this.#memory = new SharedArrayBuffer(least);
+        return this.#memory;
+      });
+      const job = { kind: 'write', path: this.#path, entries: packed, point: clonePoint(point) } as const;
+      const { walBytes } = await this.#exclusive(() =>
+        this.#verifications.write((tallies) => this.#worker.request<'write'>({ ...job, tallies })),
+      );
+      if (walBytes >= WORKING_VIEW_WAL_BYTES_MAX) for (const view of this.#views) view.giveUp();
+    } catch (error) {
+      if (this.#writing === rows && error instanceof OperatingError && refusals.has(error.code)) {
+        this.#putOff(error);
+        return;
+      }
+      // The next call says so to its caller; a bug ends the process, or these rows would be missing from here on.
+      const failure = this.#writing === rows ? this.#fail(error) : undefined;
+      if (failure !== undefined && !(failure instanceof OperatingError)) throw failure;
+    }
+    if (this.#writing !== rows) return;
+    this.#writing = undefined;
+    this.#written = undefined;
+    if (this.#trouble !== undefined) this.#options.log('info', 'the working index can be written again', { path: this.#path });
+    this.#trouble = undefined;
+    this.#shrinkIn(WORKING_IDLE_MS);
+    if (this.#full()) this.#write();
+  }
+
+  /** The file stands where it stood, and its rows stay in memory. */
+  #putOff(cause: OperatingError): void {
+    const { directory, log } = this.#options;
+    this.#written = undefined;
+    this.#writeIn(2 * WORKING_WRITE_MS);
+    if (this.#trouble !== undefined) return;
+    this.#trouble = refused(directory, 'The pool can be read meanwhile, and goes on by itself.', cause);
+    log('error', this.#trouble.message, { path: this.#path });
+  }
+
+  async rebuildFrom(source: DurableReplica | undefined): Promise<void> {
+    assert(source === undefined || source instanceof SqliteDurableReplica, 'a replica copies another one of its kind');
+    const created = `${this.#path}.new`;
+    try {
+      this.#letGo();
+      await this.#lastCall;
+      await this.#worker.request<'close'>({ kind: 'close', path: this.#path });
+      await this.#removeFiles();
+      if (source !== undefined) {
+        await source.lend((from) => this.#worker.request<'copy'>({ kind: 'copy', from, to: created, pages: false }));
+        await rename(created, this.#path);
+      }
+      await this.#stand(source === undefined);
+    } catch (thrown) {
+      const error = asIndexError(thrown, { path: this.#path });
+      throw refusals.has(error.code) ? refused(this.#options.directory, 'Then mount the pool again.', error) : error;
+    }
+  }
+
+  async close(): Promise<void> {
+    // What cannot be written comes from the logs.
+    if (this.#point !== undefined) await this.flush().catch(ignoreFailure);
+    this.#letGo();
+    await this.#lastCall;
+    await this.#worker.request<'close'>({ kind: 'close', path: this.#path }).catch(ignoreFailure);
+    await this.#worker.end();
+  }
+
+  #following(): SqliteFile {
+    if (this.#file !== undefined && this.#point !== undefined) return this.#file;
+    throw new OperatingError('EIO', 'the working replica cannot be used', { path: this.#path, hint: HINT });
+  }
+
+  /** Gives the replica up, loudly, and removes what cannot be trusted, so that the next start does not meet it again. */
+  #fail(error: unknown): Error {
+    if (error instanceof DecodeError) return error;
+    const failure = asIndexError(error, { path: this.#path, hint: HINT });
+    this.#options.log('error', 'the working replica failed', { path: this.#path, error: failure.message });
+    this.#letGo();
+    const damaged = isDamage(error) || (error instanceof JobError && error.damaged === 'own');
+    if (damaged) for (const suffix of ['', '-wal', '-shm']) rmSync(this.#path + suffix, { force: true });
+    this.#options.onFailed?.();
+    return failure;
+  }
+
+  #letGo(): void {
+    this.#cancelShrink?.();
+    this.#cancelWrite?.();
+    this.#cancelWrite = undefined;
+    this.#point = undefined;
+    this.#filePoint = undefined;
+    this.#active = new UnwrittenRows();
+    this.#writing = undefined;
+    this.#written = undefined;
+    this.#trouble = undefined;
+    for (const view of this.#views) view.giveUp();
+    this.#file?.close();
+    this.#file = undefined;
+    this.#reading = false;
+  }
+
+  async #removeFiles(): Promise<void> {
+    for (const suffix of ['', '-wal', '-shm', '.new', '.new-journal']) await rm(this.#path + suffix, { force: true });
+  }
+}

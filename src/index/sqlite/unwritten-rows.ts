@@ -1,0 +1,93 @@
+/**
+ * Rows that the working replica has applied and not written to its file yet, and how they travel to the thread that writes them.
+ *
+ * Most of them are written before anybody asks for them, so entries are kept as they came, and go to the thread so. Who asks for a key finds its last write by a hash
+ * (`LatestWrites`). Only a scan needs rows in order: it has those of its table sorted, of the entries that came since the last one there.
+ */
+import { Buffer } from 'node:buffer';
+import { must } from '../../base/assert.js';
+import { viewOf } from '../../base/data/bytes.js';
+import { valueBehind, visitKeys } from '../kv/entry.js';
+import type { Range, Row } from '../api/index-store.js';
+import { LatestWrites } from './latest-writes.js';
+import { Overlay } from '../kv/overlay.js';
+import { SortedRows } from '../kv/sorted-rows.js';
+import { ENTRY_HEADER_BYTES, putEntry, type PackedEntries } from './worker-jobs.js';
+
+export class UnwrittenRows {
+  #positions: number[] = [];
+  #payloads: Uint8Array[] = [];
+  #latest = new LatestWrites();
+  /** Views into the entries; null: deleted. */
+  readonly #sorted = new SortedRows<Buffer | null>();
+  readonly #overlay = new Overlay(this.#sorted);
+  /** By the tag of a table: of so many entries its rows are sorted. */
+  readonly #sortedEntries = new Map<number, number>();
+  /** Of the entries. */
+  bytes = 0;
+
+  /** Rows. */
+  get size(): number {
+    return this.#latest.size;
+  }
+
+  /** @param payload of a data entry; it must not change any more */
+  apply(position: number, payload: Uint8Array): void {
+    visitKeys(payload, this.#latest);
+    this.#positions.push(position);
+    this.#payloads.push(payload);
+    this.bytes += payload.length;
+  }
+
+  /** A value, null (deleted) or undefined (nothing was written to this key). */
+  get(key: Uint8Array): Buffer | null | undefined {
+    return this.#latest.get(key);
+  }
+
+  /** Rows of `range` with these on top of what `below` finds, which is the same each time but for what these hide. */
+  scan(range: Range, below: (range: Range) => Row[]): Row[] {
+    const { start, end } = range;
+    // A range mostly ends where its table does: at the next tag.
+    this.#sort(start[0] ?? 0, (end[0] ?? 0) - (end.length === 1 ? 1 : 0));
+    return this.#overlay.scan(range, below);
+  }
+
+  /** All rows of the tables from `first` to `last` are in order afterwards. */
+  #sort(first: number, last: number): void {
+    const payloads = this.#payloads;
+    let from = payloads.length;
+    for (let tag = first; tag <= last; tag++) {
+      from = Math.min(from, this.#sortedEntries.get(tag) ?? 0);
+      this.#sortedEntries.set(tag, payloads.length);
+    }
+    if (from === payloads.length) return;
+    const add = (payload: Uint8Array, start: number, end: number): void => {
+      const tag = payload[start] as number;
+      if (tag >= first && tag <= last) this.#sorted.set(viewOf(payload, start, end), valueBehind(payload, end));
+    };
+    // In their order up to the last one: a row that was sorted before ends as it was, or later.
+    for (let at = from; at < payloads.length; at++) visitKeys(must(payloads[at], 'in range'), { add });
+  }
+
+  /** The same rows, which later ones do not change. */
+  held(): UnwrittenRows {
+    const held = new UnwrittenRows();
+    held.#positions = this.#positions.slice();
+    held.#payloads = this.#payloads.slice();
+    held.#latest = this.#latest.copy();
+    held.bytes = this.bytes;
+    return held;
+  }
+
+  /** Copies the entries into memory that a thread can read; `take` finds memory of so many bytes. */
+  pack(take: (bytes: number) => SharedArrayBuffer): PackedEntries {
+    const bytes = this.bytes + this.#payloads.length * ENTRY_HEADER_BYTES;
+    const memory = take(bytes);
+    const packed = Buffer.from(memory, 0, bytes);
+    let at = 0;
+    this.#payloads.forEach((payload, index) => {
+      at = putEntry(packed, at, must(this.#positions[index], 'one for each'), payload);
+    });
+    return { memory, bytes };
+  }
+}

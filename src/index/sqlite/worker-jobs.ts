@@ -1,0 +1,121 @@
+/** What the main thread and a replica's thread say to each other, and how entries travel. */
+import type { ErrnoName } from '../../base/errors.js';
+import type { LogPoint } from '../../quorum/api/state-machine.js';
+
+/** A part of a file that the thread reads. */
+export interface FilePiece {
+  /** Absolute. */
+  readonly path: string;
+  readonly offset: number;
+  readonly bytes: number;
+}
+
+/** Entries that the thread reads from a voter's log (quorum/files/log-run.ts). */
+export interface RunFiles {
+  readonly pieces: readonly FilePiece[];
+  /** Where a replica stands before and behind these entries. */
+  readonly from: LogPoint;
+  readonly to: LogPoint;
+}
+
+/** Entries on their way to a file (`putEntry`), in memory that a thread can read. */
+export interface PackedEntries {
+  readonly memory: SharedArrayBuffer;
+  readonly bytes: number;
+}
+
+/** How far a verification has come: the number of rows up to and including a key, and the sum of their checksums (verifications.ts). */
+export interface Tally {
+  readonly through: Uint8Array;
+  readonly rows: number;
+  readonly sum: number;
+}
+
+/** The outcome of one step of a verification. */
+export type VerifyStep =
+  | { readonly state: 'more'; readonly tally: Tally; readonly bytes: number }
+  | { readonly state: 'intact' }
+  | { readonly state: 'damaged'; readonly damage: string };
+
+export type ReplicaUse = 'working' | 'durable';
+
+/** One request. A thread serves all replicas, one request at a time, and keeps the last file open. */
+export type Job =
+  /** Opens the durable replica; `create`: a new one. It is verified if it is small or `suspect`. Answers with its point, or undefined when it is damaged. */
+  | { readonly kind: 'open'; readonly path: string; readonly create: boolean; readonly suspect: boolean }
+  /** Applies entries to a durable replica in one transaction. */
+  | { readonly kind: 'apply'; readonly path: string; readonly run: RunFiles; readonly tallies: readonly Tally[] }
+  /** Verifies the next rows. A durable replica must stand `at` this point. */
+  | { readonly kind: 'verify'; readonly path: string; readonly use: ReplicaUse; readonly tally: Tally; readonly at?: LogPoint }
+  /** Returns unused pages to the file system. Answers whether another call would return more. */
+  | { readonly kind: 'shrink'; readonly path: string; readonly use: ReplicaUse }
+  /** Lets go of the file, so that it can be removed or replaced; without a path of any. */
+  | { readonly kind: 'close'; readonly path?: string }
+  /** Nothing more comes for now: lets go of the last batch. */
+  | { readonly kind: 'rest' }
+  /** Copies a replica's file and verifies the copy's rows; `pages`: its page structure too, whatever its size. Answers with its point. */
+  | { readonly kind: 'copy'; readonly from: string; readonly to: string; readonly pages: boolean }
+  /** Looks at a working replica's file that an earlier process left, and verifies it if it is small or `wholly` is set. Answers with its point, or undefined when it is damaged. */
+  | { readonly kind: 'check'; readonly path: string; readonly wholly: boolean }
+  /** Opens a working replica's file for writing; `create`: an empty one. Answers with its point. */
+  | { readonly kind: 'stand'; readonly path: string; readonly create: boolean }
+  /** Writes rows of a working replica in one transaction that brings it to `point`. Answers with the bytes of its write-ahead file. */
+  | {
+      readonly kind: 'write';
+      readonly path: string;
+      readonly entries: PackedEntries;
+      readonly point: LogPoint;
+      readonly tallies: readonly Tally[];
+    };
+
+export interface JobAnswers {
+  open: LogPoint | undefined;
+  apply: { readonly tallies: readonly Tally[] };
+  verify: VerifyStep;
+  shrink: boolean;
+  close: undefined;
+  rest: undefined;
+  copy: LogPoint;
+  check: LogPoint | undefined;
+  stand: LogPoint;
+  write: { readonly walBytes: number; readonly tallies: readonly Tally[] };
+}
+
+/** Request as posted. */
+export interface Request {
+  readonly id: number;
+  readonly job: Job;
+}
+
+/** What went wrong, in a form that crosses the border. `damaged`: what must not be trusted any more: the replica's own file, the copy's source, or the log. */
+export interface JobFailure {
+  readonly code: ErrnoName;
+  readonly message: string;
+  readonly damaged: 'none' | 'own' | 'source' | 'log';
+  /** A bug of ours: ends the process. */
+  readonly bug: boolean;
+}
+
+/** alive: still at it. */
+export type Reply =
+  | { readonly id: number; readonly type: 'alive' }
+  | { readonly id: number; readonly type: 'done'; readonly answer: unknown }
+  | { readonly id: number; readonly type: 'failed'; readonly failure: JobFailure };
+
+/** Before each packed entry: position (f64), payload's length (u32), both little endian. native/io/batch.cc reads them. */
+export const ENTRY_HEADER_BYTES = 12;
+
+/** Puts an entry at `at`; returns where it ends. */
+export function putEntry(packed: Buffer, at: number, position: number, payload: Uint8Array): number {
+  packed.writeDoubleLE(position, at);
+  packed.writeUInt32LE(payload.length, at + 8);
+  const start = at + ENTRY_HEADER_BYTES;
+  // Not `set`, which copies into shared memory byte by byte.
+  packed.fill(payload, start, start + payload.length);
+  return start + payload.length;
+}
+
+/** The chain may be a view into a large buffer, all of which would be cloned when it is posted. */
+export function clonePoint({ position, epoch, chain }: LogPoint): LogPoint {
+  return { position, epoch, chain: Uint8Array.from(chain) };
+}

@@ -1,0 +1,78 @@
+/** The way of dirty data into the data plane: so many blobs at one time, each known to `locations` from the moment in which it is stored. */
+import { asOperatingError, isErrno } from '../../base/errors.js';
+import { STORES_IN_FLIGHT_MAX } from '../../base/limits.js';
+import { Semaphore } from '../../base/async/semaphore.js';
+import type { Storage, StoredBlob } from '../../storage/api/storage.js';
+import type { BufferPool } from '../../base/data/buffers.js';
+import { readOnlyError } from '../../index/api/index-store.js';
+import type { MetadataStore } from '../transactions/metadata-store.js';
+import type { Space } from './space.js';
+
+export class BlobWriter {
+  readonly #storage: Storage;
+  readonly #metadataStore: MetadataStore;
+  readonly #space: Space;
+  readonly #buffers: BufferPool;
+  readonly #slots = new Semaphore(STORES_IN_FLIGHT_MAX);
+
+  /** @param buffers of blobBytesMax, for gathering. */
+  constructor(storage: Storage, metadataStore: MetadataStore, space: Space, buffers: BufferPool) {
+    this.#storage = storage;
+    this.#metadataStore = metadataStore;
+    this.#space = space;
+    this.#buffers = buffers;
+  }
+
+  /** Stores `data`, which must not change until then. @param streamed as in `Storage.store` @throws OperatingError ENOSPC, EIO, EROFS. */
+  store(data: Uint8Array, streamed = false): Promise<StoredBlob> {
+    return this.#slots.run(() => this.#store(data, streamed));
+  }
+
+  /** Stores what lies in several places as one blob; it is put together only when its turn has come. */
+  gather(parts: readonly Uint8Array[]): Promise<StoredBlob> {
+    return this.#slots.run(async () => {
+      const buffer = this.#buffers.take();
+      try {
+        let at = 0;
+        for (const part of parts) {
+          buffer.set(part, at);
+          at += part.length;
+        }
+        return await this.#store(buffer.subarray(0, at), false);
+      } finally {
+        this.#buffers.give(buffer);
+      }
+    });
+  }
+
+  async #store(data: Uint8Array, streamed: boolean): Promise<StoredBlob> {
+    // No row could name it, and the packer would leave one behind with each try.
+    if (this.#storage.syncBlocked) throw readOnlyError('EROFS');
+    const stored = await this.#stored(data, streamed);
+    this.#metadataStore.locations.expect(stored);
+    this.#space.stored(data.length);
+    return stored;
+  }
+
+  async #stored(data: Uint8Array, streamed: boolean): Promise<StoredBlob> {
+    for (;;)
+      try {
+        return await this.#storage.store(data, streamed);
+      } catch (thrown) {
+        if (!isErrno(thrown, 'ENOSPC') || !(await this.#space.reclaim())) throw thrown;
+      }
+  }
+
+  /** Nobody wants this blob after all: queued for the collector. Where that fails, the next start's search finds it (I10). */
+  async abandon(stored: StoredBlob): Promise<void> {
+    const { blob } = stored.location;
+    try {
+      await this.#metadataStore.change(async (change) => {
+        if (this.#metadataStore.locations.expected(blob) !== undefined) change.registerBlob(blob);
+      });
+    } catch (thrown) {
+      asOperatingError(thrown);
+      this.#storage.leave(this.#metadataStore.locations.expected(blob) === undefined ? undefined : blob);
+    }
+  }
+}

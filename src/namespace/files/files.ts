@@ -1,0 +1,325 @@
+/**
+ * Open files: handles, and what is done with them. Writes come late and with any handle's number (the kernel merges them), so what is written
+ * belongs to the inode; a handle knows only whether it may write, which error it still has to report, and how its reader moves.
+ */
+import { must } from '../../base/assert.js';
+import { withFinally, withRollback, when, type Awaitable } from '../../base/async/awaitable.js';
+import { isErrno, type OperatingError, refuse } from '../../base/errors.js';
+import { OPEN_FILES_MAX } from '../../base/limits.js';
+import { NumberMap } from '../../base/data/number-map.js';
+import type { IndexStore } from '../../index/api/index-store.js';
+import type { InodeRow } from '../../index/schema/inode-row.js';
+import type { Committer } from '../write/commits.js';
+import { isDirectory, isRegular, opensForWrite, staysUnnamed, truncatesOnOpen, privilegesLost } from '../api/modes.js';
+import type { Attributes, Caller, Handle, Ino } from '../api/namespace.js';
+import type { NamespaceSettings } from '../api/settings.js';
+import { attributesOf, type GivenTimes, type ActiveInode, type OpenFile } from '../inodes/active-inode.js';
+import type { ActiveInodes } from '../inodes/active-inodes.js';
+import type { Reader, ReadResult } from '../read/reader.js';
+import type { WriteBack } from '../write/write-back.js';
+
+/** A file that the kernel has open. */
+export interface TakenOverFile {
+  readonly ino: Ino;
+  readonly handle: Handle;
+  readonly writes: boolean;
+  /** Made by O_TMPFILE, and may be given a name. */
+  readonly linkable: boolean;
+}
+
+export interface FilesOptions {
+  readonly index: IndexStore;
+  readonly activeInodes: ActiveInodes;
+  readonly writeBack: WriteBack;
+  readonly committer: Committer;
+  readonly reader: Reader;
+  readonly now: () => { readonly seconds: number; readonly nanoseconds: number };
+  readonly settings: Pick<NamespaceSettings, 'durability'>;
+}
+
+export class Files {
+  readonly #options: FilesOptions;
+  readonly #files = new NumberMap<OpenFile>();
+  #lastHandle = 0;
+
+  constructor(options: FilesOptions) {
+    this.#options = options;
+  }
+
+  /** Files that are open. */
+  get size(): number {
+    return this.#files.size;
+  }
+
+  #file(ino: Ino, handle: Handle): OpenFile {
+    const file = this.#files.get(handle);
+    if (file === undefined || file.active.ino !== ino) refuse('EBADF', `handle ${handle} is not open on inode ${ino}`);
+    return file;
+  }
+
+  /** The inode behind an open handle. @throws OperatingError EBADF */
+  active(ino: Ino, handle: Handle): ActiveInode {
+    return this.#file(ino, handle).active;
+  }
+
+  /** Before a file is opened, or made so as to be open. @throws OperatingError ENFILE */
+  checkCount(): void {
+    if (this.#files.size >= OPEN_FILES_MAX) refuse('ENFILE', `${OPEN_FILES_MAX} files are open on this mount`);
+  }
+
+  #add(active: ActiveInode, flags: number): OpenFile {
+    // O_TRUNC is a write, by whatever descriptor: the kernel has asked for the right to it.
+    return this.#put(active, ++this.#lastHandle, opensForWrite(flags) || truncatesOnOpen(flags));
+  }
+
+  #put(active: ActiveInode, handle: Handle, writes: boolean): OpenFile {
+    const file: OpenFile = {
+      handle,
+      active,
+      at: 0,
+      writes,
+      openerPid: undefined,
+      error: undefined,
+      told: 'nobody',
+      untoldMs: 0,
+      lost: undefined,
+      expectedOffset: 0,
+      nearReads: 0,
+    };
+    active.opened(file);
+    this.#files.set(file.handle, file);
+    return file;
+  }
+
+  /** @throws OperatingError ESTALE, EISDIR, EINVAL, ENFILE; for writing, EIO or EROFS with too few disks */
+  open(ino: Ino, flags: number, caller: Caller): Awaitable<Handle> {
+    this.checkCount();
+    const room = opensForWrite(flags) ? this.#options.writeBack.room() : undefined;
+    // A full pool does not refuse the open: truncating a file and punching holes need a descriptor that is open for writing.
+    const checked = room?.catch((error: unknown) => {
+      if (!isErrno(error, 'ENOSPC')) throw error;
+    });
+    return when(checked, () => this.#openNow(ino, flags, caller));
+  }
+
+  #openNow(ino: Ino, flags: number, caller: Caller): Awaitable<Handle> {
+    return this.#options.activeInodes.attach(ino, (active) => {
+      if (isDirectory(active.row.mode)) refuse('EISDIR', `inode ${ino} is a directory`);
+      if (!isRegular(active.row.mode)) refuse('EINVAL', `inode ${ino} is not a regular file`);
+      const file = this.#add(active, flags);
+      file.openerPid = caller.pid;
+      // Belongs to the upload that begins here: until it commits, the index keeps the whole old file.
+      if (truncatesOnOpen(flags)) this.#truncate(active, 0, caller, 'now');
+      return file.handle;
+    });
+  }
+
+  /** Opens an inode that was made in the transaction whose effects are running. */
+  created(row: InodeRow, flags: number): Handle {
+    const active = this.#options.activeInodes.adopt(row);
+    active.linkable = row.links === 0 && !staysUnnamed(flags);
+    return this.#add(active, flags).handle;
+  }
+
+  /**
+   * Files that an earlier process had open, with the handles that it gave for them. One whose inode is gone is left out.
+   * @param lastHandle of its handles; new ones come after it
+   */
+  async inherit(files: readonly TakenOverFile[], lastHandle: Handle): Promise<void> {
+    this.#lastHandle = lastHandle;
+    for (const { ino, handle, writes, linkable } of files)
+      try {
+        await this.#options.activeInodes.attach(ino, (active) => {
+          active.linkable ||= linkable && active.row.links === 0;
+          this.#put(active, handle, writes);
+        });
+      } catch (error) {
+        if (!isErrno(error, 'ESTALE')) throw error;
+      }
+  }
+
+  /** Forgets a handle that its caller never got. */
+  abandon(handle: Handle): void {
+    const file = this.#files.get(handle);
+    if (file === undefined) return;
+    this.#files.delete(handle);
+    file.active.closed(file);
+    this.#options.activeInodes.settleLater(file.active);
+  }
+
+  read(ino: Ino, handle: Handle, offset: number, bytes: number): Awaitable<ReadResult> {
+    const file = this.#file(ino, handle);
+    if (file.lost !== undefined) throw file.lost;
+    return this.#options.reader.read(file, offset, bytes);
+  }
+
+  /** See `Namespace.contentAtHand`. */
+  contentAtHand(ino: Ino, handle: Handle, bytesMax: number): readonly Uint8Array[] | undefined {
+    const { handles, top, row } = this.active(ino, handle);
+    const { reader, writeBack } = this.#options;
+    if (handles.length > 1 || top !== undefined || writeBack.staleSizes.has(ino)) return undefined;
+    return row.size > 0 && row.size <= bytesMax ? reader.atHand(row) : undefined;
+  }
+
+  write(ino: Ino, handle: Handle, offset: number, data: Uint8Array, caller: Caller): Awaitable<number> {
+    return this.#options.writeBack.write(this.#file(ino, handle).active, offset, data, caller);
+  }
+
+  #truncate(active: ActiveInode, size: number, caller: Caller, times: GivenTimes | 'now' | undefined): void {
+    const writeBuffer = this.#options.writeBack.truncate(active, size);
+    if (times === 'now') writeBuffer.times.mtime = writeBuffer.times.ctime = this.#options.now();
+    else if (times !== undefined) this.#options.writeBack.date(active, times);
+    if (caller.uid !== 0) writeBuffer.modeLost |= privilegesLost(active.row, caller);
+  }
+
+  /**
+   * Sets a file's length. While the file is open for writing, the change is committed with the writes that follow it. Otherwise it is committed
+   * at once. So is a cut by another program on a full pool, because the writer's next refused write would undo it.
+   * @param times what it is dated with, in the same commit; undefined: now, if the length changes
+   * @throws OperatingError ESTALE, EISDIR, EINVAL; what kept it from being committed.
+   */
+  truncate(ino: Ino, size: number, caller: Caller, times: GivenTimes | undefined, handle?: Handle): Awaitable<void> {
+    let refused = (): void => undefined;
+    let urgent = false;
+    const attached = this.#options.activeInodes.attach(ino, (found) => {
+      if (isDirectory(found.row.mode)) refuse('EISDIR', `inode ${ino} is a directory`);
+      if (!isRegular(found.row.mode)) refuse('EINVAL', `inode ${ino} is not a regular file`);
+      refused = this.#options.writeBack.staleSizes.asking(found);
+      // The kernel sends O_TRUNC without a handle, from the thread that has just opened the file.
+      const byWriter = handle !== undefined || found.handles.some(({ writes, openerPid }) => writes && openerPid === caller.pid);
+      urgent = !byWriter && size < found.size && this.#options.writeBack.full;
+      // To the length that it has, the kernel moves no times.
+      this.#truncate(found, size, caller, times ?? (size === found.size ? undefined : 'now'));
+      return found;
+    });
+    return when(attached, (active) => (active.openForWriting && !urgent ? undefined : withRollback(() => this.#commit(active), refused)));
+  }
+
+  /** Reports what poisoned an upload to who saves the file, once. */
+  #report(file: OpenFile): void {
+    const error = file.error ?? file.lost;
+    file.error = undefined;
+    if (error === undefined) return;
+    this.#options.writeBack.told(file);
+    throw error;
+  }
+
+  /** To who writes on and on, who is to hear of it before the file is closed. fsync says it all the same: other writes are lost than the one that fails now. */
+  #reportToWriter(ino: Ino, handle: Handle): void {
+    const file = this.#files.get(handle);
+    if (file?.error === undefined || file.active.ino !== ino || !file.writes || file.told !== 'nobody') return;
+    file.told = 'writer';
+    this.#options.writeBack.told(file);
+    throw file.error;
+  }
+
+  /** To who closes, which takes nothing from fsync either. */
+  #reportToCloser(file: OpenFile): void {
+    const error = errorOfClose(file);
+    if (error === undefined) return;
+    if (file.told === 'writer' || !file.writes) {
+      file.told = 'closer';
+      this.#options.writeBack.told(file);
+    }
+    throw error;
+  }
+
+  /** A descriptor was closed. One that could not write has nothing to commit. */
+  flush(ino: Ino, handle: Handle): Awaitable<void> {
+    const file = this.#file(ino, handle);
+    const commits = file.writes && lasts(file.active);
+    return when(commits ? this.#closed(file) : undefined, () => {
+      this.#reportToCloser(file);
+    });
+  }
+
+  #closed(file: OpenFile): Awaitable<void> {
+    const { active } = file;
+    const { committer, index, settings } = this.#options;
+    return when(active.top === undefined ? undefined : committer.commit(active), () =>
+      settings.durability === 'close' && errorOfClose(file) === undefined && active.position > index.durablePosition
+        ? index.durable(active.position)
+        : undefined,
+    );
+  }
+
+  async fsync(ino: Ino, handle: Handle): Promise<void> {
+    const file = this.#file(ino, handle);
+    const { active } = file;
+    // One without a name outlives the daemon at most, by whoever has it open.
+    await this.#options.committer.commit(active);
+    this.#report(file);
+    if (active.row.links > 0) await this.#options.index.durable();
+    this.#report(file);
+  }
+
+  /** The last descriptor of an open file is gone; the last one of an inode ends its upload. */
+  release(ino: Ino, handle: Handle): Awaitable<void> {
+    const file = this.#file(ino, handle);
+    const { active } = file;
+    this.#files.delete(handle);
+    active.closed(file);
+    if (active.handles.length > 0) {
+      // What it had yet to hear is no business of the others.
+      if (file.error !== undefined || file.lost !== undefined) this.#options.writeBack.told(file);
+      return;
+    }
+    return when(this.#ended(active), () => this.#options.activeInodes.settle(active));
+  }
+
+  /** Nobody has the inode open any more: what was written is committed, or nobody will see it. */
+  #ended(active: ActiveInode): Awaitable<void> {
+    const { committer, writeBack } = this.#options;
+    if (lasts(active)) return active.settledSequence < active.sequence ? committer.commit(active) : undefined;
+    active.linkable = false;
+    writeBack.discard(active);
+    return active.commitDone;
+  }
+
+  /** Attributes of a node or, without one, of a row. @throws OperatingError ESTALE; to who writes on and on, why something is lost */
+  attributes(ino: Ino, handle?: Handle): Awaitable<Attributes> {
+    if (handle !== undefined) this.#reportToWriter(ino, handle);
+    const { activeInodes } = this.#options;
+    return when(activeInodes.row(ino), (row) => attributesOf(row, activeInodes.get(ino)));
+  }
+
+  /** Commits what was written to an inode, before it gets a name that others look for. @throws what kept it from being committed. */
+  commitInode(ino: Ino): Awaitable<void> {
+    const active = this.#options.activeInodes.get(ino);
+    return active?.top === undefined ? undefined : this.#commit(active);
+  }
+
+  /**
+   * Commits what was written to an inode, and gives it a name by `link`. Where that is its first (O_TMPFILE), others may close it meanwhile: it is kept, and what they wrote too.
+   * @throws what kept it from being committed; what `link` throws
+   */
+  named<T>(ino: Ino, link: () => Awaitable<T>): Awaitable<T> {
+    const { activeInodes } = this.#options;
+    const active = activeInodes.get(ino);
+    const linked = (): Awaitable<T> => when(this.commitInode(ino), link);
+    if (active?.linkable !== true) return linked();
+    active.holds++;
+    return withFinally(linked, () => {
+      active.holds--;
+      activeInodes.settleLater(active);
+    });
+  }
+
+  /** @throws what kept it from being committed */
+  #commit(active: ActiveInode): Awaitable<void> {
+    const { poisons } = active;
+    return when(this.#options.committer.commit(active), () => {
+      if (active.poisons !== poisons) throw must(active.lastError, 'a poisoned upload has its reason');
+    });
+  }
+}
+
+/** What a close has yet to say. */
+function errorOfClose({ error, told, lost }: OpenFile): OperatingError | undefined {
+  return (told === 'closer' ? undefined : error) ?? lost;
+}
+
+/** Will anybody find the content once nobody has the file open? It has a name, or is just being given one. */
+function lasts({ row, linkable, holds }: ActiveInode): boolean {
+  return row.links > 0 || (linkable && holds > 0);
+}

@@ -1,0 +1,225 @@
+/**
+ * Operations on ranges of open files: holes and where they are, and copies that share extents instead of moving bytes. They work on committed
+ * content: what a file's upload holds is committed first, so that only rows are left to change. Called by pool-namespace.ts.
+ *
+ * Keeps I3 for each step: one transaction changes extents, length, times and references together. A hole in a file of very many extents takes
+ * several, each of which leaves a smaller hole.
+ */
+import { must } from '../../base/assert.js';
+import { withRollback } from '../../base/async/awaitable.js';
+import type { Clock } from '../../base/async/clock.js';
+import { refuse } from '../../base/errors.js';
+import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../base/limits.js';
+import type { Extent } from '../../index/schema/extent-row.js';
+import { sliceExtent } from '../../index/schema/extent-row.js';
+import { changedInode, type InodeRow } from '../../index/schema/inode-row.js';
+import { extentRange, packableKey } from '../../index/schema/tables.js';
+import { encodeNumber } from '../../index/schema/work-rows.js';
+import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import type { Committer } from '../write/commits.js';
+import { clearRange, extentOfRow, overlapping, putExtent } from '../content/content.js';
+import type { MetadataStore } from '../transactions/metadata-store.js';
+import { privilegesLost } from '../api/modes.js';
+import type { AllocateMode, Caller } from '../api/namespace.js';
+import type { ActiveInode } from '../inodes/active-inode.js';
+import { FILE_BYTES_MAX, PACK_EXTENT_BYTES_MIN, SEEK_ROWS } from '../limits.js';
+import type { WriteBack } from '../write/write-back.js';
+
+export interface RangesOptions {
+  readonly metadataStore: MetadataStore;
+  readonly writeBack: WriteBack;
+  readonly committer: Committer;
+  readonly clock: Clock;
+  /** Inline bytes were committed that a pack could hold. */
+  readonly onPackable: (ino: number, bytes: number) => void;
+}
+
+/** A place in an open file. */
+export interface FilePlace {
+  readonly active: ActiveInode;
+  readonly offset: number;
+}
+
+interface Stretch {
+  /** In order; the first and the last one may reach beyond. */
+  readonly extents: readonly Extent[];
+  /** Everything before this offset is in `extents`. */
+  readonly end: number;
+}
+
+export class Ranges {
+  readonly #options: RangesOptions;
+
+  constructor(options: RangesOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * lseek(2) with SEEK_DATA or SEEK_HOLE. While somebody may write, everything counts as data: the kernel may hold pages that we have not seen, and
+   * who skips a hole must not lose them. Where the file ends it must have told before.
+   * @throws OperatingError ENXIO: `offset` is at or behind the end, or nothing but a hole follows; what kept written data from being committed.
+   */
+  async seek(active: ActiveInode, offset: number, whence: 'data' | 'hole'): Promise<number> {
+    if (active.openForWriting) {
+      if (offset >= active.size) refuse('ENXIO', `offset ${offset} is behind the end`);
+      return whence === 'data' ? offset : active.size;
+    }
+    await this.#settle(active);
+    const { metadataStore, clock } = this.#options;
+    // Mostly the first or the second one answers, and who copies a file asks for each.
+    let limit = SEEK_ROWS;
+    for (let at = offset; ;) {
+      const { size, generation, ino } = active.row;
+      if (offset >= size) refuse('ENXIO', `offset ${offset} is behind the end`);
+      // Both in one turn: the packer may put the extents together in between.
+      const [before, rows] = await Promise.all([
+        at === 0 ? [] : metadataStore.index.scan(extentRange(ino, generation, 0, at, 1, true)),
+        metadataStore.index.scan(extentRange(ino, generation, at, size, limit)),
+      ]);
+      const extents = [...before, ...rows].map(extentOfRow);
+      for (const extent of extents) {
+        const end = extent.offset + extent.bytes;
+        if (end <= at) continue;
+        if (whence === 'data') return Math.max(at, extent.offset);
+        if (extent.offset > at) return at;
+        at = Math.min(end, size);
+      }
+      if (rows.length < limit) return whence === 'hole' ? at : refuse('ENXIO', `only a hole follows offset ${offset}`);
+      limit = Math.min(limit * 4, CHANGE_STEP_ROWS);
+      await clock.yield();
+    }
+  }
+
+  /**
+   * fallocate(2). Without `punch` or `zero` nothing is set aside: it says ENOSPC when there is no room now, and makes the file longer.
+   * @throws OperatingError EFBIG, ENOSPC, EDQUOT; what kept written data from being committed.
+   */
+  async allocate(active: ActiveInode, offset: number, bytes: number, mode: AllocateMode, caller: Caller): Promise<void> {
+    const end = offset + bytes;
+    if (end > FILE_BYTES_MAX) refuse('EFBIG', `a file has at most ${FILE_BYTES_MAX} bytes`);
+    const { writeBack } = this.#options;
+    if (!mode.punch && !mode.zero) {
+      const more = end - Math.max(offset, active.size);
+      await writeBack.room(Math.max(more, 1));
+      if (more > 0) writeBack.checkQuota(active, more);
+    }
+    // By itself, so that it is known what is lost if the new length is refused.
+    await this.#settle(active);
+    const refused = writeBack.staleSizes.asking(active);
+    this.#changed(active, caller);
+    const writeBuffer = writeBack.open(active);
+    if (!mode.keepSize && end > writeBuffer.size) {
+      writeBuffer.truncate(end);
+      writeBack.changed(active);
+    }
+    await withRollback(() => this.#settle(active), refused);
+    if (mode.punch || mode.zero) await this.#clear(active, offset, end);
+  }
+
+  async #clear(active: ActiveInode, offset: number, end: number): Promise<void> {
+    const { metadataStore, clock } = this.#options;
+    for (let at = offset; at < end;) {
+      const from = at;
+      const { value, position } = await metadataStore.change(async (change) => {
+        const row = await this.#row(change, active);
+        const stop = Math.min(end, row.size);
+        if (from >= stop) return end;
+        const { droppedBytes, reached } = await clearRange(change, row, from, stop);
+        change.count(0, -droppedBytes);
+        change.putInode(changedInode(row, { allocatedBytes: row.allocatedBytes - droppedBytes }));
+        change.onCommit(() => {
+          active.contentVersion++;
+        });
+        return reached >= stop ? end : reached;
+      });
+      if (position > 0) active.position = position;
+      at = value;
+      if (at < end) await clock.yield();
+    }
+  }
+
+  /**
+   * copy_file_range(2): the target refers to the source's blobs from then on; no byte of them moves. One transaction, so it may copy less than asked.
+   * @returns bytes copied; 0 at the end of the source
+   * @throws OperatingError EFBIG, EDQUOT; what kept written data of either file from being committed.
+   */
+  async copy(source: FilePlace, target: FilePlace, bytes: number, caller: Caller): Promise<number> {
+    if (target.offset + bytes > FILE_BYTES_MAX) refuse('EFBIG', `a file has at most ${FILE_BYTES_MAX} bytes`);
+    await this.#settle(source.active);
+    this.#changed(target.active, caller);
+    await this.#settle(target.active);
+    const { metadataStore, onPackable, writeBack } = this.#options;
+    writeBack.staleSizes.checkPut(target.active, target.offset);
+    let packableBytes = 0;
+    const { value, position } = await metadataStore.change(async (change) => {
+      const from = await this.#row(change, source.active);
+      const to = await this.#row(change, target.active);
+      const { extents, end } = await stretchOf(change, from, source.offset, Math.min(source.offset + bytes, from.size));
+      const wanted = target.offset + end - source.offset;
+      if (wanted <= target.offset) return 0;
+      const { droppedBytes, reached } =
+        target.offset >= to.size ? { droppedBytes: 0, reached: wanted } : await clearRange(change, to, target.offset, wanted);
+      const shift = target.offset - source.offset;
+      let copiedBytes = 0;
+      packableBytes = 0;
+      for (const extent of extents) {
+        const start = Math.max(extent.offset, source.offset);
+        const stop = Math.min(extent.offset + extent.bytes, reached - shift);
+        if (start >= stop) continue;
+        const copied = sliceExtent(extent, start, stop);
+        putExtent(change, to, { ...copied, offset: start + shift });
+        copiedBytes += copied.bytes;
+        if (copied.kind === 'inline' && copied.bytes > PACK_EXTENT_BYTES_MIN) packableBytes += copied.bytes;
+      }
+      const size = Math.max(to.size, reached);
+      change.count(0, copiedBytes - droppedBytes);
+      change.putInode({ ...to, size, allocatedBytes: to.allocatedBytes + copiedBytes - droppedBytes });
+      if (packableBytes > 0) change.tx.put(packableKey(to.ino), encodeNumber(0));
+      change.onCommit(() => {
+        target.active.contentVersion++;
+        // Pages of other ranges may have been written back meanwhile: that upload must not make the file shorter again.
+        for (const writeBuffer of [target.active.committing, target.active.current])
+          if (writeBuffer !== undefined && writeBuffer.cutOffset === Infinity) writeBuffer.size = Math.max(writeBuffer.size, size);
+      });
+      return reached - target.offset;
+    });
+    if (position > 0) target.active.position = position;
+    if (packableBytes > 0) onPackable(target.active.ino, packableBytes);
+    return value;
+  }
+
+  async #row(change: MetadataTransaction, active: ActiveInode): Promise<InodeRow> {
+    return (await change.inode(active.ino)) ?? refuse('ESTALE', `inode ${active.ino} is gone`);
+  }
+
+  /** The content is about to change: times, unless the caller tells them, and set-id bits for all but root. */
+  #changed(active: ActiveInode, caller: Caller): void {
+    const writeBuffer = this.#options.writeBack.open(active);
+    if (caller.datesContent !== true) writeBuffer.times.mtime = writeBuffer.times.ctime = this.#options.clock.now();
+    if (caller.uid !== 0) writeBuffer.modeLost |= privilegesLost(active.row, caller);
+  }
+
+  /** Commits what was written so far. @throws why it is lost. */
+  async #settle(active: ActiveInode): Promise<void> {
+    if (active.top === undefined) return;
+    const { poisons } = active;
+    await this.#options.committer.commit(active);
+    if (active.poisons !== poisons) throw must(active.lastError, 'a poisoned upload has its reason');
+  }
+}
+
+/** Extents that overlap `start` … `end`, as many as one transaction may copy. */
+async function stretchOf(change: MetadataTransaction, row: InodeRow, start: number, end: number): Promise<Stretch> {
+  if (start >= end) return { extents: [], end: start };
+  const { extents: found, all } = await overlapping(change, row, start, end);
+  const extents: Extent[] = [];
+  let inlineBytes = 0;
+  for (const extent of found) {
+    if (extent.kind === 'inline') inlineBytes += extent.bytes;
+    if (extents.length > 0 && inlineBytes > CHANGE_STEP_BYTES) return { extents, end: extent.offset };
+    extents.push(extent);
+  }
+  const last = extents.at(-1);
+  const complete = all || last === undefined;
+  return { extents, end: complete ? end : Math.min(end, last.offset + last.bytes) };
+}

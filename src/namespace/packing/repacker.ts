@@ -1,0 +1,327 @@
+/**
+ * Puts in order what deleting and writing here and there leaves behind: blobs of which little is live, and files in many small pieces. One pass over all
+ * extents finds both, slowly; what is found is read and becomes a new blob (`pack-store.ts`). The last reference that goes takes the old blob with it,
+ * as ever (I5). No file's content changes here, and what changes meanwhile is left as it is.
+ */
+import { Buffer } from 'node:buffer';
+import type { Clock } from '../../base/async/clock.js';
+import { OperatingError } from '../../base/errors.js';
+import type { BlobId } from '../../base/data/ids.js';
+import type { Pins } from '../../base/data/pins.js';
+import { CHANGE_STEP_ROWS } from '../../base/limits.js';
+import type { Row } from '../../index/api/index-store.js';
+import { compareKeys, keyAfter } from '../../index/kv/keys.js';
+import { pages } from '../../index/kv/pages.js';
+import { referencesOf } from '../../index/schema/blob-rows.js';
+import type { Extent } from '../../index/schema/extent-row.js';
+import { extentKey, extentRange, referencesKey, tableRange, TABLES } from '../../index/schema/tables.js';
+import type { Storage } from '../../storage/api/storage.js';
+import { extentOfRow } from '../content/content.js';
+import { Fragments, type FragmentedFile } from './fragments.js';
+import type { MetadataStore } from '../transactions/metadata-store.js';
+import { packedRow, type Packed, type PackStore } from './pack-store.js';
+import type { Space } from '../content/space.js';
+import {
+  DEFRAGMENTED_BYTES_MAX,
+  DEFRAGMENTED_FREE_SHARE,
+  FRAGMENTS_MIN,
+  FRAGMENTS_PER_RUN_MIN,
+  PACK_BYTES_MAX,
+  PACK_EXTENTS_MAX,
+  REPACK_PAUSE_MS,
+  REPACK_READS_MAX,
+  SHARED_BYTES_SHARE,
+} from '../limits.js';
+import { SparsePacks, type SparsePack } from './sparse-packs.js';
+
+export interface RepackerOptions {
+  readonly metadataStore: MetadataStore;
+  readonly storage: Storage;
+  readonly packs: PackStore;
+  readonly space: Space;
+  readonly pins: Pins;
+  readonly clock: Clock;
+  readonly stopped: () => boolean;
+  /** Called between two steps. */
+  readonly between: () => Promise<void>;
+}
+
+/** What a pass did. */
+export interface Repacked {
+  /** Blobs with little in them that were packed anew. */
+  sparsePacks: number;
+  /** Stretches of files that are in one piece now, and their bytes. */
+  windows: number;
+  windowBytes: number;
+}
+
+/** What a pass puts together: from this key on, so much. */
+interface Limits {
+  readonly from: Buffer | undefined;
+  readonly bytesMax: number;
+}
+
+/** Extents of sparse blobs that are looked for at one time, with one pass over the files that they are in: some 400 bytes each. */
+const ROWS_MAX = 16_384;
+
+export class Repacker {
+  readonly #options: RepackerOptions;
+  /** Where the last pass had done enough: the next one goes on there, or what is written to all the time would have all of it. */
+  #from: Buffer | undefined;
+
+  constructor(options: RepackerOptions) {
+    this.#options = options;
+  }
+
+  async run(): Promise<Repacked> {
+    const { metadataStore, storage, clock, stopped, between, space } = this.#options;
+    const done: Repacked = { sparsePacks: 0, windows: 0, windowBytes: 0 };
+    const sparse = new SparsePacks(metadataStore, clock);
+    const fragments = new Fragments(storage.blobBytesMax, storage.smallBytesMax);
+    const { usableFreeBytes } = await space.capacity();
+    const limits = { from: this.#from, bytesMax: Math.min(DEFRAGMENTED_BYTES_MAX, usableFreeBytes * DEFRAGMENTED_FREE_SHARE) };
+    this.#from = undefined;
+    const packs: SparsePack[] = [];
+    let extents = 0;
+    let range = tableRange(TABLES.extent, CHANGE_STEP_ROWS);
+    for (let ended = false; !ended && !stopped();) {
+      const rows = await metadataStore.index.scan(range);
+      const last = rows.at(-1);
+      ended = last === undefined || rows.length < CHANGE_STEP_ROWS;
+      for (const row of rows) {
+        const extent = this.#readable(row);
+        if (extent === undefined) continue;
+        sparse.add(row.key, extent);
+        const file = fragments.add(row.key, extent);
+        if (file !== undefined) await this.#putInOrder(file, limits, done);
+      }
+      const file = ended ? fragments.end() : undefined;
+      if (file !== undefined) await this.#putInOrder(file, limits, done);
+      for await (const pack of sparse.found(ended)) {
+        packs.push(pack);
+        extents += pack.extents;
+        if (extents < ROWS_MAX) continue;
+        await this.#repack(packs.splice(0), done);
+        extents = 0;
+      }
+      if (last !== undefined) range = { ...range, start: keyAfter(last.key) };
+      await clock.sleep(REPACK_PAUSE_MS);
+      await between();
+    }
+    await this.#repack(packs, done);
+    return done;
+  }
+
+  /** What is live in several packs becomes one. */
+  async #repack(packs: readonly SparsePack[], done: Repacked): Promise<void> {
+    const { storage, stopped, between } = this.#options;
+    const rows = await this.#extentsOf(packs);
+    for (const group of groupsOf(packs, storage.blobBytesMax)) {
+      if (stopped()) return;
+      done.sparsePacks += group.length;
+      const live = group.flatMap(({ blob }) => rows.get(blob) ?? []);
+      if (live.length > 0) await this.#store(await this.#read(live));
+      await between();
+    }
+  }
+
+  /**
+   * The rows of these packs' extents, as they are now. Packs of a file that is written here and there lie all over it: one pass over it finds the extents of
+   * all of them.
+   */
+  async #extentsOf(packs: readonly SparsePack[]): Promise<Map<BlobId, Row[]>> {
+    const { metadataStore, clock, stopped, between } = this.#options;
+    const found = new Map<BlobId, Row[]>(packs.map(({ blob }) => [blob, []]));
+    for (const { firstKey, lastKey } of stretchesOf(packs)) {
+      const range = { ...tableRange(TABLES.extent, CHANGE_STEP_ROWS), start: firstKey, end: keyAfter(lastKey) };
+      for await (const rows of pages(metadataStore.index, range, clock)) {
+        if (stopped()) return found;
+        for (const row of rows) {
+          const extent = this.#readable(row);
+          const own = extent?.kind === 'blob' ? found.get(extent.blob) : undefined;
+          if (own !== undefined && own.length < PACK_EXTENTS_MAX) own.push(row);
+        }
+        await between();
+      }
+    }
+    return found;
+  }
+
+  /** Undefined: it is damaged. Of its blob fewer extents are seen than refer to it then, so that it is left alone, too. */
+  #readable(row: Row): Extent | undefined {
+    try {
+      return extentOfRow(row);
+    } catch (error) {
+      return this.#options.metadataStore.passOver('an extent', error);
+    }
+  }
+
+  async #putInOrder(file: FragmentedFile, limits: Limits, done: Repacked): Promise<void> {
+    try {
+      await this.#defragment(file, limits, done);
+    } catch (error) {
+      this.#options.metadataStore.passOver(`inode ${file.content.ino}`, error);
+    }
+  }
+
+  async #defragment(file: FragmentedFile, { from: firstKey, bytesMax }: Limits, done: Repacked): Promise<void> {
+    const { metadataStore, clock, stopped, between, storage } = this.#options;
+    const { ino, generation } = file.content;
+    // What was deleted or replaced as a whole goes in steps.
+    if ((await metadataStore.inode(ino))?.generation !== generation) return;
+    for (const start of file.windows) {
+      const key = extentKey(ino, generation, start);
+      if (firstKey !== undefined && compareKeys(key, firstKey) < 0) continue;
+      const end = start + storage.blobBytesMax;
+      // A window of very many pieces is done in several; of one that was counted a moment ago nothing may be left.
+      for (let from = start; from < end;) {
+        const fromMs = clock.monotonicMs();
+        if (stopped()) return;
+        if (done.windowBytes + storage.blobBytesMax > bytesMax) {
+          this.#from ??= key;
+          return;
+        }
+        const rows = await this.#extents(file, from, end);
+        const last = rows.length < PACK_EXTENTS_MAX ? undefined : rows.at(-1);
+        from = last === undefined ? end : endOf(last);
+        if (!(await this.#isWorthIt(rows.map(extentOfRow), file))) continue;
+        const packed = await this.#read(rows);
+        await this.#store(packed);
+        done.windows++;
+        done.windowBytes += packed.reduce((sum, { data }) => sum + data.length, 0);
+        // Half of the time is for the others.
+        await clock.sleep(Math.max(REPACK_PAUSE_MS, clock.monotonicMs() - fromMs));
+        await between();
+      }
+    }
+  }
+
+  /** The extents that begin there, as they are now; PACK_EXTENTS_MAX at most. */
+  async #extents({ content: { ino, generation } }: FragmentedFile, start: number, end: number): Promise<Row[]> {
+    const { metadataStore, clock } = this.#options;
+    const found: Row[] = [];
+    for await (const rows of pages(metadataStore.index, extentRange(ino, generation, start, end, CHANGE_STEP_ROWS), clock)) {
+      found.push(...rows);
+      if (found.length >= PACK_EXTENTS_MAX) break;
+    }
+    return found.slice(0, PACK_EXTENTS_MAX);
+  }
+
+  async #isWorthIt(extents: readonly Extent[], file: FragmentedFile): Promise<boolean> {
+    if (extents.length < FRAGMENTS_MIN || extents.length < runsOf(extents) * FRAGMENTS_PER_RUN_MIN) return false;
+    return !(await this.#isShared(extents, file));
+  }
+
+  /**
+   * Do copies have a good part of this, too (they share blobs)? Then it would take space of its own. A pack belongs to many files without being shared: one
+   * of which this file has most is taken for shared when others refer to it as often.
+   */
+  async #isShared(extents: readonly Extent[], { uses }: FragmentedFile): Promise<boolean> {
+    const { metadataStore, clock } = this.#options;
+    let bytes = 0;
+    let sharedBytes = 0;
+    const known = new Map<BlobId, boolean>();
+    for (const [at, extent] of extents.entries()) {
+      if (at % CHANGE_STEP_ROWS === 0) await clock.yield();
+      bytes += extent.bytes;
+      if (extent.kind === 'inline') continue;
+      const { blob } = extent;
+      let shared = known.get(blob);
+      if (shared === undefined) {
+        const use = uses.get(blob) ?? { extents: 1, bytes: extent.bytes };
+        const references = referencesOf(await metadataStore.index.get(referencesKey(blob)));
+        const blobBytes = (await metadataStore.locations.find(blob))?.bytes ?? 0;
+        shared = blobBytes > PACK_BYTES_MAX ? references > use.extents : references >= 2 * use.extents && 2 * use.bytes >= blobBytes;
+        known.set(blob, shared);
+      }
+      if (shared) sharedBytes += extent.bytes;
+    }
+    return sharedBytes > bytes * SHARED_BYTES_SHARE;
+  }
+
+  /** Extents with their content, as many as fit into one blob; without those that cannot be read now, which is for heal to see to. */
+  async #read(rows: readonly Row[]): Promise<Packed[]> {
+    const { storage } = this.#options;
+    const packed: Packed[] = [];
+    let bytes = 0;
+    for (let at = 0; at < rows.length; at += REPACK_READS_MAX) {
+      const some = rows.slice(at, at + REPACK_READS_MAX).map((row) => ({ row, extent: extentOfRow(row) }));
+      const contents = await Promise.all(some.map(({ extent }) => this.#contentOf(extent)));
+      for (const [each, { row, extent }] of some.entries()) {
+        const data = contents[each];
+        if (data === undefined || bytes + data.length > storage.blobBytesMax) continue;
+        packed.push(packedRow(row, data, bytes, extent.kind === 'blob' ? extent.blob : undefined));
+        bytes += data.length;
+      }
+    }
+    return packed;
+  }
+
+  async #contentOf(extent: Extent): Promise<Buffer | undefined> {
+    if (extent.kind === 'inline') return extent.data;
+    const { metadataStore, storage, pins } = this.#options;
+    pins.pin(extent.blob);
+    try {
+      const location = await metadataStore.locations.find(extent.blob);
+      if (location === undefined) return undefined;
+      const data = Buffer.allocUnsafe(extent.bytes);
+      await storage.read(location, extent.blobOffset, data);
+      return data;
+    } catch (error) {
+      if (error instanceof OperatingError) return undefined;
+      throw error;
+    } finally {
+      pins.unpin(extent.blob);
+    }
+  }
+
+  async #store(packed: readonly Packed[]): Promise<void> {
+    if (packed.length > 0 && !this.#options.stopped()) await this.#options.packs.store(packed);
+  }
+}
+
+/** Where the extents of these packs are: stretches of keys, in order, that do not overlap. */
+function stretchesOf(packs: readonly SparsePack[]): Pick<SparsePack, 'firstKey' | 'lastKey'>[] {
+  const stretches: { firstKey: Buffer; lastKey: Buffer }[] = [];
+  for (const { firstKey, lastKey } of [...packs].sort((a, b) => compareKeys(a.firstKey, b.firstKey))) {
+    const last = stretches.at(-1);
+    if (last === undefined || compareKeys(firstKey, last.lastKey) > 0) stretches.push({ firstKey, lastKey });
+    else if (compareKeys(lastKey, last.lastKey) > 0) last.lastKey = lastKey;
+  }
+  return stretches;
+}
+
+/** Neighbours that fit into one blob. */
+function groupsOf(packs: readonly SparsePack[], blobBytesMax: number): SparsePack[][] {
+  const groups: SparsePack[][] = [];
+  for (const pack of packs) {
+    const group = groups.at(-1);
+    if (group !== undefined && fits(group, pack, blobBytesMax)) group.push(pack);
+    else groups.push([pack]);
+  }
+  return groups;
+}
+
+function fits(group: readonly SparsePack[], pack: SparsePack, blobBytesMax: number): boolean {
+  return (
+    group.reduce((sum, { liveBytes }) => sum + liveBytes, pack.liveBytes) <= Math.min(PACK_BYTES_MAX, blobBytesMax) &&
+    group.reduce((sum, { extents }) => sum + extents, pack.extents) <= PACK_EXTENTS_MAX
+  );
+}
+
+/** Where the next one may begin. */
+function endOf(row: Row): number {
+  const { offset, bytes } = extentOfRow(row);
+  return offset + bytes;
+}
+
+/** How many pieces remain if neighbours become one: holes stay holes. */
+function runsOf(extents: readonly Extent[]): number {
+  let end: number | undefined;
+  let runs = 0;
+  for (const { offset, bytes } of extents) {
+    if (offset !== end) runs++;
+    end = offset + bytes;
+  }
+  return runs;
+}

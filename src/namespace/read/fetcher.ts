@@ -1,0 +1,232 @@
+/**
+ * Ranges of blobs into memory, the shortest way: out of the cache; in units of the cache for a sequential reader, with some of them ahead of it; a piece of a
+ * pack into the cache when several of its files are wanted; else just the range.
+ *
+ * A unit is a whole extent, and so mostly a whole blob: what a missing shard is rebuilt from is then wanted anyway, and disks read no more than with all of them there.
+ */
+import { Buffer } from 'node:buffer';
+import { LRUCache } from 'lru-cache';
+import { when, type Awaitable } from '../../base/async/awaitable.js';
+import type { Clock } from '../../base/async/clock.js';
+import { OperatingError } from '../../base/errors.js';
+import type { BlobId } from '../../base/data/ids.js';
+import { FUSE_IO_BYTES_MAX, KiB } from '../../base/limits.js';
+import type { Extent } from '../../index/schema/extent-row.js';
+import type { Storage } from '../../storage/api/storage.js';
+import { BufferPool } from '../../base/data/buffers.js';
+import type { Pins } from '../../base/data/pins.js';
+import { READ_GRANULE_BYTES } from '../limits.js';
+import type { Locations } from '../transactions/locations.js';
+import { ReadCache, type CachedRange } from './read-cache.js';
+
+/** No row says where the blob is: the plan that led here is out of date. */
+export class BlobGone extends Error {
+  override readonly name = 'BlobGone';
+}
+
+export interface Fetched {
+  readonly pieces: readonly Uint8Array[];
+  release(): void;
+}
+
+/** A range of a blob. */
+interface BlobRange {
+  readonly offset: number;
+  readonly bytes: number;
+}
+
+/** sequential: all of the extent will be wanted; stray: of a sequential reader, out of its order. */
+export type Access = 'sequential' | 'stray' | 'random';
+
+/** What a reader knows of its next wishes. */
+export interface FetchHint {
+  /** The extent that it reads in, which may be one of many in its blob. */
+  readonly extent: BlobRange | undefined;
+  readonly access: Access;
+}
+
+/** Replies kept for reuse; more than ever are under way at one time would be waste. */
+const REPLY_BUFFERS_KEPT = 8;
+/** Small replies have memory of this size, of which the kernel gives pages only as far as they reach. */
+const SMALL_REPLY_BYTES = 64 * KiB;
+const SMALL_REPLY_BUFFERS_KEPT = 32;
+/** Blobs of which a small extent was read a moment ago. */
+const RECENT_PACKS = 64;
+
+export class Fetcher {
+  readonly #storage: Storage;
+  readonly #locations: Locations;
+  readonly #pins: Pins;
+  readonly #cache: ReadCache;
+  readonly #units: BufferPool;
+  readonly #granules: BufferPool;
+  readonly #replies: BufferPool;
+  readonly #smallReplies: BufferPool;
+  readonly #recentPacks = new LRUCache<BlobId, true>({ max: RECENT_PACKS });
+
+  constructor(storage: Storage, locations: Locations, pins: Pins, cacheBytesMax: () => number, clock: Clock) {
+    this.#storage = storage;
+    this.#locations = locations;
+    this.#pins = pins;
+    this.#cache = new ReadCache(cacheBytesMax, clock);
+    const resting = { keepMax: 0, clock };
+    this.#replies = new BufferPool(FUSE_IO_BYTES_MAX, { keepMax: REPLY_BUFFERS_KEPT, resting });
+    this.#smallReplies = new BufferPool(SMALL_REPLY_BYTES, { keepMax: SMALL_REPLY_BUFFERS_KEPT, resting });
+    this.#units = new BufferPool(storage.blobBytesMax, { keepMax: 1, resting });
+    this.#granules = new BufferPool(Math.min(READ_GRANULE_BYTES, storage.blobBytesMax), { keepMax: 4, resting });
+  }
+
+  /** Keeps nothing for later any more. */
+  close(): void {
+    this.#cache.close();
+    for (const pool of [this.#replies, this.#smallReplies, this.#units, this.#granules]) pool.close();
+  }
+
+  /** At once where the cache has it. Rejects, and does not throw, with BlobGone and OperatingError EIO. */
+  fetch(blob: BlobId, offset: number, bytes: number, hint: FetchHint): Awaitable<Fetched> {
+    const { extent, access } = hint;
+    const byUnit = extent !== undefined && this.#takesUnit(blob, extent, access);
+    const units = byUnit ? this.#cached(blob, { offset, bytes }, extent, this.#units) : undefined;
+    return when(units, (cached) => cached ?? this.#fetchSmall(blob, offset, bytes, hint));
+  }
+
+  #fetchSmall(blob: BlobId, offset: number, bytes: number, hint: FetchHint): Awaitable<Fetched> {
+    if (hint.extent !== undefined && hint.extent.bytes < this.#granules.bytes) {
+      if (this.#recentPacks.get(blob))
+        return when(this.#fromPack(blob, offset, bytes), (cached) => cached ?? this.#range(blob, offset, bytes));
+      this.#recentPacks.set(blob, true);
+    }
+    return this.#range(blob, offset, bytes);
+  }
+
+  /** A range of a pack where the cache has all of it. Nothing is fetched, and nothing is pinned. */
+  peek(blob: BlobId, offset: number, bytes: number): Uint8Array[] | undefined {
+    const location = this.#locations.known(blob);
+    if (location === undefined || offset + bytes > location.bytes) return undefined;
+    const pieces: Uint8Array[] = [];
+    for (let at = offset; at < offset + bytes;) {
+      const granule = pieceAt(at, { offset: 0, bytes: location.bytes }, this.#granules.bytes);
+      const entry = this.#cache.refresh(keyOf(blob, granule));
+      if (entry === undefined || entry.ready !== undefined) return undefined;
+      const end = Math.min(granule.offset + granule.bytes, offset + bytes);
+      pieces.push(entry.buffer.subarray(at - granule.offset, end - granule.offset));
+      at = end;
+    }
+    return pieces;
+  }
+
+  /** Begins to fetch an extent that a sequential reader will want, unless it is small. False: there is no room. */
+  fetchAhead({ blob, blobOffset, bytes }: Extent & { kind: 'blob' }): boolean {
+    const unit = pieceAt(blobOffset, { offset: blobOffset, bytes }, this.#units.bytes);
+    if (!this.#worthUnits(bytes) || this.#cache.refresh(keyOf(blob, unit)) !== undefined) return true;
+    const entry = this.#acquire(blob, unit, this.#units);
+    if (entry !== undefined) this.#cache.release(entry);
+    return entry !== undefined;
+  }
+
+  /** Never who jumps about: that would keep units from going which their readers have given up. */
+  #takesUnit(blob: BlobId, extent: BlobRange, access: Access): boolean {
+    if (access === 'random' || !this.#worthUnits(extent.bytes)) return false;
+    return access === 'sequential' || this.#cache.has(keyOf(blob, extent));
+  }
+
+  #worthUnits(bytes: number): boolean {
+    return bytes > this.#units.bytes / 8;
+  }
+
+  #acquire(blob: BlobId, range: BlobRange, pool: BufferPool): ReturnType<ReadCache['acquire']> {
+    const load = async (out: Buffer): Promise<void> => {
+      this.#pins.pin(blob);
+      try {
+        await this.#load(blob, range.offset, out);
+      } finally {
+        this.#pins.unpin(blob);
+      }
+    };
+    return this.#cache.acquire(keyOf(blob, range), { pool, bytes: range.bytes, load, wanted: pool === this.#units });
+  }
+
+  #load(blob: BlobId, offset: number, out: Uint8Array): Promise<void> {
+    const location = this.#locations.known(blob);
+    return location === undefined ? this.#findAndLoad(blob, offset, out) : this.#storage.read(location, offset, out);
+  }
+
+  async #findAndLoad(blob: BlobId, offset: number, out: Uint8Array): Promise<void> {
+    const location = await this.#locations.find(blob);
+    if (location === undefined) throw new BlobGone(`blob ${blob}`);
+    await this.#storage.read(location, offset, out);
+  }
+
+  /** Out of the one or two granules of the pack that hold the range. */
+  #fromPack(blob: BlobId, offset: number, bytes: number): Awaitable<Fetched | undefined> {
+    return when(this.#locations.known(blob) ?? this.#locations.find(blob), (location) => {
+      if (location === undefined) throw new BlobGone(`blob ${blob}`);
+      return this.#cached(blob, { offset, bytes }, { offset: 0, bytes: location.bytes }, this.#granules);
+    });
+  }
+
+  /**
+   * A range out of pieces that are or come into the cache.
+   * @param within what may be read along with it
+   * @returns undefined: there is no room, it is not worth it, or something of the pieces is lost, which need not be what is asked for
+   */
+  #cached(blob: BlobId, range: BlobRange, within: BlobRange, pool: BufferPool): Awaitable<Fetched | undefined> {
+    const entries: CachedRange[] = [];
+    const pieces: Uint8Array[] = [];
+    const release = (): void => {
+      for (const entry of entries) this.#cache.release(entry);
+    };
+    for (let at = range.offset; at < range.offset + range.bytes;) {
+      const piece = pieceAt(at, within, pool.bytes);
+      const wanted = Math.min(piece.offset + piece.bytes, range.offset + range.bytes) - at;
+      const skip = at - piece.offset;
+      // The beginning of a unit that is not there has been read without it.
+      const past = pool === this.#units && skip > 0 && !this.#cache.has(keyOf(blob, piece));
+      const entry = past ? undefined : this.#acquire(blob, piece, pool);
+      if (entry === undefined) {
+        release();
+        return undefined;
+      }
+      entries.push(entry);
+      if (skip + wanted === piece.bytes) entry.wanted = false;
+      pieces.push(entry.buffer.subarray(skip, skip + wanted));
+      at += wanted;
+    }
+    if (entries.every(({ ready }) => ready === undefined)) return { pieces, release };
+    return Promise.all(entries.flatMap(({ ready }) => ready ?? [])).then(
+      () => ({ pieces, release }),
+      (error: unknown) => {
+        release();
+        if (error instanceof OperatingError) return undefined;
+        throw error;
+      },
+    );
+  }
+
+  #range(blob: BlobId, offset: number, bytes: number): Promise<Fetched> {
+    const pool = bytes <= this.#smallReplies.bytes ? this.#smallReplies : this.#replies;
+    const buffer = bytes <= pool.bytes ? pool.take() : undefined;
+    const out = buffer?.subarray(0, bytes) ?? Buffer.allocUnsafeSlow(bytes);
+    const release = (): void => {
+      if (buffer !== undefined) pool.give(buffer);
+    };
+    return this.#load(blob, offset, out).then(
+      () => ({ pieces: [out], release }),
+      (error: unknown) => {
+        release();
+        throw error;
+      },
+    );
+  }
+}
+
+function keyOf(blob: BlobId, { offset, bytes }: BlobRange): string {
+  return `${blob}/${offset}/${bytes}`;
+}
+
+/** The piece of `within` that holds the byte at `at`: pieces begin where multiples of their size are in the blob, so that shards are not cut more than needed. */
+function pieceAt(at: number, within: BlobRange, pieceBytes: number): BlobRange {
+  const from = at - (at % pieceBytes);
+  const offset = Math.max(from, within.offset);
+  return { offset, bytes: Math.min(from + pieceBytes, within.offset + within.bytes) - offset };
+}

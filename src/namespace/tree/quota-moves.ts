@@ -1,0 +1,41 @@
+/**
+ * What a rename does to quotas. A file takes its account along; so does a directory, as long as its tree is small enough for one transaction; a directory with a
+ * quota of its own takes along that quota as a whole, however large. A larger tree is EXDEV, so that programs such as mv copy it.
+ */
+import { refuse } from '../../base/errors.js';
+import { changedInode, type InodeRow } from '../../index/schema/inode-row.js';
+import { decodeOrder } from '../../index/schema/dirent-row.js';
+import { orderRange } from '../../index/schema/tables.js';
+import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import { isDirectory } from '../api/modes.js';
+import type { Ino } from '../api/namespace.js';
+import { QUOTA_MOVE_INODES_MAX } from '../limits.js';
+
+/** `ino`, and what is below it, counts in `quota` from now on. @throws OperatingError EXDEV; EDQUOT comes at the end of the change, if it does not fit */
+export async function moveToQuota(change: MetadataTransaction, ino: Ino, quota: number): Promise<void> {
+  const left: Ino[] = [ino];
+  for (let moved = 0; ; moved++) {
+    const next = left.pop();
+    if (next === undefined) return;
+    if (moved + left.length >= QUOTA_MOVE_INODES_MAX)
+      refuse('EXDEV', `more than ${QUOTA_MOVE_INODES_MAX} inodes would change from one quota to another`);
+    const row = await change.inode(next);
+    if (row === undefined) continue;
+    if (row.quota === next && change.quotas.isSet(next)) {
+      change.quotas.moveBelow(next, quota);
+      continue;
+    }
+    const stays = change.quotas.effective(row.quota) === quota;
+    if (stays && next === ino) return;
+    const isDir = isDirectory(row.mode);
+    if (!isDir && !stays && row.links > 1) refuse('EXDEV', 'a file has all its names in one quota');
+    change.putInode(changedInode(row, { quota }));
+    if (isDir) left.push(...(await entriesOf(change, row)));
+  }
+}
+
+async function entriesOf(change: MetadataTransaction, { ino, size }: InodeRow): Promise<Ino[]> {
+  if (size === 0) return [];
+  const rows = await change.tx.scan(orderRange(ino, 0, QUOTA_MOVE_INODES_MAX + 1));
+  return rows.map(({ value }) => decodeOrder(value).ino);
+}

@@ -1,0 +1,171 @@
+/** renameat2(2): one transaction in which two entries, their directories, and what was replaced change together (I3). */
+import { when, type Awaitable } from '../../base/async/awaitable.js';
+import type { Clock, Time } from '../../base/async/clock.js';
+import { refuse } from '../../base/errors.js';
+import type { Committed } from '../../index/api/index-store.js';
+import type { DirentRow } from '../../index/schema/dirent-row.js';
+import { changedInode, type InodeRow } from '../../index/schema/inode-row.js';
+import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import type { Directories } from './directories.js';
+import { checkEmpty, checkName, directory, entry, grown, target } from './directories.js';
+import type { MetadataStore } from '../transactions/metadata-store.js';
+import { isDirectory, S_IFDIR } from '../api/modes.js';
+import type { Ino, RenameFlags } from '../api/namespace.js';
+import type { ActiveInodes } from '../inodes/active-inodes.js';
+import { moveToQuota } from './quota-moves.js';
+
+/** One side of a rename. */
+interface Side {
+  readonly parent: Ino;
+  readonly name: string;
+}
+
+/** What a rename is about. */
+interface Entries {
+  readonly source: DirentRow;
+  /** What has the new name already. */
+  readonly replaced: DirentRow | undefined;
+  /** The inode of `source`. */
+  readonly moved: InodeRow;
+}
+
+/** Directories deeper than this cannot have been made by path (PATH_MAX); the walk up is bounded all the same. */
+const DEPTH_MAX = 65_536;
+
+export class Renames {
+  readonly #metadataStore: MetadataStore;
+  readonly #activeInodes: ActiveInodes;
+  readonly #directories: Directories;
+  readonly #clock: Clock;
+
+  constructor(metadataStore: MetadataStore, activeInodes: ActiveInodes, directories: Directories, clock: Clock) {
+    this.#metadataStore = metadataStore;
+    this.#activeInodes = activeInodes;
+    this.#directories = directories;
+    this.#clock = clock;
+  }
+
+  /** The directories that are in another directory now. @throws OperatingError ENOENT, EEXIST, EINVAL, ENOTDIR, EISDIR, ENOTEMPTY, EXDEV, EDQUOT. */
+  rename(from: Side, to: Side, flags: RenameFlags): Awaitable<Committed<readonly Ino[]>> {
+    checkName(from.name);
+    checkName(to.name);
+    if (flags.noReplace && flags.exchange) refuse('EINVAL', 'noreplace and exchange exclude each other');
+    const now = this.#clock.now();
+    return this.#metadataStore.change((change) =>
+      when(this.#entries(change, from, to, flags), (entries) => {
+        const { source, replaced, moved } = entries;
+        // Two names of one file: nothing happens, and both stay.
+        if (replaced?.ino === source.ino) return [];
+        const outside = isDirectory(moved.mode) ? this.#checkOutside(change, source.ino, to.parent) : undefined;
+        const other = flags.exchange ? replaced : undefined;
+        const done = when(outside, () =>
+          other === undefined ? this.#move(change, from, to, entries, now) : this.#exchange(change, from, to, entries, other, now),
+        );
+        return when(done, () => {
+          if (from.parent === to.parent) return [];
+          const both = other === undefined ? [source] : [source, other];
+          return both.filter(({ type }) => type === S_IFDIR).map(({ ino }) => ino);
+        });
+      }),
+    );
+  }
+
+  #entries(change: MetadataTransaction, from: Side, to: Side, flags: RenameFlags): Awaitable<Entries> {
+    const parents = when(directory(change, from.parent), () => directory(change, to.parent));
+    return when(parents, () =>
+      when(entry(change, from.parent, from.name), (source) =>
+        when(change.dirent(to.parent, to.name), (replaced) => {
+          if (flags.noReplace && replaced !== undefined) refuse('EEXIST', 'the name exists');
+          if (flags.exchange && replaced === undefined) refuse('ENOENT', 'nothing to exchange with');
+          return when(target(change, source), (moved) => ({ source, replaced, moved }));
+        }),
+      ),
+    );
+  }
+
+  /** A directory must not go below itself. @throws OperatingError EINVAL */
+  async #checkOutside(change: MetadataTransaction, ino: Ino, under: Ino): Promise<void> {
+    let at = under;
+    for (let depth = 0; depth < DEPTH_MAX; depth++) {
+      if (at === ino) refuse('EINVAL', 'a directory cannot be moved into itself');
+      const row = await directory(change, at);
+      if (row.parent === at) return;
+      at = row.parent;
+    }
+    refuse('EINVAL', 'directories too deep');
+  }
+
+  #move(change: MetadataTransaction, from: Side, to: Side, { source, replaced, moved }: Entries, now: Time): Awaitable<void> {
+    const isDir = isDirectory(moved.mode);
+    const directories = isDir ? 1 : 0;
+    return when(replaced === undefined ? 0 : this.#replace(change, replaced, isDir, now), (replacedDirectories) => {
+      change.deleteDirent(from.parent, from.name, source);
+      const left = when(directory(change, from.parent), (below) => {
+        change.putInode(grown(below, -1, -directories, now));
+        // Read again: both sides may be the same directory.
+        return directory(change, to.parent);
+      });
+      return when(left, (above) => {
+        const entries = replaced === undefined ? 1 : 0;
+        // The entry keeps the place of the one that it replaces, or its own: who renames what he lists is not to meet it again.
+        const cookie = replaced?.cookie ?? (from.parent === to.parent ? source.cookie : above.nextCookie);
+        const nextCookie = Math.max(above.nextCookie, cookie + 1);
+        change.putInode(grown(above, entries, directories - replacedDirectories, now, nextCookie));
+        change.putDirent(to.parent, to.name, { ino: source.ino, type: source.type, cookie });
+        return this.#arrived(change, moved.ino, from.parent, to.parent, now);
+      });
+    });
+  }
+
+  /** What had the name goes. Returns how many directories that were. @throws OperatingError EISDIR, ENOTDIR, ENOTEMPTY */
+  #replace(change: MetadataTransaction, replaced: DirentRow, byDirectory: boolean, now: Time): Awaitable<number> {
+    return when(target(change, replaced), (old) => {
+      if (!isDirectory(old.mode)) {
+        if (byDirectory) refuse('ENOTDIR', 'a directory does not replace a file');
+        return when(this.#directories.dropLink(change, old, now), () => 0);
+      }
+      if (!byDirectory) refuse('EISDIR', 'a directory is replaced by directories only');
+      const empty = when(checkEmpty(change, old.ino), () => this.#activeInodes.remove(change, changedInode(old, { ctime: now })));
+      return when(empty, () => 1);
+    });
+  }
+
+  async #exchange(
+    change: MetadataTransaction,
+    from: Side,
+    to: Side,
+    { source, moved }: Entries,
+    other: DirentRow,
+    now: Time,
+  ): Promise<void> {
+    const back = await target(change, other);
+    if (isDirectory(back.mode)) await this.#checkOutside(change, back.ino, from.parent);
+    change.putDirent(to.parent, to.name, { ...source, cookie: other.cookie });
+    change.putDirent(from.parent, from.name, { ...other, cookie: source.cookie });
+    const directories = (isDirectory(moved.mode) ? 1 : 0) - (isDirectory(back.mode) ? 1 : 0);
+    change.putInode(grown(await directory(change, from.parent), 0, -directories, now));
+    change.putInode(grown(await directory(change, to.parent), 0, directories, now));
+    await this.#arrived(change, moved.ino, from.parent, to.parent, now);
+    await this.#arrived(change, back.ino, to.parent, from.parent, now);
+  }
+
+  /** An inode is in another directory now. Its row may be one of those directories itself. @throws OperatingError EXDEV */
+  #arrived(change: MetadataTransaction, ino: Ino, before: Ino, parent: Ino, now: Time): Awaitable<void> {
+    return when(change.inode(ino), (row) => {
+      if (row === undefined) return;
+      change.putInode(changedInode(row, { parent: isDirectory(row.mode) ? parent : 0, ctime: now }));
+      if (!change.quotas.any) return;
+      return when(quotaOf(change, parent), (quota) =>
+        // A file with several names counts where one of them is, perhaps not this one.
+        when(row.links > 1 && !isDirectory(row.mode) ? quotaOf(change, before) : undefined, (left) =>
+          left === quota ? undefined : moveToQuota(change, ino, quota),
+        ),
+      );
+    });
+  }
+}
+
+/** The quota that counts what is in a directory; 0: none. */
+function quotaOf(change: MetadataTransaction, parent: Ino): Awaitable<number> {
+  return when(change.inode(parent), (row) => change.quotas.effective(row?.quota ?? 0));
+}

@@ -1,0 +1,66 @@
+/** Verifies the log, the mark and the promise of an online voter by reading them from the media as a start would. Changes nothing. */
+import type { Buffer } from 'node:buffer';
+import { DecodeError } from '../../base/data/bytes.js';
+import type { Disk } from '../../disk/device/disk.js';
+import { damageOf, dropCache, readWhole } from '../../disk/device/media.js';
+import {
+  BLOCK_BYTES,
+  decodeMark,
+  decodePromise,
+  logName,
+  markName,
+  promiseName,
+  voterPath,
+  type VoterIdentity,
+} from '../format/voter-format.js';
+import { readVoter } from './voter-reader.js';
+import type { VoterWriter } from './voter-writer.js';
+
+/** The writer goes on meanwhile, and a file that it trims or a slot that it writes looks damaged. Damage counts once it is seen twice in a row. */
+const READS_MAX = 6;
+
+export interface VoterFiles {
+  readonly disk: Disk;
+  readonly identity: VoterIdentity;
+  readonly epoch: number;
+  readonly writer: VoterWriter;
+}
+
+/** Resolves with a description of the damage, or undefined if everything is intact. @throws OperatingError when the disk cannot be reached */
+export async function findLogDamage(files: VoterFiles): Promise<string | undefined> {
+  let last: string | undefined;
+  for (let reads = 0; reads < READS_MAX; reads++) {
+    const { base } = files.writer.table;
+    const damage = await readOnce(files).catch(damageOf);
+    if (damage === undefined || damage === last) return damage;
+    if (files.writer.table.base === base) last = damage;
+  }
+  return last ?? 'its log could not be read to the end';
+}
+
+async function readOnce({ disk, identity, epoch, writer }: VoterFiles): Promise<string | undefined> {
+  const { written } = writer;
+  const promise = promiseName(epoch);
+  const mark = markName(writer.markId);
+  for (const name of [promise, mark, ...writer.table.files.map(({ id }) => logName(id))]) await dropCache(disk, voterPath(name));
+  if (!decodes(await readWhole(disk, voterPath(promise), BLOCK_BYTES), (bytes) => decodePromise(bytes, identity)))
+    return `its promise ${promise} is damaged`;
+  const slots = writer.markSlots;
+  const markBytes = await readWhole(disk, voterPath(mark), 2 * BLOCK_BYTES);
+  for (const at of slots)
+    if (!decodes(markBytes.subarray(at, at + BLOCK_BYTES), (bytes) => decodeMark(bytes, identity)))
+      return `a slot of its mark ${mark} is damaged`;
+  const { broken, table } = await readVoter(disk, identity);
+  if (table.lastPosition < written.position) return `its log is damaged after entry ${table.lastPosition}`;
+  return broken;
+}
+
+function decodes(bytes: Buffer, decode: (bytes: Buffer) => unknown): boolean {
+  try {
+    decode(bytes);
+    return true;
+  } catch (error) {
+    if (error instanceof DecodeError) return false;
+    throw error;
+  }
+}

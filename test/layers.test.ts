@@ -1,0 +1,176 @@
+/**
+ * Checks the structure that src/README.md describes: imports point to lower layers and to earlier sub-folders, no files import each other
+ * in a circle, and no folder is too large to survey. Imports of types count like any other.
+ */
+import t from 'tap';
+import { existsSync } from 'node:fs';
+import { readFile, readdir } from 'node:fs/promises';
+import { basename, dirname, join } from 'node:path';
+import ts from 'typescript';
+import { packageRoot } from '../src/base/package-root.js';
+
+const FOLDER_FILES_MAX = 20;
+const sourceRoot = join(packageRoot, 'src');
+
+interface Structure {
+  /** The layer of each service, from table rows such as "| 7 | `cli/` | … |". */
+  readonly layers: ReadonlyMap<string, number>;
+  /** The sub-folders of a folder, lowest first, from list items such as "- `cli/`: shared, mounting, `.`". The dot is the folder itself. */
+  readonly orders: ReadonlyMap<string, readonly string[]>;
+}
+
+function parseStructure(page: string): Structure {
+  const rows = [...page.matchAll(/^\|\s*(\d+)\s*\|\s*`([\w-]+)\/`/gm)];
+  const items = [...page.matchAll(/^- `([\w/-]+)\/`: (.*(?:\n {2}.*)*)/gm)];
+  return {
+    layers: new Map(rows.map(([, layer, folder = '']) => [folder, Number(layer)])),
+    orders: new Map(items.map(([, folder = '', list = '']) => [folder, list.replaceAll('`', '').split(/,\s+/)])),
+  };
+}
+
+/** Lists the files below a folder of the package, relative to it, without build output. */
+async function filesIn(folder: string, pattern: RegExp): Promise<string[]> {
+  const paths = await readdir(join(packageRoot, folder), { recursive: true });
+  return paths.filter((path) => pattern.test(path) && !path.includes('/build/')).sort();
+}
+
+/** Maps each TypeScript file below a folder to what it imports: a package, or a path relative to that folder, with a leading "./". */
+async function readImports(folder: string): Promise<Map<string, string[]>> {
+  const imports = new Map<string, string[]>();
+  for (const file of await filesIn(folder, /\.ts$/)) {
+    const { importedFiles } = ts.preProcessFile(await readFile(join(packageRoot, folder, file), 'utf8'), true, true);
+    const resolved = (name: string): string => (name.startsWith('.') ? `./${join(dirname(file), name).replace(/\.js$/, '.ts')}` : name);
+    imports.set(
+      file,
+      importedFiles.map(({ fileName }) => resolved(fileName)),
+    );
+  }
+  return imports;
+}
+
+/** Packages and Node modules that only some services may use. */
+const owners: Readonly<Record<string, readonly string[]>> = {
+  'better-sqlite3': ['index'],
+  // Only disk/ reads and writes a pool's disks, through native code. The services below use other files: base/ finds the package,
+  // index/ keeps the working replica, frontend/ reads the mount table, and daemon/ and cli/ keep the local configuration.
+  'node:fs': ['base', 'index', 'daemon', 'cli'],
+  'node:fs/promises': ['base', 'index', 'frontend', 'daemon', 'cli'],
+  'node:child_process': ['daemon', 'cli'],
+  'node:crypto': ['base'],
+  commander: ['cli'],
+  'cli-table3': ['cli'],
+  'cli-progress': ['cli'],
+  picocolors: ['cli'],
+  pino: ['daemon'],
+};
+
+/** Explains why `from` may not import `imported`, or returns undefined if it may. */
+function objection(from: string, imported: string, { layers, orders }: Structure): string | undefined {
+  const [service = ''] = from.split('/');
+  const layer = layers.get(service);
+  if (layer === undefined) return `${from} is in no layer`;
+  if (!imported.startsWith('./')) {
+    const allowed = owners[imported];
+    return allowed === undefined || allowed.includes(service) ? undefined : `${from} imports ${imported}, which it may not use`;
+  }
+  const to = imported.slice(2);
+  const [other = ''] = to.split('/');
+  if (other !== service) return (layers.get(other) ?? Infinity) < layer ? undefined : `${from} imports ${to}, which is in no lower layer`;
+  // Every part of a service may use the service's limits.
+  if (to === `${service}/limits.ts`) return undefined;
+  const [here, there] = [dirname(from).split('/'), dirname(to).split('/')];
+  let shared = 0;
+  while (shared < here.length && here[shared] === there[shared]) shared++;
+  if (shared === here.length && shared === there.length) return undefined;
+  const order = orders.get(here.slice(0, shared).join('/')) ?? [];
+  const [rank, otherRank] = [order.indexOf(here[shared] ?? '.'), order.indexOf(there[shared] ?? '.')];
+  return otherRank >= 0 && otherRank < rank ? undefined : `${from} imports ${to}, which is in no earlier sub-folder`;
+}
+
+/** Returns the circles that a depth-first search meets, each as a path that ends where it began. */
+function circles(imports: ReadonlyMap<string, readonly string[]>): string[] {
+  const found: string[] = [];
+  const done = new Set<string>();
+  const visit = (file: string, path: readonly string[]): void => {
+    if (path.includes(file)) found.push([...path.slice(path.indexOf(file)), file].join(' → '));
+    else if (!done.has(file)) {
+      for (const imported of new Set(imports.get(file))) if (imported.startsWith('./')) visit(imported.slice(2), [...path, file]);
+      done.add(file);
+    }
+  };
+  for (const file of imports.keys()) visit(file, []);
+  return found;
+}
+
+const structure = parseStructure(await readFile(join(sourceRoot, 'README.md'), 'utf8'));
+
+t.test('imports point down the layers and sub-folders', async (t) => {
+  const imports = await readImports('src');
+  const pairs = [...imports].flatMap(([from, all]) => all.map((imported) => [from, imported] as const));
+  t.ok(pairs.length > 1000, `${pairs.length} imports in ${imports.size} files`);
+  t.same([...new Set(pairs.flatMap(([from, imported]) => objection(from, imported, structure) ?? []))], []);
+  t.same(circles(imports), [], 'src/ has no circle');
+  t.same(circles(await readImports('test')), [], 'test/ has no circle');
+});
+
+t.test('src/README.md lists exactly the folders that exist', async (t) => {
+  const folders = new Set((await filesIn('src', /(?<!\/limits)\.ts$/)).map(dirname));
+  const listed = [...structure.orders].flatMap(([folder, order]) => order.map((name) => join(folder, name)));
+  t.same([...folders].sort(), [...new Set(listed)].sort());
+});
+
+t.test(`no folder has more than ${FOLDER_FILES_MAX} source files`, async (t) => {
+  const counts = new Map<string, number>();
+  for (const top of ['src', 'native', 'test'])
+    for (const file of await filesIn(top, /\.(ts|cc|h)$/)) {
+      const folder = join(top, dirname(file));
+      counts.set(folder, (counts.get(folder) ?? 0) + 1);
+    }
+  t.same(
+    [...counts].filter(([, count]) => count > FOLDER_FILES_MAX),
+    [],
+  );
+});
+
+t.test('the test folders of a service mirror its source folders', async (t) => {
+  const folders = new Set((await filesIn('test', /\.ts$/)).map(dirname));
+  const ofServices = [...folders].filter((folder) => structure.layers.has(folder.split('/')[0] ?? ''));
+  t.same(
+    ofServices.filter((folder) => !existsSync(join(sourceRoot, folder))),
+    [],
+  );
+  t.same(
+    (await filesIn('src', /\.ts$/)).filter((file) => /simulat|mutation|\.test\./.test(basename(file))),
+    [],
+    'simulators and test hooks are not part of the product',
+  );
+});
+
+t.test('the checks find what they are for', async (t) => {
+  const sample = parseStructure(
+    [
+      ...['7 | `cli/`', '5 | `frontend/`', '5 | `durability/`', '3 | `index/`', '3 | `storage/`', '0 | `base/`'].map((row) => `| ${row} |`),
+      '- `frontend/`: fuse, `.`',
+      '- `frontend/fuse/`: wire,\n  session, `.`',
+    ].join('\n'),
+  );
+  const allows = (from: string, imported: string): boolean => objection(from, imported, sample) === undefined;
+  t.ok(allows('cli/main.ts', './base/errors.ts'));
+  t.ok(allows('frontend/fuse/wire/a.ts', './frontend/fuse/wire/b.ts'));
+  t.ok(allows('frontend/fuse/session/a.ts', './frontend/fuse/wire/b.ts'));
+  t.ok(allows('frontend/a.ts', './frontend/fuse/session/b.ts'));
+  t.ok(allows('frontend/fuse/wire/a.ts', './frontend/limits.ts'));
+  t.notOk(allows('base/errors.ts', './cli/main.ts'), 'a higher layer');
+  t.notOk(allows('index/a.ts', './storage/b.ts'), 'the same layer');
+  t.notOk(allows('cli/main.ts', './../test/a.ts'), 'outside src/');
+  t.notOk(allows('attic/a.ts', './base/errors.ts'), 'a folder without a layer');
+  t.notOk(allows('frontend/fuse/wire/a.ts', './frontend/fuse/session/b.ts'), 'a later sub-folder');
+  t.notOk(allows('frontend/fuse/wire/a.ts', './frontend/fuse/b.ts'), 'the folder itself, which is listed last');
+  t.notOk(allows('frontend/a.ts', './frontend/attic/b.ts'), 'a sub-folder that is not listed');
+  t.ok(allows('index/a.ts', 'better-sqlite3'));
+  t.notOk(allows('storage/a.ts', 'better-sqlite3'), "another service's package");
+  t.notOk(allows('storage/a.ts', 'node:fs'), 'file I/O outside disk/');
+  const graph = (last: string): Map<string, string[]> => new Map(Object.entries({ a: ['./b', './c'], b: ['./c'], c: [last] }));
+  t.same(circles(graph('tap')), []);
+  t.same(circles(graph('./a')), ['a → b → c → a']);
+});

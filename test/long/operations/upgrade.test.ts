@@ -1,0 +1,82 @@
+/**
+ * An upgrade from the released version, with that version's own program. The test builds it from the repository's history; OSTRAKA_RELEASE names a
+ * folder in which it is built already.
+ */
+import { mkdtemp, open, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import t from 'tap';
+import { packageRoot } from '../../../src/base/package-root.js';
+import { fingerprint } from '../../daemon/pool/copied-pool.js';
+import { lacking, shell } from '../../support/place.js';
+import { TestPool } from '../../support/pool.js';
+import { run, type RunResult } from '../../support/run.js';
+
+const RELEASE = '0fb6daf';
+const BUILD_LIMIT_MS = 15 * 60_000;
+
+const given = process.env.OSTRAKA_RELEASE;
+const known = given !== undefined || (await run('git', ['-C', packageRoot, 'cat-file', '-e', RELEASE], { mayFail: true })).code === 0;
+const skip = (await lacking('git')) || (!known && `this checkout does not have commit ${RELEASE}`);
+
+async function build(): Promise<string> {
+  const folder = await mkdtemp(join(tmpdir(), 'ostraka-release-'));
+  t.teardown(() => rm(folder, { recursive: true, force: true }));
+  await shell('git -C "$1" archive "$2" -- . ":!test" | tar -x -C "$3"', [packageRoot, RELEASE, folder]);
+  await symlink(join(packageRoot, 'node_modules'), join(folder, 'node_modules'));
+  await shell('cd "$1" && sh native/build.sh && node_modules/.bin/tsc -p . --noCheck', [folder], { limitMs: BUILD_LIMIT_MS });
+  return folder;
+}
+
+const release = skip === false ? (given ?? (await build())) : '';
+
+function released(pool: TestPool, args: readonly string[], mayFail = false): Promise<RunResult> {
+  return run('env', ['NODE_OPTIONS=', process.execPath, join(release, 'dist/src/cli/main.js'), ...args], { env: pool.env, mayFail });
+}
+
+async function mountReleased(t: Parameters<typeof TestPool.create>[0]): Promise<TestPool> {
+  const pool = await TestPool.create(t, { raw: true });
+  await released(pool, ['init', pool.name, '--disk', ...pool.disks]);
+  await released(pool, ['mount', pool.name, pool.mountpoint]);
+  return pool;
+}
+
+t.test('restart takes over a mount of the released version, which refuses the pool from then on', { skip }, async (t) => {
+  const pool = await mountReleased(t);
+  const tree = join(packageRoot, 'src');
+  await run('cp', ['-a', tree, pool.at('tree')]);
+  const file = await open(pool.at('open'), 'w+');
+  t.teardown(() => file.close().catch(() => undefined));
+  await file.write(Buffer.alloc(3_000_000, 'before '));
+  await pool.ostraka(['restart', pool.name]);
+  await file.write(Buffer.alloc(3_000_000, 'after '));
+  await file.close();
+  await pool.remount();
+  t.ok((await readFile(pool.at('open'))).equals(Buffer.concat([Buffer.alloc(3_000_000, 'before '), Buffer.alloc(3_000_000, 'after ')])));
+  t.equal((await run('diff', ['-r', tree, pool.at('tree')], { mayFail: true })).code, 0);
+  await pool.unmount();
+  const { pool_id: id } = (await pool.json(['status', pool.name])) as { pool_id: string };
+  t.notMatch((await readdir('/dev/shm/ostraka-0')).join(), id, 'neither version left anything in shared memory');
+
+  const before = await Promise.all(pool.disks.map(fingerprint));
+  for (const command of [
+    ['mount', pool.name, pool.mountpoint],
+    ['check', pool.name, '--repair'],
+    ['import', '--name', 'again', '--disk', ...pool.disks],
+  ]) {
+    const { code, stderr } = await released(pool, command, true);
+    t.not(code, 0, command.join(' '));
+    t.match(stderr, 'format version 3');
+  }
+  t.same(await Promise.all(pool.disks.map(fingerprint)), before);
+});
+
+t.test('files that were only in the journal of a killed daemon of the released version are kept', { skip }, async (t) => {
+  const pool = await mountReleased(t);
+  await released(pool, ['settings', pool.name, 'commit-interval=30s']);
+  const names = Array.from({ length: 10 }, (_, index) => `file${index}`);
+  for (const name of names) await writeFile(pool.at(name), name);
+  await pool.kill9();
+  await pool.mount();
+  t.same(await Promise.all(names.map((name) => readFile(pool.at(name), 'utf8'))), names);
+});

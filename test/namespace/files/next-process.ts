@@ -1,0 +1,29 @@
+/** What a namespace leaves in the memory that outlives its process, and the next one behind the same mount. */
+import { COLUMNS, SlotTable } from '../../../src/base/data/slot-table.js';
+import type { TakenOverFile } from '../../../src/namespace/files/files.js';
+import type { Handle, Ino } from '../../../src/namespace/api/namespace.js';
+import { unsavedIn } from '../../../src/namespace/inodes/unsaved.js';
+import type { LogEntry } from '../../../src/quorum/api/state-machine.js';
+import { openPool, type Pool, type Test } from '../fixture.js';
+
+export const newTable = (): SlotTable => new SlotTable(new Float64Array(COLUMNS * 1000), true);
+
+/** What a pool's index has been through before it was opened. */
+const earlier = new WeakMap<Pool, readonly LogEntry[]>();
+
+/** What the next process finds, when this one ends now. @param written where it has noted what it wrote; undefined: nobody will ask the kernel for it */
+export async function next(t: Test, pool: Pool, unsaved: SlotTable, files: readonly TakenOverFile[], written?: SlotTable): Promise<Pool> {
+  const inherited = {
+    files,
+    lastHandle: Math.max(0, ...files.map(({ handle }) => handle)),
+    unsaved: unsavedIn(unsaved, written),
+    ghosts: pool.namespace.ghosts(),
+  };
+  const entries = [...(earlier.get(pool) ?? []), ...pool.log.entries];
+  const epoch = pool.storage.epoch + 1;
+  const after = await openPool(t, { storage: pool.storage.copy(), entries, epoch, unsaved, ...(written && { written }), inherited });
+  earlier.set(after, entries);
+  return after;
+}
+
+export const opened = (ino: Ino, handle: Handle, writes = true): TakenOverFile => ({ ino, handle, writes, linkable: false });

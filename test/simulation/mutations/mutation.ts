@@ -1,0 +1,22 @@
+/** A mutation replaces or wraps parts of a simulated pool. */
+import type { Random } from '../../../src/base/async/clock.js';
+import type { DiskOpener } from '../../../src/disk/identity/disk-opener.js';
+import type { StripeIo } from '../../../src/disk/device/stripe.js';
+import type { IndexStore } from '../../../src/index/api/index-store.js';
+import type { OpenQuorumLog, QuorumOptions } from '../../../src/quorum/api/quorum-log.js';
+import type { PoolNamespace } from '../../../src/namespace/pool-namespace.js';
+import type { StorageOptions } from '../../../src/storage/create-storage.js';
+import type { Storage } from '../../../src/storage/api/storage.js';
+
+export interface Mutation {
+  readonly random?: (random: Random) => Random;
+  readonly opener?: (opener: DiskOpener) => DiskOpener;
+  readonly stripeIo?: StripeIo;
+  readonly openQuorumLog?: OpenQuorumLog;
+  readonly quorumOptions?: (options: QuorumOptions) => QuorumOptions;
+  readonly storageOptions?: (options: StorageOptions) => StorageOptions;
+  readonly storage?: (storage: Storage, options: StorageOptions) => Storage;
+  /** What doors and services of a pool see. */
+  readonly namespace?: (namespace: PoolNamespace) => PoolNamespace;
+  readonly index?: (index: IndexStore) => IndexStore;
+}

@@ -1,0 +1,85 @@
+/** Makes disks with another history: all disks of a world are copied to a second machine, where the real pool opens them and writes files of its own. */
+import { createHash } from 'node:crypto';
+import { seededRandom, type Random } from '../../../src/base/async/clock.js';
+import type { DiskNumber } from '../../../src/base/data/ids.js';
+import { KiB, MiB } from '../../../src/base/limits.js';
+import type { PoolEnvironment } from '../../../src/daemon/pool/environment.js';
+import { openPool } from '../../../src/daemon/pool/pool.js';
+import { SimulatedMachine } from '../../support/simulated/machine.js';
+import type { SimulatedMedium } from '../../support/simulated/medium.js';
+import { simulatedOpener } from '../../support/simulated/opener.js';
+import { SimulatedStripeIo } from '../../support/simulated/stripe.js';
+import { journalMemory, memoryJournal } from '../../../src/quorum/files/journal.js';
+import { openQuorumLog } from '../../../src/quorum/open.js';
+import { createStorage } from '../../../src/storage/create-storage.js';
+import { writeOn } from '../clients/stale-process.js';
+import { SimulatedReplicas, SimulatedWorking } from './replicas.js';
+import { expect } from '../violation.js';
+import { ProcessClock, VirtualTime } from './virtual-time.js';
+import { SHARD_BYTES_MAX, type World } from './world.js';
+
+const LIMIT_MS = 30 * 60_000;
+const quiet = (): void => undefined;
+
+function copyMachine(world: World, time: VirtualTime, random: Random): SimulatedMachine {
+  const machine = new SimulatedMachine(random, (_operation, run) => void time.after(0.1, run));
+  for (const { number, state } of world.membership.members) {
+    const directory = world.directory(number);
+    const medium = world.machine.mounted(directory);
+    if (medium === undefined || medium.gone || state === 'failed') continue;
+    const copy = medium.copy();
+    copy.settle(() => () => true, directory);
+    machine.mount(directory, copy);
+  }
+  return machine;
+}
+
+/** A checksum over the names and contents of all files of a disk. */
+export function fingerprint(medium: SimulatedMedium): string {
+  const hash = createHash('sha1');
+  for (const path of medium.paths().sort()) hash.update(path).update(medium.file(path).read(0, medium.file(path).size));
+  return hash.digest('hex');
+}
+
+/** Returns the disks of the copy, by number. It is opened up to three times, so that its epoch may be ahead of the original's or not. */
+export async function divergedCopy(world: World, seed: number): Promise<Map<DiskNumber, SimulatedMedium>> {
+  const { definition, membership, mutation } = world;
+  const random = seededRandom(seed ^ 0x0c0b1e5);
+  const time = new VirtualTime();
+  const machine = copyMachine(world, time, random);
+  const replicas = new SimulatedReplicas();
+  for (const [id, state] of world.replicas.states) replicas.states.set(id, state);
+  const environment: PoolEnvironment = {
+    clock: new ProcessClock(time),
+    random: mutation.random?.(random) ?? random,
+    opener: simulatedOpener(machine),
+    stripeIo: new SimulatedStripeIo(),
+    replicas: replicas.store(),
+    owner: { uid: 0, gid: 0, pid: 1 },
+    openWorkingReplica: async () => new SimulatedWorking(undefined),
+    openJournal: async () => memoryJournal(journalMemory(MiB), { poolId: membership.poolId, bootId: 'copy' }),
+    makeWitness: undefined,
+    removeJournal: async () => undefined,
+    layers: {
+      openQuorumLog: (options) => openQuorumLog(mutation.quorumOptions?.(options) ?? options),
+      createStorage: (options) => createStorage({ ...options, segmentBytesMax: 512 * KiB, blobBytesMax: membership.k * SHARD_BYTES_MAX }),
+    },
+  };
+  const disks = new Map<DiskNumber, SimulatedMedium>();
+  const use = async (): Promise<void> => {
+    for (let left = 1 + random.below(3); left > 0; left--) {
+      const pool = await openPool({ environment, definition, readOnly: false, log: quiet, progress: quiet, onInvalidate: quiet });
+      const followers = pool.log.writable ? pool.diskSet.members().flatMap(({ member, disk }) => (disk ? [{ member, disk }] : [])) : [];
+      for (const { member, disk } of followers) disks.set(member.number, machine.medium(disk.directory));
+      await writeOn(pool.namespace, `copy-${left}`, 2, random);
+      await pool.close();
+    }
+  };
+  let ended = false;
+  const used = use().finally(() => (ended = true));
+  used.catch(quiet);
+  expect(await time.run(() => ended, LIMIT_MS), 'progress', 'the copy of the pool has not been closed');
+  await used;
+  machine.crash({ power: true });
+  return disks;
+}

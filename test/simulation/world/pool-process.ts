@@ -1,0 +1,30 @@
+/** The state of one simulated daemon process. */
+import type { Pool } from '../../../src/daemon/pool/pool.js';
+import type { SimulatedDisk } from '../../support/simulated/disk.js';
+import type { QuorumLog } from '../../../src/quorum/api/quorum-log.js';
+import { SimulatedWorking } from './replicas.js';
+import { ProcessClock, VirtualTime } from './virtual-time.js';
+
+export class PoolProcess {
+  readonly disks = new Set<SimulatedDisk>();
+  readonly clock: ProcessClock;
+  working: SimulatedWorking | undefined;
+  log: QuorumLog | undefined;
+  pool: Pool | undefined;
+  /** What it said. */
+  readonly messages: string[] = [];
+  /** Another one has taken over. */
+  fenced = false;
+  /** How much of the log that one found: what is behind it is gone. */
+  leftPosition = Infinity;
+
+  constructor(
+    time: VirtualTime,
+    /** Shared memory of its boot. */
+    readonly journal: ArrayBuffer,
+    readonly bootId: string,
+    readonly host: number,
+  ) {
+    this.clock = new ProcessClock(time);
+  }
+}
