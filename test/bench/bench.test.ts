@@ -9,7 +9,6 @@ import { run, type RunResult } from '../support/run.js';
 import { leftovers, noRoot, place } from './leftovers.js';
 import { picture } from './picture.js';
 import { figuresTable, medianOf, processorTable, ratioOf, REPORT_FORMAT, type Report } from './report.js';
-import { verdictsOf } from './targets.js';
 import { groups } from './workloads.js';
 
 const program = fileURLToPath(new URL('./bench.js', import.meta.url));
@@ -56,22 +55,15 @@ const made: Report = {
   ],
 };
 
-t.test('medians, ratios, targets, tables', async (t) => {
+t.test('medians, ratios, tables', async (t) => {
   t.equal(medianOf(made, 'ostraka', 'create'), 200);
   t.equal(ratioOf(made, 'ostraka', 'bindfs', 'create'), 1, 'the median of 0.5 and 1.5');
   t.equal(ratioOf(made, 'ostraka', 'bindfs', 'untar'), 4, 'fewer seconds are better');
   t.equal(ratioOf(made, 'ostraka', 'ext4', 'untar'), undefined, 'what failed is no figure');
-  const verdicts = verdictsOf(made, 'ostraka');
-  t.equal(verdicts.get('create'), 'met');
-  t.equal(verdicts.get('untar'), 'met');
-  t.equal(verdicts.get('memory'), 'over 300');
-  const slow = made.samples.map((sample) => (sample.subject === 'bindfs' && sample.figure === 'untar' ? { ...sample, value: 4 } : sample));
-  t.equal(verdictsOf({ ...made, samples: slow }, 'ostraka').get('untar'), '2.0 × bindfs, not 3');
-  const nearly = slow.map((sample) => (sample.subject === 'bindfs' && sample.figure === 'untar' ? { ...sample, value: 5.95 } : sample));
-  t.equal(verdictsOf({ ...made, samples: nearly }, 'ostraka').get('untar'), '2.97 × bindfs, not 3', 'not rounded up to the target');
-  const table = figuresTable(made, true);
-  t.match(table, /^\| create \+ 4K \+ close, \/s +\| +200 ±50% +\| +200 ±0% +\| +– +\| +1\.0 +\| +met +\|$/m);
+  const table = figuresTable(made);
+  t.match(table, /^\| create \+ 4K \+ close, \/s +\| +200 ±50% +\| +200 ±0% +\| +– +\| +1\.0 +\|$/m);
   t.match(table, /^\| untar, s +\| +~2\.0 +\| +8\.0 +\| +– +\| +4\.0 +\|/m);
+  t.match(table, /^\| peak memory of daemons, MiB +\| +400 +\| +6 +\| +– +\| +\|$/m);
   t.match(processorTable(made), /^\| create \+ 4K \+ close: each +\| +500 +\|/m);
 });
 
@@ -85,7 +77,7 @@ t.test('the picture', async (t) => {
 t.test('a run of everything', { skip: noRoot }, async (t) => {
   const folder = await place(t);
   const svg = join(folder, 'ratios.svg');
-  const { code, stdout, stderr } = await bench(folder, '--degraded', '--targets', '--subjects', 'ostraka,null,ext4', '--picture', svg);
+  const { code, stdout, stderr } = await bench(folder, '--degraded', '--subjects', 'ostraka,null,ext4', '--picture', svg);
   t.equal(code, 0, `${stderr.slice(-3000)}\n${stdout.slice(-3000)}`);
   const report = await reportOf(folder);
   t.match(report, { format: REPORT_FORMAT, size: 'tiny', rounds: 1, tree: { files: 40 }, leftOut: [] });
@@ -111,8 +103,8 @@ t.test('a run of everything', { skip: noRoot }, async (t) => {
   t.match(stdout, /^\| create \+ 4K \+ close: each .*\n/m);
   const drawn = await readFile(svg, 'utf8');
   t.match(drawn, /<\/svg>\n$/);
-  t.equal(report.command, 'npm run bench -- --tiny --images ' + join(folder, 'tmp') + ' --degraded --targets --subjects ostraka,null,ext4');
-  const again = await bench(folder, '--from', join(folder, 'report.json'), '--targets', '--picture', svg);
+  t.equal(report.command, 'npm run bench -- --tiny --images ' + join(folder, 'tmp') + ' --degraded --subjects ostraka,null,ext4');
+  const again = await bench(folder, '--from', join(folder, 'report.json'), '--picture', svg);
   t.equal(again.stdout, stdout, 'the same again from the JSON');
   t.equal(await readFile(svg, 'utf8'), drawn);
   t.same(await leftovers(folder), []);

@@ -25,7 +25,6 @@ const HELP = `npm run bench -- [options]
   --degraded           also what two missing disks make of it
   --rounds N           default 3, with --quick 1
   --limit SECONDS      a step may take, default 120, with --quick 60
-  --targets            a column: what is asked of Ostraka, and whether it was met
   --json FILE          default bench-results/bench.json
   --picture FILE       ratios as an SVG
   --from FILE          measure nothing: tables and picture of an earlier run's JSON
@@ -43,7 +42,6 @@ const { values: options } = parseArgs({
     degraded: { type: 'boolean', default: false },
     rounds: { type: 'string' },
     limit: { type: 'string' },
-    targets: { type: 'boolean', default: false },
     json: { type: 'string', default: join(packageRoot, 'bench-results', 'bench.json') },
     picture: { type: 'string' },
     from: { type: 'string' },
@@ -193,7 +191,7 @@ async function save(path: string, text: string): Promise<void> {
 
 async function show(report: Report): Promise<void> {
   if (options.picture !== undefined) await save(options.picture, picture(report));
-  process.stdout.write(`${figuresTable(report, options.targets)}\n${processorTable(report)}`);
+  process.stdout.write(`${figuresTable(report)}\n${processorTable(report)}`);
   for (const { name, why } of report.leftOut) process.stdout.write(`left out: ${name}: ${why}\n`);
 }
 

@@ -46,10 +46,9 @@ const result = {
   ours_mb_s: megabytesPerSecond(median(ours)),
   isal_mb_s: megabytesPerSecond(median(theirs)),
   ratio: Number((median(theirs) / median(ours)).toFixed(3)),
-  target: 0.8,
 };
 mkdirSync('bench-results', { recursive: true });
 writeFileSync(join('bench-results', 'encode.json'), JSON.stringify(result, null, 2) + '\n');
 process.stdout.write(
-  `encode ${result.code}, ${shardBytes} B shards: ${result.ours_mb_s} MB/s through the module, ${result.isal_mb_s} MB/s by ISA-L itself, ratio ${result.ratio} (target ≥ ${result.target})\n`,
+  `encode ${result.code}, ${shardBytes} B shards: ${result.ours_mb_s} MB/s through the module, ${result.isal_mb_s} MB/s by ISA-L itself, ratio ${result.ratio}\n`,
 );

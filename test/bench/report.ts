@@ -1,6 +1,5 @@
 /** A run's report: what bench-results/*.json holds, medians and ratios drawn from it, and its tables. */
 import type { Sample } from './measure-group.js';
-import { verdictsOf } from './targets.js';
 import { stepsByFigure } from './workloads.js';
 
 /** Goes up when a field changes its meaning. */
@@ -97,24 +96,22 @@ export function markdownTable(head: readonly string[], rows: readonly (readonly 
   return line(head) + rule + rows.map(line).join('');
 }
 
-/** Figures by subject, ratios of the first subject to bindfs and the null file system, and what is asked of it. */
-export function figuresTable(report: Report, withTargets: boolean): string {
+/** Figures by subject, and the ratios of the first subject to bindfs and to the null file system. */
+export function figuresTable(report: Report): string {
   const names = report.subjects.map(({ name }) => name);
   const [ours = ''] = names;
   const against = ['bindfs', 'null'].filter((name) => names.includes(name) && name !== ours);
-  const verdicts = verdictsOf(report, ours);
   const rows = figuresOf(report).map((figure) => {
     const step = stepsByFigure.get(figure);
     return [
       `${step?.label ?? figure}, ${step?.unit ?? ''}`,
       ...names.map((name) => showSpread(report, name, figure)),
       ...against.map((name) => show(ratioOf(report, ours, name, figure))),
-      ...(withTargets ? [verdicts.get(figure) ?? ''] : []),
     ];
   });
   const memory = report.subjects.map((subject) => (subject.peakBytes === 0 ? '–' : `${Math.round(subject.peakBytes / 1024 ** 2)}`));
-  rows.push(['peak memory of daemons, MiB', ...memory, ...against.map(() => ''), ...(withTargets ? [verdicts.get('memory') ?? ''] : [])]);
-  return markdownTable(['figure', ...names, ...against.map((name) => `× ${name}`), ...(withTargets ? ['target'] : [])], rows);
+  rows.push(['peak memory of daemons, MiB', ...memory, ...against.map(() => '')]);
+  return markdownTable(['figure', ...names, ...against.map((name) => `× ${name}`)], rows);
 }
 
 /** What an operation costs the daemons: the figure that other work on the machine disturbs least. */
