@@ -7,7 +7,9 @@
  */
 import type { Cancel, Clock } from '../base/async/clock.js';
 import { must } from '../base/assert.js';
-import { allSettled, asOperatingError, ignoreFailure, OperatingError, type ErrnoName } from '../base/errors.js';
+import { Mutex } from '../base/async/mutex.js';
+import { repeatEvery } from '../base/async/repeater.js';
+import { allSettled, asOperatingError, OperatingError, type ErrnoName } from '../base/errors.js';
 import type { DiskNumber, Uuid } from '../base/data/ids.js';
 import { MEMBERSHIP_TRIES_MAX } from '../base/limits.js';
 import type { Log } from '../base/log.js';
@@ -51,7 +53,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
   #closed = false;
   /** A membership that a disk had and that is newer than the one in force. */
   #newerSeen: Membership | undefined;
-  #changing: Promise<unknown> = Promise.resolve();
+  readonly #changing = new Mutex();
   endangered = false;
   leaving: DiskNumber | undefined;
 
@@ -117,7 +119,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
   async close(): Promise<void> {
     this.#closed = true;
     this.#tick?.();
-    await this.#changing;
+    await this.#changing.idle();
     await this.#closeAll();
   }
 
@@ -168,9 +170,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
   }
 
   changeMembership(next: Membership, fence: Fence): Promise<Membership> {
-    const changed = this.#changing.then(() => this.#change(next, fence));
-    this.#changing = changed.catch(ignoreFailure);
-    return changed;
+    return this.#changing.enqueue(() => this.#change(next, fence));
   }
 
   /** For openWatchedDiskSet alone. @throws OperatingError EBUSY: another process owns a disk of the pool. */
@@ -344,9 +344,8 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
   }
 
   #arm(): void {
-    this.#tick = this.clock.after(DISK_PROBE_INTERVAL_MS, () => {
+    this.#tick = repeatEvery(this.clock, DISK_PROBE_INTERVAL_MS, () => {
       if (this.#closed) return;
-      this.#arm();
       this.#arrangeReadOnly();
       this.#options.gate?.retry();
       for (const watch of this.#watches.values()) {

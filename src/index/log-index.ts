@@ -22,6 +22,7 @@ import { WRITES_BYTES_MAX } from './kv/entry.js';
 import type { Committed, IndexStore, IndexView, Range, Row, Transaction } from './api/index-store.js';
 import type { ReadableReplica } from './kv/readable-replica.js';
 import { Mutex } from '../base/async/mutex.js';
+import { INDEX_WAITERS_MAX } from '../base/limits.js';
 import { WriteSet } from './kv/write-set.js';
 
 /** One run of a body. Ends with it: a body that lets its transaction escape fails an assertion. */
@@ -63,7 +64,7 @@ class LogTransaction implements Transaction {
 class LogIndex implements IndexStore {
   readonly #log: QuorumLog;
   readonly #working: ReadableReplica;
-  readonly #turns = new Mutex();
+  readonly #mutex = new Mutex(INDEX_WAITERS_MAX);
   readonly #backlog: Backlog;
   /** Commits since the start; tells whether the state changed while a transaction waited. */
   #commits = 0;
@@ -125,7 +126,7 @@ class LogIndex implements IndexStore {
   }
 
   transact<T>(body: (tx: Transaction) => Awaitable<T>, onCommit?: () => void): Awaitable<Committed<T>> {
-    return this.#turns.run(() => this.#run(body, onCommit));
+    return this.#mutex.run(() => this.#run(body, onCommit));
   }
 
   #run<T>(body: (tx: Transaction) => Awaitable<T>, onCommit: (() => void) | undefined): Awaitable<Committed<T>> {
@@ -165,11 +166,11 @@ class LogIndex implements IndexStore {
   ): Promise<Committed<T> | undefined> {
     const commits = this.#commits;
     for (let room: Promise<void> | undefined = firstRoom; room !== undefined; room = this.#room(writes.payloadBytes)) {
-      this.#turns.give();
+      this.#mutex.unlock();
       try {
         await room;
       } finally {
-        const turn = this.#turns.take(true);
+        const turn = this.#mutex.lock(true);
         if (turn !== undefined) await turn;
       }
       if (this.#commits !== commits) return undefined;

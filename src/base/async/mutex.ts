@@ -1,30 +1,39 @@
-/** One at a time, first come first served. Free turns cost no promise; the number of those who wait is bounded. */
+/** A lock for asynchronous code. Callers get it in the order in which they asked. Taking a free lock allocates no promise. */
 import { assert } from '../assert.js';
-import { withFinally, type Awaitable } from './awaitable.js';
+import { reportIfBug } from '../bugs.js';
 import { OperatingError } from '../errors.js';
-import { INDEX_WAITERS_MAX } from '../limits.js';
+import { withFinally, type Awaitable } from './awaitable.js';
+
+/** The queue drops its consumed front after this many entries, so that it stays small under constant load. */
+const CONSUMED_MAX = 4096;
 
 export class Mutex {
-  #taken = false;
-  /** In order of arrival from #next on; cut when it is empty, so that taking from the front moves nothing. */
+  readonly #waitersMax: number;
+  #locked = false;
+  /** The waiters from index `#next` on, in order of arrival. Advancing an index is cheaper than shifting the array. */
   #waiting: (() => void)[] = [];
   #next = 0;
-  readonly #end = (): void => {
-    this.give();
+  readonly #unlock = (): void => {
+    this.unlock();
   };
 
+  /** @param waitersMax omit it only where the callers themselves are bounded */
+  constructor(waitersMax = Infinity) {
+    this.#waitersMax = waitersMax;
+  }
+
   /**
-   * Takes the turn. undefined: it is the caller's now; otherwise once the promise resolves.
-   * @param first goes before all who wait: for one who had the turn already and had to give it up.
-   * @throws OperatingError EAGAIN when too many wait.
+   * Takes the lock. Returns undefined if the caller holds it now, and otherwise a promise that resolves when it does.
+   * @param first puts the caller before all waiters; meant for one that held the lock and had to release it
+   * @throws OperatingError EAGAIN if too many callers wait
    */
-  take(first = false): Promise<void> | undefined {
-    if (!this.#taken) {
-      this.#taken = true;
+  lock(first = false): Promise<void> | undefined {
+    if (!this.#locked) {
+      this.#locked = true;
       return undefined;
     }
-    if (!first && this.#waiting.length - this.#next >= INDEX_WAITERS_MAX)
-      throw new OperatingError('EAGAIN', `${INDEX_WAITERS_MAX} transactions are waiting already`);
+    if (!first && this.#waiting.length - this.#next >= this.#waitersMax)
+      throw new OperatingError('EAGAIN', `${this.#waitersMax} transactions are waiting already`);
     return new Promise((resolve) => {
       if (!first) this.#waiting.push(resolve);
       else if (this.#next > 0) this.#waiting[--this.#next] = resolve;
@@ -32,31 +41,46 @@ export class Mutex {
     });
   }
 
-  /**
-   * Runs `action` in a turn.
-   * @throws OperatingError EAGAIN when too many wait; what `action` throws
-   */
-  run<T>(action: () => Awaitable<T>): Awaitable<T> {
-    const turn = this.take();
-    return withFinally(turn === undefined ? action : () => turn.then(action), this.#end);
-  }
-
-  /** Gives the turn to the next in line. */
-  give(): void {
-    assert(this.#taken, 'nobody has the turn');
+  /** Passes the lock to the next waiter, or frees it. */
+  unlock(): void {
+    assert(this.#locked, 'the mutex is not locked');
     const next = this.#waiting[this.#next];
     if (next === undefined) {
-      this.#taken = false;
+      this.#locked = false;
       return;
     }
     this.#next++;
-    if (this.#next === this.#waiting.length) {
-      this.#waiting = [];
-      this.#next = 0;
-    } else if (this.#next >= INDEX_WAITERS_MAX) {
+    if (this.#next === this.#waiting.length || this.#next >= CONSUMED_MAX) {
       this.#waiting = this.#waiting.slice(this.#next);
       this.#next = 0;
     }
     next();
+  }
+
+  /**
+   * Runs `action` under the lock. It starts before this call returns if the lock is free, which suits hot paths.
+   * @throws OperatingError EAGAIN if too many callers wait; whatever `action` throws
+   */
+  run<T>(action: () => Awaitable<T>): Awaitable<T> {
+    const locked = this.lock();
+    return withFinally(locked === undefined ? action : () => locked.then(action), this.#unlock);
+  }
+
+  /** Works like `run`, but `action` always starts after this call has returned, and every failure is a rejection. */
+  async enqueue<T>(action: () => Awaitable<T>): Promise<T> {
+    await this.lock();
+    try {
+      return await action();
+    } catch (thrown) {
+      reportIfBug(thrown);
+      throw thrown;
+    } finally {
+      this.unlock();
+    }
+  }
+
+  /** Resolves when all callers that hold or await the lock at this moment have finished. */
+  idle(): Promise<void> {
+    return this.enqueue(() => undefined);
   }
 }

@@ -1,23 +1,49 @@
 /**
- * Repeats a piece of background work until it is stopped: collection, compaction. A round begins so long after the last one ended; after one that failed the
- * pause doubles, up to REPEAT_PAUSE_MS_MAX, until a round ends well. What went wrong is said once for each series of failures, and kept for the operator.
+ * Repeating timers. `repeatEvery` is the plain one. `Repeater` builds on it for background work that can fail.
  *
- *   start ─▶ pause ─▶ round ─▶ pause ─▶ …       stop: ends the pause, or waits for the round, which asks `stopped` between its steps
+ *   start ─▶ pause ─▶ round ─▶ pause ─▶ …
  */
 import { asOperatingError, type OperatingError } from '../errors.js';
-import type { Cancel, Clock } from './clock.js';
 import { REPEAT_PAUSE_MS_MAX } from '../limits.js';
 import type { Log } from '../log.js';
+import { when, type Awaitable } from './awaitable.js';
+import type { Cancel, Clock } from './clock.js';
+
+/**
+ * Runs `round` repeatedly until the returned function is called, which `round` itself may do. Each pause begins when the previous round
+ * has ended, so rounds never overlap. `round` must handle its own failures.
+ * @param pauseMs a function is asked before each pause
+ */
+export function repeatEvery(clock: Pick<Clock, 'after'>, pauseMs: number | (() => number), round: () => Awaitable<void>): Cancel {
+  let cancelled = false;
+  let cancelPause: Cancel | undefined;
+  const pause = (): void => {
+    if (cancelled) return;
+    cancelPause = clock.after(typeof pauseMs === 'number' ? pauseMs : pauseMs(), () => {
+      if (!cancelled) void when(round(), pause);
+    });
+  };
+  pause();
+  return () => {
+    cancelled = true;
+    cancelPause?.();
+  };
+}
 
 export interface RepeaterOptions {
   readonly clock: Clock;
   readonly log: Log;
-  /** For messages. */
+  /** Names the work in log lines. */
   readonly what: string;
   readonly intervalMs: number;
+  /** A long round should test `Repeater.stopped` between its steps. */
   readonly round: () => Promise<void>;
 }
 
+/**
+ * Repeats background work until it is stopped. After a failed round the pause doubles, up to REPEAT_PAUSE_MS_MAX, until a round succeeds.
+ * The first failure of each series is logged, and the latest is kept for the status report.
+ */
 export class Repeater {
   readonly #options: RepeaterOptions;
   #pauseMs: number;
@@ -35,22 +61,22 @@ export class Repeater {
     return this.#stopped;
   }
 
-  /** What the last round failed with; undefined when it ended well. */
+  /** The error of the last round, or undefined if that round succeeded. */
   get failure(): OperatingError | undefined {
     return this.#failure;
   }
 
   /** The first round begins after a pause. */
   start(): void {
-    this.#cancel = this.#options.clock.after(this.#pauseMs, () => {
-      if (this.#stopped) return;
-      this.#running = this.#round().finally(() => {
-        if (!this.#stopped) this.start();
-      });
-    });
+    if (this.#stopped) return;
+    this.#cancel = repeatEvery(
+      this.#options.clock,
+      () => this.#pauseMs,
+      () => (this.#running = this.#round()),
+    );
   }
 
-  /** Stops after the step under way. */
+  /** Ends the pause, or waits for the current round. */
   async stop(): Promise<void> {
     this.#stopped = true;
     this.#cancel?.();

@@ -6,6 +6,7 @@ import { link, lstat, open, readFile, readdir, rename, rm } from 'node:fs/promis
 import { basename, isAbsolute, join } from 'node:path';
 import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
+import { Mutex } from '../../base/async/mutex.js';
 import { asOperatingError, crashOnBug, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { POOL_DISKS_MAX } from '../../base/limits.js';
 import { integer, uuid } from '../../base/data/schemas.js';
@@ -126,14 +127,8 @@ export async function writeDefinition(folders: Folders, definition: PoolDefiniti
   }
 }
 
-/** The last change by this process. */
-let turn: Promise<unknown> = Promise.resolve();
-
-function inTurn<T>(action: () => Promise<T>): Promise<T> {
-  const done = turn.then(action);
-  turn = done.catch(ignoreFailure);
-  return done;
-}
+/** This process changes one definition at a time. */
+const changing = new Mutex();
 
 /**
  * Writes the definition of a pool that is new here.
@@ -149,7 +144,7 @@ export function addDefinition(folders: Folders, definition: PoolDefinition): Pro
       throw error;
     }
   };
-  return inTurn(() => writeDefinition(folders, definition, put));
+  return changing.enqueue(() => writeDefinition(folders, definition, put));
 }
 
 /** Gives a file a name that nobody has, or fails with EEXIST. */
@@ -212,7 +207,7 @@ export function changeDefinition(
   name: string,
   change: (definition: PoolDefinition) => PoolDefinition,
 ): Promise<PoolDefinition> {
-  return inTurn(() =>
+  return changing.enqueue(() =>
     alone(folders, async () => {
       const definition = await readDefinition(folders, name);
       const next = change(definition);

@@ -8,6 +8,7 @@ import { createServer, type Server, type Socket } from 'node:net';
 import { dirname } from 'node:path';
 import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
+import { Mutex } from '../../base/async/mutex.js';
 import { asOperatingError, crashOnBug, ignoreFailure, OperatingError } from '../../base/errors.js';
 import {
   CONTROL_CONNECTIONS_MAX,
@@ -103,7 +104,7 @@ export class ControlServer {
     socket.on('error', () => socket.destroy());
     socket.setEncoding('utf8');
     const reader = new LineReader(CONTROL_LINE_BYTES_MAX);
-    let turn = Promise.resolve();
+    const inOrder = new Mutex();
     socket.on('data', (text) => {
       let lines: string[];
       try {
@@ -116,12 +117,12 @@ export class ControlServer {
       // One request at a time; what arrives meanwhile waits in the kernel's buffer.
       for (const line of lines) {
         socket.pause();
-        turn = turn.then(async () => {
+        const answered = inOrder.enqueue(async () => {
           const answer = await this.#answer(line);
           if (socket.writable) socket.write(JSON.stringify(answer) + '\n');
           socket.resume();
         });
-        const answering = turn.finally(() => this.#answering.delete(answering));
+        const answering = answered.finally(() => this.#answering.delete(answering));
         this.#answering.add(answering);
       }
     });

@@ -1,5 +1,6 @@
 /** Keeps a daemon reachable. A user's run folder is removed when they log out, while the mount stays, so the socket and the pid file are put back. */
 import { systemClock, type Cancel } from '../../base/async/clock.js';
+import { repeatEvery } from '../../base/async/repeater.js';
 import { ignoreFailure } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { ControlServer } from './control-server.js';
@@ -10,23 +11,10 @@ const REACH_INTERVAL_MS = 5000;
 
 /** Returns the function that ends the checks. */
 export function stayReachable(control: ControlServer, folders: Folders, name: string, log: Log): Cancel {
-  let ended = false;
   const restore = async (): Promise<void> => {
     if (!(await control.restore())) return;
     await writePid(folders, name);
     log('warn', 'the socket for commands was gone, and is there again', { path: poolPaths(folders, name).socket });
   };
-  const later = (): Cancel =>
-    systemClock.after(REACH_INTERVAL_MS, () => {
-      void restore()
-        .catch(ignoreFailure)
-        .finally(() => {
-          if (!ended) cancel = later();
-        });
-    });
-  let cancel = later();
-  return () => {
-    ended = true;
-    cancel();
-  };
+  return repeatEvery(systemClock, REACH_INTERVAL_MS, () => restore().catch(ignoreFailure));
 }

@@ -5,6 +5,7 @@
 import { open, readdir, rm, stat } from 'node:fs/promises';
 import { basename, dirname, isAbsolute, join } from 'node:path';
 import type { Cancel, Clock } from '../../base/async/clock.js';
+import { repeatEvery } from '../../base/async/repeater.js';
 import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { Disk } from '../../disk/device/disk.js';
@@ -82,11 +83,7 @@ export class BackupJobs {
   /** Takes one when it is time, from now on. */
   start(jobs: JobRunner): void {
     if (this.#stopped) return;
-    this.#timer = this.#options.clock.after(BACKUP_POLL_MS, () => {
-      void this.#look(jobs).finally(() => {
-        this.start(jobs);
-      });
-    });
+    this.#timer = repeatEvery(this.#options.clock, BACKUP_POLL_MS, () => this.#look(jobs));
   }
 
   stop(): void {

@@ -11,6 +11,7 @@
  */
 import { must } from '../../base/assert.js';
 import type { Cancel, Clock, Random } from '../../base/async/clock.js';
+import { Mutex } from '../../base/async/mutex.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { newUuid, type DiskNumber } from '../../base/data/ids.js';
 import { POOL_DISKS_MAX } from '../../base/limits.js';
@@ -49,7 +50,7 @@ export interface NewDisk {
 
 export class MembershipChanger {
   readonly #options: MembershipChangerOptions;
-  #turn: Promise<unknown> = Promise.resolve();
+  readonly #changing = new Mutex();
   #retry: Cancel | undefined;
   #stopped = false;
 
@@ -74,12 +75,12 @@ export class MembershipChanger {
   async stop(): Promise<void> {
     this.#stopped = true;
     this.#retry?.();
-    await this.#turn;
+    await this.#changing.idle();
   }
 
   /** Adds an empty directory as a disk. @throws OperatingError EEXIST, ENOTEMPTY, …: what is wrong with it; EROFS */
   add(disk: NewDisk): Promise<Member> {
-    return this.#inTurn(async () => {
+    return this.#exclusively(async () => {
       const member = this.#newMember(disk);
       await this.#change([...this.membership.members, member]);
       await this.#settle();
@@ -89,7 +90,7 @@ export class MembershipChanger {
 
   /** Begins or ends the draining of a disk; the drain job does the rest. @throws OperatingError EINVAL: the others are too few for the code */
   setDraining(number: DiskNumber, on: boolean): Promise<Member> {
-    return this.#inTurn(async () => {
+    return this.#exclusively(async () => {
       const { state, role } = this.member(number);
       if (state === 'failed') throw new OperatingError('EINVAL', `disk ${number} has failed: there is nothing to drain`);
       if (on && role === 'data') this.#refuseTooFew(number);
@@ -105,7 +106,7 @@ export class MembershipChanger {
    * @throws OperatingError EEXIST it is a disk already, also by an earlier call that a crash left without an answer; and as `add`
    */
   replace(old: DiskNumber, disk: NewDisk, force: boolean): Promise<Member> {
-    return this.#inTurn(async () => {
+    return this.#exclusively(async () => {
       const { members } = this.membership;
       const { role, state, zone } = this.member(old);
       if (role === 'witness') throw new OperatingError('EINVAL', `disk ${old} is a witness: it holds no data that could be replaced`);
@@ -285,17 +286,17 @@ export class MembershipChanger {
     this.#retry = clock.after(delayMs, () => {
       this.#retry = undefined;
       if (!quorum.writable) return;
-      this.#inTurn(() => this.#settle()).catch((thrown: unknown) => {
+      this.#exclusively(() => this.#settle()).catch((thrown: unknown) => {
         log('warn', `votes could not be moved now: ${asOperatingError(thrown).message}`);
         this.#settleLater(MEMBERS_RETRY_MS);
       });
     });
   }
 
-  /** As `#inTurn`. Meanwhile the disk takes no new shards: what is found empty stays so. */
+  /** As `#exclusively`. Meanwhile the disk takes no new shards: what is found empty stays so. */
   #whileLeaving<T>(number: DiskNumber, work: () => Promise<T>): Promise<T> {
     const { diskSet } = this.#options;
-    return this.#inTurn(async () => {
+    return this.#exclusively(async () => {
       diskSet.leaving = number;
       try {
         return await work();
@@ -305,13 +306,11 @@ export class MembershipChanger {
     });
   }
 
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.#turn.then(() => {
+  #exclusively<T>(work: () => Promise<T>): Promise<T> {
+    return this.#changing.enqueue(() => {
       if (this.#stopped) throw new OperatingError('ECONNRESET', 'the daemon is about to end');
       return work();
     });
-    this.#turn = result.catch(ignoreFailure);
-    return result;
   }
 }
 

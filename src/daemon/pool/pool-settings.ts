@@ -11,6 +11,7 @@
  *
  * Whenever one value replaces another, the operator is told.
  */
+import { Mutex } from '../../base/async/mutex.js';
 import { asOperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { IndexStore } from '../../index/api/index-store.js';
@@ -44,7 +45,7 @@ export class PoolSettings {
   #current: Revised;
   /** The definition's settings as this process last saw them. Any other value there is a later edit. */
   #inDefinition: StoredSettings;
-  #changing: Promise<unknown> = Promise.resolve();
+  readonly #changing = new Mutex();
 
   private constructor(options: PoolSettingsOptions, current: Revised, notices: readonly string[]) {
     this.#options = options;
@@ -74,7 +75,7 @@ export class PoolSettings {
   /** Resolves when the change is durable on the disks. @throws OperatingError EROFS, or whatever keeps it from being durable */
   async change(changed: StoredSettings): Promise<void> {
     if (Object.keys(changed).length === 0) return;
-    const done = this.#changing.then(async () => {
+    await this.#changing.enqueue(async () => {
       const { index } = this.#options;
       const next = { revision: this.#current.revision + 1, settings: { ...this.stored, ...changed } };
       await writeRows(index, next);
@@ -82,8 +83,6 @@ export class PoolSettings {
       await index.durable();
       await this.#remember(changed);
     });
-    this.#changing = done.catch(asOperatingError);
-    await done;
   }
 
   /** Copies the settings into the definition. A failure loses nothing, because the next merge finds the disks newer. */

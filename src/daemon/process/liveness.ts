@@ -7,6 +7,7 @@
  *                            └──no answer: it stays here, no sign is sent, and no second probe is started
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
+import { repeatEvery } from '../../base/async/repeater.js';
 import { ignoreFailure } from '../../base/errors.js';
 import { SERVICE_STATUS_INTERVAL_MS, SIGNS_OF_LIFE_PER_LIMIT } from '../limits.js';
 import type { ServiceManager } from './service-manager.js';
@@ -17,21 +18,6 @@ export interface Watched {
   probe(): Promise<void>;
   /** Health in a line. */
   summary(): Promise<string>;
-}
-
-/** Runs `action` after each `intervalMs` that begins when the last one has ended. */
-function repeat(action: () => Promise<void>, intervalMs: number, clock: Clock): Cancel {
-  let ended = false;
-  let cancel: Cancel = () => undefined;
-  const next = (): void => {
-    if (ended) return;
-    cancel = clock.after(intervalMs, () => void action().then(next));
-  };
-  next();
-  return () => {
-    ended = true;
-    cancel();
-  };
 }
 
 /** Begins; the result ends it. Signs are sent where the service manager has asked for them. */
@@ -46,8 +32,8 @@ export function showLife(watched: Watched, manager: Pick<ServiceManager, 'watchd
     await watched.probe();
     manager.alive();
   };
-  const loops = [repeat(status, SERVICE_STATUS_INTERVAL_MS, clock)];
-  if (watchdogMs !== undefined) loops.push(repeat(sign, watchdogMs / SIGNS_OF_LIFE_PER_LIMIT, clock));
+  const loops = [repeatEvery(clock, SERVICE_STATUS_INTERVAL_MS, status)];
+  if (watchdogMs !== undefined) loops.push(repeatEvery(clock, watchdogMs / SIGNS_OF_LIFE_PER_LIMIT, sign));
   return () => {
     for (const end of loops) end();
   };

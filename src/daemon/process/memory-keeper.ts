@@ -5,6 +5,7 @@
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { isDescriptorShortage } from '../../base/async/descriptors.js';
+import { repeatEvery } from '../../base/async/repeater.js';
 import { MiB } from '../../base/limits.js';
 import { nativeIo } from '../../base/native/native-io.js';
 import { MEMORY_CHECK_INTERVAL_MS, MEMORY_GARBAGE_BYTES_MAX } from '../limits.js';
@@ -66,24 +67,9 @@ export function keepMemory(clock: Clock, memory: ProcessMemory = ownMemory): Can
   };
 }
 
-/** Calls `look` again and again. */
-function repeat(clock: Clock, intervalMs: number, look: () => void): Cancel {
-  let cancel: Cancel;
-  const again = (): void => {
-    cancel = clock.after(intervalMs, () => {
-      look();
-      again();
-    });
-  };
-  again();
-  return () => {
-    cancel();
-  };
-}
-
 function lookForGarbage(clock: Clock, memory: ProcessMemory): Cancel {
   let base = memory.bufferBytes() ?? Infinity;
-  return repeat(clock, MEMORY_CHECK_INTERVAL_MS, () => {
+  return repeatEvery(clock, MEMORY_CHECK_INTERVAL_MS, () => {
     const bytes = memory.bufferBytes();
     if (bytes === undefined) return;
     base = Math.min(base, bytes);
@@ -99,7 +85,7 @@ function restWhenQuiet(clock: Clock, memory: ProcessMemory): Cancel {
   let quietMs = 0; // since the last step
   let done = 0;
   let begunMs = -Infinity;
-  return repeat(clock, QUIET_LOOK_MS, () => {
+  return repeatEvery(clock, QUIET_LOOK_MS, () => {
     const now = memory.cpuMs();
     const busy = now - cpuMs > QUIET_CPU_MS;
     cpuMs = now;

@@ -12,6 +12,7 @@ import { assert, must } from '../../base/assert.js';
 import { systemClock, type Cancel, type Clock } from '../../base/async/clock.js';
 import { describeProcess } from '../../base/describe-process.js';
 import { isDescriptorShortage, retryOnShortage } from '../../base/async/descriptors.js';
+import { repeatEvery } from '../../base/async/repeater.js';
 import { crashOnBug, OperatingError } from '../../base/errors.js';
 import type { Uuid } from '../../base/data/ids.js';
 import { nativeIo, type DiskHandle, type FileHandle, type NativeIo, type Status } from '../../base/native/native-io.js';
@@ -65,13 +66,14 @@ export class NativeDirectory {
   }
 
   /** Looks at the age of running calls. Twice before it acts: a process that was stopped finds all its calls old when it goes on. */
-  #watchStalls(suspected = false): void {
-    this.#watch = this.#clock.after(Math.min(DISK_STALL_CHECK_MS, this.#stallMs), () => {
+  #watchStalls(): void {
+    let suspected = false;
+    this.#watch = repeatEvery(this.#clock, Math.min(DISK_STALL_CHECK_MS, this.#stallMs), () => {
       if (this.#ended !== undefined) return;
       const ageMs = this.#io.oldestAgeMs(this.#handle);
       const stalled = ageMs >= this.#stallMs;
       if (stalled && suspected) this.abandon(`a call has not come back for ${Math.round(ageMs / 1000)} s`);
-      else this.#watchStalls(stalled);
+      suspected = stalled;
     });
   }
 

@@ -3,7 +3,8 @@
  * them back when the swap is durable and nobody reads there (I5). The step that heal, drain and rebalance repeat; and a few of them at a time.
  */
 import type { Clock } from '../../base/async/clock.js';
-import { allSettled, asOperatingError, crashOnBug, ignoreFailure } from '../../base/errors.js';
+import { Mutex } from '../../base/async/mutex.js';
+import { allSettled, asOperatingError, crashOnBug } from '../../base/errors.js';
 import { REBUILDS_IN_FLIGHT_MAX } from '../../base/limits.js';
 import type { Location } from '../../base/data/location.js';
 import type { PoolNamespace } from '../../namespace/pool-namespace.js';
@@ -116,13 +117,10 @@ export class Rebuilder {
     const { clock } = this.#options;
     const source = tasks[Symbol.asyncIterator]();
     // A generator gives one at a time; the others wait for it.
-    let turn: Promise<unknown> = Promise.resolve();
+    const taking = new Mutex();
     let ended = false;
-    const next = (): Promise<IteratorResult<T, unknown>> => {
-      const got = turn.then(() => (ended ? { done: true as const, value: undefined } : source.next()));
-      turn = got.catch(ignoreFailure);
-      return got;
-    };
+    const next = (): Promise<IteratorResult<T, unknown>> =>
+      taking.enqueue(() => (ended ? { done: true as const, value: undefined } : source.next()));
     const worker = async (_: unknown, index: number): Promise<void> => {
       try {
         for (;;) {

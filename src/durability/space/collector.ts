@@ -9,6 +9,7 @@
 import { must } from '../../base/assert.js';
 import { asOperatingError, type OperatingError } from '../../base/errors.js';
 import type { Clock } from '../../base/async/clock.js';
+import { Mutex } from '../../base/async/mutex.js';
 import { BACKGROUND_INTERVAL_MS, CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { decodeLocationRow } from '../../index/schema/blob-rows.js';
 import type { Range, Row } from '../../index/api/index-store.js';
@@ -61,7 +62,7 @@ export class Collector {
   readonly #options: CollectorOptions;
   readonly #repeater: Repeater;
   /** One at a time takes apart and gives back. */
-  readonly #turns = new Semaphore(1);
+  readonly #collecting = new Mutex();
   readonly #frees = new Semaphore(COLLECT_FREES_MAX);
   /** Free rows whose space a disk did not give back, and rows that are damaged, or lead to such, by key, and when they are tried again. */
   readonly #waiting = new Map<string, Waiting>();
@@ -97,12 +98,12 @@ export class Collector {
   /** Stops after the step under way. */
   async stop(): Promise<void> {
     await this.#repeater.stop();
-    await this.#turns.run(() => Promise.resolve());
+    await this.#collecting.idle();
   }
 
   /** Does what can be done now: all garbage, and all free rows that are durable. */
   collect(): Promise<void> {
-    return this.#turns.run(() => this.#collect(false));
+    return this.#collecting.enqueue(() => this.#collect(false));
   }
 
   /**
@@ -112,7 +113,7 @@ export class Collector {
   async reclaim(): Promise<boolean> {
     const before = this.#freedBlobs;
     try {
-      await this.#turns.run(() => this.#collect(true));
+      await this.#collecting.enqueue(() => this.#collect(true));
     } catch (thrown) {
       const { code, message } = asOperatingError(thrown);
       this.#options.log('warn', `no space could be given back to who needs it: ${message}`, { code });

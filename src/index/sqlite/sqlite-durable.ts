@@ -13,6 +13,7 @@ import { Buffer } from 'node:buffer';
 import { posix } from 'node:path';
 import { assert } from '../../base/assert.js';
 import type { Clock } from '../../base/async/clock.js';
+import { Mutex } from '../../base/async/mutex.js';
 import { reportIfBug } from '../../base/bugs.js';
 import { crashOnBug, isErrno, OperatingError, type ErrorDetail } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
@@ -55,8 +56,8 @@ export class SqliteDurableReplica implements DurableReplica {
   /** Absolute path of the directory, for SQLite. */
   #base = '';
   #point: LogPoint | undefined;
-  /** The last call; the next one begins when it ended. */
-  #last: Promise<unknown> = Promise.resolve();
+  /** Calls run one at a time. */
+  readonly #calling = new Mutex();
   #calls = 0;
   #closed = false;
   #damage: string | undefined;
@@ -240,7 +241,7 @@ export class SqliteDurableReplica implements DurableReplica {
 
   async close(): Promise<void> {
     if (this.#closed) return;
-    const last = this.#last;
+    const last = this.#calling.idle();
     this.#closed = true;
     await last;
     await this.#copying;
@@ -315,11 +316,9 @@ export class SqliteDurableReplica implements DurableReplica {
     assert(!this.#closed, 'the replica is closed');
     assert(this.#calls < REPLICA_CALLS_MAX, 'too many calls wait for a replica');
     this.#calls++;
-    const done = this.#last.then(call).finally(() => {
+    return this.#calling.enqueue(call).finally(() => {
       this.#calls--;
     });
-    this.#last = done.catch(reportIfBug);
-    return done;
   }
 
   /** The same for callers that cannot know whether the voter has gone offline since their last call. */

@@ -20,7 +20,7 @@ import { join } from 'node:path';
 import { assert, must } from '../../base/assert.js';
 import { DecodeError } from '../../base/data/bytes.js';
 import type { Cancel, Clock } from '../../base/async/clock.js';
-import { reportIfBug } from '../../base/bugs.js';
+import { Mutex } from '../../base/async/mutex.js';
 import { ignoreFailure, OperatingError, type ErrnoName } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { DurableReplica, LogEntry, LogPoint, Pause, WorkingCopy } from '../../quorum/api/state-machine.js';
@@ -113,10 +113,11 @@ export class SqliteWorkingReplica implements ReadableReplica {
   #cancelWrite: Cancel | undefined;
   /** Those that are open keep the write-ahead file from starting over. */
   readonly #views = new Set<SqliteView>();
-  readonly #verifications = new Verifications((call) => this.#exclusive(call));
-  #lastCall: Promise<unknown> = Promise.resolve();
+  readonly #verifications = new Verifications((call) => this.#calling.enqueue(call));
+  /** Writes and the steps of verifications run one at a time. */
+  readonly #calling = new Mutex();
   /** One copy is lent at a time. */
-  #lastCopy: Promise<unknown> = Promise.resolve();
+  readonly #lending = new Mutex();
   #cancelShrink: Cancel | undefined;
   #shrinking = false;
 
@@ -291,7 +292,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
   }
 
   lendCopy(use: (copy: WorkingCopy) => Promise<void>): Promise<void> {
-    const lent = this.#lastCopy.then(async () => {
+    return this.#lending.enqueue(async () => {
       // Not `flush`, which never ends while entries keep coming.
       await this.#written;
       this.#write();
@@ -300,15 +301,6 @@ export class SqliteWorkingReplica implements ReadableReplica {
       // The copy has a thread of its own, because commits wait for the one that writes.
       await withCopy(this.#path, this.#newThread(), use);
     });
-    this.#lastCopy = lent.catch(reportIfBug);
-    return lent;
-  }
-
-  /** Writes and the steps of verifications take turns. */
-  #exclusive<T>(call: () => Promise<T>): Promise<T> {
-    const done = this.#lastCall.then(call);
-    this.#lastCall = done.catch(reportIfBug);
-    return done;
   }
 
   #shrinkIn(ms: number): void {
@@ -360,7 +352,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
         return this.#memory;
       });
       const job = { kind: 'write', path: this.#path, entries: packed, point: clonePoint(point) } as const;
-      const { walBytes } = await this.#exclusive(() =>
+      const { walBytes } = await this.#calling.enqueue(() =>
         this.#verifications.write((tallies) => this.#worker.request<'write'>({ ...job, tallies })),
       );
       if (walBytes >= WORKING_VIEW_WAL_BYTES_MAX) for (const view of this.#views) view.giveUp();
@@ -397,7 +389,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
     const created = `${this.#path}.new`;
     try {
       this.#letGo();
-      await this.#lastCall;
+      await this.#calling.idle();
       await this.#worker.request<'close'>({ kind: 'close', path: this.#path });
       await this.#removeFiles();
       if (source !== undefined) {
@@ -415,7 +407,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
     // What cannot be written comes from the logs.
     if (this.#point !== undefined) await this.flush().catch(ignoreFailure);
     this.#letGo();
-    await this.#lastCall;
+    await this.#calling.idle();
     await this.#worker.request<'close'>({ kind: 'close', path: this.#path }).catch(ignoreFailure);
     await this.#worker.end();
   }

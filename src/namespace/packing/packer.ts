@@ -10,7 +10,7 @@
  * What deleting and writing here and there leaves behind is put in order in between (`repacker.ts`).
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
-import { BACKGROUND_INTERVAL_MS, CHANGE_STEP_ROWS } from '../../base/limits.js';
+import { BACKGROUND_INTERVAL_MS, CHANGE_STEP_ROWS, INDEX_WAITERS_MAX } from '../../base/limits.js';
 import type { Storage } from '../../storage/api/storage.js';
 import type { Range, Row } from '../../index/api/index-store.js';
 import { keyAfter } from '../../index/kv/keys.js';
@@ -19,6 +19,7 @@ import { decodeExtent } from '../../index/schema/extent-row.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
 import { extentKey, extentRange, packableKey, parseExtentKey, parseNumberKey, tableRange, TABLES } from '../../index/schema/tables.js';
 import type { Background } from '../../base/async/background.js';
+import { repeatEvery } from '../../base/async/repeater.js';
 import type { Pins } from '../../base/data/pins.js';
 import type { BlobWriter } from '../content/blob-writer.js';
 import { extentOfRow } from '../content/content.js';
@@ -95,7 +96,7 @@ export class Packer {
   /** When packing was given up last, and not tried since. */
   #failedMs: number | undefined;
   #timer: Cancel | undefined;
-  readonly #turns = new Mutex();
+  readonly #mutex = new Mutex(INDEX_WAITERS_MAX);
   #running = false;
   /** Extents that were looked at since others had their turn. */
   #rowsInTurn = 0;
@@ -122,10 +123,8 @@ export class Packer {
   }
 
   start(): void {
-    this.#timer = this.#options.clock.after(BACKGROUND_INTERVAL_MS, () => {
-      if (this.#stopped) return;
-      if (!this.#running) this.#begin();
-      this.start();
+    this.#timer = repeatEvery(this.#options.clock, BACKGROUND_INTERVAL_MS, () => {
+      if (!this.#stopped && !this.#running) this.#begin();
     });
   }
 
@@ -176,14 +175,14 @@ export class Packer {
   }
 
   async #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const turn = this.#turns.take();
+    const turn = this.#mutex.lock();
     if (turn !== undefined) await turn;
     this.#running = true;
     try {
       return await work();
     } finally {
       this.#running = false;
-      this.#turns.give();
+      this.#mutex.unlock();
     }
   }
 

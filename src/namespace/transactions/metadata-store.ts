@@ -22,6 +22,7 @@ import { countersKey, direntKey, inodeKey, parseNumberKey, tableRange, TABLES } 
 import type { Counters } from '../../index/schema/work-rows.js';
 import { decodeCounters } from '../../index/schema/work-rows.js';
 import { Mutex } from '../../base/async/mutex.js';
+import { INDEX_WAITERS_MAX } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
 import type { Storage } from '../../storage/api/storage.js';
 import { MetadataTransaction, ABSENT, direntName } from './metadata-transaction.js';
@@ -46,7 +47,7 @@ export class MetadataStore {
   readonly #inodes = new LRUCache<number, InodeRow>({ max: INODE_CACHE_MAX });
   readonly #dirents = new LRUCache<string, DirentRow | typeof ABSENT>({ max: INODE_CACHE_MAX });
   readonly #names = new KnownNames();
-  readonly #turns = new Mutex();
+  readonly #mutex = new Mutex(INDEX_WAITERS_MAX);
   #counters: Counters = NO_COUNTERS;
   /** Grows with each commit: what was read before may be old. */
   #version = 0;
@@ -95,7 +96,7 @@ export class MetadataStore {
 
   /** Runs `action` while no change is under way. */
   exclusively<T>(action: () => Awaitable<T>): Awaitable<T> {
-    return this.#turns.run(action);
+    return this.#mutex.run(action);
   }
 
   /**
@@ -104,12 +105,12 @@ export class MetadataStore {
    * @throws OperatingError as `IndexStore.transact`; EROFS while nothing can become durable (`Storage.syncBlocked`)
    */
   change<T>(body: (change: MetadataTransaction) => Awaitable<T>): Awaitable<Committed<T>> {
-    return this.#turns.run(() => this.#changeLocked(body, false));
+    return this.#mutex.run(() => this.#changeLocked(body, false));
   }
 
   /** Works like `change`, for a transaction that drops what no file refers to. It runs during `Storage.syncBlocked` too, and may end that. */
   cleanUp<T>(body: (change: MetadataTransaction) => Awaitable<T>): Awaitable<Committed<T>> {
-    return this.#turns.run(() => this.#changeLocked(body, true));
+    return this.#mutex.run(() => this.#changeLocked(body, true));
   }
 
   #changeLocked<T>(body: (change: MetadataTransaction) => Awaitable<T>, cleansUp: boolean): Awaitable<Committed<T>> {

@@ -1,7 +1,7 @@
 /**
  * A voter's durable replica with a lock: while it is copied from, nothing is applied to it. Held by `VoterLink`.
  */
-import { reportIfBug } from '../../base/bugs.js';
+import { Mutex } from '../../base/async/mutex.js';
 import { OperatingError } from '../../base/errors.js';
 import type { Disk } from '../../disk/device/disk.js';
 import type { History } from './history.js';
@@ -11,7 +11,7 @@ import { closeQuietly } from '../files/voter-reader.js';
 
 export class ReplicaHolder {
   readonly replica: DurableReplica;
-  #last: Promise<unknown> = Promise.resolve();
+  readonly #mutex = new Mutex();
   #closed: Promise<void> | undefined;
 
   private constructor(replica: DurableReplica) {
@@ -29,9 +29,7 @@ export class ReplicaHolder {
   /** Runs `task` after all that was given before it. @throws OperatingError EIO when its voter went out meanwhile; what `task` throws */
   run<T>(task: () => Promise<T>): Promise<T> {
     if (this.#closed !== undefined) return Promise.reject(new OperatingError('EIO', 'the replica was closed: its voter is out'));
-    const result = this.#last.then(task);
-    this.#last = result.catch(reportIfBug);
-    return result;
+    return this.#mutex.enqueue(task);
   }
 
   /**

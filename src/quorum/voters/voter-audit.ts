@@ -6,8 +6,8 @@
  * A damaged replica is replaced by a copy of the working replica if that is intact, and otherwise by a copy of an intact durable one. A damaged log is
  * replaced by starting a new file and feeding the replica until the old files can be trimmed. Nothing is reported as repaired before it was verified again (I8).
  */
-import { reportIfBug } from '../../base/bugs.js';
 import type { Clock } from '../../base/async/clock.js';
+import { Mutex } from '../../base/async/mutex.js';
 import { afterRepair, failureOf, outcomeOf, type AuditedPart, type AuditOptions, type Outcome } from '../api/audit.js';
 import { findLogDamage } from '../files/log-damage.js';
 import type { QuorumOptions } from '../api/quorum-log.js';
@@ -37,7 +37,7 @@ type Verify = (voter: OnlineVoter) => Promise<string | undefined>;
 export class VoterAudit {
   readonly #log: MaintainedLog;
   /** Repairs run one at a time, also those of different audits. */
-  #lastRepair: Promise<unknown> = Promise.resolve();
+  readonly #repairing = new Mutex();
 
   constructor(log: MaintainedLog) {
     this.#log = log;
@@ -53,7 +53,7 @@ export class VoterAudit {
     const those = (state: Outcome['state']): VoterLink[] => links.filter((link) => replicas.get(link)?.state === state);
     const damaged = those('damaged');
     if (repair && damaged.length > 0) {
-      const failures = await this.#exclusive(() => this.#replaceReplicas(damaged, working.state === 'verified', those('verified')));
+      const failures = await this.#repairing.enqueue(() => this.#replaceReplicas(damaged, working.state === 'verified', those('verified')));
       for (const [link, found] of replicas)
         if (found.state === 'damaged')
           replicas.set(link, afterRepair(found, await this.#verify(link, verifyReplica, pause), failures.get(link)));
@@ -85,12 +85,6 @@ export class VoterAudit {
       await pause(0);
     }
     return link.current;
-  }
-
-  #exclusive<T>(repair: () => Promise<T>): Promise<T> {
-    const done = this.#lastRepair.then(repair);
-    this.#lastRepair = done.catch(reportIfBug);
-    return done;
   }
 
   /** Resolves with the reason for each replica that could not be replaced. */
@@ -146,7 +140,7 @@ export class VoterAudit {
     };
     const found = await this.#verify(link, verify, pause);
     if (found.state !== 'damaged' || !repair) return found;
-    const failure = await this.#exclusive(() => failureOf(() => this.#renewLog(link)));
+    const failure = await this.#repairing.enqueue(() => failureOf(() => this.#renewLog(link)));
     return afterRepair(found, await this.#verify(link, verify, pause), failure);
   }
 

@@ -10,7 +10,8 @@
  * not. More than m late disks are the load. Nobody is put out where new data would have no redundancy left, or the voters no majority: redundancy
  * comes before speed, and a call that hangs for DISK_STALL_MS ends in any case. Owned by pool.ts.
  */
-import type { Cancel, Clock } from '../../base/async/clock.js';
+import type { Clock } from '../../base/async/clock.js';
+import { repeatEvery } from '../../base/async/repeater.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import { STORES_IN_FLIGHT_MAX } from '../../base/limits.js';
 import type { Disk } from '../../disk/device/disk.js';
@@ -87,16 +88,11 @@ export class LateDisks {
   watch(work: Awaited): () => void {
     const { clock } = this.#options;
     const startedMs = clock.monotonicMs();
-    let cancel: Cancel = () => undefined;
     let late = false;
     if (work.streamed === true) this.#streams.set(work, 0);
-    const wait = (): void => {
-      cancel = clock.after(LATE_TICK_MS, () => {
-        wait();
-        late = this.#look(work, clock.monotonicMs() - startedMs) || late;
-      });
-    };
-    wait();
+    const cancel = repeatEvery(clock, LATE_TICK_MS, () => {
+      late = this.#look(work, clock.monotonicMs() - startedMs) || late;
+    });
     return () => {
       cancel();
       this.#streams.delete(work);

@@ -5,6 +5,7 @@
  * A name says all: TIME-EPOCH-COUNTER-OFFSET-BYTES.record, the time in milliseconds since 1970, and the place where the record was. README.md has it.
  */
 import type { Clock } from '../../base/async/clock.js';
+import { Mutex } from '../../base/async/mutex.js';
 import { asOperatingError } from '../../base/errors.js';
 import { segmentEpoch } from '../../base/data/ids.js';
 import { SHARD_ALIGN_BYTES } from '../../base/limits.js';
@@ -34,7 +35,7 @@ export class Damaged {
   readonly #pool: Pool;
   readonly #clock: Clock;
   /** One at a time: whoever makes room must not be overtaken. Waiters are bounded by those who rebuild and scrub. */
-  #last: Promise<unknown> = Promise.resolve();
+  readonly #mutex = new Mutex();
 
   constructor(pool: Pool) {
     this.#pool = pool;
@@ -43,9 +44,7 @@ export class Damaged {
 
   /** See `Storage.setAside`. */
   setAside(record: Place): Promise<boolean> {
-    const done = this.#last.then(() => this.#keep(record));
-    this.#last = done;
-    return done;
+    return this.#mutex.enqueue(() => this.#keep(record));
   }
 
   /** Never rejects. */

@@ -3,6 +3,7 @@
  * its own, few at a time, and requests have to be served meanwhile.
  */
 import type { Buffer } from 'node:buffer';
+import { Semaphore } from '../../../base/async/semaphore.js';
 import { errnoNumber } from '../../../base/errors.js';
 
 /** errnos about what the kernel had forgotten already, or after the mount ended. */
@@ -15,8 +16,8 @@ export class Notifications {
   readonly #send: (message: Buffer) => Promise<number>;
   #underWay = 0;
   #errors = 0;
-  /** As many as there are requests and invalidations that wait for theirs. */
-  readonly #waiting: (() => void)[] = [];
+  /** Its waiters are bounded by the requests and invalidations in progress. */
+  readonly #threads = new Semaphore(IN_FLIGHT_MAX);
   #begun: (() => void)[] = [];
   #idle: (() => void)[] = [];
 
@@ -33,14 +34,13 @@ export class Notifications {
   /** Resolves when the kernel has taken it, or refused it: to an errno or 0. EAGAIN: there was nobody to send it. */
   async send(message: Buffer): Promise<number> {
     for (const resolve of this.#begun.splice(0)) resolve();
-    if (++this.#underWay > IN_FLIGHT_MAX) await new Promise<void>((resolve) => this.#waiting.push(resolve));
+    this.#underWay++;
     try {
-      const errno = await this.#send(message);
+      const errno = await this.#threads.run(() => this.#send(message));
       if (!HARMLESS.has(errno)) this.#errors++;
       return errno;
     } finally {
       this.#underWay--;
-      this.#waiting.shift()?.();
       if (this.#underWay === 0) for (const resolve of this.#idle.splice(0)) resolve();
     }
   }

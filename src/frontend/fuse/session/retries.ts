@@ -6,6 +6,7 @@
  */
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import type { Cancel, Clock } from '../../../base/async/clock.js';
+import { Mutex } from '../../../base/async/mutex.js';
 import { isDirectory } from '../../../namespace/api/modes.js';
 import type { Attributes, Ino, Namespace } from '../../../namespace/api/namespace.js';
 import { crashOnBug, isErrno } from '../../../base/errors.js';
@@ -32,8 +33,8 @@ export class Retries {
   readonly #log: Log;
   /** By thread, the one that has waited longest first. */
   readonly #retries = new Map<number, Retry>();
-  /** Of those whose time is over; never rejects. */
-  #releasing: Promise<void> = Promise.resolve();
+  /** Expired retries are released one at a time. A release never rejects. */
+  readonly #releasing = new Mutex();
 
   constructor(namespace: Pick<Namespace, 'hold' | 'forget'>, clock: Clock, log: Log) {
     this.#namespace = namespace;
@@ -101,7 +102,7 @@ export class Retries {
     if (retry === undefined) return;
     this.#retries.delete(thread);
     retry.cancel();
-    this.#releasing = this.#releasing.then(async () => {
+    void this.#releasing.enqueue(async () => {
       for (const release of retry.releases) await this.#release(release);
     });
   }
@@ -118,6 +119,6 @@ export class Retries {
   /** Lets go of all: the mount ends. Resolves when nothing is held any more. */
   async end(): Promise<void> {
     for (const thread of [...this.#retries.keys()]) this.#end(thread);
-    await this.#releasing;
+    await this.#releasing.idle();
   }
 }
