@@ -6,13 +6,12 @@
  *
  * Called by the process that leads the log alone, one change at a time. README.md ("Members") argues why it is right.
  */
-import { ignoreFailure, OperatingError } from '../base/errors.js';
+import { OperatingError } from '../base/errors.js';
 import type { DiskNumber } from '../base/data/ids.js';
 import type { Disk } from '../disk/device/disk.js';
 import type { DiskSet } from '../disk/disk-set.js';
 import type { Member, Membership } from '../disk/identity/membership.js';
 import { acknowledgementsFor } from './api/acknowledgements.js';
-import type { Mutations } from './api/mutations.js';
 import type { QuorumLog, VoterChange } from './api/quorum-log.js';
 import { highestEpoch } from './format/voter-format.js';
 import { surveyVoter } from './files/voter-reader.js';
@@ -30,11 +29,10 @@ export function votersOf({ members, m }: Membership): VoterChange {
 
 /**
  * Makes `members` the pool's, among which voters differ by one at most from those in force.
- * @param mutations rules to leave out, for tests alone
  * @throws OperatingError EROFS: no majority; EIO: the new voter could not be brought up; or what is wrong with a new member's directory. It may be
  * tried again, then and after a restart.
  */
-export async function changeMembers({ log, disks }: ChangingPool, members: readonly Member[], mutations: Mutations = {}): Promise<void> {
+export async function changeMembers({ log, disks }: ChangingPool, members: readonly Member[]): Promise<void> {
   if (!log.writable)
     throw new OperatingError('EROFS', 'the members of a pool change only while it can be written', { hint: log.readOnlyReason });
   const before = disks.membership;
@@ -42,13 +40,11 @@ export async function changeMembers({ log, disks }: ChangingPool, members: reado
   const joining = votersOf(next).voters.filter((number) => !votersOf(before).voters.includes(number));
   const same = joining.length === 0 && votersOf(next).voters.length === votersOf(before).voters.length;
   // Whatever became of an earlier change: everything is on a majority of those that vote now.
-  if (!same && mutations.skipChangeEntry !== true) await log.changeVoters(votersOf(before));
+  if (!same) await log.changeVoters(votersOf(before));
   for (const number of joining) await log.addLearner(number, diskOf(disks, number));
   await disks.changeMembership(next, (disk) => checkLeads(disk, log.epoch));
   if (same) return;
-  const changed = log.changeVoters(votersOf(next));
-  if (mutations.skipChangeEntry === true) changed.catch(ignoreFailure);
-  else await changed;
+  await log.changeVoters(votersOf(next));
 }
 
 function diskOf(disks: Pick<DiskSet, 'disk'>, number: DiskNumber): Disk {

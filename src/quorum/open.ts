@@ -4,7 +4,7 @@ import { asOperatingError, OperatingError } from '../base/errors.js';
 import type { Disk } from '../disk/device/disk.js';
 import { originPoint } from './api/point.js';
 import type { OpenQuorumLog } from './api/quorum-log.js';
-import { openWithMutations } from './recovery.js';
+import { recoverLog } from './recovery.js';
 import type { ReplicaStore } from './api/state-machine.js';
 import {
   encodeMark,
@@ -23,7 +23,7 @@ import { createSynced } from './files/voter-writer.js';
  * the caller's, to be closed after the log.
  * @throws OperatingError EIO when nothing is left to recover from.
  */
-export const openQuorumLog: OpenQuorumLog = (options) => openWithMutations(options, {});
+export const openQuorumLog: OpenQuorumLog = recoverLog;
 
 export interface FreshVoters {
   readonly poolId: string;

@@ -17,7 +17,6 @@ import { majorityOf } from './api/acknowledgements.js';
 import { outcomeOf } from './api/audit.js';
 import { History } from './history/history.js';
 import { LeadingLog } from './leader/leading-log.js';
-import type { Mutations } from './api/mutations.js';
 import { compareAdvance, originPoint } from './api/point.js';
 import type { OpenedLog, QuorumOptions, VoterState, VoterStatus } from './api/quorum-log.js';
 import { ReadOnlyLog } from './read-only-log.js';
@@ -38,16 +37,14 @@ interface Present {
 /** One try. What it learns about voters that cannot be used goes into `reasons`. */
 class Attempt {
   readonly options: QuorumOptions;
-  readonly mutations: Mutations;
   readonly majority: number;
   readonly reasons: Map<number, string>;
   highest = 0;
   /** Why a log that has its majority is not led all the same. */
   #waitsFor: string | undefined;
 
-  constructor(options: QuorumOptions, mutations: Mutations, reasons = new Map<number, string>()) {
+  constructor(options: QuorumOptions, reasons = new Map<number, string>()) {
     this.options = options;
-    this.mutations = mutations;
     this.reasons = reasons;
     this.majority = majorityOf(options.voters.length);
   }
@@ -99,7 +96,7 @@ class Attempt {
       return undefined;
     }
     const promised = await this.each(surveyed, async (voter) => {
-      if (this.mutations.skipPromise !== true) await writePromise(voter.disk, this.identity(voter.number), epoch);
+      await writePromise(voter.disk, this.identity(voter.number), epoch);
       return true;
     });
     // Read after the promise, as the logs are: a leader before us that still changes it fails its check for promises, or we see its change.
@@ -123,7 +120,7 @@ class Attempt {
       }
       await this.recordLeadership(epoch, good);
       const { head } = recovered.history;
-      log = new LeadingLog(this.options, this.mutations, epoch, recovered.history, this.reasons);
+      log = new LeadingLog(this.options, epoch, recovered.history, this.reasons);
       if (await this.take(log, recovered.history, read, holders)) return { log, recovered: head, cutEntries, journalEntries };
     } catch (thrown) {
       crashOnBug(thrown);
@@ -169,7 +166,7 @@ class Attempt {
   }
 
   async readAll(voters: readonly Present[]): Promise<(ReadVoter & Present)[]> {
-    const read = await this.each(voters, (voter) => readVoter(voter.disk, this.identity(voter.number), this.mutations));
+    const read = await this.each(voters, (voter) => readVoter(voter.disk, this.identity(voter.number)));
     for (const { number, value } of read) if (value.broken !== undefined) this.reasons.set(number, value.broken);
     return read.map(({ number, disk, value }) => ({ number, disk, image: value }));
   }
@@ -295,15 +292,15 @@ async function rebuildFromOne({ working, log }: QuorumOptions, sources: readonly
     }
 }
 
-/** `openQuorumLog` with rules left out, for the check that shows what each is for. */
-export async function openWithMutations(options: QuorumOptions, mutations: Mutations): Promise<OpenedLog> {
+/** Implements `openQuorumLog`. If voters fail during every attempt, the log opens read-only. */
+export async function recoverLog(options: QuorumOptions): Promise<OpenedLog> {
   let reasons: Map<number, string> | undefined;
   for (let tries = 0; tries < RECOVERY_ATTEMPTS_MAX; tries++) {
-    const attempt = new Attempt(options, mutations);
+    const attempt = new Attempt(options);
     const opened = await attempt.lead();
     if (opened !== 'again') return opened ?? attempt.readOnly();
     reasons = attempt.reasons;
   }
   // With what the last one learned.
-  return new Attempt(options, mutations, reasons).readOnly();
+  return new Attempt(options, reasons).readOnly();
 }

@@ -9,9 +9,9 @@ import { assert, must } from '../../src/base/assert.js';
 import { checksum } from '../../src/base/native/checksums.js';
 import type { SimulatedOperation } from '../support/simulated/disk.js';
 import type { Survival } from '../support/simulated/file.js';
-import type { Mutations } from '../../src/quorum/api/mutations.js';
 import type { QuorumLog } from '../../src/quorum/api/quorum-log.js';
 import type { OperationKind } from '../support/simulated/medium.js';
+import { intact, type Variant } from './mutants.js';
 import type { World } from './world.js';
 import { settle, subsets, type OpenChoices, type Pending } from './world.js';
 
@@ -43,7 +43,7 @@ export class Run {
   constructor(
     readonly world: World,
     before: Promised,
-    readonly mutations: Mutations,
+    readonly variant: Variant,
   ) {
     this.appended = [...before.appended];
     this.acknowledged = before.acknowledged;
@@ -51,7 +51,7 @@ export class Run {
   }
 
   async open(choices: OpenChoices = {}): Promise<QuorumLog> {
-    const { log } = await this.world.open({ mutations: this.mutations, ...choices });
+    const { log } = await this.world.open({ variant: this.variant, ...choices });
     this.log = log;
     return log;
   }
@@ -87,7 +87,7 @@ export interface Exploration {
   readonly base: World;
   readonly before: Promised;
   readonly scenario: Scenario;
-  readonly mutations?: Mutations;
+  readonly variant?: Variant;
   /** all: every order; first: calls complete in the order of their making. */
   readonly orders: 'all' | 'first';
   /** Calls on paths that contain this, or that it says so of, complete at once, too. */
@@ -150,7 +150,7 @@ export class Explorer {
   /** Runs the scenario along `prefix` and on along the first choice of each new state; returns the other choices. */
   async #follow(exploration: Exploration, prefix: readonly number[]): Promise<number[][]> {
     const world = exploration.base.copy();
-    const run = new Run(world, exploration.before, exploration.mutations ?? {});
+    const run = new Run(world, exploration.before, exploration.variant ?? intact);
     world.held = true;
     let failure: unknown;
     void exploration.scenario(run).catch((thrown: unknown) => (failure = thrown));
@@ -224,7 +224,7 @@ export class Explorer {
         fresh = true;
         const copy = crashed.copy();
         try {
-          await check(copy, missing, promised, power, exploration.mutations ?? {});
+          await check(copy, missing, promised, power, exploration.variant ?? intact);
         } catch (thrown) {
           if (thrown instanceof Violation) thrown.message += `\n${copy.messages.join('\n')}`;
           throw thrown;
@@ -239,15 +239,9 @@ export class Explorer {
  * Recovers and demands: writable with up to m voters missing; what was acknowledged is there (I4, I7); the history is a prefix of what was
  * appended; after the death of the daemon alone, all of it. Then goes on, loses power and other voters, and recovers again: the same.
  */
-export async function check(
-  world: World,
-  missing: readonly number[],
-  promised: Promised,
-  power: boolean,
-  mutations: Mutations,
-): Promise<void> {
+export async function check(world: World, missing: readonly number[], promised: Promised, power: boolean, variant: Variant): Promise<void> {
   const where = `${power ? 'power cut' : 'death'}, without [${missing.join(',')}], ${promised.acknowledged} of ${promised.appended.length} acknowledged`;
-  const run = new Run(world, nothing, mutations);
+  const run = new Run(world, nothing, variant);
   const log = await run.open({ missing });
   demand(log.writable, () => `${where}: read-only: ${log.readOnlyReason ?? ''}`);
   const found = world.working.state.data;

@@ -4,14 +4,14 @@
  */
 import { must } from '../../src/base/assert.js';
 import { journalMemory, memoryJournal } from '../../src/quorum/files/journal.js';
-import type { Mutations } from '../../src/quorum/api/mutations.js';
 import { MemoryWorking } from './memory-machine.js';
 import { nothing, Run, Violation } from './explorer.js';
+import type { Variant } from './mutants.js';
 import { poolId, settle, subsets, World, type Pending } from './world.js';
 
 export interface Fencing {
   readonly voterCount: number;
-  readonly mutations: Mutations;
+  readonly variant: Variant;
 }
 
 export interface FenceCounts {
@@ -20,12 +20,12 @@ export interface FenceCounts {
 }
 
 /** @throws Violation */
-export async function fence({ voterCount, mutations }: Fencing): Promise<FenceCounts> {
+export async function fence({ voterCount, variant }: Fencing): Promise<FenceCounts> {
   const counts: FenceCounts = { takeovers: 0, oldAcknowledged: 0 };
   const base = await World.fresh(voterCount);
   for (const missing of [[], ...subsets(base.voters, base.losses)])
     for (const pick of [0, 1, 2])
-      for (let steps = 0; ; steps++) if (!(await takeOver(base.copy(), missing, pick, steps, mutations, counts))) break;
+      for (let steps = 0; ; steps++) if (!(await takeOver(base.copy(), missing, pick, steps, variant, counts))) break;
   return counts;
 }
 
@@ -35,10 +35,10 @@ async function takeOver(
   missing: readonly number[],
   pick: number,
   steps: number,
-  mutations: Mutations,
+  variant: Variant,
   counts: FenceCounts,
 ): Promise<boolean> {
-  const old = new Run(world, nothing, mutations);
+  const old = new Run(world, nothing, variant);
   await old.open();
   world.held = true;
   old.append('old 1');
@@ -57,7 +57,7 @@ async function takeOver(
   world.held = false;
   const working = new MemoryWorking();
   const journal = memoryJournal(journalMemory(2 ** 13), { poolId, bootId: 'elsewhere' });
-  const fresh = new Run(world, nothing, mutations);
+  const fresh = new Run(world, nothing, variant);
   const log = await fresh.open({ missing, options: { working, journal } });
   counts.takeovers++;
   if (!log.writable) throw new Violation(`the new leader is read-only: ${log.readOnlyReason ?? ''}`);
@@ -79,7 +79,7 @@ async function takeOver(
   fresh.append('new 2');
   await fresh.durable();
   world.crash(true, () => () => false);
-  await world.open({ mutations });
+  await world.open({ variant });
   const end = world.working.state.data;
   const text = `found [${end.join(', ')}], the old leader had ${old.acknowledged} acknowledged, the new one began with [${found.join(', ')}]`;
   const where = `after ${steps} calls (${pick}) without [${missing.join(',')}]: ${text}`;

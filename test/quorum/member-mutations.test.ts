@@ -2,7 +2,8 @@
 import t from 'tap';
 import { nothing, Run, Violation } from './explorer.js';
 import { anyStart } from './member-starts.js';
-import { MemberWorld, type MemberMutations } from './member-world.js';
+import { MemberWorld } from './member-world.js';
+import { intact, mutant, type Variant } from './mutants.js';
 import { settle, type Pending } from './world.js';
 
 const lose = () => () => false;
@@ -17,9 +18,9 @@ async function violation(action: () => Promise<unknown>): Promise<string | undef
   }
 }
 
-async function world(count: number, voters: readonly number[], mutations: MemberMutations): Promise<MemberWorld> {
+async function world(count: number, voters: readonly number[], variant: Variant): Promise<MemberWorld> {
   const made = await MemberWorld.make(count, voters);
-  made.memberMutations = mutations;
+  made.variant = variant;
   return made;
 }
 
@@ -28,14 +29,14 @@ function failing(pool: MemberWorld, numbers: readonly number[]): void {
   for (const number of numbers) pool.medium(number).failNext('rename', 'EIO', 999, 'superblock');
 }
 
-function mend(pool: MemberWorld): void {
+function clearFaults(pool: MemberWorld): void {
   for (const number of pool.voters) pool.medium(number).clearFaults();
 }
 
 /** All but the new disks miss the changes; then the old ones are there alone. */
-async function forgotten(mutations: MemberMutations): Promise<string | undefined> {
-  const pool = await world(5, [1, 2, 3], mutations);
-  const run = new Run(pool, nothing, mutations);
+async function forgotten(variant: Variant): Promise<string | undefined> {
+  const pool = await world(5, [1, 2, 3], variant);
+  const run = new Run(pool, nothing, variant);
   await run.open();
   run.append('a');
   await run.durable();
@@ -52,19 +53,19 @@ async function forgotten(mutations: MemberMutations): Promise<string | undefined
   run.append('b');
   await run.durable();
   pool.crash(true, lose);
-  mend(pool);
+  clearFaults(pool);
   return violation(() => anyStart(pool, run));
 }
 
 void t.test('a change that only few disks know of is forgotten', async (t) => {
-  t.equal(await forgotten({}), undefined);
-  t.match(await forgotten({ skipMajority: true }), /a start with/);
+  t.equal(await forgotten(intact), undefined);
+  t.match(await forgotten(await mutant('skipMajority')), /a start with/);
 });
 
 /** An entry is on two of three voters when a third joins and one of the two goes. */
-async function inFlight(mutations: MemberMutations): Promise<string | undefined> {
-  const pool = await world(4, [1, 2, 3], mutations);
-  const run = new Run(pool, nothing, mutations);
+async function inFlight(variant: Variant): Promise<string | undefined> {
+  const pool = await world(4, [1, 2, 3], variant);
+  const run = new Run(pool, nothing, variant);
   const log = await run.open();
   run.append('a');
   await run.durable();
@@ -93,29 +94,29 @@ async function inFlight(mutations: MemberMutations): Promise<string | undefined>
 }
 
 void t.test('of two changes in flight the second loses what the first has not carried over', async (t) => {
-  t.equal(await inFlight({}), undefined);
-  t.match(await inFlight({ skipChangeEntry: true }), /a start with/);
+  t.equal(await inFlight(intact), undefined);
+  t.match(await inFlight(await mutant('skipChangeEntry')), /a start with/);
 });
 
 /** Of four voters one leader would add a fifth, the next one would remove one; each reaches a single disk. */
-async function siblings(mutations: MemberMutations): Promise<string | undefined> {
-  const pool = await world(5, [1, 2, 3, 4], mutations);
-  const first = new Run(pool, nothing, mutations);
+async function siblings(variant: Variant): Promise<string | undefined> {
+  const pool = await world(5, [1, 2, 3, 4], variant);
+  const first = new Run(pool, nothing, variant);
   await first.open();
   first.append('a');
   await first.durable();
   failing(pool, [2, 3, 4, 5]);
   await pool.vote([1, 2, 3, 4, 5]).catch(() => undefined);
   pool.crash(true, lose);
-  mend(pool);
-  const second = new Run(pool, nothing, mutations);
+  clearFaults(pool);
+  const second = new Run(pool, nothing, variant);
   await second.open({ missing: [1] });
   // With the rule, the stamp comes before the change: it must get through.
-  if (mutations.skipStamp === true) failing(pool, [2, 4, 5]);
+  if (variant !== intact) failing(pool, [2, 4, 5]);
   await pool.vote([2, 3, 4]).catch(() => undefined);
   pool.crash(true, lose);
-  mend(pool);
-  const third = new Run(pool, nothing, mutations);
+  clearFaults(pool);
+  const third = new Run(pool, nothing, variant);
   await third.open({ missing: [1, 2, 5] });
   if (third.log?.writable === true) {
     third.append('b');
@@ -127,6 +128,6 @@ async function siblings(mutations: MemberMutations): Promise<string | undefined>
 }
 
 void t.test('without the stamp of its epoch a change stands beside one that an earlier leader left', async (t) => {
-  t.equal(await siblings({}), undefined);
-  t.match(await siblings({ skipStamp: true }), /a start with/);
+  t.equal(await siblings(intact), undefined);
+  t.match(await siblings(await mutant('skipStamp')), /a start with/);
 });

@@ -2,6 +2,7 @@
 import { AssertionError } from '../../src/base/assert.js';
 import { nothing, Run, Violation, type Scenario } from './explorer.js';
 import type { MemberWorld } from './member-world.js';
+import { intact } from './mutants.js';
 import { settle, subsets } from './world.js';
 
 /** Runs a scenario for so many calls that change disks, then cuts the power. False when it ended before. */
@@ -58,7 +59,7 @@ export async function anyStart(world: MemberWorld, before: Run): Promise<StartCo
 /** What a start that leads finds; it appends `then`, and loses power. */
 async function start(world: MemberWorld, there: readonly number[], counts: StartCounts): Promise<readonly string[] | undefined> {
   counts.starts++;
-  const run = new Run(world, nothing, {});
+  const run = new Run(world, nothing, intact);
   try {
     const missing = world.voters.filter((number) => !there.includes(number));
     const log = await run.open({ missing });

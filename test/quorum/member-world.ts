@@ -5,26 +5,24 @@
 import { must } from '../../src/base/assert.js';
 import type { Disk } from '../../src/disk/device/disk.js';
 import { isNewer, type Member, type Membership } from '../../src/disk/identity/membership.js';
-import { MembershipWriter, type Fence, type MembershipMutations } from '../../src/disk/identity/membership-writer.js';
+import type { Fence, MembershipWriter } from '../../src/disk/identity/membership-writer.js';
 import type { SimulatedDisk } from '../support/simulated/disk.js';
 import { createSuperblock, readSuperblock, updateSuperblock } from '../../src/disk/identity/superblock-file.js';
 import { decodeSlot, SUPERBLOCK_FILE } from '../../src/disk/identity/superblock.js';
-import { changeMembers, votersOf } from '../../src/quorum/change-membership.js';
-import type { Mutations } from '../../src/quorum/api/mutations.js';
+import { votersOf } from '../../src/quorum/change-membership.js';
 import { initialiseVoters } from '../../src/quorum/open.js';
 import type { OpenedLog } from '../../src/quorum/api/quorum-log.js';
+import { intact, type Variant } from './mutants.js';
 import { directory, poolId, World, type OpenChoices } from './world.js';
-
-export interface MemberMutations extends MembershipMutations, Mutations {}
 
 /** The disks that one process has open. */
 class OpenDisks {
   readonly writer: MembershipWriter;
   readonly #disks: ReadonlyMap<number, SimulatedDisk>;
 
-  constructor(membership: Membership, disks: ReadonlyMap<number, SimulatedDisk>, mutations: MembershipMutations) {
+  constructor(membership: Membership, disks: ReadonlyMap<number, SimulatedDisk>, variant: Variant) {
     this.#disks = disks;
-    this.writer = new MembershipWriter(membership, { disk: (number) => this.disk(number), failed: () => undefined, mutations });
+    this.writer = new variant.MembershipWriter(membership, { disk: (number) => this.disk(number), failed: () => undefined });
   }
 
   get membership(): Membership {
@@ -43,7 +41,7 @@ class OpenDisks {
 export class MemberWorld extends World {
   disks: OpenDisks | undefined;
   opened: OpenedLog | undefined;
-  memberMutations: MemberMutations = {};
+  variant: Variant = intact;
 
   /** @param voters of the disks 1 … `count`, at first */
   static async make(count: number, voters: readonly number[]): Promise<MemberWorld> {
@@ -82,7 +80,7 @@ export class MemberWorld extends World {
     const there = new Map(this.voters.filter((number) => !missing.includes(number)).map((number) => [number, this.openDisk(number)]));
     const membership = must(await this.newest([...there.keys()]), 'a disk is there');
     for (const disk of there.values()) await updateSuperblock(disk, membership).catch(() => undefined);
-    this.disks = new OpenDisks(membership, there, this.memberMutations);
+    this.disks = new OpenDisks(membership, there, this.variant);
     for (const disk of there.values()) this.disks.writer.saw((await readSuperblock(disk)).membership);
     const { voters, acknowledgements } = votersOf(membership);
     const options = {
@@ -99,12 +97,12 @@ export class MemberWorld extends World {
     const disks = must(this.disks, 'open first');
     const { log } = must(this.opened, 'open first');
     const members = disks.membership.members.map((member) => ({ ...member, voter: voters.includes(member.number) }));
-    await changeMembers({ log, disks }, members, this.memberMutations);
+    await this.variant.changeMembers({ log, disks }, members);
   }
 
   override copy(): MemberWorld {
     const copy = this.copyInto(new MemberWorld(this.voterCount));
-    copy.memberMutations = this.memberMutations;
+    copy.variant = this.variant;
     return copy;
   }
 

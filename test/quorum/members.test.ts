@@ -11,6 +11,7 @@ import { Explorer, nothing, Run } from './explorer.js';
 import { MemberWorld } from './member-world.js';
 import { anyStart, driven } from './member-starts.js';
 import { MemoryWorking } from './memory-machine.js';
+import { intact } from './mutants.js';
 import { poolId } from './world.js';
 
 async function replaceVoter(run: Run): Promise<void> {
@@ -46,7 +47,7 @@ void t.test('whichever disks are there at a start, it finds everything acknowled
   let led = 0;
   for (let steps = 0; ; steps += 9) {
     const world = await MemberWorld.make(4, [1, 2, 3]);
-    const run = new Run(world, nothing, {});
+    const run = new Run(world, nothing, intact);
     const more = await driven(world, run, replaceVoter, steps);
     const counts = await anyStart(world, run);
     starts += counts.starts;

@@ -3,9 +3,9 @@
  * all rules in force (exhaustive.test.ts, fencing.test.ts and the control runs here).
  */
 import t from 'tap';
-import type { Mutations } from '../../src/quorum/api/mutations.js';
 import { check, Explorer, nothing, Run, Violation } from './explorer.js';
 import { fence } from './fence.js';
+import { intact, mutant, type Variant } from './mutants.js';
 import { World, type Pending } from './world.js';
 
 async function oneFlush(run: Run): Promise<void> {
@@ -17,14 +17,14 @@ async function oneFlush(run: Run): Promise<void> {
 }
 
 /** Explores a flush; the message of the violation, if any. */
-async function exploreFlush(mutations: Mutations): Promise<string | undefined> {
+async function exploreFlush(variant: Variant): Promise<string | undefined> {
   const explorer = new Explorer();
   return violation(async () =>
     explorer.explore({
       base: await World.fresh(3),
       before: nothing,
       scenario: oneFlush,
-      mutations,
+      variant,
       orders: 'all',
       atOnce: 'mark',
       survivals: ['none'],
@@ -43,22 +43,22 @@ async function violation(action: () => Promise<unknown>): Promise<string | undef
 }
 
 void t.test('with all rules nothing is found', async (t) => {
-  t.equal(await exploreFlush({}), undefined);
+  t.equal(await exploreFlush(intact), undefined);
 });
 
 void t.test('acknowledging without a sync loses what was acknowledged', async (t) => {
   // The mark may notice the loss, which is no better for the reader.
-  t.match(await exploreFlush({ skipSync: true }), /lost what was acknowledged|read-only/);
+  t.match(await exploreFlush(await mutant('skipSync')), /lost what was acknowledged|read-only/);
 });
 
 void t.test('acknowledging on fewer voters loses what was acknowledged', async (t) => {
-  t.match(await exploreFlush({ acknowledgeEarly: true }), /lost what was acknowledged/);
+  t.match(await exploreFlush(await mutant('acknowledgeEarly')), /lost what was acknowledged/);
 });
 
 /** A log that was synced and marked, then damaged on one voter, while another one is missing: more than may be lost. It must be loud. */
-async function damagedBelowMark(mutations: Mutations): Promise<string | undefined> {
+async function damagedBelowMark(variant: Variant): Promise<string | undefined> {
   const world = await World.fresh(3);
-  const run = new Run(world, nothing, mutations);
+  const run = new Run(world, nothing, variant);
   // Voter 3 is away, so 1 and 2 have it.
   const log = await run.open({ missing: [3] });
   run.append('a');
@@ -71,29 +71,35 @@ async function damagedBelowMark(mutations: Mutations): Promise<string | undefine
       .paths()
       .filter((each) => each.includes('/log-'))[0] ?? '';
   world.medium(2).flip(path, 4096 + 70);
-  const { log: again } = await world.open({ missing: [1], mutations });
+  const { log: again } = await world.open({ missing: [1], variant });
   if (!again.writable) return undefined;
-  return violation(() => check(world, [1], { appended: ['a'], acknowledged: 1, committed: 1 }, true, mutations));
+  return violation(() => check(world, [1], { appended: ['a'], acknowledged: 1, committed: 1 }, true, variant));
 }
 
 void t.test('without the mark, damage is taken for a voter that is behind', async (t) => {
-  t.equal(await damagedBelowMark({}), undefined, 'with the mark the log is read-only then');
-  t.match(await damagedBelowMark({ ignoreMark: true }), /lost what was acknowledged/);
+  t.equal(await damagedBelowMark(intact), undefined, 'with the mark the log is read-only then');
+  t.match(await damagedBelowMark(await mutant('ignoreMark')), /lost what was acknowledged/);
 });
 
 void t.test('without promises, or without asking for them, an old leader acknowledges what the new one does not have', async (t) => {
-  t.equal(await violation(() => fence({ voterCount: 3, mutations: {} })), undefined);
-  t.match(await violation(() => fence({ voterCount: 3, mutations: { skipPromise: true } })), /lost what the old leader acknowledged/);
-  t.match(await violation(() => fence({ voterCount: 3, mutations: { skipFence: true } })), /lost what the old leader acknowledged/);
+  t.equal(await violation(() => fence({ voterCount: 3, variant: intact })), undefined);
+  t.match(
+    await violation(async () => fence({ voterCount: 3, variant: await mutant('skipPromise') })),
+    /lost what the old leader acknowledged/,
+  );
+  t.match(
+    await violation(async () => fence({ voterCount: 3, variant: await mutant('skipFence') })),
+    /lost what the old leader acknowledged/,
+  );
 });
 
 /** Explores the recovery from what `prepare` leaves. */
 async function exploreRecovery(
-  mutations: Mutations,
+  variant: Variant,
   prepare: (run: Run) => Promise<void>,
   { power, missing = [] }: { power: boolean; missing?: readonly number[] },
 ): Promise<string | undefined> {
-  const run = new Run(await World.fresh(3), nothing, {});
+  const run = new Run(await World.fresh(3), nothing, intact);
   await prepare(run);
   run.world.crash(power, () => () => false);
   const { appended, acknowledged, committed } = run;
@@ -102,7 +108,7 @@ async function exploreRecovery(
       base: run.world,
       before: { appended, acknowledged, committed: power ? acknowledged : committed },
       scenario: (recovery) => recovery.recover({ missing }),
-      mutations,
+      variant,
       orders: 'first',
       alike: true,
       survivals: ['none', 'block'],
@@ -117,8 +123,8 @@ void t.test('cutting what follows an entry that is written again loses it when t
     run.append('b'.repeat(5000));
     await run.durable();
   };
-  t.equal(await exploreRecovery({}, prepare, { power: true }), undefined);
-  t.match(await exploreRecovery({ cutOnRewrite: true }, prepare, { power: true }), /lost what was acknowledged/);
+  t.equal(await exploreRecovery(intact, prepare, { power: true }), undefined);
+  t.match(await exploreRecovery(await mutant('cutOnRewrite'), prepare, { power: true }), /lost what was acknowledged/);
 });
 
 void t.test('going on behind what was written but not synced loses it', async (t) => {
@@ -130,8 +136,8 @@ void t.test('going on behind what was written but not synced loses it', async (t
     const synced = ({ operation }: Pending): boolean => operation.kind === 'sync';
     await run.world.drive(undefined, (pending) => pending.filter(synced).length === 3);
   };
-  t.equal(await exploreRecovery({}, prepare, { power: false }), undefined);
-  t.match(await exploreRecovery({ trustUnsynced: true }, prepare, { power: false }), /lost|second recovery|read-only/);
+  t.equal(await exploreRecovery(intact, prepare, { power: false }), undefined);
+  t.match(await exploreRecovery(await mutant('trustUnsynced'), prepare, { power: false }), /lost|second recovery|read-only/);
 });
 
 /**
@@ -159,6 +165,6 @@ async function rivals(run: Run): Promise<void> {
 }
 
 void t.test('serving before an entry of the own epoch is on a majority loses what was recovered', async (t) => {
-  t.equal(await exploreRecovery({}, rivals, { power: true, missing: [3] }), undefined);
-  t.match(await exploreRecovery({ skipLead: true }, rivals, { power: true, missing: [3] }), /lost what was acknowledged/);
+  t.equal(await exploreRecovery(intact, rivals, { power: true, missing: [3] }), undefined);
+  t.match(await exploreRecovery(await mutant('skipLead'), rivals, { power: true, missing: [3] }), /lost what was acknowledged/);
 });

@@ -12,11 +12,10 @@ import { SimulatedMachine } from '../support/simulated/machine.js';
 import type { SimulatedMedium } from '../support/simulated/medium.js';
 import { acknowledgementsFor } from '../../src/quorum/api/acknowledgements.js';
 import { journalMemory, memoryJournal } from '../../src/quorum/files/journal.js';
-import type { Mutations } from '../../src/quorum/api/mutations.js';
 import { initialiseVoters } from '../../src/quorum/open.js';
 import type { OpenedLog, QuorumLog, QuorumOptions } from '../../src/quorum/api/quorum-log.js';
-import { openWithMutations } from '../../src/quorum/recovery.js';
 import { MemoryReplicas, MemoryWorking } from './memory-machine.js';
+import { intact, type Variant } from './mutants.js';
 
 export const poolId = '0123456789abcdef0123456789abcdef' as Uuid;
 export const JOURNAL_BYTES = 2 ** 15;
@@ -83,7 +82,7 @@ export interface Pending {
 export interface OpenChoices {
   /** Voters that are not there. */
   readonly missing?: readonly number[];
-  readonly mutations?: Mutations;
+  readonly variant?: Variant;
   /** Payloads whose data is not there. */
   readonly lostData?: ReadonlySet<string>;
   readonly options?: Partial<QuorumOptions>;
@@ -164,7 +163,7 @@ export class World {
   }
 
   open(choices: OpenChoices = {}): Promise<OpenedLog> {
-    return openWithMutations(this.options(choices), choices.mutations ?? {});
+    return (choices.variant ?? intact).openQuorumLog(this.options(choices));
   }
 
   /** The daemon dies, or the power goes; a new working replica then, and an empty journal. */

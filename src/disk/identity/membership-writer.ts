@@ -21,15 +21,6 @@ export interface MembershipWriterOptions {
   readonly disk: (number: DiskNumber) => Disk | undefined;
   /** Told of each disk that could not be written. */
   readonly failed: (number: DiskNumber, error: OperatingError) => void;
-  /** Rules to leave out, for the check that shows what each is for. */
-  readonly mutations?: MembershipMutations;
-}
-
-export interface MembershipMutations {
-  /** Change without the stamp of the own epoch. */
-  readonly skipStamp?: boolean;
-  /** Be content with a single disk that has it. */
-  readonly skipMajority?: boolean;
 }
 
 function votersOf(membership: Membership): DiskNumber[] {
@@ -81,7 +72,7 @@ export class MembershipWriter {
     const { epoch, poolId } = next;
     assert(poolId === this.#current.poolId && epoch >= this.#current.epoch, 'the leader of this pool changes its membership');
     this.#refuseMinority(next);
-    if (this.#stampedIn !== epoch && this.#options.mutations?.skipStamp !== true) {
+    if (this.#stampedIn !== epoch) {
       const again = this.#stamp({ ...this.#current, epoch });
       await this.#write(again, fence);
       this.#current = again;
@@ -112,7 +103,6 @@ export class MembershipWriter {
    * that were not there when it was made.
    */
   #refuseMinority(next: Membership): void {
-    if (this.#options.mutations?.skipMajority === true) return;
     for (const voters of [votersOf(this.#current), votersOf(next)]) {
       const there = voters.filter((number) => this.#options.disk(number) !== undefined).length;
       if (there * 2 <= voters.length) throw minority(there, voters.length);
@@ -145,7 +135,7 @@ export class MembershipWriter {
     );
     for (const voters of [before, after]) {
       const have = voters.filter((number) => written.has(number)).length;
-      if (have * 2 > voters.length || this.#options.mutations?.skipMajority === true) continue;
+      if (have * 2 > voters.length) continue;
       throw fenced ?? minority(have, voters.length);
     }
   }

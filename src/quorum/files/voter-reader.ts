@@ -12,7 +12,6 @@ import { asOperatingError, crashOnBug, OperatingError } from '../../base/errors.
 import { MiB } from '../../base/limits.js';
 import type { Disk, DiskFile } from '../../disk/device/disk.js';
 import { EntryTable } from '../format/entry-table.js';
-import type { Mutations } from '../api/mutations.js';
 import { originPoint } from '../api/point.js';
 import { decodeRecord, followsPoint, recordLength, type LogRecord } from '../format/record.js';
 import type { LogPoint } from '../api/state-machine.js';
@@ -72,22 +71,20 @@ export async function surveyVoter(disk: VoterDirectory): Promise<VoterNames | un
 
 /**
  * Reads a voter.
- * @param mutations rules to leave out, for tests alone
  * @throws OperatingError when the disk has gone; damage of files makes the image broken instead.
  */
-export async function readVoter(disk: VoterDirectory, identity: VoterIdentity, mutations: Mutations = {}): Promise<VoterImage> {
+export async function readVoter(disk: VoterDirectory, identity: VoterIdentity): Promise<VoterImage> {
   const names = (await surveyVoter(disk)) ?? { promises: [], marks: [], logs: [] };
   const promised = highestEpoch({ ...names, marks: [], logs: [] });
-  const reader = new ImageReader(disk, identity, names, mutations);
+  const reader = new ImageReader(disk, identity, names);
   await reader.read();
-  const broken = mutations.ignoreMark === true ? reader.missing : reader.broken;
-  return { voter: identity.voter, names, promised, broken, mark: reader.mark, table: reader.table };
+  return { voter: identity.voter, names, promised, broken: reader.broken, mark: reader.mark, table: reader.table };
 }
 
 /** Reads only a voter's mark. @throws OperatingError when the disk has gone. */
 export async function readMark(disk: VoterDirectory, identity: VoterIdentity): Promise<Mark | undefined> {
   const names = await surveyVoter(disk);
-  return names === undefined ? undefined : new ImageReader(disk, identity, names, {}).readMark();
+  return names === undefined ? undefined : new ImageReader(disk, identity, names).readMark();
 }
 
 class ImageReader {
@@ -101,7 +98,6 @@ class ImageReader {
     readonly disk: VoterDirectory,
     readonly identity: VoterIdentity,
     readonly names: VoterNames,
-    readonly mutations: Mutations,
   ) {}
 
   get broken(): string | undefined {
@@ -184,7 +180,6 @@ class ImageReader {
     for (;;) {
       const found = await scan.next();
       if (found === undefined || !followsPoint(found.record, before)) return;
-      if (this.mutations.cutOnRewrite === true) this.table.cut(before.position);
       this.table.put(found.record, found.offset);
       before = found.record.point;
     }

@@ -76,8 +76,6 @@ export interface WriterOptions {
   readonly first: FileId | undefined;
   /** Number of this writer's mark file and of its first log file: above all of this epoch that are there. */
   readonly sequence: number;
-  /** For a test that shows what the sync is for. */
-  readonly skipSync: boolean;
 }
 
 /** Whole blocks that are written at one time. */
@@ -214,10 +212,9 @@ export class VoterWriter {
       this.#offset += bytes;
       if (this.#offset > this.#allocated) await this.#allocate(file, this.#offset);
       const ends = index === writes.length - 1;
-      if (ends && !this.#options.skipSync) names = await file.writeSynced(at, buffers, QUORUM_DIRECTORY);
+      if (ends) names = await file.writeSynced(at, buffers, QUORUM_DIRECTORY);
       else await file.write(at, buffers);
     }
-    if (this.#options.skipSync) names = (await disk.list(QUORUM_DIRECTORY)).map((name) => `${name}/`).join('');
     this.#smallAppends = this.#offset - start <= LOG_BLANK_APPEND_BYTES_MAX ? this.#smallAppends + 1 : 0;
     if (startsFile) this.table.addFile(must(this.#header, 'a file was started'));
     // What is above the mark is written anew.
@@ -237,7 +234,7 @@ export class VoterWriter {
     const file = this.#file;
     const ahead = this.#blank - this.#offset;
     const low = LOG_BLANK_BYTES * (0.25 + 0.5 * ((this.#options.identity.voter % LOG_BLANK_STAGGER) / LOG_BLANK_STAGGER));
-    if (file === undefined || this.#smallAppends < LOG_BLANK_APPENDS_MIN || ahead > low || this.#options.skipSync) return;
+    if (file === undefined || this.#smallAppends < LOG_BLANK_APPENDS_MIN || ahead > low) return;
     const from = Math.max(this.#blank, this.#offset);
     await this.#allocate(file, from + LOG_BLANK_BYTES);
     await file.writeSynced(from, [blank]);
@@ -340,14 +337,13 @@ export class VoterWriter {
 
   /** Writes the mark at `written`, durably. */
   async note(): Promise<void> {
-    const { identity, epoch, sequence, skipSync } = this.#options;
+    const { identity, epoch, sequence } = this.#options;
     const file = must(this.#mark, 'the mark is open');
     const version = ++this.#markVersion;
     const mark = { id: { epoch, sequence }, version, first: this.#first ?? { epoch: 0, sequence: 0 }, point: this.#written };
     const at = (version % 2) * BLOCK_BYTES;
     const bytes = [encodeMark(identity, mark)];
-    if (skipSync) await file.write(at, bytes);
-    else await file.writeSynced(at, bytes);
+    await file.writeSynced(at, bytes);
     this.#marked = mark.point.position;
     this.#markSlots.add(at);
   }

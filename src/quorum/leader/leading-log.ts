@@ -19,7 +19,6 @@ import { CommitDelay } from './commit-delay.js';
 import type { History } from '../history/history.js';
 import type { LinkContext } from '../voters/link-context.js';
 import { LogUpkeep } from '../voters/log-upkeep.js';
-import type { Mutations } from '../api/mutations.js';
 import type { Journal, QuorumLog, QuorumOptions, VoterChange, VoterStatus } from '../api/quorum-log.js';
 import { PromptVoters } from '../voters/prompt-voters.js';
 import { encodeRecord, RECORD_HEADER_BYTES } from '../format/record.js';
@@ -41,7 +40,6 @@ export class LeadingLog implements QuorumLog {
   readonly #working: WorkingReplica;
   /** Journal bytes that only flushes may take. */
   readonly #headroom: number;
-  readonly #mutations: Mutations;
   readonly #history: History;
   readonly #voters: VoterSet;
   readonly #prompt: PromptVoters;
@@ -70,12 +68,11 @@ export class LeadingLog implements QuorumLog {
   readonly #upkeep: LogUpkeep;
 
   /** @param history what was recovered; its window holds what was taken over from the journal */
-  constructor(options: QuorumOptions, mutations: Mutations, epoch: number, history: History, absent: ReadonlyMap<number, string>) {
+  constructor(options: QuorumOptions, epoch: number, history: History, absent: ReadonlyMap<number, string>) {
     this.#options = options;
     this.#journal = options.journal;
     this.#working = options.working;
     this.#headroom = Math.min(JOURNAL_HEADROOM_BYTES, Math.floor(options.journal.capacityBytes / 4));
-    this.#mutations = mutations;
     this.#history = history;
     history.onFailure = (voter, error) => {
       options.log('warn', `the log of voter ${voter} cannot be read: ${error.message}`, { code: error.code });
@@ -130,11 +127,10 @@ export class LeadingLog implements QuorumLog {
     this.#pushBarrier(position, covers);
     this.#replicateAll();
     this.#changed();
-    while (this.#replicated < position && this.#mutations.skipLead !== true) {
+    while (this.#replicated < position) {
       if (!this.#hasMajority) return false;
       await this.#moved.wait();
     }
-    if (this.#mutations.skipLead === true) this.#durable = position;
     this.#working.apply(record);
     // What it held is on the voters now.
     this.#journal.reset();
@@ -418,7 +414,6 @@ export class LeadingLog implements QuorumLog {
       history: this.#history,
       working: this.#working,
       dataSynced: (position) => (this.#serving ? this.#upkeep.dataSynced(position) : Promise.resolve()),
-      mutations: this.#mutations,
       target: () => this.#target,
       durablePosition: () => this.#durable,
       lacksMajority: () => !this.#voters.hasMajority,
@@ -442,7 +437,7 @@ export class LeadingLog implements QuorumLog {
   #changed(link?: VoterLink): void {
     // Those that are left have to do.
     if (link?.online === false) this.#prompt.askAll();
-    if (this.#hasMajority) this.#replicatedUpTo(this.#voters.replicated(this.#mutations.acknowledgeEarly === true ? 1 : Infinity));
+    if (this.#hasMajority) this.#replicatedUpTo(this.#voters.replicated());
     this.#setWritable(this.#serving && this.#hasMajority);
     if (this.#serving) this.#feeder.inTime();
     if (this.#serving) this.#upkeep.cleaner.changed();

@@ -3,7 +3,6 @@ import type { Clock } from '../../base/async/clock.js';
 import type { OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { History } from '../history/history.js';
-import type { Mutations } from '../api/mutations.js';
 import type { ReplicaHolder } from '../history/replica-holder.js';
 import type { ReplicaStore, WorkingReplica } from '../api/state-machine.js';
 
@@ -19,7 +18,6 @@ export interface LinkContext<Link> {
   /** Resolves when the data is synced that the entries up to this position point to. */
   readonly dataSynced: (position: number) => Promise<void>;
   readonly history: History;
-  readonly mutations: Mutations;
   /** Up to here voters shall have the entries. */
   target(): number;
   durablePosition(): number;

@@ -213,8 +213,7 @@ export class VoterLink {
 
   /** How far the durable replica may go: never ahead of the barrier, nor of this voter's own log. */
   get applicable(): number {
-    const early = this.#context.mutations.applyEarly === true;
-    return Math.min(early ? this.#context.target() : this.#context.durablePosition(), this.#synced);
+    return Math.min(this.#context.durablePosition(), this.#synced);
   }
 
   /** There is something for the durable replica up to `end`, or it is damaged. */
@@ -300,12 +299,12 @@ export class VoterLink {
   // ── Bringing up ──────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   async #bringUp(disk: Disk, tenure: number, prepared: PreparedVoter | undefined): Promise<void> {
-    const { epoch, history, mutations, replicas } = this.#context;
+    const { epoch, history, replicas } = this.#context;
     this.#holder = prepared?.holder;
     // The same files must not be open twice.
     await this.#closing;
     this.#still(tenure);
-    const image = prepared?.image ?? (await readVoter(disk, this.identity, mutations));
+    const image = prepared?.image ?? (await readVoter(disk, this.identity));
     this.#still(tenure);
     if (image.promised > epoch) throw new PromisedAway(image.promised);
     if (image.broken !== undefined && !this.#learner) {
@@ -313,7 +312,7 @@ export class VoterLink {
       this.#reason = image.broken;
       this.#context.log('warn', `voter ${this.number} is broken and will be repaired: ${image.broken}`, { disk: disk.directory });
     }
-    if (!image.names.promises.includes(epoch) && mutations.skipPromise !== true) {
+    if (!image.names.promises.includes(epoch)) {
       await disk.makeDirectory(QUORUM_DIRECTORY);
       await disk.syncDirectory('');
       await writePromise(disk, this.identity, epoch);
@@ -433,9 +432,9 @@ export class VoterLink {
   }
 
   #checkPromises(names: VoterNames): void {
-    const { epoch, mutations } = this.#context;
+    const { epoch } = this.#context;
     const promised = highestEpoch({ ...names, marks: [], logs: [] });
-    if (promised > epoch && mutations.skipFence !== true) this.#fenced(promised);
+    if (promised > epoch) this.#fenced(promised);
   }
 
   #fenced(promised: number): never {

@@ -28,7 +28,7 @@ export async function planVoter<Link extends { readonly number: number; readonly
   { disk, image, holder }: ReadFiles,
   need: (position: number) => void,
 ): Promise<VoterWriter> {
-  const { history, epoch, mutations, working, dataSynced } = context;
+  const { history, epoch, working, dataSynced } = context;
   const { table, mark, names } = image;
   const common = image.broken === undefined ? history.commonWith(table) : undefined;
   if (common !== undefined) {
@@ -46,13 +46,13 @@ export async function planVoter<Link extends { readonly number: number; readonly
       need(position);
     },
   });
-  const synced = mutations.trustUnsynced === true ? common : mark?.point.position;
+  const synced = mark?.point.position;
   const own = [...names.logs, ...names.marks].filter((id) => id.epoch === epoch).map((id) => id.sequence);
-  const start = { disk, identity: link.identity, epoch, sequence: Math.max(0, ...own) + 1, skipSync: mutations.skipSync === true };
+  const start = { disk, identity: link.identity, epoch, sequence: Math.max(0, ...own) + 1 };
   if (common !== undefined && synced !== undefined && replica.position >= oldest && synced >= oldest) {
     const base = must(table.pointAt(Math.min(synced, common)), 'the log holds what lies at its mark');
     // A log that was never marked may have files that were never synced: it begins anew at the origin.
-    const first = mutations.trustUnsynced === true ? table.files[0]?.id : mark?.first;
+    const first = mark?.first;
     if (first === undefined || first.epoch === 0) return new VoterWriter({ ...start, table: new EntryTable(base), base, first: undefined });
     return new VoterWriter({ ...start, table, base, first });
   }

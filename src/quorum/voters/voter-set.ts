@@ -101,11 +101,10 @@ export class VoterSet {
 
   /**
    * The position that enough voters have synced; there must be a majority.
-   * @param atMost for a test that shows what the number is for
    */
-  replicated(atMost = Infinity): number {
+  replicated(): number {
     const online = this.#onlineCount;
-    const needed = Math.min(this.#needed(online), atMost);
+    const needed = this.#needed(online);
     assert(needed <= online, 'as many are online');
     return reachedBy(this.#voters, needed, syncedPosition);
   }

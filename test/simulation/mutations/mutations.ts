@@ -1,6 +1,6 @@
 /**
- * Ways to break a pool on purpose, to see that the simulation finds them: each leaves a rule out, or puts something between two floors that lies. Most
- * stand between the parts; what only the quorum log itself can leave out is in src/quorum/api/mutations.ts.
+ * Deliberate faults that the simulation must detect. Each leaves out one rule, or puts a misbehaving wrapper between two layers. The rules
+ * inside the quorum log are removed by test/quorum/mutants.ts.
  */
 import type { Awaitable } from '../../../src/base/async/awaitable.js';
 import { must } from '../../../src/base/assert.js';
@@ -11,9 +11,7 @@ import type { StripeIo } from '../../../src/disk/device/stripe.js';
 import type { IndexStore, Transaction } from '../../../src/index/api/index-store.js';
 import { TABLES } from '../../../src/index/schema/tables.js';
 import { LEADERSHIP_ID_BYTES } from '../../../src/quorum/format/lineage-record.js';
-import type { Mutations } from '../../../src/quorum/api/mutations.js';
 import type { QuorumOptions } from '../../../src/quorum/api/quorum-log.js';
-import { openWithMutations } from '../../../src/quorum/recovery.js';
 import type { ReplicaStore } from '../../../src/quorum/api/state-machine.js';
 import type { PoolNamespace } from '../../../src/namespace/pool-namespace.js';
 import type { StorageOptions } from '../../../src/storage/create-storage.js';
@@ -21,12 +19,13 @@ import type { Storage } from '../../../src/storage/api/storage.js';
 import { encodePrefix, geometryOf, recordSeed } from '../../../src/storage/format/record.js';
 import { SEGMENT_DIRECTORY, segmentPath } from '../../../src/storage/format/segment-format.js';
 import { RECORD_HEADER_BYTES } from '../../../src/storage/limits.js';
+import { mutant } from '../../quorum/mutants.js';
 import { digestMutations } from './digest-mutations.js';
 import { over, onFiles } from '../world/override.js';
 import type { Mutation } from './mutation.js';
 
-function quorum(mutations: Mutations): Mutation {
-  return { openQuorumLog: (options) => openWithMutations(options, mutations) };
+async function quorum(name: Parameters<typeof mutant>[0]): Promise<Mutation> {
+  return { openQuorumLog: (await mutant(name)).openQuorumLog };
 }
 
 /** Reads frames of data shards without looking at their checksums. */
@@ -214,10 +213,10 @@ export const mutations = {
     storage: (storage) => over(storage, { store: async (data) => ({ ...(await storage.store(data)), missing: [] }) }),
   },
   'commit in one transaction': { index: tornTransactions },
-  'sync the log': quorum({ skipSync: true }),
-  'wait for a majority': quorum({ acknowledgeEarly: true }),
+  'sync the log': await quorum('skipSync'),
+  'wait for a majority': await quorum('acknowledgeEarly'),
   'look for data behind the barrier': { quorumOptions: (options) => ({ ...options, verifyEntry: async () => true }) },
-  'apply to replicas behind the barrier alone': quorum({ applyEarly: true }),
+  'apply to replicas behind the barrier alone': await quorum('applyEarly'),
   'free late': { namespace: freeEarly },
   'free what nobody reads': {
     ...slowReads,
@@ -230,7 +229,7 @@ export const mutations = {
   'write all shards': { stripeIo: new FewerStripes() },
   'wait for m + 1 voters': { quorumOptions: (options) => ({ ...options, acknowledgements: options.acknowledgements - 1 }) },
   'tell of lost writes': { namespace: quietFlushes },
-  'ask whether somebody else leads': quorum({ skipFence: true }),
+  'ask whether somebody else leads': await quorum('skipFence'),
   'record each leadership on the disks': { quorumOptions: (options) => ({ ...options, lineage: undefined }) },
   'give each leadership a random id': {
     random: (random) => over(random, { bytes: (count) => (count === LEADERSHIP_ID_BYTES ? new Uint8Array(count) : random.bytes(count)) }),
