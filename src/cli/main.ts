@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-/** The `ostraka` command: one file a verb beside this one. */
+/** The entry point of the `ostraka` command. It loads the requested verb, runs it, and turns an error into a message and an exit code. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Command, CommanderError } from 'commander';
@@ -14,7 +14,7 @@ import { Output } from './shared/output.js';
 
 type Add = (program: Command, context: Context) => void;
 
-/** In the order in which help shows them. Loaded when asked for: all of them would take longer than most of them run. */
+/** The verbs, in the order in which the help lists them. They load on demand, because loading all takes longer than most of them run. */
 const verbs = new Map<string, () => Promise<Add>>([
   ['init', async () => (await import('./pools/init.js')).addInit],
   ['mount', async () => (await import('./mounting/mount.js')).addMount],
@@ -41,18 +41,25 @@ const verbs = new Map<string, () => Promise<Add>>([
   ['demo', async () => (await import('./mounting/demo.js')).addDemo],
 ]);
 
+const EXAMPLE = `
+Example:
+  ostraka init photos --disk /mnt/a /mnt/b /mnt/c
+  ostraka mount photos /srv/photos
+  ostraka status photos
+`;
+
 function version(): string {
   return (JSON.parse(readFileSync(join(packageRoot, 'package.json'), 'utf8')) as { version: string }).version;
 }
 
-/** With the verb that is asked for alone, or with all of them, for help and for what is no verb. */
+/** Builds the command with only the requested verb, or with all verbs if `verb` names none, as for `--help` or a typing error. */
 async function program(context: Context, verb: string | undefined): Promise<Command> {
   const command = new Command('ostraka')
-    .description('Turns a handful of ordinary mounted disks into one drive that loses nothing.')
+    .description('Combines several ordinary disks into one file system that survives disk failures.')
     .version(version())
     .exitOverride()
     .showSuggestionAfterError()
-    .addHelpText('after', () => exitCodeHelp());
+    .addHelpText('after', () => EXAMPLE + exitCodeHelp());
   const asked = verbs.get(verb ?? '');
   if (verb === '--version') return command;
   for (const load of asked === undefined ? verbs.values() : [asked]) (await load())(command, context);
@@ -69,7 +76,7 @@ async function main(): Promise<void> {
   for (const event of ['uncaughtException', 'unhandledRejection'] as const) process.on(event, crash);
   for (const stream of [process.stdout, process.stderr])
     stream.on('error', (error: NodeJS.ErrnoException) => {
-      // Whoever reads our output may stop reading, as head(1) does.
+      // The reader of the output may stop reading, as head(1) does.
       if (error.code === 'EPIPE') return;
       const { code, message } = asOperatingError(error);
       const failure = new OperatingError(code, `the output cannot be written: ${message}`);

@@ -24,7 +24,7 @@ t.test('a disk is moved away from a mounted pool', async (t) => {
   await pool.mount();
   await randomFile(pool.at('file'), 2 * MiB);
   await verb(pool, 'sync');
-  t.match(await verb(pool, 'heal', '--watch'), { code: 0, stdout: /All \d+ blobs are whole.*\nPool health: good\.\n$/ });
+  t.match(await verb(pool, 'heal', '--watch'), { code: 0, stdout: /All \d+ blobs are intact.*\nPool health: good\.\n$/ });
   t.match(
     await verb(pool, 'status', '--check'),
     { code: 0, stdout: /health {2}good[^]*warning: these disks are on one file system/ },
@@ -35,13 +35,13 @@ t.test('a disk is moved away from a mounted pool', async (t) => {
   t.match(await healthFile(pool), /^degraded\n[^]*Disk 3 .* is offline/, 'the very next read shows it');
   const status = await verb(pool, 'status', '--check');
   t.match(status, { code: FOUND, stdout: /health {2}degraded[^]*Disk 3 .* is offline: / });
-  t.notMatch(status.stdout, /are whole|endangered {2}nothing/);
+  t.notMatch(status.stdout, /are intact|endangered {2}nothing/);
   t.equal((await verb(pool, 'status')).code, 0, 'without --check the exit code only says that the command worked');
   t.match((await pool.ostraka(['list'])).stdout, / degraded\n$/);
   for (const args of [['heal'], ['check', '--data'], ['scrub', '--watch']] as const) {
     const { code, stdout } = await verb(pool, args[0], ...args.slice(1));
     t.match(stdout, /Disk 3 .* is offline[^]*Pool health: degraded\.\n$/, args[0]);
-    t.notMatch(stdout, /are whole|as it should be|No record is damaged/, args[0]);
+    t.notMatch(stdout, /are intact|has no faults|No record is damaged/, args[0]);
     if (args[0] === 'check') t.equal(code, FOUND);
   }
 

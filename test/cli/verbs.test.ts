@@ -59,14 +59,14 @@ t.test('refusals', async (t) => {
   const mountpoint = place.at('mnt');
   await refused(['status', 'nobody'], missing.code, /no pool "nobody" is known here/);
   await refused(['mount', 'nobody', mountpoint], missing.code, /no pool "nobody" is known here/);
-  await refused(['mount', 'photos', place.at('none')], missing.code, /mount point is not there/);
+  await refused(['mount', 'photos', place.at('none')], missing.code, /mount point does not exist/);
   await refused(['mount', 'photos', place.at('file')], missing.code, /mount point is not a directory/);
   await refused(['mount', 'photos', place.at('taken')], busy.code, /mount point is not empty/);
-  await refused(['mount', 'photos', '/proc'], busy.code, /mounted here already/);
+  await refused(['mount', 'photos', '/proc'], busy.code, /already mounted here/);
   await refused(['mount', 'photos', mountpoint, '-o', 'ro,sideways'], usage.code, /"sideways" is not a mount option/);
   await refused(['mount', 'photos', place.root, '-o', 'nonempty'], busy.code, /would hide .*d1, a disk of pool "photos"/);
   await refused(['unmount', 'photos'], missing.code, /pool "photos" is not mounted/);
-  await refused(['unmount', mountpoint], missing.code, /no pool known here is mounted/);
+  await refused(['unmount', mountpoint], missing.code, /no known pool is mounted/);
   await refused(['sync', 'photos'], missing.code, /not mounted/);
   await refused(['settings', 'photos', 'colour=red'], usage.code, /no setting "colour"/);
   await refused(['settings', 'photos', 'durability=often'], usage.code, /"often" is not a value of durability/);
@@ -124,7 +124,7 @@ t.test('sync: a file that cannot be read keeps no other from the disks', async (
   const bounded = process.geteuid?.() === 0 ? ['setpriv', '--bounding-set=-dac_override,-dac_read_search', ...command] : command;
   const { code, stdout, stderr } = await run('env', bounded, { env: place.env, mayFail: true });
   t.equal(code, exitCodes.permission.code, stderr);
-  t.match(stderr, /may not be durable: EACCES[^]*path: .*\/hidden\n[^]*Everything else is/);
+  t.match(stderr, /may not be durable: EACCES[^]*path: .*\/hidden\n[^]*All other writes are durable/);
   t.equal(stdout, '');
   t.same(asked, ['stop-progress', 'writers', 'sync']);
 });

@@ -188,7 +188,7 @@ t.test('a dead daemon', async (t) => {
   await writeFile(pool.at('file'), 'content');
   await pool.kill9();
   t.match(await pool.status(), { state: 'dead', mountpoint: pool.mountpoint, daemon_pid: null });
-  t.match((await pool.ostraka(['unmount', pool.name])).stdout, /had died; its mount .* is gone/);
+  t.match((await pool.ostraka(['unmount', pool.name])).stdout, /had died\. Its stale mount .* was removed/);
   t.notOk(await mounted(pool));
   const other = join(pool.root, 'other');
   await mkdir(other);

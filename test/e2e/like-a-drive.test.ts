@@ -131,7 +131,7 @@ t.test('status --verbose shows what was agreed, and requests by operation', asyn
     'every request is of some operation',
   );
   const { stdout } = await pool.ostraka(['status', pool.name, '--verbose']);
-  t.match(stdout, /protocol +FUSE 7\.\d+ \(the kernel speaks 7\.\d+\)/);
+  t.match(stdout, /protocol +FUSE 7\.\d+ \(the kernel supports 7\.\d+\)/);
   t.match(stdout, /flags +ASYNC_READ/);
   t.match(stdout, /^ *CREATE +\d+ +0 +[\d.]+ (µs|ms|s) /m);
   t.match(stdout, /event loop delay/);

@@ -158,9 +158,9 @@ t.test('the command: nested, listed, changed, cleared, refused', async (t) => {
   };
   await refused(['clear', inner], 3, /no quota of its own[\s\S]*what to do/);
   await refused(['set', inner], 2, /no limit is given/);
-  await refused(['set', inner, '--bytes', 'much'], 2, /"much" is not a value of --bytes/);
+  await refused(['set', inner, '--bytes', 'much'], 2, /"much" is not a valid value for --bytes/);
   await refused(['set', pool.at('source'), '--bytes', '1M'], 3, /is not a directory/);
-  await refused(['show', '/proc'], 2, /not on a pool/);
+  await refused(['show', '/proc'], 2, /not on an Ostraka pool/);
 });
 
 t.test("another user's pool of the same name is not taken for one's own", async (t) => {
@@ -175,7 +175,7 @@ t.test("another user's pool of the same name is not taken for one's own", async 
   ]) {
     const { code, stderr } = await pool.ostraka(args, { mayFail: true });
     t.equal(code, 3, args.join(' '));
-    t.match(stderr, /cannot be asked[^]*Are you the user who mounted it/);
+    t.match(stderr, /cannot be reached[^]*as the user who mounted the pool/);
   }
   t.same(await list('list', pool.name), before);
 });

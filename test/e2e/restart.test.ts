@@ -54,6 +54,23 @@ async function holding(t: Test, pool: TestPool, name: string, ...more: string[])
   return holder;
 }
 
+async function restartKeepingMount(t: Test, pool: TestPool): Promise<void> {
+  const { stdout, stderr } = await pool.ostraka(['restart', pool.name]);
+  t.match(stdout, /Restarted the daemon/);
+  t.notMatch(stderr, /mounted again/);
+}
+
+t.test('ostraka restart warns when the pool had to be mounted again', async (t) => {
+  const pool = await TestPool.create(t);
+  await pool.mount();
+  const file = await open(pool.at('held'), 'w');
+  const folders = foldersOf(pool.env, 0);
+  await rm(await sharedPath(folders, await readDefinition(folders, pool.name), 'mount'));
+  const { stderr } = await pool.ostraka(['restart', pool.name]).finally(() => file.close().catch(() => undefined));
+  t.match(stderr, /had to be mounted again, so programs must reopen their files/);
+  await pool.unmount();
+});
+
 t.test('ostraka restart', async (t) => {
   const pool = await TestPool.create(t);
   await pool.mount();
@@ -61,7 +78,7 @@ t.test('ostraka restart', async (t) => {
   const before = await pool.status();
   const large = pattern(60_000_000, 3);
   const writing = writeFile(pool.at('large'), large);
-  for (let i = 0; i < 3; i++) t.match((await pool.ostraka(['restart', pool.name])).stdout, /The mount stayed/);
+  for (let i = 0; i < 3; i++) await restartKeepingMount(t, pool);
   await writing;
   t.ok((await readFile(pool.at('large'))).equals(large), 'what was written meanwhile is whole');
   t.equal((await pool.status()).daemon_pid, before.daemon_pid, 'whoever watches the process goes on');
@@ -81,7 +98,7 @@ t.test('while programs ask where the data of their files begins', async (t) => {
   await pool.mount();
   const asking = new Program(t, 'python3', [program('holes.py'), pool.mountpoint]);
   t.equal(await asking.said(), 'ready');
-  for (let i = 0; i < 3; i++) t.match((await pool.ostraka(['restart', pool.name])).stdout, /The mount stayed/);
+  for (let i = 0; i < 3; i++) await restartKeepingMount(t, pool);
   asking.goOn();
   t.equal(await asking.said(), 'well');
   await pool.unmount();

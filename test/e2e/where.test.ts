@@ -107,7 +107,7 @@ t.test('nobody trips over the attributes', async (t) => {
 
 t.test('what cannot be asked', async (t) => {
   const failure = async (file: string): Promise<string> => (await pool.ostraka(['where', file], { mayFail: true })).stderr;
-  t.match(await failure('/etc/passwd'), /not on a pool of Ostraka/);
+  t.match(await failure('/etc/passwd'), /not on an Ostraka pool/);
   t.match(await failure(pool.at('missing')), /ENOENT|no such file/i);
   await rm(pool.at('film'));
 });

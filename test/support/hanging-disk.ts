@@ -63,7 +63,7 @@ export async function wholeAgain(t: Test, pool: TestPool, want: Map<string, stri
   await until('disks and voters are back, everything is healed', well, 180_000, 500);
   await pool.ostraka(['sync', pool.name]);
   const check = await pool.ostraka(['check', pool.name, '--data'], { limitMs: 300_000 });
-  t.match(check.stdout, /is as it should be/, 'a check of all data finds nothing wrong');
+  t.match(check.stdout, /has no faults/, 'a check of all data finds nothing wrong');
   await pool.unmount();
   for (const i of [1, 2]) await pool.unmountDisk(i);
   await pool.mount();

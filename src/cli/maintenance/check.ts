@@ -1,4 +1,4 @@
-/** `ostraka check`: looks whether everything in a pool is as it should be (fsck), and repairs what can be repaired. */
+/** `ostraka check`: verifies the consistency of a pool, like fsck, and repairs it on request. */
 import type { Command } from 'commander';
 import type { ControlClient } from '../../daemon/client/control-client.js';
 import type { CheckResult, FindingList, FindingReport } from '../../daemon/jobs/check-job.js';
@@ -34,27 +34,29 @@ const FAILS_CHECK: ReadonlySet<ProblemCode> = new Set([
 
 const HELP = `
 What is checked:
-  Every row of the index can be read; names, directories, link counts and lost
-  files; that each file's data is accounted for, once, and nothing is both in
-  use and about to be given back; that every record which the index points to
-  is in its place on its disk. A pool in use is checked as it was at one
-  moment, and goes on meanwhile.
-  Every replica, log and backup of the index, every superblock and every
-  lineage record is read from its disk and verified.
+  - that every row of the index can be read
+  - names, directories, link counts, and files that have lost their names
+  - that each file's data is accounted for exactly once, and that no data in
+    use is about to be freed
+  - that every record the index points to is in its place on its disk
+  - every replica, log and backup of the index, every superblock and every
+    lineage record, each read from its disk
+  A mounted pool stays in use, and is checked as it was at one moment.
 
 What --repair does:
-  It needs the pool unmounted, says each step before it does it, and checks
-  again at the end. It drops nothing that holds data: files that lost their
-  name appear in /lost+found under the number of their inode. What has two
-  possible truths is told and left as it is. Missing shards are recorded; heal
-  makes them anew when the pool is mounted next.
+  The pool must be unmounted. Each repair is printed before it is made, and the
+  pool is checked again at the end. No data is discarded: files that have lost
+  their names appear in /lost+found, named by inode number. A fault with no
+  unambiguous repair is reported and left alone. Missing shards are recorded,
+  and heal rebuilds them at the next mount.
 
 Exit codes:
-  0 nothing is wrong; 7 something is wrong, and still so; 8 something was wrong,
-  and all of it was repaired. Others as "ostraka --help" has them.
-  A disk that is unavailable or read-only, and a pool that has become read-only,
-  give 7. Lack of space and shards that wait for heal are reported but do not
-  change the exit code; "ostraka status --check" covers them too.
+  0  no faults were found
+  7  faults remain, a disk is unavailable or read-only, or the pool is read-only
+  8  faults were found, and all of them were repaired
+  "ostraka --help" lists the others. Lack of space and shards that wait for heal
+  are reported but do not change the exit code; "ostraka status --check" covers
+  them too.
 
 Example:
   ostraka check photos
@@ -64,13 +66,13 @@ Example:
 export function addCheck(program: Command, context: Context): void {
   program
     .command('check')
-    .description('check whether everything in a pool is as it should be, mounted or not (fsck)')
+    .description('check the consistency of a pool, mounted or not (like fsck)')
     .argument('<NAME>', 'the pool')
-    .option('--repair', 'repair what was found; the pool must not be mounted')
-    .option('--dry-run', 'with --repair: only say what would be done')
-    .option('--data', 'read and verify all data too, not only where each record begins')
-    .option('--quick', 'the index alone: look at no record on the disks')
-    .option('--json', 'as JSON')
+    .option('--repair', 'repair the faults; the pool must not be mounted')
+    .option('--dry-run', 'with --repair: show the repairs without making them')
+    .option('--data', 'read and verify all data, not only the record headers')
+    .option('--quick', 'check only the metadata; read no records')
+    .option('--json', 'print JSON')
     .addHelpText('after', HELP)
     .action(async (name: string, options: CheckArguments) => {
       const code = await runCheck(context, name, options);
@@ -81,18 +83,18 @@ export function addCheck(program: Command, context: Context): void {
 async function runCheck(context: Context, name: string, options: CheckArguments): Promise<number> {
   const { output } = context;
   const depth = options.data === true ? 'frames' : options.quick === true ? 'none' : 'headers';
-  const mends = options.repair === true && options.dryRun !== true;
+  const willRepair = options.repair === true && options.dryRun !== true;
   return withPool(
     context,
     name,
     'check',
     async (client) => {
-      await requestJob(client, 'check', 'start', { depth, repair: mends, says: mends });
-      const between = mends ? sayer(client, output, options.json === true) : undefined;
+      await requestJob(client, 'check', 'start', { depth, repair: willRepair, says: willRepair });
+      const between = willRepair ? repairPrinter(client, output, options.json === true) : undefined;
       const result = resultOf(await watchJob(client, 'check', between === undefined ? {} : { between })) as CheckResult;
       const found = await all(client, 'found');
       const repaired = await all(client, 'repaired');
-      const left = mends ? await all(client, 'left') : found;
+      const left = willRepair ? await all(client, 'left') : found;
       const unverified = result.metadata?.unverified ?? 0;
       const summary = await requestHealth(client);
       if (options.json === true) output.json({ ...result, findings: found, repairs: repaired, findings_left: left, ...summary });
@@ -100,7 +102,7 @@ async function runCheck(context: Context, name: string, options: CheckArguments)
         // Damaged metadata is printed with the other findings.
         if (result.metadata !== undefined) printMetadata(output, result.metadata, ['unverified']);
         if (result.total === 0 && unverified === 0 && summary.health === 'good')
-          output.line(output.colours.green(`Pool "${name}" is as it should be: ${scopeOf(result)}.`));
+          output.line(output.colours.green(`Pool "${name}" has no faults. Checked ${scopeOf(result)}.`));
         else {
           print(output, name, result, found, repaired, left, options);
           printHealth(output, summary);
@@ -114,14 +116,14 @@ async function runCheck(context: Context, name: string, options: CheckArguments)
   );
 }
 
-/** Says each repair, and why, before the daemon makes it: it waits until the steps of a stage have been fetched. */
-function sayer(client: ControlClient, output: Output, json: boolean): (pause: () => void) => Promise<void> {
-  let said = 0;
+/** Returns a function that prints the planned repairs. The daemon waits until they have been fetched before it makes them. */
+function repairPrinter(client: ControlClient, output: Output, json: boolean): (pause: () => void) => Promise<void> {
+  let printed = 0;
   return async (pause) => {
-    const steps = await all(client, 'steps', said);
+    const steps = await all(client, 'steps', printed);
     if (steps.length === 0) return;
     pause();
-    said += steps.length;
+    printed += steps.length;
     for (const step of steps) {
       const text = `repairing ${step.code}: ${step.message}${where(step)}: ${step.repair ?? ''}`;
       if (json) output.note(text);
@@ -130,7 +132,7 @@ function sayer(client: ControlClient, output: Output, json: boolean): (pause: ()
   };
 }
 
-/** All findings of a list that the daemon keeps, from one of them on. */
+/** Fetches one of the daemon's lists of findings, from index `first` to the end. */
 async function all(client: ControlClient, list: FindingList, first = 0): Promise<FindingReport[]> {
   const findings: FindingReport[] = [];
   for (;;) {
@@ -157,13 +159,14 @@ function print(
   options: CheckArguments,
 ): void {
   const { colours } = output;
-  const looked = scopeOf(result);
+  const scope = scopeOf(result);
   if (result.total === 0) {
-    output.line(`Checked ${looked}. The check found no new fault, but the pool has problems:`);
+    output.line(`Checked ${scope}. The check found no new fault, but the pool has problems:`);
     return;
   }
-  const mends = options.repair === true;
-  for (const finding of found) printFinding(output, finding, mends && options.dryRun === true ? 'would' : mends ? 'none' : 'could');
+  const repairRequested = options.repair === true;
+  for (const finding of found)
+    printFinding(output, finding, repairRequested && options.dryRun === true ? 'would' : repairRequested ? 'none' : 'could');
   if (result.total > found.length) output.line(`… and ${result.total - found.length} more.`);
   if (repaired.length > 0) {
     output.line();
@@ -171,13 +174,13 @@ function print(
     for (const finding of repaired) output.line(`  ${finding.message}${where(finding)}: ${finding.repair ?? ''}.`);
   }
   output.line();
-  output.line(`Checked ${looked}: ${result.total} found, ${result.repaired} repairs made, ${result.left} left.`);
-  if (mends && options.dryRun !== true && left.length > 0) {
-    output.line(colours.red('These are left, and need you:'));
+  output.line(`Checked ${scope}. Faults: ${result.total} found, ${result.repaired} repairs made, ${result.left} left.`);
+  if (repairRequested && options.dryRun !== true && left.length > 0) {
+    output.line(colours.red('These faults remain and need your attention:'));
     for (const finding of left) printFinding(output, finding, 'none');
   }
-  if (!mends && found.some(({ repair }) => repair !== undefined))
-    output.line(`What can be repaired is by: ostraka unmount ${name}; ostraka check ${name} --repair`);
+  if (!repairRequested && found.some(({ repair }) => repair !== undefined))
+    output.line(`To make these repairs, run: ostraka unmount ${name}; ostraka check ${name} --repair`);
 }
 
 function printFinding(output: Output, finding: FindingReport, repair: 'none' | 'could' | 'would'): void {
@@ -185,8 +188,8 @@ function printFinding(output: Output, finding: FindingReport, repair: 'none' | '
   const word = finding.severity === 'error' ? colours.red('error') : colours.yellow('warning');
   output.line(`${word} ${finding.code}: ${finding.message}${where(finding)}`);
   if (repair === 'none') return;
-  if (finding.repair === undefined) output.line('    cannot be repaired by itself');
-  else output.line(`    ${repair === 'would' ? 'would be repaired' : 'repair'}: ${finding.repair}`);
+  if (finding.repair === undefined) output.line('    cannot be repaired automatically');
+  else output.line(`    ${repair === 'would' ? 'planned repair' : 'repair'}: ${finding.repair}`);
 }
 
 function where({ paths }: FindingReport): string {

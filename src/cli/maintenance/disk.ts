@@ -1,4 +1,4 @@
-/** `ostraka disk`: the disks of a pool, listed, added, drained, replaced and removed. All of it works while the pool is in use, and while it is not mounted. */
+/** `ostraka disk`: lists, adds, drains, replaces and removes the disks of a pool, whether it is mounted or not. */
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { asOperatingError } from '../../base/errors.js';
@@ -13,10 +13,11 @@ import { formatBytes, formatLevel, type Output } from '../shared/output.js';
 import { refuseFailed, watchJob } from '../shared/watch-job.js';
 import { withPool } from '../shared/with-pool.js';
 
-const DISK_ARGUMENT = 'its path, its number, or the beginning of its id';
+const DISK_ARGUMENT = "the disk's path, number, or a prefix of its id";
 
 export function addDisk(program: Command, context: Context): void {
   const disk = program.command('disk').description('list, add, drain, replace and remove the disks of a pool');
+  disk.addHelpText('after', '\nExample:\n  ostraka disk list photos\n  ostraka disk replace photos /mnt/c /mnt/g --watch\n');
   addList(disk, context);
   addAdd(disk, context);
   addDrain(disk, context);
@@ -29,25 +30,25 @@ function addList(disk: Command, { folders, output }: Context): void {
     .command('list')
     .description('show the disks of a pool')
     .argument('<NAME>', 'the pool')
-    .option('--json', 'as JSON')
+    .option('--json', 'print JSON')
     .addHelpText(
       'after',
       `
 States:
   online    in use
-  suspect   in use, but slow or failing now and then: reads go around it
-  offline   not there, or it failed: looked for, and taken back by itself
-  failed    given up with "disk replace" or "disk remove --force"
-  draining  what it holds is being moved to the others
-  healing   it came (back), and some blobs still lack shards
+  suspect   in use, but slow or failing at times; reads avoid it
+  offline   missing or not working; used again automatically when it returns
+  failed    declared dead by "disk replace" or "disk remove --force"
+  draining  its shards are being moved to the other disks
+  healing   it has joined or returned, and some blobs still lack shards
 
-Space, of the disk's file system:
-  SHARDS    data of this pool that is needed now
-  RESERVE   kept allocated for the time when the disk is full
-  OTHER     the rest of USED: log, replica and snapshots of the index, what is
-            about to be given back, and other programs' files
-  LEVEL     the part that shards take of SHARDS and FREE: "ostraka rebalance"
-            makes it even
+Space on the disk's file system:
+  SHARDS    this pool's data that is in use
+  RESERVE   space kept allocated for use when the disk is full
+  OTHER     the rest of USED: the log, replica and backups of the index, space
+            that is about to be freed, and other programs' files
+  LEVEL     SHARDS as a share of SHARDS plus FREE; "ostraka rebalance" evens it
+            out
 
 Example:
   ostraka disk list photos
@@ -94,14 +95,20 @@ function addAdd(disk: Command, context: Context): void {
   const { output } = context;
   disk
     .command('add')
-    .description('add an empty directory, on a disk of any size, to a pool')
+    .description('add a disk of any size to a pool')
     .argument('<NAME>', 'the pool')
-    .argument('<DIR>', 'where the disk is mounted; it must be empty')
-    .option('--zone <LABEL>', 'disks with the same label fail together and get at most M shards of a blob')
-    .option('--json', 'as JSON')
+    .argument('<DIR>', 'an empty directory on the new disk')
+    .option('--zone <LABEL>', "the disk's zone; disks in a zone can fail together, so a zone gets at most M shards of a blob")
+    .option('--json', 'print JSON')
     .addHelpText(
       'after',
-      '\nThe new disk takes new data at once. "ostraka rebalance" moves a part of the old data to it.\n\nExample:\n  ostraka disk add photos /mnt/g\n',
+      `
+The disk receives new data at once. To move some of the existing data to it, run
+"ostraka rebalance".
+
+Example:
+  ostraka disk add photos /mnt/g
+`,
     )
     .action(async (name: string, directory: string, options: { zone?: string; json?: boolean }) => {
       const answer = await ask(context, name, 'disk add', {
@@ -111,9 +118,9 @@ function addAdd(disk: Command, context: Context): void {
       });
       if (options.json === true) output.json(answer);
       else {
-        const votes = answer.disk.voter ? ', and votes' : '';
-        output.line(`${answer.disk.path} is disk ${answer.disk.number} of pool "${name}" now${votes}.`);
-        output.line(`It takes new data. To move a part of the old data to it: ostraka rebalance ${name}`);
+        const votes = answer.disk.voter ? ', and a voter' : '';
+        output.line(`${answer.disk.path} is now disk ${answer.disk.number} of pool "${name}"${votes}.`);
+        output.line(`It receives new data. To move some of the existing data to it, run: ostraka rebalance ${name}`);
       }
     });
 }
@@ -122,20 +129,25 @@ function addDrain(disk: Command, context: Context): void {
   const { output } = context;
   disk
     .command('drain')
-    .description('move everything that a disk holds to the others')
+    .description('move all shards off a disk, so that it can be removed')
     .argument('<NAME>', 'the pool')
     .argument('<DISK>', DISK_ARGUMENT)
-    .option('--cancel', 'let it be used again')
-    .option('--watch', 'show progress until it is empty')
-    .option('--json', 'as JSON')
+    .option('--cancel', 'stop draining and use the disk again')
+    .option('--watch', 'show progress until the disk is empty')
+    .option('--json', 'print JSON')
     .addHelpText(
       'after',
       `
-The disk takes no new data, and is read until it is empty. Each of its shards is copied to another disk before it goes, so nothing is without protection
-meanwhile; what cannot be read from it is rebuilt from the others. While the pool is used, the drain takes a hundredth of the time. It survives unmounts and
-crashes. "ostraka status" shows how far it is, and when the disk can be removed.
+The disk receives no new data. Each shard is copied to another disk before it is
+freed, so redundancy is never reduced. Shards that cannot be read are rebuilt
+from the other disks.
 
-A pool that is not mounted is opened for it, and the command stays until the disk is empty.
+While the pool is in use, the drain runs 1 % of the time. It continues after an
+unmount or a crash. "ostraka status" shows its progress, and when the disk can
+be removed.
+
+If the pool is not mounted, the command opens it and waits until the disk is
+empty.
 
 Example:
   ostraka disk drain photos /mnt/b --watch
@@ -146,14 +158,14 @@ Example:
       const on = options.cancel !== true;
       const { answer, watched } = await withPool(context, name, 'disk drain', async (client, { unmounted }) => {
         const answer = await send(context, client, { verb: 'disk-drain', disk: pathOr(which), on });
-        // Without a mount nobody would go on with it.
+        // Without a mount, the job runs only while this command keeps the pool open.
         const watched = options.watch === true || unmounted;
         if (on && watched && answer.disk.role !== 'witness') refuseFailed(await watchJob(client, 'drain'));
         return { answer, watched };
       });
       const { path, number, role } = answer.disk;
       if (options.json === true) output.json(answer);
-      else if (!on) output.line(`Disk ${number} (${path}) is used again.`);
+      else if (!on) output.line(`Disk ${number} (${path}) is in use again.`);
       else if (role === 'witness')
         output.line(`Disk ${number} (${path}) is a witness: it holds no data. Remove it with: ostraka disk remove ${name} ${number}`);
       else if (watched) output.line(emptyText(name, answer.disk));
@@ -165,27 +177,35 @@ function addReplace(disk: Command, context: Context): void {
   const { output } = context;
   disk
     .command('replace')
-    .description('put a new disk in the place of a dead or old one')
+    .description('replace a dead or old disk with a new one')
     .argument('<NAME>', 'the pool')
     .argument('<OLD>', DISK_ARGUMENT)
     .argument('<NEWDIR>', 'where the new disk is mounted; it must be empty')
-    .option('--force', 'give the old disk up even if files are lost with it')
-    .option('--watch', 'show progress until everything is whole again')
-    .option('--json', 'as JSON')
+    .option('--force', 'declare the old disk failed even if that loses files')
+    .option('--watch', 'show progress until all data is rebuilt or moved')
+    .option('--json', 'print JSON')
     .addHelpText(
       'after',
-      '\nAn old disk that is out is given up, and what it held is rebuilt from the others; one that still works, or can only be read, is drained, and must stay until it is empty. Its vote moves to the new one.\n\nExample:\n  ostraka disk replace photos /mnt/c /mnt/g --watch\n',
+      `
+If the old disk is offline, it is declared failed and its shards are rebuilt
+from the other disks. If it can still be read, it is drained, and must stay
+connected until it is empty. If it was a voter, another disk takes over its
+vote.
+
+Example:
+  ostraka disk replace photos /mnt/c /mnt/g --watch
+`,
     )
     .action(async (name: string, old: string, directory: string, options: { force?: boolean; watch?: boolean; json?: boolean }) => {
       const { answer, leaving, watched } = await withPool(context, name, 'disk replace', async (client, { unmounted }) => {
         const request = { verb: 'disk-replace', disk: pathOr(old), directory: resolve(directory), force: options.force === true } as const;
         const answer = await send(context, client, request);
         const leaving = await drainingDisks(client);
-        // Without a mount nobody would go on with it.
+        // Without a mount, the job runs only while this command keeps the pool open.
         const watched = options.watch === true || unmounted;
         if (watched) {
           const healed = await watchJob(client, 'heal');
-          // Also where something else could not be healed: until then the old disk may have the only copy.
+          // Wait for the drain even if heal failed: until it ends, the old disk may hold the only copy of some data.
           if (leaving.length > 0) refuseFailed(await watchJob(client, 'drain'));
           refuseFailed(healed);
         }
@@ -195,14 +215,15 @@ function addReplace(disk: Command, context: Context): void {
         output.json(answer);
         return;
       }
-      output.line(`${answer.disk.path} is disk ${answer.disk.number} of pool "${name}" now, in the place of ${old}.`);
+      output.line(`${answer.disk.path} is now disk ${answer.disk.number} of pool "${name}", and replaces ${old}.`);
       for (const disk of leaving)
         output.line(
           watched
             ? emptyText(name, disk)
             : `Leave disk ${disk.number} (${disk.path}) connected until it is empty. Watch it with: ostraka disk drain ${name} ${disk.number} --watch`,
         );
-      if (!watched && leaving.length === 0) output.line(`What is missing is being rebuilt. Watch it with: ostraka heal ${name} --watch`);
+      if (!watched && leaving.length === 0)
+        output.line(`The missing shards are being rebuilt. Watch the progress with: ostraka heal ${name} --watch`);
     });
 }
 
@@ -210,23 +231,30 @@ function addRemove(disk: Command, context: Context): void {
   const { output } = context;
   disk
     .command('remove')
-    .description('take a drained or dead disk out of a pool for good')
+    .description('permanently remove a drained or dead disk from a pool')
     .argument('<NAME>', 'the pool')
     .argument('<DISK>', DISK_ARGUMENT)
-    .option('--force', 'it is dead: rebuild what it held from the others')
-    .option('--json', 'as JSON')
+    .option('--force', 'declare a dead disk failed, and rebuild its shards from the other disks')
+    .option('--json', 'print JSON')
     .addHelpText(
       'after',
-      '\nNothing on the disk is deleted; it belongs to no pool afterwards. To use its directory again, delete what is in it.\n\nExample:\n  ostraka disk remove photos /mnt/b\n  ostraka disk remove photos 3 --force\n',
+      `
+Nothing on the disk is deleted, but it no longer belongs to the pool. To use its
+directory again, empty it first.
+
+Example:
+  ostraka disk remove photos /mnt/b
+  ostraka disk remove photos 3 --force
+`,
     )
     .action(async (name: string, which: string, options: { force?: boolean; json?: boolean }) => {
       const request = { verb: 'disk-remove', disk: pathOr(which), force: options.force === true } as const;
       const answer = await withPool(context, name, 'disk remove', async (client, { unmounted }) => {
         const answer = await send(context, client, request);
         if (answer.gone || !unmounted) return answer;
-        // Without a mount nobody would go on with it.
+        // Without a mount, the job runs only while this command keeps the pool open.
         refuseFailed(await watchJob(client, 'heal'));
-        // Asked again, it goes at once, unless it has gone by itself.
+        // A second request removes the disk at once, unless the daemon has already removed it.
         return send(context, client, request).catch((error: unknown) => {
           if (asOperatingError(error).code !== 'ENOENT') throw error;
           return { ...answer, gone: true };
@@ -234,10 +262,10 @@ function addRemove(disk: Command, context: Context): void {
       });
       const { number, path } = answer.disk;
       if (options.json === true) output.json(answer);
-      else if (answer.gone) output.line(`Disk ${number} (${path}) is no longer a disk of pool "${name}": it may be unplugged.`);
+      else if (answer.gone) output.line(`Disk ${number} (${path}) is no longer a disk of pool "${name}" and can be unplugged.`);
       else
         output.line(
-          `Disk ${number} (${path}) is given up. What it held is being rebuilt; then it leaves the pool by itself. Watch it with: ostraka heal ${name} --watch`,
+          `Disk ${number} (${path}) is declared failed. It leaves the pool when its shards are rebuilt. Watch the progress with: ostraka heal ${name} --watch`,
         );
     });
 }
@@ -252,7 +280,7 @@ function emptyText(name: string, { number, path }: Pick<DiskReport, 'number' | '
   return `Disk ${number} (${path}) is empty. Remove it with: ostraka disk remove ${name} ${number}`;
 }
 
-/** A path is made absolute here, where the operator's directory is known. */
+/** Makes a path absolute, because the daemon has another working directory. Numbers and ids are returned unchanged. */
 function pathOr(text: string): string {
   return text.includes('/') || text.startsWith('.') ? resolve(text) : text;
 }

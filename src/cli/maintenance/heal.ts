@@ -1,4 +1,4 @@
-/** `ostraka heal`: makes every blob of a pool whole again, and says whether it is. */
+/** `ostraka heal`: rebuilds missing and damaged shards, and reports whether all blobs are intact. */
 import type { Command } from 'commander';
 import type { HealResult } from '../../durability/repair/heal.js';
 import { isActive } from '../../durability/jobs/progress.js';
@@ -11,15 +11,18 @@ import { describeJob, formatSince, nowSeconds, refuseFailed, requestJob, watchJo
 import { withPool } from '../shared/with-pool.js';
 
 const details = `
-Rebuilds shards that are missing or damaged from the others of their blob, the most endangered blobs first, and only those. The daemon of a mounted
-pool does so by itself as soon as disks allow; this command starts it now, and tells how far it is.
+Rebuilds missing or damaged shards from the other shards of their blobs,
+starting with the most endangered blobs. A mounted pool does this automatically
+as soon as the disks allow. This command starts it now and reports its progress.
 
-A heal is done only when all blobs were counted afterwards and every one was found whole: each of its shards in its place, on a disk that is in. Otherwise
-it ends with the exit code of an error, and says what is missing. "ostraka status" shows when the blobs were counted last.
+At the end, heal counts all blobs. It succeeds only if every shard is in its
+place on a disk that is online. Otherwise it reports what is missing and exits
+with an error. "ostraka status" shows when the blobs were last counted.
 
-While files are read and written, heal takes a fifth of the time; blobs that could lose nothing more are rebuilt at full speed.
+While the pool is in use, heal runs 20 % of the time. Blobs with no redundancy
+left are rebuilt at full speed.
 
-The pool need not be mounted: then this command opens it, and stays until heal is done.
+If the pool is not mounted, the command opens it and waits until heal ends.
 
 Example:
   ostraka heal photos --watch
@@ -34,11 +37,11 @@ interface HealArguments {
 export function addHeal(program: Command, context: Context): void {
   program
     .command('heal')
-    .description('rebuild what is missing or damaged, and count whether all is whole')
+    .description('rebuild missing or damaged shards, and confirm that all blobs are intact')
     .argument('<NAME>', 'the pool')
-    .option('--watch', 'stay and show how far it is, until it ends')
-    .option('--cancel', 'end the heal under way; it begins anew when a disk returns')
-    .option('--json', 'as JSON')
+    .option('--watch', 'show progress until the heal ends')
+    .option('--cancel', 'cancel the running heal; it starts again when a disk returns')
+    .option('--json', 'print JSON')
     .addHelpText('after', details)
     .action(async (name: string, options: HealArguments) => {
       const { output } = context;
@@ -48,7 +51,7 @@ export function addHeal(program: Command, context: Context): void {
           return;
         }
         const started = await requestJob(client, 'heal', 'start');
-        // Nobody else keeps an unmounted pool open.
+        // Without a mount, the job runs only while this command keeps the pool open.
         const stays = options.watch === true || unmounted;
         const answer = stays ? await watchJob(client, 'heal') : started;
         report(output, answer, await requestHealth(client), options.json === true);
@@ -70,16 +73,16 @@ function report(output: Output, { job, history }: JobAnswer, summary: HealthSumm
   printHealth(output, summary);
 }
 
-/** "All 12345 blobs are whole, counted 3 min ago." */
+/** "All 12345 blobs are intact, counted 3 min ago." */
 export function countText(
   found: Pick<HealResult, 'whole' | 'blobs' | 'endangeredBlobs' | 'outBlobs' | 'damagedRows' | 'countedAt'>,
 ): string {
   const when = `counted ${formatSince(found.countedAt, nowSeconds())}`;
-  if (found.whole) return `All ${found.blobs} blobs are whole, ${when}.`;
+  if (found.whole) return `All ${found.blobs} blobs are intact, ${when}.`;
   const lacking = [
     found.endangeredBlobs > 0 ? `${found.endangeredBlobs} lack shards` : '',
-    found.outBlobs > 0 ? `${found.outBlobs} have shards on disks that are out` : '',
+    found.outBlobs > 0 ? `${found.outBlobs} have shards on offline disks` : '',
     found.damagedRows > 0 ? `${found.damagedRows} have a damaged row in the index` : '',
   ].filter((part) => part !== '');
-  return `Of ${found.blobs} blobs ${lacking.join(', ')}, ${when}.`;
+  return `Of ${found.blobs} blobs, ${lacking.join(', ')}; ${when}.`;
 }

@@ -1,4 +1,4 @@
-/** `ostraka index`: the metadata of a pool as a portable stream, and snapshots of it on the disks. */
+/** `ostraka index`: exports and imports a pool's index, and writes index backups (the verb `snapshot`). */
 import { open, rm, type FileHandle } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
@@ -12,41 +12,64 @@ import { recoverFrom } from './recover.js';
 import { requestJob, resultOf, watchJob } from '../shared/watch-job.js';
 import { withPool } from '../shared/with-pool.js';
 
-/** What ends a command from outside. */
+/** The signals that interrupt an export. */
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
 export function addIndex(program: Command, context: Context): void {
-  const command = program.command('index').description("export, import or snapshot a pool's metadata");
+  const command = program.command('index').description('export, import or back up the index of a pool');
+  command.addHelpText('after', '\nExample:\n  ostraka index export photos /backup/photos.ostraka\n');
   command
     .command('export')
-    .description('write all metadata, as it is at one moment, to a file or to standard output; mounted or not')
+    .description('write a consistent copy of the index to a file or to standard output; the pool may be mounted')
     .argument('<NAME>', 'the pool')
-    .argument('[FILE]', 'where to; - is standard output', '-')
+    .argument('[FILE]', 'the output file; - means standard output', '-')
     .addHelpText(
       'after',
-      '\nHolds names, attributes and small files; the data of larger files stays on the disks.\n\nExample:\n  ostraka index export photos /backup/photos.ostraka\n  ostraka index export photos | ssh other "cat > photos.ostraka"\n',
+      `
+An export holds names, attributes and the small files that are still stored in
+the index. All other file data stays on the disks.
+
+Example:
+  ostraka index export photos /backup/photos.ostraka
+  ostraka index export photos | ssh other "cat > photos.ostraka"
+`,
     )
     .action((name: string, file: string) =>
       file === '-' ? exportToStandardOutput(context, name) : exportToFile(context, name, resolve(file)),
     );
   command
     .command('import')
-    .description("put an export in the place of a pool's metadata; the pool must not be mounted")
+    .description('replace the index of a pool with an export; the pool must not be mounted')
     .argument('<NAME>', 'the pool')
-    .argument('<FILE>', 'an export or a snapshot')
-    .option('--yes', 'do it; without, it only says what would be done')
+    .argument('<FILE>', 'an export or an index backup')
+    .option('--yes', 'make the change; without this option, only show the plan')
     .addHelpText(
       'after',
-      '\nThe data is found again by reading all disks; files of which data is gone since are named. A snapshot of the\npresent metadata is taken before.\n\nExample:\n  ostraka index import photos /backup/photos.ostraka --yes\n',
+      `
+The command first backs up the current index. It then reads all disks to locate
+the data, and lists the files whose data no longer exists.
+
+Example:
+  ostraka index import photos /backup/photos.ostraka --yes
+`,
     )
     .action((name: string, file: string, options: { yes?: boolean }) =>
       recoverFrom(context, name, { kind: 'import', path: resolve(file) }, options.yes === true),
     );
   command
     .command('snapshot')
-    .description('put a snapshot of the metadata on the disks now; one is taken every day by itself')
+    .description('write an index backup to the disks now; by default this happens once a day')
     .argument('<NAME>', 'the pool')
-    .addHelpText('after', '\nSee the settings snapshot-interval and snapshot-keep.\n\nExample:\n  ostraka index snapshot photos\n')
+    .addHelpText(
+      'after',
+      `
+The settings snapshot-interval and snapshot-keep control automatic backups. An
+index backup does not preserve old versions of files.
+
+Example:
+  ostraka index snapshot photos
+`,
+    )
     .action((name: string) => backUpIndex(context, name));
 }
 
@@ -62,10 +85,10 @@ async function exportToFile(context: Context, name: string, path: string): Promi
     { quiet: true },
   );
   const { rows, bytes, position } = result;
-  context.output.line(`${rows} rows, as of log position ${position}, are in ${path} (${formatBytes(bytes)}).`);
+  context.output.line(`Exported ${rows} rows, as of log position ${position}, to ${path} (${formatBytes(bytes)}).`);
 }
 
-/** The daemon writes a file, which has lost its name before anybody reads it: however this process ends, nothing stays. */
+/** The daemon writes a temporary file, which is unlinked before it is read. It therefore disappears however this process ends. */
 async function exportToStandardOutput(context: Context, name: string): Promise<void> {
   const path = join(context.folders.state, `export-${name}-${process.pid}.ostraka`);
   const exported = await withPool(context, name, 'index export', (client) => exportAndUnlink(client, path), { quiet: true });
@@ -73,11 +96,11 @@ async function exportToStandardOutput(context: Context, name: string): Promise<v
     await pipeline(exported.createReadStream(), process.stdout, { end: false });
   } catch (error) {
     const { code, message } = asOperatingError(error);
-    throw new OperatingError(code, `standard output did not take the whole export: ${message}`);
+    throw new OperatingError(code, `the export could not be written completely to standard output: ${message}`);
   }
 }
 
-/** A signal cancels the export, which the daemon would finish otherwise. */
+/** A signal cancels the export, because the daemon would otherwise finish it and leave the file behind. */
 async function exportAndUnlink(client: ControlClient, path: string): Promise<FileHandle> {
   let interrupted = false;
   const cancel = (): void => {
@@ -110,5 +133,7 @@ async function backUpIndex(context: Context, name: string): Promise<void> {
     },
     { quiet: true },
   );
-  context.output.line(`${result.name} (${result.rows} rows, ${formatBytes(result.bytes)}) is on ${result.disks.join(', ')}.`);
+  context.output.line(
+    `Wrote index backup ${result.name} (${result.rows} rows, ${formatBytes(result.bytes)}) to ${result.disks.join(', ')}.`,
+  );
 }

@@ -11,7 +11,10 @@ function verifiedText({ verified }: MetadataReport): string {
   return `Metadata verified: ${parts.join(', ')}.`;
 }
 
-/** @param states the problems that get a line each */
+/**
+ * Prints the totals and the problems.
+ * @param states only problems in these states are listed
+ */
 export function printMetadata(output: Output, report: MetadataReport, states: readonly Exclude<AuditState, 'verified'>[]): void {
   const { colours } = output;
   output.line(verifiedText(report));
@@ -21,5 +24,5 @@ export function printMetadata(output: Output, report: MetadataReport, states: re
     output.line(item.state === 'repaired' ? colours.yellow(text) : colours.red(text));
   }
   const more = states.reduce((sum, state) => sum + report[state], 0) - shown.length;
-  if (more > 0) output.line(`The daemon's log names ${more} more.`);
+  if (more > 0) output.line(`The daemon's log lists ${more} more.`);
 }

@@ -10,12 +10,17 @@ import { describeJob, parseRate, refuseFailed, requestJob, watchJob } from '../s
 import { withPool } from '../shared/with-pool.js';
 
 const details = `
-New data goes to the emptier disks by itself. This command moves old data as well, from fuller to emptier disks, until the parts of them that are in use differ by
-less than 5 percent points: after "ostraka disk add", say. Zones are kept, and every blob keeps all its shards while one of them moves. Where code and zones
-leave no choice (as many disks as shards, for one) it moves what it can, and says how full the disks are then.
+New data always favours the emptier disks. This command also moves existing data
+from fuller to emptier disks, until their fill levels differ by less than 5
+percentage points. Run it after "ostraka disk add", for example.
 
-While the pool is used, it takes a hundredth of the time. It survives unmounts and crashes, and gives way to repair and drain. A pool that is not mounted is
-opened for it, and the command stays to the end.
+Zones are respected, and redundancy is never reduced. The code and the zones may
+limit what can move, as when there are only as many disks as shards. The command
+then moves what it can and reports the levels.
+
+While the pool is in use, the rebalance runs 1 % of the time. Heal and drain
+have priority over it. It continues after an unmount or a crash. If the pool is
+not mounted, the command opens it and waits until the rebalance ends.
 
 Examples:
   ostraka rebalance photos --watch
@@ -34,7 +39,7 @@ interface RebalanceArguments {
 
 function rateOption(text: string): number {
   const rate = parseRate(text);
-  if (rate === undefined) throw new InvalidArgumentError('A rate is a number of bytes a second, such as 50M.');
+  if (rate === undefined) throw new InvalidArgumentError('A rate is a number of bytes per second, such as 50M.');
   return rate;
 }
 
@@ -49,12 +54,12 @@ export function addRebalance(program: Command, context: Context): void {
     .command('rebalance')
     .description('move data until the disks are about equally full')
     .argument('<NAME>', 'the pool')
-    .option('--watch', 'stay and show how far it is, until it ends')
-    .option('--rate <BYTES>', 'move at most so much a second (K, M, G); 0 for no bound', rateOption)
-    .option('--pause', 'interrupt it')
-    .option('--resume', 'go on')
-    .option('--cancel', 'end it; what was moved stays where it is')
-    .option('--json', 'as JSON')
+    .option('--watch', 'show progress until the rebalance ends')
+    .option('--rate <BYTES>', 'limit the rate, in bytes per second (suffixes K, M, G); 0 means no limit', rateOption)
+    .option('--pause', 'pause the rebalance')
+    .option('--resume', 'resume a paused rebalance')
+    .option('--cancel', 'cancel the rebalance; data that was moved stays where it is')
+    .option('--json', 'print JSON')
     .addHelpText('after', details)
     .action(async (name: string, options: RebalanceArguments) => {
       const { output } = context;
@@ -79,7 +84,7 @@ function print(output: Output, { job }: JobAnswer): void {
   if (job.state === 'cancelled') output.line('The rebalance was cancelled.');
   const found = job.result as RebalanceResult | null;
   if (found === null) return;
-  const even = found.even ? 'The disks are even' : 'The disks are as even as the code and its zones allow';
+  const even = found.even ? 'The disks are balanced' : 'The disks are as balanced as the code and the zones allow';
   output.line(`${even}; ${formatBytes(found.movedBytes)} in ${found.movedShards} shards were moved.`);
   const percent = (level: number): string => `${(level * 100).toFixed(1)} %`;
   output.table(

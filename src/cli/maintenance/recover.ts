@@ -1,4 +1,4 @@
-/** `ostraka recover`: goes on from what is left where a pool has lost the majority of its voters, or all of them. */
+/** `ostraka recover`: makes a pool writable again after it has permanently lost most or all of its voters. */
 import { writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
@@ -13,9 +13,9 @@ import { checkDescriptorLimit } from '../../storage/segments/descriptor-budget.j
 import type { Context } from '../shared/context.js';
 import { formatBytes, typedPaths, type Output } from '../shared/output.js';
 
-/** Files that are shown; the others stand in a file. */
+/** How many affected files are printed. The full list of lost files is written to a file. */
 const SHOWN_FILES = 50;
-/** A line about what goes on, at most so often. */
+/** The shortest interval between progress lines. */
 const NOTE_MS = 2000;
 
 interface RecoverArguments {
@@ -25,16 +25,16 @@ interface RecoverArguments {
 }
 
 const HELP = `
-A pool needs a majority of its voters to be written to. First try to bring back
-the disks that are missing: "ostraka status NAME" names them, and mounting the
-pool with them loses nothing.
+A pool accepts changes only with a majority of its voters. First try to bring
+back the missing disks, which loses nothing. "ostraka status NAME" lists them.
 
-Without them, recover goes on from the most advanced voter that is left. With
---from-snapshot it goes back to a snapshot of the index, when not one is left.
-Either way it first says what may be missing, and changes nothing until it is
-run with --yes. Then it makes new voters, reads all disks to find the data
-again, and names the files of which data is gone. It frees nothing: data that
-no name leads to any more is kept until --discard-unknown.
+If they are permanently lost, recover continues from the most up-to-date voter
+that remains. If no voter remains, --from-snapshot restores an index backup.
+
+Without --yes, the command only reports what may be lost. With --yes, it creates
+new voters, reads all disks to locate the data, and lists the files whose data
+is gone. It frees nothing: data that belongs to no file is kept until you run it
+with --discard-unknown.
 
 Example:
   ostraka recover photos
@@ -48,18 +48,18 @@ export function addRecover(program: Command, context: Context): void {
   const { folders, output } = context;
   program
     .command('recover')
-    .description('go on from what is left, without a majority of the voters; says what may be missing first')
-    .argument('<NAME>', 'the pool; not mounted')
-    .option('--from-snapshot <FILE|latest>', 'from a snapshot or an export, or the newest snapshot on the disks')
-    .option('--discard-unknown', 'give up data that an earlier recovery kept because no name leads to it')
-    .option('--yes', 'do it')
+    .description('make a pool writable again after the permanent loss of most of its voters')
+    .argument('<NAME>', 'the pool; it must not be mounted')
+    .option('--from-snapshot <FILE|latest>', 'restore this index backup or export, or the newest backup on the disks')
+    .option('--discard-unknown', 'delete the data that an earlier recovery kept because it belongs to no file')
+    .option('--yes', 'make the change; without this option, only show the plan')
     .addHelpText('after', HELP)
     .action(async (name: string, options: RecoverArguments) => {
       if (options.discardUnknown === true) {
         const definition = await takePool(folders, name, 'recover');
-        if (options.yes !== true) throw notYet('Data that no name leads to would be given up for good.');
+        if (options.yes !== true) throw needsConfirmation('Data that belongs to no file would be deleted permanently.');
         const kept = await giveUpUnknown({ folders, definition, log: quiet, progress: quiet });
-        output.line(kept ? 'Its space is given back while the pool is mounted next.' : 'Nothing was kept by a recovery.');
+        output.line(kept ? 'The data is discarded. Its space is freed after the next mount.' : 'There is no data to discard.');
         return;
       }
       const { fromSnapshot } = options;
@@ -75,39 +75,42 @@ export function addRecover(program: Command, context: Context): void {
 
 const quiet = (): void => undefined;
 
-/** These verbs open the pool's disks in this very process. @throws OperatingError EBUSY: somebody else has the pool */
+/**
+ * Prepares for opening the pool's disks in this process.
+ * @throws OperatingError EBUSY if the pool is mounted or open for another command
+ */
 async function takePool(folders: Folders, name: string, verb: string): Promise<PoolDefinition> {
   const definition = await readDefinition(folders, name);
   await refuseMountedPool(folders, definition);
-  // Who wants the disks meanwhile is told whom they wait for.
+  // Other commands that find the disks locked show this title.
   process.title = `ostraka ${verb} ${name}`;
   return definition;
 }
 
-function notYet(what: string): OperatingError {
-  return new OperatingError('EALREADY', `${what} Nothing was changed.`, { hint: 'Run it again with --yes to do it.' });
+function needsConfirmation(what: string): OperatingError {
+  return new OperatingError('EALREADY', `${what} Nothing was changed.`, { hint: 'To proceed, run the command again with --yes.' });
 }
 
-/** Plans, says so, and with `yes` does it. Also what `index import` does. */
+/** Plans a recovery and prints the plan. With `yes` it also carries it out. `index import` uses this too. */
 export async function recoverFrom({ folders, output }: Context, name: string, source: RecoverySource, yes: boolean): Promise<void> {
   const definition = await takePool(folders, name, source.kind === 'import' ? 'index import' : 'recover');
   await learnDescriptorLimit();
   checkDescriptorLimit(descriptorLimit(), definition.members.length);
-  const recovery = new Recovery({ folders, definition, source, log: quiet, progress: noteNowAndThen(output) });
+  const recovery = new Recovery({ folders, definition, source, log: quiet, progress: throttledNotes(output) });
   const plan = await recovery.plan();
   printPlan(output, plan);
   if (!yes) {
     await recovery.forget();
-    throw notYet('That is what would be done.');
+    throw needsConfirmation('This is only the plan.');
   }
-  // Reading a large index takes minutes, in which others may have had the disks.
+  // Reading a large index takes minutes, and the pool may have been mounted in the meantime.
   await refuseMountedPool(folders, await readDefinition(folders, name));
   const report = await recovery.carryOut();
   await recovery.forget();
   await printReport(output, name, report, join(folders.state, `recover-${name}-lost-files.txt`));
 }
 
-function noteNowAndThen(output: Output): (text: string) => void {
+function throttledNotes(output: Output): (text: string) => void {
   let last = -Infinity;
   return (text) => {
     if (systemClock.monotonicMs() - last < NOTE_MS) return;
@@ -117,26 +120,24 @@ function noteNowAndThen(output: Output): (text: string) => void {
 }
 
 function printPlan(output: Output, { from, about, rows, voters, newVoters, givenUp, givenUpPaths }: RecoveryPlan): void {
-  output.line(`The index comes from ${from}: ${rows} rows, made ${about.created}, log position ${about.position} of epoch ${about.epoch}.`);
-  output.line('Voters as they are:');
-  for (const voter of voters) output.line(`  ${voter}`);
-  output.line('What may be missing:');
-  output.line('  - everything that was written, renamed or deleted after that position: new files are not there, deleted ones are again;');
   output.line(
-    '  - data that was given back since, of files that are there again: they are named when it is done, and reading them gives EIO.',
+    `The index comes from ${from}: ${rows} rows, dated ${about.created}, log position ${about.position} of epoch ${about.epoch}.`,
   );
+  output.line('Current voters:');
+  for (const voter of voters) output.line(`  ${voter}`);
+  output.line('What may be lost:');
+  output.line('  - all changes after that position: newer files will be missing, and deleted files will reappear;');
+  output.line('  - data that has been freed since then: the affected files are listed at the end, and reading them fails with EIO.');
   if (givenUp > 0) {
-    output.line(
-      `Of these, ${givenUp} changes are known. They can be had only with the disks that are away, which have data of the first of them:`,
-    );
+    output.line(`${givenUp} known changes will be discarded, because the first of them needs data from the missing disks. They affect:`);
     for (const path of typedPaths(givenUpPaths.slice(0, SHOWN_FILES))) output.line(`  ${path}`);
     if (givenUpPaths.length > SHOWN_FILES) output.line(`  and ${givenUpPaths.length - SHOWN_FILES} more`);
   }
   if (newVoters) {
-    output.line('New voters are made of the disks that are there. Disks that are away follow when they return; do not bring back only');
-    output.line('those, without the ones of today: they would go on with the old history by themselves.');
+    output.line('The available disks become the new voters. If the missing disks return, connect them together with the others.');
+    output.line('Never mount the pool from those disks alone: they would continue the old history.');
   }
-  output.line('Data that no name leads to is kept.');
+  output.line('Data that belongs to no file is kept.');
 }
 
 async function printReport(output: Output, name: string, report: RecoveryReport, listPath: string): Promise<void> {
@@ -144,22 +145,22 @@ async function printReport(output: Output, name: string, report: RecoveryReport,
   output.line();
   output.line(colours.green(`Pool "${name}" can be mounted again.`));
   output.line(
-    `${report.rows} rows; ${report.blobs} blobs, ${report.records} records on the disks, ${report.movedShards} found in other places.`,
+    `Restored ${report.rows} rows. Found ${report.blobs} blobs and ${report.records} records on the disks; ${report.movedShards} shards had moved.`,
   );
-  if (report.endangeredBlobs > 0)
-    output.line(`${report.endangeredBlobs} blobs lack shards; heal makes them anew when the pool is mounted.`);
+  if (report.endangeredBlobs > 0) output.line(`${report.endangeredBlobs} blobs lack shards; heal rebuilds them when the pool is mounted.`);
   if (report.waitingBlobs > 0) output.line(`${report.waitingBlobs} blobs cannot be read until more disks are back.`);
   if (report.unknownBlobs > 0)
     output.line(
-      `About ${report.unknownBlobs} blobs, ${formatBytes(report.unknownBytes)}, were written after that index and cannot be named. They are kept: ostraka recover ${name} --discard-unknown gives them up.`,
+      `About ${report.unknownBlobs} blobs (${formatBytes(report.unknownBytes)}) were written after that index and belong to no file. They are kept. To delete them, run: ostraka recover ${name} --discard-unknown`,
     );
-  if (report.setAside.length > 0) output.line(`Old logs are kept at ${report.setAside.join(', ')}; remove them when all is well.`);
+  if (report.setAside.length > 0)
+    output.line(`The old logs are kept at ${report.setAside.join(', ')}. Delete them once you have checked your files.`);
   if (report.lostBlobCount === 0) {
     output.line('No file has lost data.');
     return;
   }
   const paths = typedPaths(report.lostFiles);
-  output.line(colours.red(`${paths.length} files have lost data (${report.lostBlobCount} blobs); reading it gives EIO:`));
+  output.line(colours.red(`${paths.length} files have lost data (${report.lostBlobCount} blobs); reading it fails with EIO:`));
   for (const path of paths.slice(0, SHOWN_FILES)) output.line(`  ${path}`);
   await writeFile(listPath, paths.map((path) => path + '\n').join(''), { mode: 0o600 });
   output.line(`All of them are listed in ${listPath}`);

@@ -1,4 +1,4 @@
-/** `ostraka scrub`: reads everything on the disks of a pool, and has repaired what is damaged. */
+/** `ostraka scrub`: reads and verifies everything on a pool's disks, and has the damage repaired. */
 import type { Command } from 'commander';
 import { InvalidArgumentError } from 'commander';
 import { systemClock } from '../../base/async/clock.js';
@@ -29,30 +29,39 @@ import { withPool } from '../shared/with-pool.js';
 
 /** The next daemon may have to copy the whole index first. */
 const NEXT_DAEMON_LIMIT_MS = 600_000;
-const NEXT_DAEMON_LOOK_MS = 250;
+const NEXT_DAEMON_POLL_MS = 250;
 
 const details = `
-First verifies and repairs the pool's metadata on every disk: the replicas, logs and backups of the index, the superblocks and the lineage records.
+Scrub first verifies and repairs the pool's metadata on every disk: the
+replicas, logs and backups of the index, the superblocks and the lineage
+records.
 
-Then reads every record on every disk, in the order of the disk, and verifies each frame of it. Then it holds disks and index against each other both ways:
-records that the index names and that are not there are missing, records that nothing names are left over. What is damaged or missing is rebuilt from the
-other disks; a damaged record is kept in "damaged/" on its disk for inspection. Nothing is deleted on suspicion.
+It then reads every record in disk order, verifies its checksums, and compares
+the disks with the index. A record that the index lists but the disk lacks is
+missing. A record that the index does not list is left over. Damaged and missing
+records are rebuilt from the other disks. A damaged record is kept in "damaged/"
+on its disk for inspection. Nothing is deleted on suspicion.
 
-Each record is also compared with its digest in the index. Where a blob has no digests, scrub compares its parity with its data, rewrites the shards that it
-can identify as wrong, and stores the digests. If it cannot identify them, it names the files and fails until they are restored or deleted.
+Each record is also compared with its digest in the index. If a blob has no
+digests, scrub compares its parity with its data, rewrites the shards that it
+can identify as wrong, and stores the digests. If it cannot identify them, it
+lists the files and fails until they are restored or deleted.
 
-On an idle pool scrub goes as fast as the disks do. While the pool is used it takes a hundredth of the time, so that nobody waits for it. Repair, drain and
-rebalance go first. A scrub survives unmounts and crashes: it goes on where it was with the next mount.
+On an idle pool, scrub runs at the speed of the disks. While the pool is in use,
+it runs 1 % of the time. Heal, drain and rebalance have priority over it. After
+an unmount or a crash, it continues at the next mount.
 
-On a mounted pool the command starts scrub and returns, unless --watch is given. A pool that is not mounted is opened for it, and the command stays to the end.
-A scrub that runs already is not started twice; --rate changes its bound.
+On a mounted pool, the command starts the scrub and returns, unless --watch is
+given. If the pool is not mounted, the command opens it and waits until the
+scrub ends. If a scrub is already running, the command starts no second one, and
+--rate changes its limit.
 
 Examples:
-  ostraka scrub photos                   start it, or see how far it is
-  ostraka scrub photos --watch           and stay, with a bar
-  ostraka scrub photos --rate 200M       at most 200 MiB a second, of all disks together
-  ostraka scrub photos --pause           until --resume, also over unmounts
-  ostraka scrub photos --status --json   how far it is, and its last runs
+  ostraka scrub photos                   start a scrub, or show its progress
+  ostraka scrub photos --watch           also wait, with a progress bar
+  ostraka scrub photos --rate 200M       read at most 200 MiB/s in total
+  ostraka scrub photos --pause           pause until --resume, across unmounts
+  ostraka scrub photos --status --json   show the progress and the last runs
 `;
 
 interface ScrubArguments {
@@ -67,11 +76,11 @@ interface ScrubArguments {
 
 function rateOption(text: string): number {
   const rate = parseRate(text);
-  if (rate === undefined) throw new InvalidArgumentError('A rate is a number of bytes a second, such as 200M.');
+  if (rate === undefined) throw new InvalidArgumentError('A rate is a number of bytes per second, such as 200M.');
   return rate;
 }
 
-/** What the options ask for. */
+/** Returns the job action that the options select. */
 function actionOf(options: ScrubArguments): JobAction {
   if (options.pause === true) return 'pause';
   if (options.resume === true) return 'resume';
@@ -82,15 +91,15 @@ function actionOf(options: ScrubArguments): JobAction {
 export function addScrub(program: Command, context: Context): void {
   program
     .command('scrub')
-    .description('read and verify everything on the disks, and repair what is damaged')
+    .description('read and verify everything on the disks, and repair any damage')
     .argument('<NAME>', 'the pool')
-    .option('--watch', 'stay and show how far it is, until it ends')
-    .option('--rate <BYTES>', 'read at most so much a second (K, M, G); 0 for no bound', rateOption)
-    .option('--pause', 'interrupt it')
-    .option('--resume', 'go on')
-    .option('--cancel', 'end it; the next one begins anew')
-    .option('--status', 'start nothing, show how far it is and the last runs')
-    .option('--json', 'as JSON')
+    .option('--watch', 'show progress until the scrub ends')
+    .option('--rate <BYTES>', 'limit the rate, in bytes per second (suffixes K, M, G); 0 means no limit', rateOption)
+    .option('--pause', 'pause the scrub')
+    .option('--resume', 'resume a paused scrub')
+    .option('--cancel', 'cancel the scrub; the next one starts from the beginning')
+    .option('--status', 'show the progress and the last runs without starting a scrub')
+    .option('--json', 'print JSON')
     .addHelpText('after', details)
     .action(async (name: string, options: ScrubArguments) => {
       const action = actionOf(options);
@@ -137,7 +146,7 @@ async function nextDaemon({ folders }: Context, name: string): Promise<boolean> 
   const { lastMountpoint } = definition;
   const endMs = systemClock.monotonicMs() + NEXT_DAEMON_LIMIT_MS;
   for (let waiting = true; waiting && systemClock.monotonicMs() < endMs;) {
-    await systemClock.sleep(NEXT_DAEMON_LOOK_MS);
+    await systemClock.sleep(NEXT_DAEMON_POLL_MS);
     waiting = lastMountpoint !== null && (await isWaitingMount(lastMountpoint, name).catch(orElse(false)));
     const client = await reachDaemon(folders, definition);
     client?.close();
@@ -148,7 +157,7 @@ async function nextDaemon({ folders }: Context, name: string): Promise<boolean> 
 
 function print(output: Output, { job, history }: JobAnswer): void {
   if (isActive(job)) output.line(`scrub: ${describeJob(job)}`);
-  else if (job.state === 'idle') output.line('This pool was never scrubbed.');
+  else if (job.state === 'idle') output.line('This pool has never been scrubbed.');
   else if (job.result !== null) printResult(output, job.result as FullScrubResult, job.state === 'done');
   else output.line(`The last scrub ${job.state === 'failed' ? `failed: ${job.message ?? ''}` : 'was cancelled.'}`);
   if (history.length === 0) return;
@@ -204,7 +213,8 @@ function printResult(output: Output, found: FullScrubResult, clean: boolean): vo
     output.line('Restore the files from a backup, or delete them. To copy them as they are, mount the pool with "-o salvage".');
   }
   if (found.unreferencedRecords > 0)
-    output.line(`${found.unreferencedRecords} records belong to nothing; they are looked for, and freed when that is certain.`);
-  if (found.strayBytes > 0) output.line(`${formatBytes(found.strayBytes)} are no records at all: damaged ones, or what a power cut tore.`);
-  for (const { disk, reason } of found.skippedDisks) output.line(colours.red(`Disk ${disk} was left out: ${reason}`));
+    output.line(`${found.unreferencedRecords} records belong to no file. They are freed once the daemon has confirmed that.`);
+  if (found.strayBytes > 0)
+    output.line(`${formatBytes(found.strayBytes)} could not be parsed as records: damaged data, or writes torn by a power cut.`);
+  for (const { disk, reason } of found.skippedDisks) output.line(colours.red(`Disk ${disk} was skipped: ${reason}`));
 }

@@ -1,6 +1,6 @@
 /**
- * `ostraka install-helper`: the programs that mount(8) and umount(8) look for when the type of a file system is "ostraka", or "fuse.ostraka" as the kernel
- * shows it. They are two lines of shell that call the hidden verbs of `mount-helper.ts`.
+ * `ostraka install-helper`: writes the programs that mount(8) and umount(8) run for the file system type "ostraka", which the kernel shows
+ * as "fuse.ostraka". They are short shell scripts that call the hidden verbs of `mount-helper.ts`.
  */
 import { chmod, mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
@@ -9,7 +9,7 @@ import type { Command } from 'commander';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import type { Context } from '../shared/context.js';
 
-/** Where mount(8) looks. */
+/** The directory in which mount(8) searches for helpers. */
 export const HELPER_FOLDER = '/sbin';
 
 const MARK = '# Written by Ostraka';
@@ -25,9 +25,9 @@ const HELPERS: Readonly<Record<string, string>> = {
 export function addInstallHelper(program: Command, { output }: Context): void {
   program
     .command('install-helper')
-    .description('let mount(8), umount(8) and /etc/fstab work with pools ("ostraka systemd install" does it, too)')
-    .option('--dir <DIR>', 'where they look', HELPER_FOLDER)
-    .option('--remove', 'take the helpers away')
+    .description('install the helpers that mount(8), umount(8) and /etc/fstab need ("ostraka systemd install" does this too)')
+    .option('--dir <DIR>', 'the directory for the helpers', HELPER_FOLDER)
+    .option('--remove', 'remove the helpers')
     .addHelpText('after', '\nExample:\n  ostraka install-helper\n  mount -t ostraka photos /srv/photos\n  umount /srv/photos\n')
     .action(async (options: { dir: string; remove?: boolean }) => {
       const folder = resolve(options.dir);
@@ -36,17 +36,20 @@ export function addInstallHelper(program: Command, { output }: Context): void {
     });
 }
 
-/** Program and first argument of this very command. */
+/** Returns the program and first argument that run this installation of `ostraka`. */
 export function ownCommand(): string[] {
   return [process.execPath, fileURLToPath(new URL('../main.js', import.meta.url))];
 }
 
-/** A word for sh(1). */
+/** Quotes a word for sh(1). */
 function shellWord(word: string): string {
   return `'${word.replaceAll("'", "'\\''")}'`;
 }
 
-/** Writes the helpers. @returns their paths @throws OperatingError EEXIST where a file that is not ours is in the way */
+/**
+ * Writes the helpers and returns their paths.
+ * @throws OperatingError EEXIST if a file that Ostraka did not write is in the way
+ */
 export async function installHelpers(folder: string): Promise<string[]> {
   const paths: string[] = [];
   for (const [name, verb] of Object.entries(HELPERS)) {
@@ -54,10 +57,10 @@ export async function installHelpers(folder: string): Promise<string[]> {
     if ((await ours(path)) === false)
       throw new OperatingError('EEXIST', 'this file was not written by Ostraka', {
         path,
-        hint: 'Remove it, or give another folder by --dir.',
+        hint: 'Remove it, or choose another directory with --dir.',
       });
-    const what = verb === 'mount-helper' ? 'mount(8) and fstab(5) mount' : 'umount(8) unmounts';
-    const text = `#!/bin/sh\n${MARK}: with this, ${what} its pools. "ostraka install-helper --remove" takes it away.\nexec ${ownCommand().map(shellWord).join(' ')} ${verb} "$@"\n`;
+    const what = verb === 'mount-helper' ? 'mount(8) and fstab(5)' : 'umount(8)';
+    const text = `#!/bin/sh\n${MARK}: the helper for ${what}. "ostraka install-helper --remove" removes it.\nexec ${ownCommand().map(shellWord).join(' ')} ${verb} "$@"\n`;
     const temporary = `${path}.${process.pid}.new`;
     try {
       await mkdir(folder, { recursive: true });
@@ -73,7 +76,7 @@ export async function installHelpers(folder: string): Promise<string[]> {
   return paths;
 }
 
-/** Is this one of our helpers? undefined: nothing is there. */
+/** Returns whether Ostraka wrote the file, or undefined if it does not exist. */
 async function ours(path: string): Promise<boolean | undefined> {
   const text = await readFile(path, 'utf8').catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ENOENT') return undefined;

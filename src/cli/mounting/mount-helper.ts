@@ -1,10 +1,16 @@
 /**
- * What mount(8) and umount(8) call for pools, through the programs that `install-helper.ts` writes:
+ * The hidden verbs that mount(8) and umount(8) call through the scripts of `install-helper.ts`:
  *
  *   mount.ostraka NAME DIR [-fnsv] [-o OPTIONS] [-t TYPE] [-N NAMESPACE]
  *   umount.ostraka DIR [-flnrv] [-t TYPE] [-N NAMESPACE]
  *
- * Mounting returns when the mount is usable, unmounting when everything is durable (README.md says when umount(8) calls this). They end with 32 where it failed, as mount(8) has it.
+ * Mounting returns when the mount is usable, and unmounting when everything is durable. Both exit with 32 on failure, as mount(8) does.
+ *
+ * umount(8) calls the helper only when it consults the mount table: when systemd stops a mount unit (`umount -c`), and for fstab lines with
+ * user-space options (`x-…`, `_netdev`). Otherwise it gets the type "fuse" from statfs(2) and unmounts by itself. The daemon notices that,
+ * makes everything durable and exits.
+ *
+ * `mount -o remount` changes only the kernel's flags. A pool that was mounted read-only stays so until it is unmounted.
  */
 import { basename, resolve } from 'node:path';
 import type { Command } from 'commander';
@@ -20,17 +26,17 @@ import { findMounted, unmountPool } from './unmount.js';
 /** mount(8): "mount failure". */
 const EXIT_MOUNT_FAILED = 32;
 
-/** Options that mount(8) and fstab(5) keep for themselves: who may mount when, and what they note down. */
-const OF_MOUNT = /^(user|users|nouser|owner|group|nogroup|noowner|(user|uhelper|helper|comment|loop|offset)=.*|X-.*)$/;
+/** Options that only concern mount(8) and fstab(5), such as which users may mount. */
+const MOUNT_ONLY_OPTION = /^(user|users|nouser|owner|group|nogroup|noowner|(user|uhelper|helper|comment|loop|offset)=.*|X-.*)$/;
 
-/** What the kernel can change while mounted. */
+/** The options that the kernel can change on an existing mount. */
 const REMOUNTABLE: ReadonlySet<string> = new Set(['ro', 'rw', 'exec', 'noexec', 'atime', 'noatime']);
 
 interface MountArguments {
   readonly o: string[];
   /** Do everything but mount. */
   readonly f?: boolean;
-  /** Bear options that are not known. */
+  /** Ignore unknown options. */
   readonly s?: boolean;
 }
 
@@ -42,16 +48,16 @@ interface UnmountArguments {
 export function addMountHelper(program: Command, context: Context): void {
   program
     .command('mount-helper', { hidden: true })
-    .description('what mount(8) calls for type ostraka')
+    .description('the helper that mount(8) runs for the type ostraka')
     .argument('<NAME>')
     .argument('<DIR>')
-    .option('-o <OPT,...>', 'options', (value: string, before: string[]) => [...before, value], [])
-    .option('-f', 'only check')
-    .option('-s', 'bear unknown options')
-    .option('-n', 'no effect')
-    .option('-v', 'no effect')
-    .option('-t <TYPE>', 'no effect')
-    .option('-N <NAMESPACE>', 'no effect')
+    .option('-o <OPT,...>', 'mount options', (value: string, before: string[]) => [...before, value], [])
+    .option('-f', 'check the arguments without mounting')
+    .option('-s', 'ignore unknown options')
+    .option('-n', 'ignored')
+    .option('-v', 'ignored')
+    .option('-t <TYPE>', 'ignored')
+    .option('-N <NAMESPACE>', 'ignored')
     .addHelpText('after', '\nExample:\n  mount -t ostraka photos /srv/photos\n')
     .action((source: string, directory: string, options: MountArguments) =>
       asMountProgram(context, () => helpMount(context, source, directory, options)),
@@ -61,15 +67,15 @@ export function addMountHelper(program: Command, context: Context): void {
 export function addUnmountHelper(program: Command, context: Context): void {
   program
     .command('unmount-helper', { hidden: true })
-    .description('what umount(8) calls for type fuse.ostraka')
+    .description('the helper that umount(8) runs for the type fuse.ostraka')
     .argument('<DIR>')
-    .option('-l', 'detach now, also when files are open')
-    .option('-f', 'the same')
-    .option('-n', 'no effect')
-    .option('-r', 'no effect')
-    .option('-v', 'no effect')
-    .option('-t <TYPE>', 'no effect')
-    .option('-N <NAMESPACE>', 'no effect')
+    .option('-l', 'detach now, even if files are open')
+    .option('-f', 'the same as -l')
+    .option('-n', 'ignored')
+    .option('-r', 'ignored')
+    .option('-v', 'ignored')
+    .option('-t <TYPE>', 'ignored')
+    .option('-N <NAMESPACE>', 'ignored')
     .addHelpText('after', '\nExample:\n  umount /srv/photos\n')
     .action((directory: string, options: UnmountArguments) =>
       asMountProgram(context, () => helpUnmount(context, directory, options.l === true || options.f === true)),
@@ -87,7 +93,7 @@ async function asMountProgram({ output }: Context, work: () => Promise<void>): P
 }
 
 async function helpMount(context: Context, source: string, directory: string, { o, f, s }: MountArguments): Promise<void> {
-  const names = o.flatMap((list) => list.split(',')).filter((name) => name !== '' && !OF_MOUNT.test(name));
+  const names = o.flatMap((list) => list.split(',')).filter((name) => name !== '' && !MOUNT_ONLY_OPTION.test(name));
   const pool = await poolOf(context, source);
   if (names.includes('remount')) {
     if (f !== true) await remount(context, pool, directory, names);
@@ -98,13 +104,13 @@ async function helpMount(context: Context, source: string, directory: string, { 
   await mountPool(context, pool, directory, [options.join(',')], false);
 }
 
-/** mount(8) makes a path of a name when there happens to be such a file where it was called. */
+/** mount(8) turns the pool's name into a path if its working directory contains a file of that name. */
 async function poolOf({ folders }: Context, source: string): Promise<string> {
   const last = basename(source);
   return source.includes('/') && (await definedPools(folders)).includes(last) ? last : source;
 }
 
-/** Options of the kernel's are changed; mount(8) hands over all others as they are in fstab or in force, and they stay. */
+/** Changes the kernel's mount flags. mount(8) also passes all other options, from fstab or the current mount, and these are ignored. */
 async function remount({ folders }: Context, pool: string, directory: string, names: readonly string[]): Promise<void> {
   const changed = names.filter((name) => REMOUNTABLE.has(name));
   const last = changed.filter((name) => name === 'ro' || name === 'rw').at(-1);
@@ -112,9 +118,9 @@ async function remount({ folders }: Context, pool: string, directory: string, na
   if (last === 'rw' && state === 'read-only')
     throw new OperatingError('EROFS', `pool "${pool}" was mounted read-only, or has no majority of voters`, {
       path: directory,
-      hint: `"ostraka status ${pool}" says why. Unmount it and mount it again.`,
+      hint: `"ostraka status ${pool}" shows the reason. Unmount the pool and mount it again.`,
     });
-  // What is not named is taken off the mount.
+  // A remount clears every flag that is not listed.
   await runProgram('mount', [
     '-i',
     '--options-mode',
@@ -127,7 +133,7 @@ async function remount({ folders }: Context, pool: string, directory: string, na
 
 async function helpUnmount(context: Context, directory: string, lazy: boolean): Promise<void> {
   const definition = await findMounted(context.folders, directory);
-  // A pool of somebody else's, or whose definition is elsewhere: its daemon notices that it was unmounted.
+  // The pool is another user's, or is defined elsewhere. Its daemon notices the unmount by itself.
   if (definition === undefined) await runProgram('umount', ['-i', ...(lazy ? ['-l'] : []), directory]);
   else await unmountPool(context, definition, lazy);
 }

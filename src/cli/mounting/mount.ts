@@ -1,4 +1,4 @@
-/** `ostraka mount`: starts the daemon of a pool; returns when the mount is usable, or stays until it ends. */
+/** `ostraka mount`: starts the daemon of a pool. It returns when the mount is usable or, in the foreground, when the daemon exits. */
 import { readdir, realpath, stat } from 'node:fs/promises';
 import { join, resolve, sep } from 'node:path';
 import type { Command } from 'commander';
@@ -27,16 +27,16 @@ export function addMount(program: Command, context: Context): void {
     .description('mount a pool; returns when the mount is usable')
     .argument('<NAME>', 'the pool')
     .argument('<MOUNTPOINT>', 'an empty directory')
-    .option('--foreground', 'stay, log to standard error, unmount on Ctrl-C; what a service runs')
+    .option('--foreground', 'stay in the foreground, log to standard error, and unmount on Ctrl-C; for services')
     .option('-o, --options <OPT,...>', `mount options: ${mountOptionNames}`, (value: string, before: string[]) => [...before, value], [])
-    .option('--binding <NAME>', `what carries requests: ${BINDINGS.join(', ')} (src/frontend/fuse-native says what the latter cannot do)`)
+    .option('--binding <NAME>', `the FUSE binding: ${BINDINGS.join(', ')} (docs/mounting.md lists the limits of the latter)`)
     .addHelpText('after', '\nExample:\n  ostraka mount photos /srv/photos\n  ostraka mount photos /srv/photos -o ro,allow_other\n')
     .action(async (name: string, mountpoint: string, options: MountArguments) => {
       const lists = [...(options.options ?? []), ...(options.binding === undefined ? [] : [`binding=${options.binding}`])];
       if (options.foreground === true && serviceManagerOf(process.env, process.pid) !== undefined)
         throw await mountAsService(context, name, mountpoint, lists);
       const launched = await mountPool(context, name, mountpoint, lists, options.foreground === true);
-      if (options.foreground === true) await stayWith(launched);
+      if (options.foreground === true) await waitInForeground(launched);
       else
         context.output.line(
           `Pool "${name}" is mounted at ${resolve(mountpoint)}${launched.readOnlyReason === undefined ? '' : ', read-only'}.`,
@@ -51,12 +51,12 @@ interface CheckedMount {
   readonly mountOptions: string;
 }
 
-/** What can be checked before there is a daemon. */
+/** Checks the options, the pool's state and the mount point before a daemon is started. */
 async function checkMount(folders: Folders, pool: string, mountpoint: string, optionLists: readonly string[]): Promise<CheckedMount> {
   const { nonEmpty } = parseMountOptions(optionLists);
   const definition = await readDefinition(folders, pool);
   const target = resolve(mountpoint);
-  // A mount that the last daemon left with the service manager is there, and nobody answers for it yet.
+  // Skip the checks for a mount that the service manager kept for a takeover: no daemon answers for it yet.
   if (takeoverOf(process.env, process.pid) === undefined) {
     await refuseMountedPool(folders, definition);
     await checkMountpoint(target, nonEmpty);
@@ -65,7 +65,7 @@ async function checkMount(folders: Folders, pool: string, mountpoint: string, op
   return { folders, pool, mountpoint: target, mountOptions: optionLists.join(',') };
 }
 
-/** Started by a service manager: this process becomes the daemon, which speaks to it. Comes back only with an error. */
+/** Turns this process into the daemon, so that the service manager watches it directly. Returns only on failure, with the error. */
 async function mountAsService(
   { folders }: Context,
   name: string,
@@ -75,7 +75,7 @@ async function mountAsService(
   return becomeDaemon(await checkMount(folders, name, mountpoint, optionLists));
 }
 
-/** Checks what can be checked before a process is started, and starts the daemon. Warnings go to the output. */
+/** Checks the arguments, starts the daemon and prints its warnings. Resolves when the mount is usable. */
 export async function mountPool(
   { folders, output }: Context,
   name: string,
@@ -95,28 +95,28 @@ export async function mountPool(
   return launched;
 }
 
-/** A mount hides what is below it: disks that are there would be out from then on, and one that is away could not come back. */
+/** A mount hides the directories below it. Disks there would go offline, and an offline disk could not return. */
 async function refuseOverDisks(folders: Folders, path: string): Promise<void> {
   const inside = [path, await realpath(path).catch(orElse(path))].map((name) => join(name, sep));
   for (const name of await definedPools(folders)) {
-    // A definition that is damaged keeps no other pool from being mounted.
+    // A damaged definition must not keep other pools from being mounted.
     const definition = await findDefinition(folders, name).catch(ignoreFailure);
-    // Compared by name: a disk that hangs would not tell its real path.
+    // Paths are compared as text, because resolving a path on a hung disk would hang too.
     const hidden = definition?.members.find(({ directory }) => inside.some((above) => join(directory, sep).startsWith(above)));
     if (hidden !== undefined)
       throw new OperatingError('EBUSY', `the mount would hide ${hidden.directory}, a disk of pool "${name}"`, {
         path,
-        hint: `Choose a mount point that has no disks in it. If that pool is gone for good, remove ${definitionPath(folders, name)}.`,
+        hint: `Choose a mount point that contains no disks. If that pool no longer exists, remove ${definitionPath(folders, name)}.`,
       });
   }
 }
 
-/** A directory that is there, where nothing is mounted, and empty. The mount of a dead daemon of ours is the daemon's to clean up. */
+/** Requires an empty directory on which nothing is mounted. A dead daemon's mount is accepted, because the new daemon removes it. */
 async function checkMountpoint(path: string, nonEmpty: boolean): Promise<void> {
   if (await isStaleMount(path)) return;
   const mounted = (await mountsAt(path)).at(-1);
   if (mounted !== undefined)
-    throw new OperatingError('EBUSY', `something is mounted here already (${mounted.type})`, {
+    throw new OperatingError('EBUSY', `another file system is already mounted here (${mounted.type})`, {
       path,
       hint: 'Choose another mount point, or unmount that first.',
     });
@@ -126,22 +126,27 @@ async function checkMountpoint(path: string, nonEmpty: boolean): Promise<void> {
     if (nonEmpty || (await readdir(path)).length === 0) return;
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT')
-      throw new OperatingError('ENOENT', 'the mount point is not there', { path, hint: `Make it first: mkdir -p ${path}` });
+      throw new OperatingError('ENOENT', 'the mount point does not exist', { path, hint: `Create it first: mkdir -p ${path}` });
     throw asOperatingError(error, { path });
   }
   throw new OperatingError('ENOTEMPTY', 'the mount point is not empty', {
     path,
-    hint: 'Give an empty directory, or -o nonempty to hide what is in it while the pool is mounted.',
+    hint: 'Give an empty directory, or use -o nonempty to hide its contents while the pool is mounted.',
   });
 }
 
-/** Passes signals on and ends as the daemon ends. */
-export async function stayWith(launched: Launched): Promise<void> {
+/**
+ * Forwards stop signals to the daemon and waits for it to exit.
+ * @throws OperatingError EIO unless it exits with 0
+ */
+export async function waitInForeground(launched: Launched): Promise<void> {
   const stop = (): void => {
     launched.stop();
   };
   process.on('SIGINT', stop).on('SIGTERM', stop).on('SIGHUP', stop);
   const how = await launched.ended;
   if (how !== 0)
-    throw new OperatingError('EIO', `the daemon ended with ${how}`, { hint: 'Its messages above say why; the next mount recovers.' });
+    throw new OperatingError('EIO', `the daemon exited with ${how}`, {
+      hint: 'See its messages above for the cause. The next mount recovers the pool.',
+    });
 }

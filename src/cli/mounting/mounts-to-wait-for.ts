@@ -1,7 +1,7 @@
-/** Which file systems must be mounted for a pool's disks to be there. Pure functions, used by `systemd.ts`. */
+/** Works out which file systems must be mounted before a pool's disks are available. These are pure functions, used by `systemd.ts`. */
 import { dirname } from 'node:path';
 
-/** The lines of fstab(5): mount point → options. */
+/** Parses fstab(5) into a map from mount point to options. */
 export function fstabEntries(text: string): Map<string, readonly string[]> {
   const entries = new Map<string, readonly string[]>();
   for (const line of text.split('\n')) {
@@ -14,8 +14,8 @@ export function fstabEntries(text: string): Map<string, readonly string[]> {
 }
 
 /**
- * For each disk the mount points on its way that are in use or in fstab, the root aside. A disk with none of them may be a folder of the root file
- * system, or a mount point that somebody else mounts: then its own directory.
+ * Returns the mount points along each disk's path that are mounted or listed in fstab, except the root. If a disk has none, its own
+ * directory is returned: it may be a plain directory, or a mount point that another program manages.
  */
 export function mountsToWaitFor(disks: readonly string[], mounted: ReadonlySet<string>, fstab: ReadonlyMap<string, unknown>): string[] {
   const found = new Set<string>();

@@ -1,4 +1,7 @@
-/** `ostraka restart`: the daemon of a mounted pool is replaced by the one that is installed now; the mount stays, and so does all that is open there. */
+/**
+ * `ostraka restart`: replaces the daemon of a mounted pool with the installed version. The mount and its open files normally survive. If
+ * the new daemon cannot take the mount over, it mounts the pool again.
+ */
 import type { Command } from 'commander';
 import { systemClock } from '../../base/async/clock.js';
 import { crashOnBug, OperatingError } from '../../base/errors.js';
@@ -8,13 +11,15 @@ import { daemonCommand } from '../../daemon/client/launch.js';
 import { readDefinition } from '../../daemon/config/pool-definition.js';
 import { runs } from '../../daemon/client/pool-status.js';
 import type { StatusReport } from '../../daemon/control/status-report.js';
+import { mountTable } from '../../frontend/fuse/mount-table.js';
+import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
 import type { Context } from '../shared/context.js';
 
-const LOOK_MS = 50;
-/** Longer than it usually takes. */
+const POLL_MS = 50;
+/** A restart that takes longer than this gets a progress note. */
 const NOTE_AFTER_MS = 5000;
 
-/** Does the daemon of this socket serve a mount? */
+/** Returns whether the daemon at this socket serves a mount. */
 async function serves(socket: string): Promise<boolean> {
   const client = await ControlClient.connect(socket);
   try {
@@ -28,7 +33,7 @@ async function serves(socket: string): Promise<boolean> {
   }
 }
 
-/** Resolves when the daemon of this socket has begun to become the next one, and with its pid. */
+/** Asks the daemon to replace itself, and resolves with its pid once it has closed the connection. */
 async function replace(client: ControlClient): Promise<{ readonly pid: number }> {
   try {
     const answer = await client.request({ verb: 'restart', command: daemonCommand() });
@@ -39,14 +44,26 @@ async function replace(client: ControlClient): Promise<{ readonly pid: number }>
   }
 }
 
+/** Returns the kernel's ids of the mounts of a pool. */
+async function mountIds(pool: string): Promise<string[]> {
+  return (await mountTable()).filter(({ type, source }) => type === MOUNT_TYPE && source === pool).map(({ id }) => id);
+}
+
 export function addRestart(program: Command, { folders, output }: Context): void {
   program
     .command('restart')
-    .description('replace the daemon of a mounted pool by the installed version; the mount and open files stay')
+    .description('replace the daemon of a mounted pool with the installed version, keeping the mount and open files')
     .argument('<NAME>', 'the pool')
     .addHelpText(
       'after',
-      '\nPrograms that use the pool wait meanwhile, a second or two.\n\nExample:\n  npm run setup && ostraka restart photos\n',
+      `
+Programs that use the pool wait for a second or two. If the new daemon cannot
+take over the mount, it mounts the pool again, and programs must reopen their
+files.
+
+Example:
+  npm run setup && ostraka restart photos
+`,
     )
     .action(async (name: string) => {
       const definition = await readDefinition(folders, name);
@@ -57,22 +74,26 @@ export function addRestart(program: Command, { folders, output }: Context): void
           hint: `"ostraka mount ${name} ${definition.lastMountpoint ?? 'MOUNTPOINT'}" starts the installed version.`,
         });
       const startMs = systemClock.monotonicMs();
+      const mountsBefore = await mountIds(name);
       const { pid } = await replace(client);
       let noted = false;
       for (;;) {
         if (await serves(socket)) break;
         if (!(await runs(pid)))
-          throw new OperatingError('EIO', `the new daemon of pool "${name}" has ended, and the mount with it`, {
+          throw new OperatingError('EIO', `the new daemon of pool "${name}" exited, and the pool is no longer mounted`, {
             path: log,
-            hint: `The log says why. Everything is durable; mount the pool again: ostraka mount ${name} ${definition.lastMountpoint ?? 'MOUNTPOINT'}`,
+            hint: `See the log for the cause. All data is durable. Mount the pool again: ostraka mount ${name} ${definition.lastMountpoint ?? 'MOUNTPOINT'}`,
           });
         if (!noted && systemClock.monotonicMs() - startMs > NOTE_AFTER_MS) {
           noted = true;
           output.note('The new daemon is starting…');
         }
-        await systemClock.sleep(LOOK_MS);
+        await systemClock.sleep(POLL_MS);
       }
       const seconds = ((systemClock.monotonicMs() - startMs) / 1000).toFixed(1);
-      output.line(`The daemon of pool "${name}" is a new one, after ${seconds} s. The mount stayed.`);
+      // The kernel may reuse the id of an old mount, but not while a program still has a file open there.
+      if (mountsBefore.length > 0 && !(await mountIds(name)).some((id) => mountsBefore.includes(id)))
+        output.warning(`the pool had to be mounted again, so programs must reopen their files. See the daemon's log for the cause.`);
+      output.line(`Restarted the daemon of pool "${name}" in ${seconds} s.`);
     });
 }

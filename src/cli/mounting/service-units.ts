@@ -1,30 +1,30 @@
 /**
- * The text of the units that `ostraka systemd install` writes: the pool's service, its scrub, the scrub's timer, and the line for fstab(5) that does
- * without. Pure functions; `systemd.ts` writes and removes the files.
+ * Generates the units that `ostraka systemd install` writes (the pool's service, a scrub service and its timer), and the fstab(5) line that
+ * can replace them. These are pure functions; `systemd.ts` writes and removes the files.
  *
- * Whatever puts a service into a mount namespace of its own (ProtectSystem=, PrivateTmp=, PrivateDevices=, ReadOnlyPaths= …) must not be in the pool's
- * service: the mount would be seen by nobody else. test/long/operations/systemd.test.ts looks from outside.
+ * The pool's service must have no setting that gives it a mount namespace of its own (ProtectSystem=, PrivateTmp=, PrivateDevices=,
+ * ReadOnlyPaths= and others), or no other process would see the mount. test/long/operations/systemd.test.ts checks this.
  */
 import { dirname } from 'node:path';
 import { DAEMON_NICE_STEPS } from '../../base/limits.js';
 
 export interface UnitOptions {
   readonly pool: string;
-  /** Absolute. */
+  /** An absolute path. */
   readonly mountpoint: string;
   /** As for `-o`; may be empty. */
   readonly mountOptions: string;
-  /** Where file systems must be mounted for the disks to be there. */
+  /** The mount points of the file systems that hold the disks. */
   readonly diskMounts: readonly string[];
-  /** What the pool needs beside its disks: configuration and state. */
+  /** The configuration and state directories. */
   readonly folders: readonly string[];
   /** Program and first arguments of the `ostraka` command. */
   readonly command: readonly string[];
-  /** Environment that the command was given to find its folders. */
+  /** The environment variables that select Ostraka's directories. */
   readonly environment: Readonly<Record<string, string>>;
-  /** When to scrub, as systemd.time(7) has it. */
+  /** When to scrub, as a calendar event of systemd.time(7). */
   readonly scrubCalendar: string;
-  /** For a user's own service manager, where mounting goes through fusermount3. */
+  /** The units are for a user's service manager, where mounting goes through fusermount3. */
   readonly user: boolean;
 }
 
@@ -33,12 +33,12 @@ export interface Unit {
   readonly text: string;
 }
 
-/** Names of a pool's units: the service first. */
+/** Returns the names of a pool's units. */
 export function unitNames(pool: string): { readonly service: string; readonly scrub: string; readonly timer: string } {
   return { service: `ostraka@${pool}.service`, scrub: `ostraka-scrub@${pool}.service`, timer: `ostraka-scrub@${pool}.timer` };
 }
 
-/** All units of a pool. */
+/** Returns all units of a pool, with the pool's service first. */
 export function unitsOf(options: UnitOptions): Unit[] {
   const { service, scrub, timer } = unitNames(options.pool);
   return [
@@ -48,18 +48,18 @@ export function unitsOf(options: UnitOptions): Unit[] {
   ];
 }
 
-/** One word of a setting: quoted, C escapes, no specifiers. */
+/** Quotes one word of a unit setting, with C escapes and with `%` specifiers disabled. */
 export function quoted(word: string): string {
   const escaped = word.replace(/[\\"]/g, '\\$&').replaceAll('\n', '\\n').replaceAll('%', '%%');
   return /^[\w@/.,:=+-]+$/.test(word) ? word : `"${escaped}"`;
 }
 
-/** A command line, where a dollar sign would begin a variable. */
+/** Quotes a command line. A dollar sign is doubled, because it would start a variable. */
 function commandLine(words: readonly string[]): string {
   return words.map((word) => quoted(word).replaceAll('$', '$$$$')).join(' ');
 }
 
-/** systemd-escape --path: the name of the unit that mounts a file system at this path. */
+/** Returns the name of the mount unit for a path, as `systemd-escape --path` does. */
 export function mountUnitName(path: string): string {
   const trimmed = path.replace(/\/+/g, '/').replace(/^\/|\/$/g, '');
   if (trimmed === '') return '-.mount';
@@ -73,7 +73,7 @@ export function mountUnitName(path: string): string {
   return `${escaped.join('')}.mount`;
 }
 
-/** Paths in one setting. systemd takes quotes off but leaves escapes as they are; what cannot be said so is left out. */
+/** Formats a list of paths. systemd removes quotes here but does not interpret escapes, so paths that would need them are omitted. */
 function pathList(paths: readonly string[]): string {
   const words = [...new Set(paths)].filter((path) => !/["\n]/.test(path)).map((path) => path.replaceAll('%', '%%'));
   return words.map((path) => (/[\s']/.test(path) ? `"${path}"` : path)).join(' ');
@@ -85,17 +85,17 @@ function lines(...text: (string | readonly string[])[]): string {
 
 function head({ pool, mountpoint }: UnitOptions, what: string): string[] {
   return [
-    `# ${what} of the Ostraka pool "${pool}", mounted at ${JSON.stringify(mountpoint)}. Written by "ostraka systemd install", which overwrites it:`,
-    '# settings of your own belong into a drop-in ("systemctl edit").',
+    `# ${what} of the Ostraka pool "${pool}", mounted at ${JSON.stringify(mountpoint)}.`,
+    '# "ostraka systemd install" overwrites this file. Put your own settings in a drop-in ("systemctl edit").',
   ];
 }
 
-/** What must be mounted before, in [Unit]. */
+/** Returns the [Unit] settings that order the unit after the mounts it needs. */
 function mounts({ diskMounts, folders, mountpoint }: UnitOptions): string[] {
   const units = [...new Set(diskMounts.map(mountUnitName))];
   return [
     `RequiresMountsFor=${pathList([...folders, dirname(mountpoint)])}`,
-    // Names of units are taken as they are, with their own escapes.
+    // Unit names are already escaped, and need no quoting.
     ...units.flatMap((unit) => [`Wants=${unit}`, `After=${unit}`]),
   ];
 }
@@ -104,21 +104,21 @@ function environmentLines({ environment }: UnitOptions): string[] {
   return Object.entries(environment).map(([name, value]) => `Environment=${quoted(`${name}=${value}`)}`);
 }
 
-/** What the daemon does not need is taken from it, in [Service]. */
+/** Returns the [Service] settings that remove the privileges the daemon does not need. */
 function hardening(user: boolean): string[] {
   if (user)
     return [
-      '# A user mounts through fusermount3, which runs as root: NoNewPrivileges=, and all that implies it, would keep it from that.',
+      '# A user mounts through the setuid program fusermount3, so NoNewPrivileges= and the settings that imply it cannot be used.',
       'UMask=0077',
       'LimitCORE=0',
     ];
   return [
-    '# As far as FUSE lets. Nothing here may imply a mount namespace (ProtectSystem=, PrivateTmp=, ReadOnlyPaths= and their like do): the mount would be',
-    '# seen by nobody else. MemoryDenyWriteExecute= would stop the JavaScript engine.',
+    '# Do not add settings that imply a mount namespace (ProtectSystem=, PrivateTmp=, ReadOnlyPaths= and the like): no other',
+    '# process would see the mount. MemoryDenyWriteExecute= would stop the JavaScript engine.',
     'NoNewPrivileges=yes',
-    '# To mount; to reach disks whoever owns them; to have memory reclaimed without waiting for itself, and the blocks that file systems keep for root.',
+    '# Needed to mount, to access disks of any owner, to avoid deadlocks in memory reclaim, and to use the blocks reserved for root.',
     'CapabilityBoundingSet=CAP_SYS_ADMIN CAP_DAC_OVERRIDE CAP_DAC_READ_SEARCH CAP_SYS_RESOURCE',
-    '# The thread that answers goes before those that copy.',
+    '# The thread that answers requests runs at a higher priority than the I/O threads.',
     `LimitNICE=-${DAEMON_NICE_STEPS}`,
     'RestrictAddressFamilies=AF_UNIX',
     'RestrictNamespaces=yes',
@@ -132,7 +132,7 @@ function hardening(user: boolean): string[] {
     'DevicePolicy=closed',
     'DeviceAllow=/dev/fuse rw',
     'UMask=0077',
-    '# Its memory holds what is in files.',
+    '# A core dump would contain file data.',
     'LimitCORE=0',
   ];
 }
@@ -144,42 +144,42 @@ function serviceText(options: UnitOptions): string {
     head(options, 'The service'),
     '[Unit]',
     `Description=Ostraka pool ${pool}`,
-    '# What the pool cannot do without is required. Its disks are not: RequiresMountsFor= on each would keep the pool from starting when one is missing, and',
-    '# stop it when one is unplugged, though it works without. So each is wanted, which has it mounted first where that can be, and waited for.',
+    '# The disks are wanted, not required. systemd mounts them first if it can, but the pool still starts when one is missing',
+    '# and keeps running when one is unplugged. RequiresMountsFor= on a disk would prevent both.',
     mounts(options),
-    '# Five starts in ten minutes, then it waits for you: "systemctl reset-failed" and "systemctl start".',
+    '# After five starts in ten minutes systemd gives up. Then run "systemctl reset-failed" and "systemctl start".',
     'StartLimitIntervalSec=10min',
     'StartLimitBurst=5',
     '',
     '[Service]',
-    '# The command becomes the daemon: its process is the main process, and the one that speaks to systemd.',
+    '# The command becomes the daemon, so the main process is the one that notifies systemd.',
     'Type=notify',
     'NotifyAccess=main',
     environmentLines(options),
-    '# A scrub that has opened the pool by itself lets go of it; the first start may come too early for that, the next one does not.',
+    '# Stop a scrub that has opened the unmounted pool. If it does not release the disks in time, the next start attempt succeeds.',
     `ExecStartPre=-systemctl ${user ? '--user ' : ''}kill --kill-whom=main ${unitNames(pool).scrub}`,
     `ExecStart=${commandLine(start)}`,
-    '# Returns when everything is durable, and is refused while files are open; then SIGTERM detaches the mount and gives programs ten seconds.',
+    '# The unmount returns when everything is durable. It fails while files are open; SIGTERM then gives programs ten seconds.',
     `ExecStop=-${commandLine([...command, 'unmount', pool])}`,
-    '# Steps that take longer ask for more.',
+    '# The daemon extends this timeout for each slow step.',
     'TimeoutStartSec=10min',
-    '# What is not durable yet is being written to all disks. Cutting it short loses nothing that was promised but while the machine goes down.',
+    '# A stop makes the latest changes durable. Cutting it short can lose them only if the machine also shuts down.',
     'TimeoutStopSec=5min',
-    '# A sign of life is a request that went through the mount and back. Disks that hang are left out after half a minute each.',
+    '# The daemon pings the watchdog only after a request has passed through the mount. A hung disk can delay that by 30 seconds.',
     'WatchdogSec=3min',
     'WatchdogSignal=SIGKILL',
-    '# The next start recovers, whatever the last one died of. An unmount by somebody else is no failure.',
+    '# The next start recovers from any crash. An unmount by another program is not a failure.',
     'Restart=on-failure',
     'RestartSec=1s',
-    '# The connection to the kernel: the mount outlives its daemon, programs that use it wait for the next one (from Linux 6.9 on).',
+    '# systemd keeps the FUSE connection, so that the mount survives a crash and programs wait for the next daemon (Linux 6.9 or later).',
     'FileDescriptorStoreMax=1',
-    '# The installed version takes over; the mount stays, and so does all that is open there.',
+    '# The installed version takes over, and the mount and its open files are kept.',
     `ExecReload=${commandLine([...command, 'restart', pool])}`,
-    '# What waits for the mount cannot be killed, and ends when the next daemon serves it: the start must not wait for that.',
+    '# A helper that waits on the mount cannot be killed and exits only when the next daemon serves it, so systemd must not wait for it.',
     'KillMode=process',
-    '# Two threads a disk, and some that hang in a dead one.',
+    '# Two threads for each disk, plus those that hang on a dead disk.',
     'TasksMax=2048',
-    ...(user ? [] : ['# When memory runs out, not the drive first.', 'OOMScoreAdjust=-900']),
+    ...(user ? [] : ['# When memory runs out, kill other processes first.', 'OOMScoreAdjust=-900']),
     hardening(user),
     '',
     '[Install]',
@@ -194,8 +194,8 @@ function scrubText(options: UnitOptions): string {
     head(options, 'The scrub'),
     `# ${timer} starts it.`,
     '[Unit]',
-    `Description=Scrub of Ostraka pool ${pool}: everything on its disks is read and verified`,
-    '# At boot behind the pool, which would find its disks taken otherwise.',
+    `Description=Scrub of Ostraka pool ${pool}`,
+    '# At boot the pool must start first, or it would find its disks locked by the scrub.',
     `After=${service}`,
     mounts(options),
     '',
@@ -203,10 +203,10 @@ function scrubText(options: UnitOptions): string {
     'Type=oneshot',
     environmentLines(options),
     `ExecStart=${commandLine([...command, 'scrub', pool, '--watch'])}`,
-    `# It takes as long as it takes. The daemon of a mounted pool goes on when this is stopped; "ostraka scrub ${pool} --pause" interrupts it.`,
+    `# Stopping this unit does not stop the scrub of a mounted pool. Use "ostraka scrub ${pool} --pause" for that.`,
     'TimeoutStartSec=infinity',
     'TimeoutStopSec=5min',
-    '# These count when the pool is not mounted, and this reads the disks itself. The daemon of a mounted pool reads by itself and backs off when others do.',
+    '# These apply only if the pool is not mounted. The daemon of a mounted pool runs the scrub itself, and yields to other I/O.',
     'Nice=19',
     'CPUSchedulingPolicy=idle',
     'IOSchedulingClass=idle',
@@ -216,15 +216,15 @@ function scrubText(options: UnitOptions): string {
 
 function timerText(options: UnitOptions): string {
   return lines(
-    head(options, 'The timer of the scrub'),
+    head(options, 'The scrub timer'),
     '[Unit]',
-    `Description=Scrub of Ostraka pool ${options.pool}, now and then`,
+    `Description=Periodic scrub of Ostraka pool ${options.pool}`,
     '',
     '[Timer]',
     `OnCalendar=${options.scrubCalendar}`,
-    '# A machine that was off makes up for it,',
+    '# Catch up on a run that was missed while the machine was off.',
     'Persistent=true',
-    '# and not all machines, and all their pools, at the same minute.',
+    '# Spread the scrubs of different pools and machines over time.',
     'RandomizedDelaySec=6h',
     'AccuracySec=1min',
     '',
@@ -233,7 +233,7 @@ function timerText(options: UnitOptions): string {
   );
 }
 
-/** The line for fstab(5) that mounts the pool at boot without a service of its own. */
+/** Returns the fstab(5) line that mounts the pool at boot without a service. */
 export function fstabLine({ pool, mountpoint, mountOptions, diskMounts }: UnitOptions): string {
   const field = (text: string): string =>
     text.replace(/[\\ \t\n]/g, (character) => `\\${character.charCodeAt(0).toString(8).padStart(3, '0')}`);

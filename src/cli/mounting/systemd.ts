@@ -1,4 +1,4 @@
-/** `ostraka systemd`: a pool as a service that is mounted at boot, watched, started again, and scrubbed. Writes units; systemd does the rest. */
+/** `ostraka systemd`: installs and removes the units with which systemd mounts a pool at boot, restarts its daemon and scrubs it. */
 import { mkdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
@@ -25,33 +25,36 @@ interface InstallArguments {
 const collect = (value: string, before: string[]): string[] => [...before, value];
 
 export function addSystemd(program: Command, context: Context): void {
-  const systemd = program.command('systemd').description('run a pool as a service: mounted at boot, watched, scrubbed every month');
+  const systemd = program
+    .command('systemd')
+    .description('run a pool as a service that is mounted at boot, monitored, and scrubbed monthly');
+  systemd.addHelpText('after', '\nExample:\n  ostraka systemd install photos /srv/photos --enable\n');
   systemd
     .command('install')
-    .description("write a pool's service, its scrub and the scrub's timer; again after its disks have changed")
+    .description("write the units for a pool and its scrub; run it again after the pool's disks change")
     .argument('<NAME>', 'the pool')
     .argument('<MOUNTPOINT>', 'an empty directory')
     .option('-o, --options <OPT,...>', 'mount options, as for "ostraka mount"', collect, [])
-    .option('--print', 'show the units, and write nothing')
-    .option('--enable', 'start at boot, and now')
-    .option('--unit-dir <DIR>', 'where units belong; /etc/systemd/system for root, else ~/.config/systemd/user')
-    .option('--scrub <CALENDAR>', 'when to scrub, as systemd.time(7) has it', 'monthly')
+    .option('--print', 'print the units instead of writing them')
+    .option('--enable', 'start the service now and at every boot')
+    .option('--unit-dir <DIR>', 'the directory for the units (default: /etc/systemd/system for root, otherwise ~/.config/systemd/user)')
+    .option('--scrub <CALENDAR>', 'when to scrub, as a calendar event of systemd.time(7)', 'monthly')
     .addHelpText(
       'after',
-      '\nAs root it writes /sbin/mount.ostraka too, so that "mount -t ostraka" and lines in /etc/fstab work.\n' +
+      '\nRun as root, it also writes /sbin/mount.ostraka, so that "mount -t ostraka" and\nlines in /etc/fstab work.\n' +
         '\nExample:\n  ostraka systemd install photos /srv/photos --enable\n  systemctl status ostraka@photos\n  journalctl -u ostraka@photos\n',
     )
     .action((name: string, mountpoint: string, options: InstallArguments) => install(context, name, mountpoint, options));
   systemd
     .command('uninstall')
-    .description('stop and unmount the pool, and remove what install wrote; the pool itself stays as it is')
+    .description("stop the service, unmount the pool and remove its units; the pool's data is kept")
     .argument('<NAME>', 'the pool')
-    .option('--unit-dir <DIR>', 'where install wrote the units')
+    .option('--unit-dir <DIR>', 'the directory that holds the units')
     .addHelpText('after', '\nExample:\n  ostraka systemd uninstall photos\n')
     .action((name: string, options: { unitDir?: string }) => uninstall(context, name, options.unitDir));
   systemd
     .command('fstab')
-    .description('show the line for /etc/fstab that mounts a pool at boot without a service')
+    .description('print the /etc/fstab line that mounts a pool at boot without a service')
     .argument('<NAME>', 'the pool')
     .argument('<MOUNTPOINT>', 'an empty directory')
     .option('-o, --options <OPT,...>', 'mount options', collect, [])
@@ -61,7 +64,7 @@ export function addSystemd(program: Command, context: Context): void {
     });
 }
 
-/** Variables that say where Ostraka keeps what it knows: the service must find the same. */
+/** Returns the variables that select Ostraka's directories. The service must use the same directories as this command. */
 function folderVariables(): Record<string, string> {
   const found: Record<string, string> = {};
   for (const name of ['OSTRAKA_CONFIG_DIR', 'OSTRAKA_STATE_DIR', 'OSTRAKA_RUN_DIR']) {
@@ -80,7 +83,7 @@ async function unitOptions(
 ): Promise<UnitOptions> {
   if (!/^[\w *.,:/~-]+$/.test(scrubCalendar))
     throw new OperatingError('EINVAL', `"${scrubCalendar}" is not a calendar event`, {
-      hint: 'systemd-analyze calendar "monthly" explains them.',
+      hint: 'See systemd.time(7), and test the value with "systemd-analyze calendar".',
     });
   parseMountOptions(optionLists);
   const { members } = await readDefinition(folders, pool);
@@ -132,13 +135,15 @@ async function install(context: Context, name: string, mountpoint: string, given
   const entries = await fstab();
   for (const path of options.diskMounts)
     if (entries.get(path)?.includes('nofail') === false)
-      output.warning(`${path} has no "nofail" in /etc/fstab: without that disk this machine would not boot, though the pool would do.`);
+      output.warning(`${path} has no "nofail" in /etc/fstab: without that disk this machine would not boot, although the pool could run.`);
   const { service, timer } = unitNames(name);
   const managed = await isManaged();
   if (managed) await systemctl(['daemon-reload']);
   if (given.enable === true) {
     if (!managed)
-      throw new OperatingError('ENOTCONN', 'systemd does not run here, so nothing was enabled', { hint: 'The units are written.' });
+      throw new OperatingError('ENOTCONN', 'systemd is not running, so nothing was enabled', {
+        hint: 'The units were written. Enable them once systemd is running.',
+      });
     await systemctl(['enable', '--now', service, timer]);
     output.line(`Pool "${name}" is mounted at ${options.mountpoint}, now and at every boot.`);
   } else
@@ -150,7 +155,7 @@ async function install(context: Context, name: string, mountpoint: string, given
 async function checkDirectory(path: string): Promise<void> {
   const found = await stat(path).catch((error: unknown) => {
     crashOnBug(error);
-    throw new OperatingError('ENOENT', 'the mount point is not there', { path, hint: `Make it first: mkdir -p ${path}`, cause: error });
+    throw new OperatingError('ENOENT', 'the mount point does not exist', { path, hint: `Create it first: mkdir -p ${path}`, cause: error });
   });
   if (!found.isDirectory()) throw new OperatingError('ENOTDIR', 'the mount point is not a directory', { path });
 }
@@ -177,10 +182,10 @@ async function uninstall({ output }: Context, name: string, unitDir: string | un
   if (there.length === 0)
     throw new OperatingError('ENOENT', `no units of pool "${name}" are installed`, {
       path: folder,
-      hint: 'Name another folder by --unit-dir.',
+      hint: 'If they are in another directory, give it with --unit-dir.',
     });
   const managed = await isManaged();
-  // In this order: nothing starts what was stopped.
+  // The timer goes first, so that it cannot start a unit that was just stopped.
   if (managed) for (const unit of there) await systemctl(unit === scrub ? ['stop', unit] : ['disable', '--now', unit]);
   for (const unit of there) {
     await rm(join(folder, unit), { force: true });
@@ -199,5 +204,5 @@ function scope(): string[] {
 }
 
 function systemctl(args: readonly string[]): Promise<void> {
-  return runProgram('systemctl', [...scope(), ...args], `journalctl -u ${args.at(-1) ?? ''} says more.`);
+  return runProgram('systemctl', [...scope(), ...args], `For details, run: journalctl -u ${args.at(-1) ?? ''}`);
 }

@@ -1,4 +1,4 @@
-/** `ostraka unmount`: returns when all is durable, the mount is gone and the daemon has ended. */
+/** `ostraka unmount`: returns when everything is durable, the mount is gone and the daemon has exited. */
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
@@ -18,34 +18,36 @@ interface StopAnswer {
   readonly durable?: boolean;
 }
 
-/** Longer than an unmount usually takes. */
+/** The interval between progress notes. Most unmounts end before the first one. */
 const PROGRESS_INTERVAL_MS = 2000;
 
 export function addUnmount(program: Command, context: Context): void {
   program
     .command('unmount')
-    .description('unmount a pool; returns when everything is durable and the daemon has ended')
+    .description('unmount a pool; returns when everything is durable and the daemon has exited')
     .argument('<NAME|MOUNTPOINT>', 'the pool, or where it is mounted')
-    .option('--lazy', 'also when files are open: the mount disappears at once, what is open ends with EIO')
+    .option('--lazy', 'unmount even if files are open: the mount disappears at once, and files that stay open soon fail')
     .addHelpText('after', '\nExample:\n  ostraka unmount photos\n  ostraka unmount /srv/photos\n')
     .action(async (which: string, options: { lazy?: boolean }) => {
       await unmountPool(context, await find(context.folders, which), options.lazy === true);
     });
 }
 
-/** Unmounts a pool and waits for the end of its daemon; where that had died, removes its mount. */
+/** Unmounts a pool and waits for its daemon to exit. If the daemon had died, it removes the stale mount. */
 export async function unmountPool({ folders, output }: Context, definition: PoolDefinition, lazy: boolean): Promise<void> {
   const client = await reachDaemon(folders, definition);
   if (client === undefined) {
     if (await cleanDeadMount(definition)) {
-      output.line(`The daemon of pool "${definition.name}" had died; its mount at ${definition.lastMountpoint ?? '?'} is gone now.`);
+      output.line(`The daemon of pool "${definition.name}" had died. Its stale mount at ${definition.lastMountpoint ?? '?'} was removed.`);
       return;
     }
     await refuseWaitingMount(definition);
     await refuseOpenPool(definition);
-    throw new OperatingError('ENOTCONN', `pool "${definition.name}" is not mounted`, { hint: '"ostraka list" shows which are.' });
+    throw new OperatingError('ENOTCONN', `pool "${definition.name}" is not mounted`, {
+      hint: '"ostraka list" shows which pools are mounted.',
+    });
   }
-  // A stop is answered when it is done; how far it is, is asked beside it.
+  // The daemon answers a stop only when it is complete, so a second connection polls the progress.
   const observer = await ControlClient.connect((await daemonPaths(folders, definition)).socket);
   const end = observer && showProgress(observer, output);
   let answer: StopAnswer;
@@ -71,17 +73,17 @@ export async function unmountPool({ folders, output }: Context, definition: Pool
   output.line(`Pool "${definition.name}" is unmounted.`);
 }
 
-/** Says how far a stop is, every few seconds while it lasts. Returns what ends that. */
+/** Prints the progress of a stop every few seconds. Returns the function that ends this. */
 function showProgress(observer: ControlClient, output: Output): () => void {
-  let said = '';
+  let printed = '';
   const timer = setInterval(() => {
     observer.request({ verb: 'stop-progress' }).then(
       (answer) => {
         const text = progressText(answer as StopProgress);
-        if (text !== said) output.note(text);
-        said = text;
+        if (text !== printed) output.note(text);
+        printed = text;
       },
-      // It has ended, or does not know the question.
+      // The daemon has exited, or is too old to know this request.
       ignoreFailure,
     );
   }, PROGRESS_INTERVAL_MS);
@@ -91,19 +93,19 @@ function showProgress(observer: ControlClient, output: Output): () => void {
   };
 }
 
-/** One line of it. */
+/** Formats the progress of a stop as one line. */
 function progressText({ step, dirty_bytes, unsynced_bytes, changes, late_disks }: StopProgress): string {
-  const doing = step === 'closing' ? 'Making everything durable' : 'Writing back what programs have written';
+  const doing = step === 'closing' ? 'Making everything durable' : 'Writing back cached data';
   const left = [
     ...(dirty_bytes > 0 ? [`${formatBytes(dirty_bytes)} to store`] : []),
     ...(unsynced_bytes > 0 ? [`${formatBytes(unsynced_bytes)} to sync`] : []),
-    ...(changes > 0 ? [`${changes} changes of the index`] : []),
+    ...(changes > 0 ? [`${changes} index changes`] : []),
   ];
   const late = late_disks.length === 0 ? '' : `; waiting for ${late_disks.join(', ')}`;
   return `${doing}…${left.length === 0 ? '' : ` left: ${left.join(', ')}`}${late}`;
 }
 
-/** The pool that is mounted at a path, or was there last; undefined where none known here was. */
+/** Returns the pool that is, or last was, mounted at a path, or undefined if no known pool matches. */
 export async function findMounted(folders: Folders, path: string): Promise<PoolDefinition | undefined> {
   const mountpoint = await tablePath(path);
   const mount = (await mountsAt(path)).at(-1);
@@ -112,19 +114,19 @@ export async function findMounted(folders: Folders, path: string): Promise<PoolD
     const definition = await findDefinition(folders, name);
     if (definition?.lastMountpoint === mountpoint) found.push(definition);
   }
-  // Several may have been there, one after the other.
+  // Several pools may have used this mount point at different times.
   return found.find(({ name }) => name === mount?.source) ?? found[0];
 }
 
 async function find(folders: Folders, which: string): Promise<PoolDefinition> {
-  // A name comes first; a folder may be meant, too, as umount(8) takes it.
+  // A pool name takes precedence, but a relative path is accepted too, as by umount(8).
   if (!which.includes('/') && !which.startsWith('.')) {
     const found = (await findDefinition(folders, which)) ?? (await findMounted(folders, which).catch(ignoreFailure));
     return found ?? readDefinition(folders, which);
   }
   const found = await findMounted(folders, which);
   if (found !== undefined) return found;
-  throw new OperatingError('ENOENT', 'no pool known here is mounted at this path', {
+  throw new OperatingError('ENOENT', 'no known pool is mounted at this path', {
     path: resolve(which),
     hint: '"ostraka list" shows where pools are mounted.',
   });

@@ -1,9 +1,9 @@
-/** What `ostraka status --verbose` adds: the connection to the kernel, requests by operation, and how long they took. */
+/** Prints what `ostraka status --verbose` adds: the FUSE connection, and the count and latency of each operation. */
 import type { DurationsReport, FrontEndReport } from '../../daemon/control/front-end-report.js';
 import { STALL_MS } from '../../daemon/process/loop-delay.js';
 import type { Output } from '../shared/output.js';
 
-/** A duration in microseconds, for people. */
+/** Formats a duration in the most readable unit. */
 export function formatMicroseconds(us: number): string {
   if (us < 1000) return `${us} µs`;
   return us < 1e6 ? `${(us / 1000).toPrecision(3)} ms` : `${(us / 1e6).toPrecision(3)} s`;
@@ -11,7 +11,7 @@ export function formatMicroseconds(us: number): string {
 
 const BARS = ' ▁▂▃▄▅▆▇█';
 
-/** The histogram in one line, a character for each power of two of microseconds from 1 on. Whatever is there at all can be seen. */
+/** Draws a histogram in one line, with a character for each power of two from 1 µs. A non-empty bucket is always visible. */
 export function histogramText(histogram: readonly number[]): string {
   const most = Math.max(...histogram, 1);
   return histogram.map((count) => BARS[count === 0 ? 0 : Math.max(1, Math.round((count / most) * (BARS.length - 1)))]).join('');
@@ -23,8 +23,8 @@ function cells(durations: DurationsReport): string[] {
 
 function protocolFields({ protocol, kernel_protocol, flags, flags_left }: FrontEndReport): [string, string][] {
   const fields: [string, string][] = [['flags', flags.join(', ')]];
-  if (protocol !== null) fields.unshift(['protocol', `FUSE ${protocol} (the kernel speaks ${kernel_protocol ?? 'another'})`]);
-  if (flags_left.length > 0) fields.push(['left alone', flags_left.join(', ')]);
+  if (protocol !== null) fields.unshift(['protocol', `FUSE ${protocol} (the kernel supports ${kernel_protocol ?? 'an unknown version'})`]);
+  if (flags_left.length > 0) fields.push(['not used', flags_left.join(', ')]);
   return fields;
 }
 
@@ -39,13 +39,13 @@ export function printFrontEnd(output: Output, frontEnd: FrontEndReport | null): 
     ...protocolFields(frontEnd),
     [
       'requests',
-      `${frontEnd.requests}, ${frontEnd.under_way} under way, ${frontEnd.failures} failed, ${frontEnd.interrupts} interrupts; ` +
+      `${frontEnd.requests}, ${frontEnd.under_way} in progress, ${frontEnd.failures} failed, ${frontEnd.interrupts} interrupts; ` +
         `${frontEnd.open_files} open files`,
     ],
   ];
   const stalls = frontEnd.loop_stalls;
   if (stalls !== undefined)
-    fields.push(['stalls', `${stalls.count} of over ${STALL_MS} ms in the event loop, ${stalls.own} by its own work`]);
+    fields.push(['stalls', `${stalls.count} of over ${STALL_MS} ms in the event loop, ${stalls.own} caused by its own work`]);
   const refused = frontEnd.refused_replies + frontEnd.refused_notifications;
   if (refused > 0) fields.push(['refused', output.colours.red(`${refused} messages to the kernel, which is a bug`)]);
   for (const [label, text] of fields) output.line(`${label.padStart(10)}  ${text}`);

@@ -1,4 +1,4 @@
-/** `ostraka import`: takes over a pool from its disks alone. */
+/** `ostraka import`: registers an existing pool on this machine, using only what is on its disks. */
 import type { Command } from 'commander';
 import { importPool } from '../../daemon/offline/import-pool.js';
 import type { Context } from '../shared/context.js';
@@ -6,14 +6,14 @@ import type { Context } from '../shared/context.js';
 export function addImport(program: Command, { folders, output }: Context): void {
   program
     .command('import')
-    .description('take over a pool from its disks alone, such as another machine’s')
-    .requiredOption('--disk <DIR...>', 'disks (and witnesses) of the pool')
-    .option('--name <NAME>', 'call it so here; its own name unless given')
+    .description('register an existing pool on this machine, such as one moved from another machine')
+    .requiredOption('--disk <DIR...>', "the pool's disks and witnesses")
+    .option('--name <NAME>', "the pool's name on this machine (default: the name stored on its disks)")
     .addHelpText('after', '\nExample:\n  ostraka import --disk /mnt/a /mnt/b /mnt/c\n')
     .action(async (options: { disk: string[]; name?: string }) => {
       const { definition, missing } = await importPool({ folders, directories: options.disk, name: options.name });
       for (const directory of missing) output.warning(`a disk or witness of this pool was not given; it was last seen at ${directory}`);
-      output.line(`Pool "${definition.name}" (${definition.code}, ${definition.members.length} members) is known here now.`);
+      output.line(`Imported pool "${definition.name}" (${definition.code}, ${definition.members.length} members).`);
       output.line(`It keeps the settings that are stored on its disks. Show them with: ostraka settings ${definition.name}`);
       output.line(`Mount it with: ostraka mount ${definition.name} MOUNTPOINT`);
     });

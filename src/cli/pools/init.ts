@@ -1,4 +1,4 @@
-/** `ostraka init`: makes a pool of empty directories, each the mount point of a disk. */
+/** `ostraka init`: creates a pool from empty directories, each normally on its own disk. */
 import type { Command } from 'commander';
 import { formatCode, parseCode } from '../../daemon/config/code.js';
 import { createPool } from '../../daemon/offline/create-pool.js';
@@ -14,12 +14,15 @@ interface InitOptions {
 export function addInit(program: Command, { folders, output }: Context): void {
   program
     .command('init')
-    .description('make a pool of empty directories, each on a disk of its own')
-    .argument('<NAME>', 'how to call it: letters, digits, dots, dashes, underscores')
-    .requiredOption('--disk <DIR...>', 'directories that become its disks')
-    .option('--code <K+M>', 'data and parity shards; by the number of disks unless given (six: 4+2)')
-    .option('--witness <DIR...>', 'small directories elsewhere that vote on the index')
-    .option('--zone <DIR=LABEL...>', 'disks with the same label fail together and get at most M shards of a blob')
+    .description('create a pool from empty directories, each on its own disk')
+    .argument('<NAME>', "the pool's name: letters, digits, dots, dashes and underscores")
+    .requiredOption('--disk <DIR...>', "the directories that become the pool's disks")
+    .option(
+      '--code <K+M>',
+      'the number of data and parity shards; the pool survives the loss of M disks (default: by the number of disks, 4+2 for six)',
+    )
+    .option('--witness <DIR...>', 'small directories on other devices that store the index but no shards')
+    .option('--zone <DIR=LABEL...>', 'put a disk in a zone; disks in a zone can fail together, so a zone gets at most M shards of a blob')
     .addHelpText('after', '\nExample:\n  ostraka init photos --disk /mnt/a /mnt/b /mnt/c /mnt/d /mnt/e /mnt/f --code 4+2\n')
     .action(async (name: string, options: InitOptions) => {
       const { membership, warnings, notes } = await createPool({

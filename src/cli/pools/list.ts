@@ -1,4 +1,4 @@
-/** `ostraka list`: the pools known on this machine. */
+/** `ostraka list`: lists the pools known on this machine. */
 import type { Command } from 'commander';
 import { asOperatingError, type OperatingError } from '../../base/errors.js';
 import { definedPools, readDefinition, type PoolDefinition } from '../../daemon/config/pool-definition.js';
@@ -26,7 +26,7 @@ export function addList(program: Command, { folders, output }: Context): void {
   program
     .command('list')
     .description('show the pools known on this machine, mounted or not')
-    .option('--json', 'as JSON')
+    .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  ostraka list\n')
     .action(async (options: { json?: boolean }) => {
       const listed: Listed[] = [];
@@ -37,7 +37,9 @@ export function addList(program: Command, { folders, output }: Context): void {
       }
       if (options.json === true) output.json(listed);
       else if (listed.length === 0)
-        output.line(`No pools are known here (${folders.config}). "ostraka init" makes one, "ostraka import" takes one over.`);
+        output.line(
+          `No pools are defined in ${folders.config}. Create one with "ostraka init", or add an existing one with "ostraka import".`,
+        );
       else
         output.table(
           ['POOL', 'STATE', 'CODE', 'DISKS', 'MOUNTED AT', 'HEALTH'],
@@ -54,7 +56,10 @@ export function addList(program: Command, { folders, output }: Context): void {
     });
 }
 
-/** All pools known here. One whose state cannot be told is a warning, and hides no other; `failure` is the last of these. */
+/**
+ * Returns all known pools with their status. A pool whose status cannot be read causes a warning and does not hide the others. `failure` is
+ * the last such error.
+ */
 export async function allPools({ folders, output }: Context): Promise<{ pools: KnownPool[]; failure: OperatingError | undefined }> {
   const pools: KnownPool[] = [];
   let failure: OperatingError | undefined;

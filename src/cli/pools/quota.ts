@@ -1,4 +1,4 @@
-/** `ostraka quota`: limits on how much, and how many files, are below a directory. */
+/** `ostraka quota`: sets, shows and clears limits on the bytes and inodes in a directory tree. */
 import type { Command } from 'commander';
 import { systemClock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
@@ -12,36 +12,44 @@ import { formatBytes, type Output } from '../shared/output.js';
 import { withPath } from '../shared/path-on-pool.js';
 import { withPool } from '../shared/with-pool.js';
 
-/** How often it is asked whether everything is counted. */
-const LOOK_MS = 200;
+/** How often to poll while the daemon counts the existing usage. */
+const POLL_MS = 200;
 
 const ABOUT = `
-A quota limits everything below a directory, and the directory itself: its bytes (of content that is stored: without holes, and
-before redundancy), its inodes (files, directories, links), or both. What would exceed it is refused with EDQUOT, "Disk quota exceeded":
-by the call that makes something, or by write, fsync or close. Nothing that close said yes to is lost. Deleting, and writing over what is
-there, always works. df on the directory shows the quota's size and what is left of it.
+A quota limits the bytes, the inodes or both in a directory tree. Bytes are
+counted without holes and before redundancy. Every file, directory and symbolic
+link is one inode, including the quota's own directory.
 
-Quotas may lie within quotas: what is below counts in all of them, and each limits. The root of the mount may have one, too.
+An operation that would exceed a quota fails with EDQUOT, "Disk quota exceeded".
+For writes, the error can come from write, fsync or close, but never after a
+successful close. Deleting files and overwriting existing data always work. df
+on the directory shows the limit and what is left.
 
-Numbers are exact at any time, also after a crash; "ostraka check" compares them with what is there.
+Quotas can be nested, and all that enclose a file apply to it. The root of the
+mount can have a quota too.
+
+Usage is always exact, even after a crash. "ostraka check" verifies it.
 `;
 
 export function addQuota(program: Command, context: Context): void {
-  const quota = program.command('quota').description('limit how much, and how many files, are below a directory');
-  quota.addHelpText('after', `${ABOUT}\nExample:\n  ostraka quota set /mnt/photos/anna --bytes 10G --inodes 100000\n`);
+  const quota = program.command('quota').description('limit the bytes and inodes in a directory tree');
+  quota.addHelpText('after', `${ABOUT}\nExample:\n  ostraka quota set /srv/photos/raw --bytes 10G --inodes 100000\n`);
   addSet(quota, context);
   addShow(quota, context);
   addList(quota, context);
   addClear(quota, context);
 }
 
-/** null: none; undefined: not given. @throws OperatingError EINVAL */
+/**
+ * Parses a limit. Returns null for "none", and undefined if the option was not given.
+ * @throws OperatingError EINVAL
+ */
 function limit(option: string, text: string | undefined, parse: (text: string) => number | undefined): number | null | undefined {
   if (text === undefined) return undefined;
   if (text === 'none') return null;
   const value = parse(text);
   if (value !== undefined && Number.isSafeInteger(value)) return value;
-  throw new OperatingError('EINVAL', `"${text}" is not a value of ${option}`, {
+  throw new OperatingError('EINVAL', `"${text}" is not a valid value for ${option}`, {
     hint: option === '--bytes' ? 'Give a size such as 500M, 10G or 1.5T, or none.' : 'Give a number such as 100000, or none.',
   });
 }
@@ -49,27 +57,30 @@ function limit(option: string, text: string | undefined, parse: (text: string) =
 function addSet(quota: Command, { folders, output }: Context): void {
   quota
     .command('set')
-    .description('limit what is below a directory, or change its limits')
+    .description('set or change the limits of a directory tree')
     .argument('<DIR>', 'a directory on a mounted pool')
-    .option('--bytes <SIZE>', 'at most so many bytes: 500M, 10G, 1.5T (K, M, G … are powers of 1024); none: no limit')
-    .option('--inodes <NUMBER>', 'at most so many files, directories and links, DIR included; none: no limit')
-    .option('--no-wait', 'return at once: what is in DIR already is counted in the background')
-    .option('--json', 'as JSON')
+    .option('--bytes <SIZE>', 'the byte limit, such as 500M, 10G or 1.5T (powers of 1024), or none')
+    .option('--inodes <NUMBER>', 'the limit on files, directories and links, including DIR, or none')
+    .option('--no-wait', 'return at once, and count the existing usage in the background')
+    .option('--json', 'print JSON')
     .addHelpText(
       'after',
       `
-What is not given stays as it is. A limit may be below what is there already: nothing more may come then, until enough is deleted.
-With "none" for both a quota counts, and limits nothing.
+A limit that is not given stays unchanged. A limit may be lower than the current
+usage: nothing can then be added until enough is deleted. With "none" for both
+limits, the quota only counts.
 
-What is in DIR already is counted while it is used, and the command waits for that; a crash or an unmount only interrupts it. A file that has
-names below DIR and elsewhere counts below DIR.
+The command waits while the existing contents of DIR are counted. DIR stays in
+use, and the count continues after a crash or an unmount. A file with hard links
+both inside and outside DIR counts against the quota.
 
-Between quotas, a file is renamed together with its account, and so is a directory of up to 256 files or one with a quota of its own; EXDEV is the
-answer for a larger one, so that mv copies it, and for a hard link from one quota into another.
+A rename between quotas moves the usage along. It fails with EXDEV for a tree of
+more than 256 inodes that has no quota of its own, and mv then copies instead. A
+hard link from one quota into another also fails with EXDEV.
 
 Example:
-  ostraka quota set /mnt/photos/anna --bytes 10G --inodes 100000
-  ostraka quota set /mnt/photos/anna --inodes none
+  ostraka quota set /srv/photos/raw --bytes 10G --inodes 100000
+  ostraka quota set /srv/photos/raw --inodes none
 `,
     )
     .action(async (dir: string, options: { bytes?: string; inodes?: string; wait: boolean; json?: boolean }) => {
@@ -79,7 +90,7 @@ Example:
         throw new OperatingError('EINVAL', 'no limit is given', { hint: 'Give --bytes, --inodes, or both.' });
       const set = await withPath(folders, dir, async (client, { ino, isDirectory }) => {
         if (!isDirectory)
-          throw new OperatingError('ENOTDIR', `${dir} is not a directory`, { path: dir, hint: 'Quotas are on directories.' });
+          throw new OperatingError('ENOTDIR', `${dir} is not a directory`, { path: dir, hint: 'Only a directory can have a quota.' });
         return own(await ask(client, { verb: 'quota-set', ino, bytes, inodes }), options.wait ? client : undefined, ino);
       });
       if (options.json === true) output.json(set);
@@ -87,13 +98,14 @@ Example:
     });
 }
 
-/** The quota of the directory itself. With `wait`, once everything is counted. */
+/** Returns the directory's own quota. With `wait`, it resolves only when the existing usage has been counted. */
 async function own(answer: QuotaAnswer, wait: ControlClient | undefined, ino: number): Promise<QuotaReport> {
   for (let { quotas } = answer; ;) {
     const [first] = quotas;
-    if (first?.directory !== ino) throw new OperatingError('ENOENT', 'somebody else has cleared the quota, or removed the directory');
+    if (first?.directory !== ino)
+      throw new OperatingError('ENOENT', 'the quota was cleared, or the directory was removed, while this command ran');
     if (wait === undefined || first.state === 'active') return first;
-    await systemClock.sleep(LOOK_MS);
+    await systemClock.sleep(POLL_MS);
     ({ quotas } = await ask(wait, { verb: 'quota-show', ino }));
   }
 }
@@ -101,14 +113,14 @@ async function own(answer: QuotaAnswer, wait: ControlClient | undefined, ino: nu
 function addShow(quota: Command, { folders, output }: Context): void {
   quota
     .command('show')
-    .description('show the quotas that a directory or file counts in, the innermost first')
+    .description('show the quotas that apply to a directory or file, innermost first')
     .argument('<DIR>', 'a directory or file on a mounted pool')
-    .option('--json', 'as JSON')
-    .addHelpText('after', '\nExample:\n  ostraka quota show /mnt/photos/anna\n')
+    .option('--json', 'print JSON')
+    .addHelpText('after', '\nExample:\n  ostraka quota show /srv/photos/raw\n')
     .action(async (path: string, options: { json?: boolean }) => {
       const { quotas } = await withPath(folders, path, (client, { ino }) => ask(client, { verb: 'quota-show', ino }));
       if (options.json === true) output.json(quotas);
-      else if (quotas.length === 0) output.line(`${path} is below no quota.`);
+      else if (quotas.length === 0) output.line(`No quota applies to ${path}.`);
       else print(output, quotas);
     });
 }
@@ -117,23 +129,23 @@ function addList(quota: Command, context: Context): void {
   const { output } = context;
   quota
     .command('list')
-    .description('show all quotas of a pool, mounted or not; without NAME, of all pools that are mounted')
+    .description('list the quotas of a pool, mounted or not; without NAME, those of all mounted pools')
     .argument('[NAME]', 'the pool')
-    .option('--json', 'as JSON')
+    .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  ostraka quota list photos\n')
     .action(async (name: string | undefined, options: { json?: boolean }) => {
       const found: QuotaReport[] = [];
       for (const pool of name === undefined ? await mountedPools(context) : [name])
         found.push(...(await withPool(context, pool, 'quota list', all, { quiet: true })));
       if (options.json === true) output.json(found);
-      else if (found.length === 0) output.line('There are no quotas. "ostraka quota set" makes one.');
+      else if (found.length === 0) output.line('There are no quotas. Create one with "ostraka quota set".');
       else print(output, found);
     });
 }
 
 async function mountedPools(context: Context): Promise<string[]> {
   const { pools, failure } = await allPools(context);
-  // Quotas that are missing are not to be taken for none.
+  // A pool that could not be read must not look like a pool without quotas.
   if (failure !== undefined) process.exitCode = exitCodeOf(failure);
   return pools.filter(({ report }) => report.mountpoint !== null).map(({ report }) => report.pool);
 }
@@ -151,12 +163,12 @@ async function all(client: ControlClient): Promise<QuotaReport[]> {
 function addClear(quota: Command, { folders, output }: Context): void {
   quota
     .command('clear')
-    .description("take a directory's quota away; nothing else changes")
+    .description("remove a directory's quota; its files are not affected")
     .argument('<DIR>', 'a directory on a mounted pool')
-    .addHelpText('after', '\nQuotas around it and within it stay.\n\nExample:\n  ostraka quota clear /mnt/photos/anna\n')
+    .addHelpText('after', '\nEnclosing and nested quotas stay in force.\n\nExample:\n  ostraka quota clear /srv/photos/raw\n')
     .action(async (dir: string) => {
       await withPath(folders, dir, (client, { ino }) => ask(client, { verb: 'quota-clear', ino }));
-      output.line(`${dir} has no quota of its own any more.`);
+      output.line(`Removed the quota of ${dir}.`);
     });
 }
 

@@ -1,4 +1,4 @@
-/** `ostraka settings`: shows and changes what can be set for a pool. */
+/** `ostraka settings`: shows and changes the settings of a pool. */
 import type { Command } from 'commander';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { changeDefinition, readDefinition } from '../../daemon/config/pool-definition.js';
@@ -7,8 +7,8 @@ import type { Context } from '../shared/context.js';
 import { withPool } from '../shared/with-pool.js';
 
 const HELP = `
-Settings are stored on the pool's disks, and travel with them. A pool that is
-not mounted is opened for a moment. KEY=default sets the default value.
+Settings are stored on the pool's disks and move with them. If the pool is not
+mounted, the command opens it briefly. KEY=default restores the default value.
 
 Example:
   ostraka settings photos
@@ -31,7 +31,7 @@ export function addSettings(program: Command, context: Context): void {
     .description("show or change a pool's settings")
     .argument('<NAME>', 'the pool')
     .argument('[KEY[=VALUE]...]', 'settings to show, or to change')
-    .option('--json', 'as JSON')
+    .option('--json', 'print JSON')
     .addHelpText('after', HELP)
     .addHelpText(
       'after',
@@ -65,7 +65,7 @@ function parseChanges(changes: readonly string[]): StoredSettings {
 
 /**
  * Stores the changes, if any, on the disks, and returns all settings that were set. If the disks cannot be used, the pool
- * definition takes their place and the operator is told.
+ * definition takes their place and a warning is printed.
  * @throws OperatingError if a mounted pool refuses the change
  */
 async function exchange(context: Context, name: string, changed: StoredSettings): Promise<StoredSettings> {

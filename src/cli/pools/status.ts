@@ -1,4 +1,4 @@
-/** `ostraka status`: disks, health and space of a pool, for people or as JSON. */
+/** `ostraka status`: shows the disks, health and space of a pool, as text or JSON. */
 import type { Command } from 'commander';
 import { readDefinition } from '../../daemon/config/pool-definition.js';
 import { poolStatus } from '../../daemon/client/pool-status.js';
@@ -33,24 +33,25 @@ Example:
 export function addStatus(program: Command, { folders, output }: Context): void {
   program
     .command('status')
-    .description('show the disks, health and space of a pool, or of all pools known here')
+    .description('show the disks, health and space of a pool, or of all known pools')
     .argument('[NAME]', 'the pool')
-    .option('-v, --verbose', 'also what was agreed with the kernel, requests by operation, and how long they took')
-    .option('--check', 'exit with a non-zero code unless all is healthy')
-    .option('--json', 'as JSON with stable names; a list unless a pool is named')
+    .option('-v, --verbose', 'also show the FUSE connection, and the count and latency of each operation')
+    .option('--check', 'exit with a non-zero code unless every pool shown is healthy')
+    .option('--json', 'print JSON with stable field names; an array unless a pool is named')
     .addHelpText('after', HELP)
     .action(async (name: string | undefined, options: { json?: boolean; verbose?: boolean; check?: boolean }) => {
       const reports: StatusReport[] = [];
       if (name === undefined) {
         const { pools, failure } = await allPools({ folders, output });
         reports.push(...pools.map(({ report }) => report));
-        // Whoever watches pools by this command must not take one that is missing for one that is well.
+        // A monitor must not mistake a pool that could not be read for a healthy one.
         if (failure !== undefined) process.exitCode = exitCodeOf(failure);
       } else reports.push(await poolStatus(folders, await readDefinition(folders, name)));
       const healthy = reports.length > 0 && reports.every(({ health }) => health === 'good');
       if (options.check === true && !healthy) process.exitCode ??= exitCodes.found.code;
       if (options.json === true) output.json(name === undefined ? reports : reports[0]);
-      else if (reports.length === 0) output.line('No pools are known here. "ostraka init" makes one, "ostraka import" takes one over.');
+      else if (reports.length === 0)
+        output.line('No pools are defined. Create one with "ostraka init", or add an existing one with "ostraka import".');
       else
         for (const [index, report] of reports.entries()) {
           if (index > 0) output.line();
@@ -105,9 +106,9 @@ function print(output: Output, report: StatusReport): void {
     }),
     [2, 3, 4, 5, 6],
   );
-  const untold = report.disks.filter(({ reason }) => reason !== null && !report.messages.some((message) => message.includes(reason)));
+  const unreported = report.disks.filter(({ reason }) => reason !== null && !report.messages.some((message) => message.includes(reason)));
   const footer = [
-    ...untold.map(({ path, reason }) => `${path}: ${reason ?? ''}`),
+    ...unreported.map(({ path, reason }) => `${path}: ${reason ?? ''}`),
     ...report.warnings.map((warning) => `${colours.yellow('warning:')} ${warning}`),
   ];
   if (footer.length > 0) output.line();
@@ -132,7 +133,7 @@ function lastCountText(report: StatusReport): string {
   return countText({ whole, blobs, endangeredBlobs, outBlobs, damagedRows, countedAt });
 }
 
-/** Jobs under way, and how the last scrub ended. */
+/** Prints the active and failed jobs, and the outcome of the last scrub. */
 function printJobs(output: Output, jobs: readonly JobReport[]): void {
   for (const job of jobs) {
     const active = isActive(job);

@@ -1,6 +1,7 @@
 /**
- * `ostraka sync`: returns when all that was written before is durable. sync(2) and syncfs(2) do not wait for a FUSE file system, so each file with
- * open writers is fsynced through the mount, from this process (never the daemon, which would wait for itself); then the daemon waits for its barrier.
+ * `ostraka sync`: returns when all earlier writes are durable. sync(2) and syncfs(2) do not wait for a FUSE file system, so the command
+ * calls fsync through the mount on each file that is open for writing. The daemon cannot do that, because it would wait for itself. The
+ * command then asks the daemon to make everything durable.
  */
 import { Buffer } from 'node:buffer';
 import { constants } from 'node:fs';
@@ -22,7 +23,7 @@ const writersSchema = v.object({ mountpoint: v.string(), paths: v.array(v.string
 export function addSync(program: Command, { folders, output }: Context): void {
   program
     .command('sync')
-    .description('return when everything written before is durable on the disks')
+    .description('wait until everything written so far is durable on the disks')
     .argument('<NAME>', 'the pool')
     .addHelpText('after', '\nExample:\n  ostraka sync photos\n')
     .action(async (name: string) => {
@@ -30,9 +31,9 @@ export function addSync(program: Command, { folders, output }: Context): void {
       const client = await reachDaemon(folders, definition);
       if (client === undefined) {
         await refuseOpenPool(definition);
-        // Nothing is said of a daemon that was killed: what it had not made durable, the next mount does.
+        // The hint makes no promise about a killed daemon: its last changes become durable at the next mount.
         throw new OperatingError('ENOTCONN', `pool "${name}" is not mounted, and nothing was synced`, {
-          hint: 'What was written before "ostraka unmount" returned is durable.',
+          hint: 'Everything written before "ostraka unmount" returned is already durable.',
         });
       }
       try {
@@ -44,13 +45,13 @@ export function addSync(program: Command, { folders, output }: Context): void {
       } finally {
         client.close();
       }
-      output.line(`Everything written to pool "${name}" before is durable.`);
+      output.line(`Everything written to pool "${name}" so far is durable.`);
     });
 }
 
 /**
- * Resolves with what went wrong: one file keeps no other from the disks.
- * @param paths below the mount point, one character a byte.
+ * Syncs all the files, even if some fail, and resolves with the failures.
+ * @param paths relative to the mount point, with one character for each byte
  */
 async function fsyncAll(mountpoint: string, paths: readonly string[]): Promise<OperatingError[]> {
   const failures: OperatingError[] = [];
@@ -84,17 +85,17 @@ async function fsyncFile(name: Buffer): Promise<void> {
     file = await open(name, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
   } catch (error) {
     const { code, message } = asOperatingError(error);
-    // Unlinked or renamed meanwhile: then it is not this name's content that has to last, and the daemon's own sync covers the rename.
+    // The file was unlinked or renamed in the meantime. This name no longer needs its content, and the daemon's sync covers the rename.
     if (code === 'ENOENT' || code === 'ELOOP') return;
-    throw new OperatingError(code, `what was written last to a file that is still open may not be durable: ${message}`, {
+    throw new OperatingError(code, `the latest writes to a file that is still open may not be durable: ${message}`, {
       path,
-      hint: 'Everything else is. Close this file, or let this user read it, and sync again.',
+      hint: 'All other writes are durable. Close this file, or let this user read it, and sync again.',
     });
   }
   try {
     await file.sync();
   } catch (error) {
-    throw asOperatingError(error, { path, hint: 'The file system lost unsaved changes of this file; write it again.' });
+    throw asOperatingError(error, { path, hint: 'Unsaved changes to this file were lost. Write it again.' });
   } finally {
     await file.close();
   }

@@ -1,4 +1,4 @@
-/** `ostraka where FILE`: which blobs a file consists of, and which disk has which of their shards. */
+/** `ostraka where FILE`: shows the blobs of a file and the disk that holds each shard. */
 import type { Command } from 'commander';
 import type { ControlClient } from '../../daemon/client/control-client.js';
 import type { BlobPlace, WhereAnswer } from '../../daemon/requests/where.js';
@@ -6,7 +6,7 @@ import type { Context } from '../shared/context.js';
 import { formatBytes, type Output } from '../shared/output.js';
 import { withPath } from '../shared/path-on-pool.js';
 
-/** Blobs shown to people; --json has them all. */
+/** The number of blobs in the table. --json lists all of them. */
 const SHOWN_MAX = 40;
 
 interface Found extends Omit<WhereAnswer, 'next'> {
@@ -19,8 +19,8 @@ export function addWhere(program: Command, { folders, output }: Context): void {
     .command('where')
     .description('show which disks a file is on, shard by shard')
     .argument('<FILE>', 'a file on a mounted pool')
-    .option('--json', 'as JSON with stable names, all of it')
-    .addHelpText('after', '\nExample:\n  ostraka where /mnt/photos/film.mkv\n')
+    .option('--json', 'print all blobs as JSON with stable field names')
+    .addHelpText('after', '\nExample:\n  ostraka where /srv/photos/film.mkv\n')
     .action(async (file: string, options: { json?: boolean }) => {
       const found = await withPath(folders, file, async (client, { pool, ino }) => ({ file, pool, ...(await ask(client, ino)) }));
       if (options.json === true) output.json(found);
@@ -28,24 +28,24 @@ export function addWhere(program: Command, { folders, output }: Context): void {
     });
 }
 
-/** All pages as one answer. */
+/** Fetches all pages and merges them into one answer. */
 async function ask(client: ControlClient, ino: number): Promise<Omit<WhereAnswer, 'next'>> {
   const blobs = new Map<number, BlobPlace>();
   const disks = new Map<number, string>();
-  let whole: WhereAnswer | undefined;
+  let merged: WhereAnswer | undefined;
   for (let from: number | null = 0; from !== null;) {
     const page = (await client.request({ verb: 'where', ino, from })) as WhereAnswer;
     for (const each of page.blobs) blobs.set(each.blob, { ...each, file_bytes: each.file_bytes + (blobs.get(each.blob)?.file_bytes ?? 0) });
     for (const { number, path } of page.disks) disks.set(number, path);
-    whole = { ...page, extents: page.extents + (whole?.extents ?? 0), inline_bytes: page.inline_bytes + (whole?.inline_bytes ?? 0) };
+    merged = { ...page, extents: page.extents + (merged?.extents ?? 0), inline_bytes: page.inline_bytes + (merged?.inline_bytes ?? 0) };
     from = page.next;
   }
-  const { size = 0, pending_bytes = 0, extents = 0, inline_bytes = 0 } = whole ?? {};
+  const { size = 0, pending_bytes = 0, extents = 0, inline_bytes = 0 } = merged ?? {};
   const sorted = [...disks].sort(([a], [b]) => a - b).map(([number, path]) => ({ number, path }));
   return { size, pending_bytes, extents, inline_bytes, blobs: [...blobs.values()], disks: sorted };
 }
 
-/** What a disk has of a blob: D0 … are data, P0 … parity. */
+/** Names the shards of a blob that a disk holds: D0, D1 … for data and P0, P1 … for parity. */
 function shardText({ shards, code }: BlobPlace, disk: number): string {
   const k = Number(code.split('+')[0]);
   const here = shards.flatMap((each, i) => (each === disk ? [i < k ? `D${i}` : `P${i - k}`] : []));
@@ -69,7 +69,7 @@ function print(output: Output, { file, blobs, disks, ...found }: Found): void {
       .map((each) => [String(each.blob), formatBytes(each.file_bytes), ...disks.map(({ number }) => shardText(each, number))]),
     [0, 1],
   );
-  if (blobs.length > SHOWN_MAX) output.line(`… and ${blobs.length - SHOWN_MAX} more; --json has them all`);
+  if (blobs.length > SHOWN_MAX) output.line(`… and ${blobs.length - SHOWN_MAX} more; --json lists all of them`);
   output.line();
   for (const { number, path } of disks) output.line(`disk ${number}: ${path}`);
   if (missing > 0) output.line(output.colours.red(`${missing} shards are missing and wait to be rebuilt`));

@@ -1,4 +1,4 @@
-/** What every verb works with. */
+/** The directories and the output streams that every verb receives. */
 import type { Folders } from '../../daemon/config/folders.js';
 import type { Output } from './output.js';
 

@@ -1,18 +1,18 @@
-/** Every exit code of `ostraka`, shown by `ostraka --help`, and which error has which. */
+/** The exit codes of `ostraka`, as `ostraka --help` lists them, and the mapping from errors to exit codes. */
 import { CommanderError } from 'commander';
 import { OperatingError } from '../../base/errors.js';
 
 export const exitCodes = {
-  ok: { code: 0, meaning: 'done' },
-  failed: { code: 1, meaning: 'it did not work; the message says why' },
-  usage: { code: 2, meaning: 'the command line makes no sense: unknown option, bad name, code or value' },
-  missing: { code: 3, meaning: 'a pool, path or directory that was named is not there, or is something else' },
-  refused: { code: 4, meaning: 'refused so that nothing is lost: in use, not empty, mounted, or of another pool' },
-  disks: { code: 5, meaning: 'the disks do not allow it: too few, damaged, full or unreadable' },
-  permission: { code: 6, meaning: 'not permitted for this user' },
+  ok: { code: 0, meaning: 'success' },
+  failed: { code: 1, meaning: 'the command failed; the message gives the reason' },
+  usage: { code: 2, meaning: 'invalid command line: an unknown option, or an invalid name, code or value' },
+  missing: { code: 3, meaning: 'a named pool, path or directory does not exist, or is of the wrong kind' },
+  refused: { code: 4, meaning: 'refused to protect data: in use, not empty, mounted, or part of another pool' },
+  disks: { code: 5, meaning: 'a problem with the disks: too few, damaged, full or unreadable' },
+  permission: { code: 6, meaning: 'permission denied' },
   found: { code: 7, meaning: 'check found a fault that remains, or status --check found a pool that is not healthy' },
-  repaired: { code: 8, meaning: 'the check found something wrong, and all of it was repaired' },
-  internal: { code: 70, meaning: 'an error in Ostraka itself; please report it' },
+  repaired: { code: 8, meaning: 'check found faults and repaired all of them' },
+  internal: { code: 70, meaning: 'a bug in Ostraka; please report it' },
 } as const;
 
 const byErrno: Readonly<Partial<Record<string, keyof typeof exitCodes>>> = {
@@ -36,7 +36,7 @@ const byErrno: Readonly<Partial<Record<string, keyof typeof exitCodes>>> = {
   EPERM: 'permission',
 };
 
-/** The exit code for whatever a verb threw. */
+/** Returns the exit code for anything that a verb threw. */
 export function exitCodeOf(thrown: unknown): number {
   if (thrown instanceof CommanderError) return thrown.exitCode === 0 ? exitCodes.ok.code : exitCodes.usage.code;
   if (thrown instanceof OperatingError) return exitCodes[byErrno[thrown.code] ?? 'failed'].code;

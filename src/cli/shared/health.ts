@@ -1,4 +1,4 @@
-/** How commands show the health that the daemon derived. No command judges health by itself. */
+/** Shows the health that the daemon derived. No command judges health by itself. */
 import type { ControlClient } from '../../daemon/client/control-client.js';
 import { requestStatus } from '../../daemon/client/pool-status.js';
 import type { PoolHealth, StatusReport } from '../../daemon/control/status-report.js';

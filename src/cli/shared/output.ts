@@ -1,4 +1,7 @@
-/** How the command speaks: results on standard output, warnings and errors on standard error, colours only for a terminal without NO_COLOR. */
+/**
+ * The command's output. Results go to standard output, warnings and errors to standard error. Colours are used only on a terminal, and
+ * never with NO_COLOR.
+ */
 import { Buffer } from 'node:buffer';
 import Table from 'cli-table3';
 import pc from 'picocolors';
@@ -15,10 +18,10 @@ function coloursFor(sink: TextSink, env: NodeJS.ProcessEnv): Colours {
   return pc.createColors(sink.isTTY === true && (env.NO_COLOR ?? '') === '' && env.TERM !== 'dumb');
 }
 
-// eslint-disable-next-line no-control-regex -- that is what is taken out
+// eslint-disable-next-line no-control-regex -- control characters are what it matches
 const CONTROLS = /\x1b(?!\[[\d;]*m)|[\x00-\x08\x0b-\x1a\x1c-\x1f\x7f-\x9f]/g;
 
-/** Names of files and of pools may hold what a terminal obeys; of that only colours get there. */
+/** File and pool names may contain terminal control characters. On a terminal, all but colour sequences are escaped. */
 function write(sink: TextSink, text: string): void {
   const shown = (found: string): string => `\\x${found.charCodeAt(0).toString(16).padStart(2, '0')}`;
   sink.write(sink.isTTY === true ? text.replace(CONTROLS, shown) : text);
@@ -45,7 +48,7 @@ export class Output {
     this.line(JSON.stringify(value, undefined, 2));
   }
 
-  /** What goes on meanwhile: beside the result, so that results can be piped. */
+  /** Prints progress. It goes to standard error, so that results can be piped. */
   note(text: string): void {
     write(this.errors, `${text}\n`);
   }
@@ -54,7 +57,10 @@ export class Output {
     write(this.errors, `${this.#errorColours.yellow('warning:')} ${text}\n`);
   }
 
-  /** Lines of columns with a head, no borders. */
+  /**
+   * Prints a table with headings and no borders.
+   * @param right the indexes of the right-aligned columns
+   */
   table(head: readonly string[], rows: readonly (readonly string[])[], right: readonly number[] = []): void {
     const none = {
       top: '',
@@ -82,7 +88,7 @@ export class Output {
     );
   }
 
-  /** What is wrong, where, what to do. */
+  /** Prints an error: its message, the disk and path concerned, and the remedy. For a bug it prints the stack. */
   error(thrown: unknown): void {
     const red = this.#errorColours.red('ostraka:');
     if (!(thrown instanceof OperatingError)) {
@@ -97,7 +103,7 @@ export class Output {
   }
 }
 
-/** Paths from the pool's root, as the index has them (one character a byte), as they are typed. */
+/** Converts paths from the index's form (one character for each byte) to UTF-8 text with a leading slash. */
 export function typedPaths(paths: readonly string[]): string[] {
   return paths.map((path) => `/${Buffer.from(path, 'latin1').toString('utf8')}`);
 }
@@ -115,7 +121,7 @@ export function formatBytes(bytes: number): string {
   return `${value.toFixed(digits)} ${units[unit] ?? ''}`;
 }
 
-/** How full a disk is; a dash where that is not known. */
+/** Formats a disk's fill level as a percentage, or as a dash if it is unknown. */
 export function formatLevel(level: number | null): string {
   return level === null ? '-' : `${(level * 100).toFixed(1)} %`;
 }

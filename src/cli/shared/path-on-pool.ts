@@ -1,4 +1,4 @@
-/** From a path on a mounted pool to the daemon that serves it. */
+/** Finds the daemon that serves a path on a mounted pool. */
 import { stat } from 'node:fs/promises';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { reachDaemon, type ControlClient } from '../../daemon/client/control-client.js';
@@ -15,8 +15,8 @@ export interface PathOnPool {
 }
 
 /**
- * Runs `work` with a connection to the daemon that a path is served by.
- * @throws OperatingError ENOENT there is nothing; EINVAL it is elsewhere; ENOTCONN the daemon is another user's
+ * Runs `work` with a connection to the daemon that serves `path`.
+ * @throws OperatingError ENOENT if the path does not exist; EINVAL if it is not on a pool; ENOTCONN if the daemon is another user's
  */
 export async function withPath<T>(
   folders: Folders,
@@ -28,18 +28,18 @@ export async function withPath<T>(
   });
   const pool = await sourceOfDevice(MOUNT_TYPE, found.dev);
   if (pool === undefined)
-    throw new OperatingError('EINVAL', `${path} is not on a pool of Ostraka`, {
+    throw new OperatingError('EINVAL', `${path} is not on an Ostraka pool`, {
       path,
-      hint: '"ostraka list" shows what is mounted where.',
+      hint: '"ostraka list" shows where pools are mounted.',
     });
   const definition = await findDefinition(folders, pool);
   const client = definition && (await reachDaemon(folders, definition));
   try {
-    // Pools of several users may have one name, and inodes in them one number.
+    // The pools of different users may have the same name, and the same inode numbers.
     if (client === undefined || !(await serves(client, found.dev)))
-      throw new OperatingError('ENOTCONN', `the daemon of pool "${pool}" at this path cannot be asked`, {
+      throw new OperatingError('ENOTCONN', `the daemon of pool "${pool}" at this path cannot be reached`, {
         path,
-        hint: 'Are you the user who mounted it?',
+        hint: 'Run the command as the user who mounted the pool.',
       });
     return await work(client, { pool, ino: found.ino, isDirectory: found.isDirectory() });
   } finally {

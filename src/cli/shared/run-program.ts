@@ -1,16 +1,19 @@
-/** Runs one of the system's programs for a verb: systemctl, mount, umount. Never through a shell. */
+/** Runs a system program such as systemctl, mount or umount, without a shell. */
 import { spawn } from 'node:child_process';
 import { OperatingError, asOperatingError } from '../../base/errors.js';
 
-/** What is kept of what a program says when it fails. */
-const SAID_CHARACTERS_MAX = 2000;
+/** How much of a failed program's standard error is kept for the message. */
+const STDERR_CHARACTERS_MAX = 2000;
 
-/** Resolves when it ended well; its output is shown. @throws OperatingError EIO with what it said, ENOENT when it is not there */
+/**
+ * Resolves if the program exits with 0. Its standard output is passed through.
+ * @throws OperatingError EIO with the program's error output; ENOENT if the program does not exist
+ */
 export function runProgram(program: string, args: readonly string[], hint?: string): Promise<void> {
   return new Promise((done, reject) => {
     const child = spawn(program, args, { stdio: ['ignore', 'inherit', 'pipe'] });
-    let said = '';
-    child.stderr.setEncoding('utf8').on('data', (text: string) => (said = (said + text).slice(-SAID_CHARACTERS_MAX)));
+    let stderr = '';
+    child.stderr.setEncoding('utf8').on('data', (text: string) => (stderr = (stderr + text).slice(-STDERR_CHARACTERS_MAX)));
     child.on('error', (error) => {
       reject(asOperatingError(error, { path: program }));
     });
@@ -18,7 +21,9 @@ export function runProgram(program: string, args: readonly string[], hint?: stri
       if (code === 0) done();
       else
         reject(
-          new OperatingError('EIO', `${program} ${args.join(' ')}: ${said.trim() || `it ended with ${code ?? signal ?? '?'}`}`, { hint }),
+          new OperatingError('EIO', `${program} ${args.join(' ')}: ${stderr.trim() || `it exited with ${code ?? signal ?? '?'}`}`, {
+            hint,
+          }),
         );
     });
   });

@@ -1,6 +1,6 @@
 /**
- * Watching a long-running job of a pool's daemon: a bar with rate and time left on a terminal, plain lines otherwise, until it ends. Verbs that start jobs
- * call it. The job belongs to the daemon: who stops watching (Ctrl-C) does not stop it.
+ * Shows the progress of a daemon's job until it ends: as a bar on a terminal, otherwise as plain lines. The job belongs to the daemon, so
+ * interrupting the command with Ctrl-C does not cancel it.
  */
 import { SingleBar } from 'cli-progress';
 import { systemClock } from '../../base/async/clock.js';
@@ -11,19 +11,19 @@ import type { JobReport } from '../../daemon/control/status-report.js';
 import { isActive, type Job } from '../../durability/jobs/progress.js';
 import { formatBytes } from './output.js';
 
-/** How often the daemon is asked. */
-const ASK_MS = 500;
-/** Without a terminal, a line so often. */
+/** How often the daemon is polled. */
+const POLL_MS = 500;
+/** The interval between progress lines when there is no terminal. */
 const LINE_MS = 10_000;
 const BAR_STEPS = 1000;
 
-/** Where progress goes: standard error, so that the result alone is on standard output. */
+/** Receives the progress. It is normally standard error, so that standard output holds only the result. */
 export interface ProgressSink {
   readonly isTTY?: boolean | undefined;
   write(text: string): unknown;
 }
 
-/** Asks the daemon for something about a job. */
+/** Asks the daemon to start, pause, resume, cancel or report a job. */
 export async function requestJob(
   client: ControlClient,
   kind: string,
@@ -33,21 +33,24 @@ export async function requestJob(
   return (await client.request({ verb: 'job', kind, action, ...(options !== undefined && { options }) })) as JobAnswer;
 }
 
-/** @throws OperatingError EIO with the job's message when it failed, ECANCELED when somebody cancelled it */
+/** @throws OperatingError EIO with the job's message if the job failed; ECANCELED if it was cancelled */
 export function refuseFailed({ job }: JobAnswer): void {
   if (job.state === 'failed') throw new OperatingError('EIO', `${job.kind} failed: ${job.message ?? 'no reason given'}`);
   if (job.state === 'cancelled') throw new OperatingError('ECANCELED', `${job.kind} was cancelled`);
 }
 
-/** What a job that has ended found. @throws OperatingError where it came to nothing: as `refuseFailed` */
+/**
+ * Returns the result of a job that has ended.
+ * @throws OperatingError as `refuseFailed` does, if there is no result
+ */
 export function resultOf(answer: JobAnswer): unknown {
   if (answer.job.result === null) refuseFailed(answer);
   return answer.job.result;
 }
 
 /**
- * Shows how a job gets on until it ends, one way or the other; one that waits or is paused is watched on.
- * @param between each time that it has looked; `pause` takes the progress off the terminal, for something else to be printed
+ * Shows a job's progress until it ends, with any outcome. A waiting or paused job has not ended.
+ * @param between is called after each poll; its argument `pause` stops the progress bar so that other text can be printed
  */
 export async function watchJob(
   client: ControlClient,
@@ -66,14 +69,14 @@ export async function watchJob(
       await between?.(() => {
         view.end();
       });
-      await new Promise((resolve) => setTimeout(resolve, ASK_MS));
+      await new Promise((resolve) => setTimeout(resolve, POLL_MS));
     }
   } finally {
     view.end();
   }
 }
 
-/** 0 … 1; undefined when nobody knows the whole. */
+/** Returns the completed fraction, from 0 to 1, or undefined if the total is unknown. */
 function fraction({ doneBytes, totalBytes, doneItems, totalItems }: Job): number | undefined {
   if (totalBytes > 0) return Math.min(1, doneBytes / totalBytes);
   if (totalItems > 0) return Math.min(1, doneItems / totalItems);
@@ -99,14 +102,14 @@ export function describeJob(job: Job): string {
 
 /** 75 → "1 min 15 s". */
 export function formatDuration(seconds: number): string {
-  const whole = Math.max(0, Math.round(seconds));
-  const [days, hours, minutes] = [Math.floor(whole / 86_400), Math.floor(whole / 3600) % 24, Math.floor(whole / 60) % 60];
+  const total = Math.max(0, Math.round(seconds));
+  const [days, hours, minutes] = [Math.floor(total / 86_400), Math.floor(total / 3600) % 24, Math.floor(total / 60) % 60];
   if (days > 0) return `${days} d ${hours} h`;
   if (hours > 0) return `${hours} h ${minutes} min`;
-  return minutes > 0 ? `${minutes} min ${whole % 60} s` : `${whole} s`;
+  return minutes > 0 ? `${minutes} min ${total % 60} s` : `${total} s`;
 }
 
-/** "200M" → bytes; undefined when it is no size. */
+/** Parses a size such as "200M" into bytes. Returns undefined if the text is not a size. */
 export function parseRate(text: string): number | undefined {
   const [, digits, unit] = /^(\d+(?:\.\d+)?)\s*([KMGT]?)(?:iB|B)?$/i.exec(text) ?? [];
   if (digits === undefined || unit === undefined) return undefined;
@@ -117,7 +120,7 @@ export function nowSeconds(): number {
   return systemClock.now().seconds;
 }
 
-/** 90 seconds ago → "1 min 30 s ago"; longer ago than a week, the date. */
+/** 90 seconds ago → "1 min ago". A time more than a week ago is shown as a date. */
 export function formatSince(seconds: number, nowSeconds: number): string {
   const ago = nowSeconds - seconds;
   if (ago > 7 * 86_400) return `on ${new Date(seconds * 1000).toISOString().slice(0, 10)}`;
@@ -133,7 +136,7 @@ export function lastRunText({ state, started_at: startedAt, finished_at: finishe
 
 interface View {
   show(job: Job): void;
-  /** May come twice. */
+  /** May be called more than once. */
   end(): void;
 }
 
@@ -165,8 +168,8 @@ class LineView implements View {
   }
 
   show(job: Job): void {
-    // What ends within two seconds needs no line.
-    const now = this.#asked++ * ASK_MS;
+    // A job that ends within two seconds needs no progress line.
+    const now = this.#asked++ * POLL_MS;
     if (now < 2000 || (this.#shownMs !== undefined && now - this.#shownMs < LINE_MS)) return;
     this.#shownMs = now;
     this.#sink.write(`${job.kind}: ${describeJob(job)}\n`);

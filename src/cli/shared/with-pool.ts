@@ -1,6 +1,6 @@
 /**
- * Lets a verb speak to a pool's daemon whether the pool is mounted or not: where no daemon runs, one without a mount is started and ends afterwards. Used
- * by every verb that works on a pool as a whole (check, scrub, heal, disk …, index export).
+ * Connects a verb to a pool's daemon, whether or not the pool is mounted. If no daemon runs, it starts one without a mount, which exits
+ * afterwards. Every verb that works on a whole pool uses it (check, scrub, heal, disk, index export and others).
  */
 import { systemClock } from '../../base/async/clock.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
@@ -12,28 +12,28 @@ import { readDefinition, type PoolDefinition } from '../../daemon/config/pool-de
 import { refuseMountedPool, refuseOpenPool } from '../../daemon/client/pool-status.js';
 import type { Context } from './context.js';
 
-/** A daemon that stays for another command may be about to end after all, when that one only asked for its status. */
+/** How long to wait for a daemon that stays up for another command. It exits soon if that command only asked for its status. */
 const LINGER_MS = 2000;
-/** Another command, or the next daemon of a mount, has so long to let us in. */
+/** How long to wait while another command, or a takeover of the mount, keeps the pool busy. */
 const REFUSED_LIMIT_MS = 20_000;
-const REFUSED_LOOK_MS = 200;
-/** How long nothing is said of another command that is opening the pool. */
+const REFUSED_POLL_MS = 200;
+/** How long to wait silently while another command opens the pool. */
 const SILENT_MS = 2000;
 
-/** What the work may ask beside speaking to the daemon. */
+/** Tells the caller how the pool was opened. */
 export interface OpenedPool {
-  /** The pool was opened for this command and is not mounted. */
+  /** The pool is open for a command, and is not mounted. */
   readonly unmounted: boolean;
 }
 
 export interface WithPoolOptions {
-  /** Should the pool have to be opened: without any of its services, so that nothing changes but by this command. */
+  /** If the pool has to be opened, open it without background services, so that only this command changes it. */
   readonly quiet?: boolean;
   /** Whether the steps of opening the pool are printed. They are by default. */
   readonly showsProgress?: boolean;
 }
 
-/** The daemon of somebody else. */
+/** A connection to a daemon that this command did not start. */
 interface Joined {
   readonly client: ControlClient;
   readonly unmounted: boolean;
@@ -41,8 +41,8 @@ interface Joined {
 
 /**
  * Runs `work` with a connection to the daemon of a pool.
- * @param verb what the operator called, shown by `status` to others: "check"
- * @throws OperatingError ENOENT no such pool; EBUSY a process owns it that cannot be reached; and what `work` throws
+ * @param verb the command's name, such as "check"; `status` shows it while the pool is open
+ * @throws OperatingError ENOENT if the pool is unknown; EBUSY if an unreachable process owns it; and whatever `work` throws
  */
 export async function withPool<T>(
   context: Context,
@@ -66,7 +66,9 @@ export async function withPool<T>(
   try {
     const client = await ControlClient.connect(poolPaths(folders, name).socket);
     if (client === undefined)
-      throw new OperatingError('ECONNRESET', `the daemon of pool "${name}" ended at once`, { hint: 'Its log says why.' });
+      throw new OperatingError('ECONNRESET', `the daemon of pool "${name}" exited right after it started`, {
+        hint: 'See its log, in the state directory, for the cause.',
+      });
     try {
       const result = await work(client, { unmounted: true });
       ({ stays } = (await client.request({ verb: 'release' })) as { stays: boolean });
@@ -75,7 +77,7 @@ export async function withPool<T>(
       client.close();
     }
   } finally {
-    // Without the channel the daemon knows that we need it no more.
+    // Closing the IPC channel tells the daemon that this command no longer needs it.
     launched.disconnect();
     await (stays ? Promise.race([launched.ended, systemClock.sleep(LINGER_MS)]) : launched.ended);
     launched.unref();
@@ -83,8 +85,8 @@ export async function withPool<T>(
 }
 
 /**
- * Others may open the pool at the same moment, or keep it from being changed: they are waited for, for a while.
- * @throws OperatingError EBUSY: they stay
+ * Connects to the pool's daemon, or starts one. It waits for a limited time while other commands keep the pool busy.
+ * @throws OperatingError EBUSY if the pool stays busy
  */
 async function joinOrLaunch(
   { folders, output }: Context,
@@ -96,44 +98,44 @@ async function joinOrLaunch(
     if (showsProgress) output.note(text);
   };
   const launch = { folders, pool: definition.name, mountpoint: undefined, work: verb, mountOptions: quiet ? 'ro' : '', foreground: false };
-  let sayMs = systemClock.monotonicMs() + SILENT_MS;
-  for (let endMs = Infinity; ; await systemClock.sleep(REFUSED_LOOK_MS))
+  let noteAtMs = systemClock.monotonicMs() + SILENT_MS;
+  for (let endMs = Infinity; ; await systemClock.sleep(REFUSED_POLL_MS))
     try {
       const joined = await join(folders, definition, quiet);
       if (joined !== undefined) return joined;
       await refuseMountedPool(folders, definition);
-      // Loaded here: who finds a daemon needs none of it.
+      // Loaded on demand, because a command that finds a daemon does not need it.
       const { withOpeningLock } = await import('../../daemon/client/opening-lock.js');
       const opened = await withOpeningLock(folders, definition.name, async () => {
         const justOpened = await join(folders, definition, quiet);
         if (justOpened !== undefined) return justOpened;
-        // Another daemon would only find out the same.
+        // After a refusal, check the locks first: a new daemon would only be refused again.
         if (endMs < Infinity) await refuseOpenPool(definition);
         return launchDaemon({ ...launch, progress });
       });
       if (opened !== undefined) return opened;
-      if (systemClock.monotonicMs() < sayMs) continue;
+      if (systemClock.monotonicMs() < noteAtMs) continue;
       output.note('Another command is opening the pool: waiting…');
-      sayMs = Infinity;
+      noteAtMs = Infinity;
     } catch (error) {
       if (!isErrno(error, 'EBUSY') || systemClock.monotonicMs() > endMs) throw error;
       if (endMs < Infinity) continue;
-      // It counts from the first refusal: on a busy machine our own start alone may take longer.
+      // The limit counts from the first refusal, because on a busy machine the start alone may take longer.
       endMs = systemClock.monotonicMs() + REFUSED_LIMIT_MS;
       output.note(`${asOperatingError(error).message}: waiting…`);
     }
 }
 
 /**
- * Connects to the daemon that has the pool open, which stays for us.
- * @param quiet nothing shall be changed
- * @returns undefined: there is none, it is about to end, or it lets nobody change anything
+ * Connects to the daemon that has the pool open. That daemon stays up while the connection is open.
+ * @param quiet the caller does not need the background services
+ * @returns undefined if there is no daemon, if it is closing, or if it has the pool open read-only and `quiet` is false
  */
 async function join(folders: Folders, pool: PoolDefinition, quiet: boolean): Promise<Joined | undefined> {
   const client = await reachDaemon(folders, pool);
   if (client === undefined) return undefined;
   try {
-    // One of an earlier version does not say what it is open for.
+    // A daemon of an earlier version does not report why the pool is open.
     const { step, opened_for: openedFor = 'mount' } = (await client.request({ verb: 'stop-progress' })) as Partial<StopProgress>;
     if (step !== 'closing' && (quiet || openedFor !== 'reading')) return { client, unmounted: openedFor !== 'mount' };
   } catch (error) {

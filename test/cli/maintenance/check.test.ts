@@ -39,13 +39,16 @@ t.test('a sound pool, mounted and not; then one with broken rows and records', a
   await writeFile(pool.at('photos', 'big'), content);
   await writeFile(pool.at('photos', 'small'), 'small');
   const mounted = await pool.ostraka(['check', pool.name, '--data']);
-  t.match(mounted.stdout, /is as it should be: \d+ rows of the index \(log position \d+\), \d blobs on the disks/);
+  t.match(mounted.stdout, /has no faults\. Checked \d+ rows of the index \(log position \d+\), \d blobs on the disks/);
   const refused = await pool.ostraka(['check', pool.name, '--repair'], { mayFail: true });
   t.equal(refused.code, 4);
   t.match(refused.stderr, /a pool in use is not repaired/);
   await pool.unmount();
-  t.match((await pool.ostraka(['check', pool.name])).stdout, /is as it should be/);
-  t.match((await pool.ostraka(['check', pool.name, '--quick'])).stdout, /is as it should be: \d+ rows of the index \(log position \d+\)\./);
+  t.match((await pool.ostraka(['check', pool.name])).stdout, /has no faults/);
+  t.match(
+    (await pool.ostraka(['check', pool.name, '--quick'])).stdout,
+    /has no faults\. Checked \d+ rows of the index \(log position \d+\)\./,
+  );
 
   await tamper(pool, async (tx) => {
     const { ino } = decodeDirent(must(await tx.get(direntKey(1, 'photos')), 'photos'));
@@ -62,7 +65,7 @@ t.test('a sound pool, mounted and not; then one with broken rows and records', a
   t.match(found.stdout, /error record: shards \d \(EBADMSG\) of blob \d+ are not as they were written \(\/photos\/big\)/);
   const dry = await pool.ostraka(['check', pool.name, '--repair', '--dry-run'], { mayFail: true });
   t.equal(dry.code, 7);
-  t.match(dry.stdout, /would be repaired: they are recorded, so that heal makes them anew/);
+  t.match(dry.stdout, /planned repair: they are recorded, so that heal makes them anew/);
   const json = JSON.parse((await pool.ostraka(['check', pool.name, '--json'], { mayFail: true })).stdout) as {
     counts: unknown;
     left: number;

@@ -25,7 +25,7 @@ t.test('an export taken while the pool is used is imported again', async (t) => 
   await writeFile(pool.at('small'), small);
   const path = join(pool.root, 'photos.ostraka');
   const exported = await pool.ostraka(['index', 'export', pool.name, path]);
-  t.match(exported.stdout, /\d+ rows, as of log position \d+, are in .*photos\.ostraka/);
+  t.match(exported.stdout, /Exported \d+ rows, as of log position \d+, to .*photos\.ostraka/);
   t.equal((await stat(path)).mode & 0o777, 0o600, 'names stand in it: for its owner alone');
 
   const nowhere = await pool.ostraka(['index', 'export', pool.name, join(pool.root, 'nowhere', 'photos')], { mayFail: true });
@@ -51,7 +51,7 @@ t.test('an export taken while the pool is used is imported again', async (t) => 
   await pool.ostraka(['index', 'export', pool.name, again]);
   const asked = await pool.ostraka(['index', 'import', pool.name, path], { mayFail: true });
   t.equal(asked.code, 4);
-  t.match(asked.stdout, /What may be missing:/);
+  t.match(asked.stdout, /What may be lost:/);
   t.match(asked.stderr, /Nothing was changed/);
   const damaged = join(pool.root, 'damaged.ostraka');
   const bytes = await readFile(path);
@@ -63,7 +63,7 @@ t.test('an export taken while the pool is used is imported again', async (t) => 
 
   const done = await pool.ostraka(['index', 'import', pool.name, path, '--yes']);
   t.match(done.stdout, /No file has lost data/);
-  t.match(done.stdout, /About \d blobs, .* cannot be named/);
+  t.match(done.stdout, /About \d blobs \(.* belong to no file/);
   await pool.mount();
   t.same((await readdir(pool.mountpoint)).sort(), ['big', 'small']);
   t.ok(big.equals(await readFile(pool.at('big'))));
@@ -111,7 +111,7 @@ t.test('to standard output: interrupted, or not read to its end', async (t) => {
 
   const script = '{ "$@"; echo "code $?" >&2; } | head -c 100 >/dev/null';
   const { stderr } = await run('sh', ['-c', script, 'sh', ...command], { env: pool.env });
-  t.match(stderr, /^ostraka: standard output did not take the whole export: .*EPIPE/m);
+  t.match(stderr, /^ostraka: the export could not be written completely to standard output: .*EPIPE/m);
   t.match(stderr, /code 1\n/);
   t.same(await exports(), []);
 });

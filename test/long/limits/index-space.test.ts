@@ -58,5 +58,5 @@ t.test('the space of deleted attributes comes back', async (test) => {
   await until('the index has grown', async () => (await sizes()).every((bytes) => bytes > 60 * MiB), 120_000, 500);
   await rm(pool.at('x'), { recursive: true });
   await until('the index has shrunk', async () => (await sizes()).every((bytes) => bytes < 8 * MiB), 120_000, 500);
-  test.match((await pool.ostraka(['check', pool.name])).stdout, /is as it should be/);
+  test.match((await pool.ostraka(['check', pool.name])).stdout, /has no faults/);
 });

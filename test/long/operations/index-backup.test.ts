@@ -33,7 +33,7 @@ t.test('(f) an index snapshot restored after all voters were lost', async (t) =>
   await writeFile(pool.at('doomed'), pattern(9_000_000, 9));
   await pool.ostraka(['sync', pool.name]);
   const snapshot = await pool.ostraka(['index', 'snapshot', pool.name]);
-  t.match(snapshot.stdout, /INDEX-\d{8}T\d{6}Z-\d+\.ostraka \(\d+ rows, .*\) is on (.*, ){2}.*disk\d/, 'on m + 1 disks');
+  t.match(snapshot.stdout, /INDEX-\d{8}T\d{6}Z-\d+\.ostraka \(\d+ rows, .*\) to (.*, ){2}.*disk\d/, 'on m + 1 disks');
   const on = (await Promise.all(pool.disks.map((disk) => readdir(join(disk, 'snapshots')).catch(() => [])))).filter(
     (names) => names.length > 0,
   );
@@ -67,14 +67,14 @@ t.test('(f) an index snapshot restored after all voters were lost', async (t) =>
   t.match(none.stderr, /no voter is left to go on from/);
   const asked = await pool.ostraka(['recover', pool.name, '--from-snapshot', 'latest'], { mayFail: true });
   t.equal(asked.code, 4, asked.stderr);
-  t.match(asked.stdout, /The index comes from the snapshot INDEX-.*\n(.*\n)*What may be missing:/);
+  t.match(asked.stdout, /The index comes from the snapshot INDEX-.*\n(.*\n)*What may be lost:/);
   t.match(asked.stderr, /Nothing was changed/);
   t.same(await voting(pool), [], 'nothing was changed');
   const done = await pool.ostraka(['recover', pool.name, '--from-snapshot', 'latest', '--yes'], { limitMs: 300_000 });
   t.match(done.stdout, /can be mounted again/);
-  t.match(done.stdout, /1 files have lost data \(\d blobs\); reading it gives EIO:\n {2}\/doomed\n/);
-  t.match(done.stdout, /About \d blobs, .* were written after that index and cannot be named/);
-  t.match(done.stdout, /[1-9]\d* found in other places/);
+  t.match(done.stdout, /1 files have lost data \(\d blobs\); reading it fails with EIO:\n {2}\/doomed\n/);
+  t.match(done.stdout, /About \d blobs \(.* were written after that index and belong to no file/);
+  t.match(done.stdout, /[1-9]\d* shards had moved/);
   t.equal((await voting(pool)).length, 5, 'five voters again');
 
   await pool.mount();
@@ -89,8 +89,8 @@ t.test('(f) an index snapshot restored after all voters were lost', async (t) =>
   await pool.unmount();
   const checked = await pool.ostraka(['check', pool.name, '--data'], { mayFail: true, limitMs: 300_000 });
   t.equal(checked.code, 0, checked.stdout);
-  t.match((await pool.ostraka(['recover', pool.name, '--discard-unknown', '--yes'])).stdout, /Its space is given back/);
-  t.match((await pool.ostraka(['recover', pool.name, '--discard-unknown', '--yes'])).stdout, /Nothing was kept/);
+  t.match((await pool.ostraka(['recover', pool.name, '--discard-unknown', '--yes'])).stdout, /Its space is freed/);
+  t.match((await pool.ostraka(['recover', pool.name, '--discard-unknown', '--yes'])).stdout, /no data to discard/);
 });
 
 t.test('a majority of the voters lost: on from the survivor, and what returns follows', async (t) => {

@@ -51,7 +51,7 @@ t.test('a disk pulled during writes, replaced by an empty one', async (t) => {
   await pool.attach(1, DISK_BYTES);
   await run('rmdir', [`${pool.disks[1] ?? ''}/lost+found`]);
   await pool.ostraka(['disk', 'replace', pool.name, String(pulled?.number), pool.disks[1] ?? '', '--watch'], { limitMs: 400_000 });
-  t.match((await pool.ostraka(['heal', pool.name, '--watch'], { limitMs: 400_000 })).stdout, /All \d+ blobs are whole/);
+  t.match((await pool.ostraka(['heal', pool.name, '--watch'], { limitMs: 400_000 })).stdout, /All \d+ blobs are intact/);
   const status = await pool.status();
   t.equal(status.endangered_blobs, 0);
   await until('all voters follow', async () => (await pool.status()).voters.every((voter) => voter.state === 'online'), 60_000);
