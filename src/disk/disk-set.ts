@@ -1,7 +1,7 @@
 /**
- * The disks of one pool and which of them are in. It opens and locks them, probes them every `PROBE_INTERVAL_MS`, takes one out when it
- * vanishes, is replaced by something else, errors or stalls, and brings it back by itself. Both the data plane and the quorum log
- * ask it, and are told of each change.
+ * The interface to the disks of one pool. A disk set opens and locks the disks and probes them every `DISK_PROBE_INTERVAL_MS`. It takes a
+ * disk offline when the disk vanishes, is replaced, fails or stalls, and brings it back automatically. Storage and the replicated log both
+ * get their disks from the set and listen for its changes.
  *
  *   online ──(probe fails, I/O error, stall)──▶ offline ──(probe finds it good and locks it again)──▶ online
  */
@@ -12,63 +12,70 @@ import type { OperatingError } from '../base/errors.js';
 import type { DiskNumber } from '../base/data/ids.js';
 
 /**
- * The device, as it answers: online; suspect: it is in, but a probe is late or calls failed lately, so reads go around it where they can; offline:
- * it is out.
+ * The health of a device.
+ * - online: the disk is in use.
+ * - suspect: the disk is in use, but it is slow or calls failed recently, so reads avoid it if they can.
+ * - offline: the disk is not in use.
  */
 export type DiskState = 'online' | 'suspect' | 'offline';
 
 export interface SetMember {
   readonly member: Member;
   readonly state: DiskState;
-  /** There while online or suspect; while offline undefined. */
+  /** The open disk, or undefined while it is offline. */
   readonly disk: Disk | undefined;
-  /** Its file system takes no writes. It is in all the same, for reading, since too few others are there. */
+  /** The disk's file system is read-only. The disk still serves reads, because too few other disks are available. */
   readonly readOnly: boolean;
-  /** Why it is offline. */
+  /** Why the disk is offline. */
   readonly reason: OperatingError | undefined;
-  /** What the reserve file keeps from others: it counts as free until it is let go. */
+  /** The size of the reserve file. These bytes count as free space. */
   readonly reservedBytes: number;
-  /** Errors of all kinds since the daemon's start, also over several comings and goings. */
+  /** The number of errors of all kinds since the daemon started, including those before the disk last went offline. */
   readonly errors: number;
-  /** It was out, or no member, earlier in this session: it may lack shards. */
+  /** The disk was offline, or not yet a member, at some time since the set was opened. It may lack shards. */
   readonly returned: boolean;
 }
 
-/** Is it in, and not for reading alone? */
+/** Whether the disk is available and writable. */
 export function takesWrites({ disk, readOnly }: SetMember): boolean {
   return disk !== undefined && !readOnly;
 }
 
-/** Called after a state change took effect. `disk` is undefined when it went out. */
+/** Called after a disk's state has changed. `disk` is undefined if the disk went offline. */
 export type DiskChange = (number: DiskNumber, disk: Disk | undefined, reason: OperatingError | undefined) => void;
 
 export interface DiskSet {
   readonly membership: Membership;
-  /** All members in the order of their numbers. */
+  /** All members, ordered by number. */
   members(): readonly SetMember[];
-  /** The disk while it is in. */
+  /** The open disk, or undefined while it is offline. */
   disk(number: DiskNumber): Disk | undefined;
-  /** Offline too for a number that no member has. */
+  /** The disk's state. A number that belongs to no member is offline. */
   state(number: DiskNumber): DiskState;
-  /** An I/O call on it failed or stalled in a way that a healthy disk's does not (EIO, ENODEV, ESTALE, ETIMEDOUT, EROFS…; not ENOSPC): takes it out until a probe, after a delay, finds it good. */
+  /**
+   * Reports a failed call. An error that a healthy disk does not produce (such as EIO, ENODEV, ESTALE, ETIMEDOUT or EROFS, but not ENOSPC)
+   * takes the disk offline until a later retry succeeds.
+   */
   reportFailure(number: DiskNumber, error: OperatingError): void;
-  /** Counts an error that calls on the disk and stripe I/O have not counted in `health` themselves, without taking the disk out. */
+  /** Counts an error that disk calls and stripe I/O have not already counted in `health`. The disk stays online. */
   countError(number: DiskNumber, kind: 'read' | 'write' | 'sync' | 'checksum'): void;
-  /** Reads of it come late again and again, after so many milliseconds or more: it is suspect, though in; 0: it answers in time again. */
+  /** Marks a disk as suspect because its reads repeatedly take `ms` or longer. A value of 0 clears the mark. */
   reportSlow(number: DiskNumber, ms: number): void;
   onChange(listener: DiskChange): void;
-  /** Something that is stored lacks a part of its redundancy: what else there is of it may lie on disks that can only be read, which are in for that, too. */
+  /** Set while some stored data lacks redundancy. Read-only disks then stay in use, because they may hold its remaining shards. */
   endangered: boolean;
-  /** A member that may be removed in a moment: it takes no new shards, also where the others are too few. */
+  /** A member that is about to be removed. It gets no new shards, even if the other disks are too few. */
   leaving: DiskNumber | undefined;
   /**
-   * Changes who belongs to the pool, by one voter at most, durably on a majority of the old and of the new voters. New members' directories become
-   * disks. `next.epoch` is the leader's; its version is given here. Then disks are watched, or let go, as `next` says, and it resolves with what
-   * was written. May be asked again after a failure. For the leader of the log alone (src/quorum/change-membership.ts).
-   * @throws OperatingError EROFS: no majority has it; EEXIST, ENOTEMPTY, ENOENT…: what is wrong with a new directory.
+   * Writes a new membership durably to a majority of the old voters and a majority of the new voters. The two may differ by at most one
+   * voter. The directories of new members become disks, and removed members are closed. `next.epoch` must be the leader's epoch, and the
+   * set assigns the version. Resolves with the membership that was written.
+   *
+   * Only the log's leader calls it (../quorum/change-membership.ts). A failed call may be repeated.
+   * @throws OperatingError EROFS if no majority was written; EEXIST, ENOTEMPTY, ENOENT or another error from a new member's directory.
    */
   changeMembership(next: Membership, fence: Fence): Promise<Membership>;
-  /** Reads all superblocks again: is no membership newer than the one in force? */
+  /** Rereads all superblocks. Resolves with true if none has a newer membership than the current one. */
   membershipStands(): Promise<boolean>;
   /** Probes all members now. */
   probeNow(): Promise<void>;

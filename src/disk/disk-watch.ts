@@ -1,13 +1,15 @@
 /**
- * The watch over one member of a pool: its disk while it is in, why it is out, when to try again. Owned by watched-disk-set.ts.
+ * Monitors one member of a pool: it holds the open disk, or the reason why the disk is offline and the time of the next retry.
+ * watched-disk-set.ts owns one watch per member.
  *
- *   offline ──check: opened, identified, locked──▶ online ──check: probe failed; takeOut: I/O error, stall──▶ offline
+ *   offline ──check: opened, identified, locked──▶ online ──check: probe failed; takeOffline: I/O error, stall──▶ offline
  *
- * One whose file system takes no writes any more is out as well, unless its set wants it for its readers: then it stays in, read-only, until it can be
- * written again.
+ * A disk whose file system becomes read-only also goes offline, unless the set needs it for reads. It then stays open as a read-only member
+ * until it accepts writes again.
  *
- * An absent disk (not there, or something else in its place) is looked for at every check; one that failed waits longer each time. A new
- * life begins only when all calls of the last one have ended, so no failure of the last one can be taken for one of the new.
+ * An absent disk, whose directory is missing or holds something else, is retried at every check. A disk that failed is retried with
+ * exponential backoff. A disk is reopened only after all calls on the old handle have ended, so an old failure is never blamed on the new
+ * handle.
  */
 import { limitWait, type Clock } from '../base/async/clock.js';
 import { asOperatingError, ignoreFailure, OperatingError, type ErrnoName } from '../base/errors.js';
@@ -32,24 +34,24 @@ import {
 const PROBE_LIMIT_MS = 2 * DISK_STALL_MS;
 const absentCodes: ReadonlySet<ErrnoName> = new Set(['ENOENT', 'ENOTDIR', 'ESTALE']);
 
-/** The machine is short of something, not the disk: says nothing about the disk. */
+/** These errors mean that the machine lacks a resource. They are not the disk's fault. */
 export const shortageCodes: ReadonlySet<ErrnoName> = new Set(['EAGAIN', 'ENOMEM', 'EMFILE', 'ENFILE', 'EINTR']);
 
-/** What the watch needs of its set. */
+/** The parts of the disk set that a watch uses. */
 export interface WatchHost {
   readonly clock: Clock;
-  /** Read-only disks are better than none now. */
+  /** Whether the pool needs its read-only disks now. */
   readonly wantsReadOnly: boolean;
   /**
-   * Opens, identifies and locks the member's disk at `directory`; brings its superblock up to date.
-   * @param forReading also a disk whose file system is read-only
+   * Opens, identifies and locks the member's disk at `directory`, and updates its superblock.
+   * @param forReading also accepts a disk whose file system is read-only
    */
   open(member: Member, directory: string, forReading: boolean): Promise<Disk>;
   /** Brings the superblock of an open disk up to date. */
   update(disk: Disk): Promise<void>;
-  /** A change took effect. */
+  /** Reports that the disk's state has changed. */
   changed(watch: DiskWatch): void;
-  /** The disk is full: its reserve was let go; or there is room again. */
+  /** Reports that the reserve was released because the disk is full, or was allocated. */
   reserved(watch: DiskWatch, held: boolean): void;
 }
 
@@ -59,9 +61,9 @@ function sum(health: DiskHealth): number {
 
 export class DiskWatch implements SetMember {
   member: Member;
-  /** Where it is looked for. */
+  /** The directory in which the disk is expected. */
   directory: string;
-  /** Its reads come late. */
+  /** Whether the disk's reads are repeatedly late. */
   slow = false;
   #disk: Disk | undefined;
   #reserve: ReserveFile | undefined;
@@ -69,7 +71,7 @@ export class DiskWatch implements SetMember {
   #readOnly = false;
   #earlierErrors = 0;
   #checking: Promise<void> | undefined;
-  /** Begins when the check under way is done: whoever asks now wants to know how it is now. */
+  /** A check that starts after the running one, for callers that need a current result. */
   #checkingAgain: Promise<void> | undefined;
   #closing: Promise<void> = Promise.resolve();
   #closed = false;
@@ -83,7 +85,7 @@ export class DiskWatch implements SetMember {
   #returned: boolean;
   readonly #host: WatchHost;
 
-  /** @param returned it joins a set that is in use */
+  /** @param returned the member joins a set that is already in use */
   constructor(host: WatchHost, member: Member, directory: string, returned = false) {
     this.#host = host;
     this.#returned = returned;
@@ -103,7 +105,7 @@ export class DiskWatch implements SetMember {
     return this.#reserve?.heldBytes ?? 0;
   }
 
-  /** Takes the reserve, or lets it go, as the disk's free space says. Never rejects. */
+  /** Allocates or releases the reserve, depending on the disk's free space. Never rejects. */
   async checkReserve(): Promise<void> {
     await this.#reserve?.check();
   }
@@ -127,19 +129,22 @@ export class DiskWatch implements SetMember {
     return this.#earlierErrors + (this.#disk ? sum(this.#disk.health) : 0);
   }
 
-  /** Is it offline because nothing, or something else, is where it should be? */
+  /** Whether the disk is offline because its directory is missing or holds something else. */
   get absent(): boolean {
     return !this.#disk && this.#reason !== undefined && absentCodes.has(this.#reason.code);
   }
 
-  /** Opens it for the first time. Rejects with EBUSY alone: another process owns the disk. Whatever else keeps it away is its `reason`. */
+  /** Opens the disk for the first time. Rejects only with EBUSY, if another process owns it. Any other error becomes `reason`. */
   async start(): Promise<void> {
-    // As a check, so that the next one does not open it a second time beside this one.
+    // Open it through `check`, so that the next check does not open it a second time concurrently.
     await this.check(true);
     if (this.#reason?.code === 'EBUSY') throw this.#reason;
   }
 
-  /** Probes it or, when it is out and its time has come (`now`: in any case), tries to bring it in. Never rejects. @param now as it is from here on */
+  /**
+   * Probes an online disk, or tries to reopen an offline one if a retry is due. Never rejects.
+   * @param now ignores the retry delay, and does not reuse the result of a check that is already running
+   */
   check(now = false): Promise<void> {
     if (this.#closed) return Promise.resolve();
     if (now && this.#checking)
@@ -149,14 +154,14 @@ export class DiskWatch implements SetMember {
       }));
     if (this.#disk) this.#noteFailures(this.#disk);
     if (!this.#disk && !now && this.#host.clock.monotonicMs() < this.#retryAtMs) return Promise.resolve();
-    this.#checking ??= (this.#disk ? this.#probe(this.#disk) : this.#bringIn()).finally(() => {
+    this.#checking ??= (this.#disk ? this.#probe(this.#disk) : this.#bringOnline()).finally(() => {
       this.#checking = undefined;
     });
     return this.#checking;
   }
 
-  /** Takes it out. Its open files fail from now on. */
-  takeOut(error: OperatingError): void {
+  /** Takes the disk offline. Calls on its open files fail from now on. */
+  takeOffline(error: OperatingError): void {
     const disk = this.#disk;
     if (!disk) return;
     this.#readOnly = false;
@@ -173,7 +178,7 @@ export class DiskWatch implements SetMember {
     this.#host.changed(this);
   }
 
-  /** It takes no writes any more. For those who wrote to it it goes and comes back; its readers are not interrupted. */
+  /** Makes the disk a read-only member. Listeners see it go offline and return, but reads are not interrupted. */
   keepForReading(error: OperatingError): void {
     const disk = this.#disk;
     if (!disk || this.#readOnly) return;
@@ -208,7 +213,7 @@ export class DiskWatch implements SetMember {
     await this.#closing;
   }
 
-  /** Calls that failed without taking it out make it suspect for a while. Writes fail on a disk that is merely full, too. */
+  /** Makes the disk suspect after failed calls. Write errors do not count, because a full disk causes them too. */
   #noteFailures({ health }: Disk): void {
     const failures = health.readErrors + health.syncErrors + health.stalls;
     if (failures > this.#failures) this.#suspect();
@@ -229,7 +234,7 @@ export class DiskWatch implements SetMember {
     }
   }
 
-  async #bringIn(): Promise<void> {
+  async #bringOnline(): Promise<void> {
     await this.#closing;
     let disk: Disk;
     let readOnly = false;
@@ -245,7 +250,7 @@ export class DiskWatch implements SetMember {
       this.#closing = this.#limit(disk.close(), 'closing it').catch(ignoreFailure);
       return;
     }
-    // One that failed shall prove itself first; one that was merely away need not.
+    // A disk that failed returns as suspect. A disk that was merely absent does not.
     if (this.#reason !== undefined && !this.absent) this.#suspect();
     this.#returned ||= this.#reason !== undefined;
     this.#failures = 0;
@@ -265,10 +270,13 @@ export class DiskWatch implements SetMember {
     });
   }
 
-  /** One that was late, or took no writes, shall show that it writes; the former in time. False: it does not, and is wanted all the same. */
+  /**
+   * Makes a trial write to a disk that timed out or was read-only. After a timeout it must be quick. Resolves with false if the disk is
+   * still read-only but is needed for reads.
+   */
   async #try(disk: Disk, failedBy: ErrnoName): Promise<boolean> {
     try {
-      await this.#limit(tryWriting(disk), 'a trial', failedBy === 'ETIMEDOUT' ? TRIAL_MS : PROBE_LIMIT_MS);
+      await this.#limit(tryWriting(disk), 'a trial write', failedBy === 'ETIMEDOUT' ? TRIAL_MS : PROBE_LIMIT_MS);
       return true;
     } catch (error) {
       if (asOperatingError(error).code === 'EROFS' && this.#host.wantsReadOnly) return false;
@@ -284,17 +292,17 @@ export class DiskWatch implements SetMember {
       if (this.#readOnly) await this.#tryAgain(disk);
     } catch (thrown) {
       const error = asOperatingError(thrown, { disk: this.directory });
-      // Meanwhile it may have been taken out, and even be back.
-      if (this.#disk === disk && !shortageCodes.has(error.code)) this.takeOut(error);
+      // The disk may have gone offline during the probe, and even have been reopened.
+      if (this.#disk === disk && !shortageCodes.has(error.code)) this.takeOffline(error);
     } finally {
       this.#probingSinceMs = undefined;
     }
   }
 
-  /** Does a read-only disk take writes again? */
+  /** Makes a read-only member writable again if it accepts a trial write. */
   async #tryAgain(disk: Disk): Promise<void> {
     try {
-      await this.#limit(tryWriting(disk), 'a trial');
+      await this.#limit(tryWriting(disk), 'a trial write');
       await this.#host.update(disk);
     } catch (thrown) {
       if (asOperatingError(thrown).code === 'EROFS') return;
@@ -310,7 +318,7 @@ export class DiskWatch implements SetMember {
   #limit(work: Promise<void>, what: string, limitMs = PROBE_LIMIT_MS): Promise<void> {
     return new Promise((resolve, reject) => {
       const cancel = limitWait(this.#host.clock, limitMs, () => {
-        const message = `disk ${this.directory} stalled: ${what} has not come back for ${limitMs / 1000} s`;
+        const message = `disk ${this.directory} stalled: ${what} has not finished after ${limitMs / 1000} s`;
         reject(new OperatingError('ETIMEDOUT', message, { disk: this.directory }));
       });
       work.then(resolve, reject).finally(cancel);

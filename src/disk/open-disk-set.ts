@@ -1,11 +1,11 @@
-/** The disks of a pool on real directories: what the daemon and the command line open. */
+/** Opens the disks of a pool on real directories, for the daemon and the command line. */
 import type { Clock } from '../base/async/clock.js';
 import type { DiskOpener } from './identity/disk-opener.js';
 import type { DiskSet } from './disk-set.js';
 import { openNativeDirectory, openNativeDisk } from './device/native-disk.js';
 import { openWatchedDiskSet, type WatchedDiskSetOptions } from './watched-disk-set.js';
 
-/** Opens real directories; `clock` drives their watches for stalls. */
+/** Returns an opener for real directories. `clock` drives their stall detection. */
 export function nativeOpener(clock: Clock): DiskOpener {
   return {
     openDirectory: (path) => openNativeDirectory(path, { clock }),
@@ -14,8 +14,8 @@ export function nativeOpener(clock: Clock): DiskOpener {
 }
 
 /**
- * Finds, identifies and locks the disks of a pool and watches over them until it is closed.
- * @throws OperatingError EBUSY: another process owns one of them (its pid is in the message).
+ * Finds, identifies and locks the disks of a pool, and monitors them until the set is closed.
+ * @throws OperatingError EBUSY if another process owns one of the disks. The message names its pid.
  */
 export function openDiskSet(options: Omit<WatchedDiskSetOptions, 'opener'>): Promise<DiskSet> {
   return openWatchedDiskSet({ ...options, opener: nativeOpener(options.clock) });

@@ -1,9 +1,9 @@
 /**
- * The disks of one pool, watched: `DiskSet` over any `DiskOpener`. See disk-set.ts for what it promises and disk-watch.ts for one disk's
- * states. Opened by the daemon before anything else of the pool, closed after everything else.
+ * Implements `DiskSet` over any `DiskOpener`. disk-set.ts has the contract, and disk-watch.ts the states of one disk. The daemon opens the
+ * set before the rest of the pool and closes it last.
  *
- * Keeps I9: all disks that are there are locked before any is used, and one that another process owns refuses the whole pool. Missing is
- * not new: what is not identified by its superblock is never written to.
+ * It keeps I9: all present disks are locked before any is used, and if another process owns one, the whole pool is refused. A directory is
+ * never written unless its superblock identifies it as a member.
  */
 import type { Cancel, Clock } from '../base/async/clock.js';
 import { must } from '../base/assert.js';
@@ -28,16 +28,16 @@ import { DISK_PROBE_INTERVAL_MS, DISK_SEARCH_INTERVAL_MS } from './limits.js';
 export interface WatchedDiskSetOptions {
   readonly opener: DiskOpener;
   readonly clock: Clock;
-  /** As last known; a newer one on a disk of the pool takes its place. */
+  /** The last known membership. A newer one on any of the pool's disks replaces it. */
   readonly membership: Membership;
-  /** Where disks may be beside the directories that the membership names. */
+  /** Directories to search in addition to those that the membership names. */
   readonly searchDirectories?: readonly string[];
   /** Refuses disks from another history. A pool that is being created has none. */
   readonly gate?: DiskGate;
   readonly log: Log;
 }
 
-/** Failures for other reasons than the disk's: a full disk, a bad record, our own doing. */
+/** These errors are not the disk's fault: it is full, a record is bad, or the daemon caused them. */
 const harmlessCodes: ReadonlySet<ErrnoName> = new Set(['ENOSPC', 'EDQUOT', 'EBADMSG', 'ENODATA', 'EEXIST', 'EBADF']);
 
 export class WatchedDiskSet implements DiskSet, WatchHost {
@@ -91,7 +91,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     if (error.code === 'ENOENT') void watch?.check();
     else if (harmlessCodes.has(error.code) || shortageCodes.has(error.code)) return;
     else if (error.code === 'EROFS' && this.#tooFewWithout(watch)) watch?.keepForReading(error);
-    else watch?.takeOut(error);
+    else watch?.takeOffline(error);
   }
 
   countError(number: DiskNumber, kind: 'read' | 'write' | 'sync' | 'checksum'): void {
@@ -103,8 +103,12 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     if (!watch?.disk || watch.slow === ms > 0) return;
     watch.slow = ms > 0;
     if (ms > 0)
-      this.#options.log('warn', `disk ${number} is slow: reads that took over ${Math.round(ms)} ms go around it`, describe(watch));
-    else this.#options.log('info', `disk ${number} answers in time again`, describe(watch));
+      this.#options.log(
+        'warn',
+        `disk ${number} is slow: its reads take over ${Math.round(ms)} ms, so other disks are preferred`,
+        describe(watch),
+      );
+    else this.#options.log('info', `disk ${number} is no longer slow`, describe(watch));
   }
 
   onChange(listener: DiskChange): void {
@@ -129,13 +133,13 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
   }
 
   async #openAll(): Promise<void> {
-    const found = await this.#look(this.#candidates());
+    const found = await this.#readCandidates(this.#candidates());
     for (const { superblock } of found.values())
       if (isNewer(superblock.membership, this.membership)) this.#writer.adopt(superblock.membership);
     for (const member of this.membership.members)
       this.#watches.set(member.number, new DiskWatch(this, member, found.get(member.id)?.directory ?? member.directory));
     const watches = [...this.#watches.values()];
-    // Of two that begin at one moment, one gets the first disk that can be locked and then all others. Otherwise each may take some from the other, and neither starts.
+    // Lock one disk first. Two processes that start together could otherwise each lock some disks, and both would fail.
     const tried = new Set<DiskWatch>();
     for (const watch of watches.filter(({ member }) => found.has(member.id))) {
       tried.add(watch);
@@ -160,8 +164,8 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
         try {
           return !isNewer((await readSuperblock(watch.disk)).membership, this.membership);
         } catch (thrown) {
-          // It does not count for anything then.
-          watch.takeOut(asOperatingError(thrown, { disk: watch.directory }));
+          // A disk that cannot be read must not count toward a majority.
+          watch.takeOffline(asOperatingError(thrown, { disk: watch.directory }));
           return true;
         }
       }),
@@ -173,19 +177,21 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     return this.#changing.enqueue(() => this.#change(next, fence));
   }
 
-  /** For openWatchedDiskSet alone. @throws OperatingError EBUSY: another process owns a disk of the pool. */
+  /** Only `openWatchedDiskSet` calls this. @throws OperatingError EBUSY if another process owns a disk of the pool. */
   async start(): Promise<void> {
     for (let tries = 0; ; tries++) {
       await this.#openAll();
       if (this.#newerSeen === undefined && this.wantsReadOnly)
         await this.#startAll([...this.#watches.values()].filter(({ reason }) => reason?.code === 'EROFS'));
-      // Read under the locks: nobody else changes them from here on.
+      // The superblocks were read under the locks, so no other process can change them now.
       const newer = this.#newerSeen;
       if (newer === undefined) break;
       this.#newerSeen = undefined;
       await this.#closeAll();
       if (tries >= MEMBERSHIP_TRIES_MAX)
-        throw new OperatingError('ESTALE', `the members of pool "${newer.poolName}" change while it is opened`, { hint: 'Try again.' });
+        throw new OperatingError('ESTALE', `the members of pool "${newer.poolName}" kept changing while it was being opened`, {
+          hint: 'Try again.',
+        });
       this.#writer.adopt(newer);
     }
     for (const watch of this.#watches.values())
@@ -195,8 +201,8 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
   }
 
   /**
-   * Are the disks that can be written too few without this one? Then those that can only be read are better than none: for a majority of the log, for what a
-   * drain copies, and for data that lacks shards already, or could not be read after the next damage, since m disks are missing.
+   * Whether the pool would need its read-only disks if `watch` were not writable. It needs them for a majority of the log, for a drain, for
+   * data that already lacks shards, and when m data disks are missing, because any further damage would then lose data.
    */
   #tooFewWithout(watch: DiskWatch | undefined): boolean {
     const { members, m } = this.membership;
@@ -208,18 +214,18 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     return there.filter(({ member }) => member.voter).length <= voters / 2 || missing >= m;
   }
 
-  /** Brings read-only disks in while they are wanted, and lets go of them when enough others can be written. */
+  /** Brings read-only disks online while they are needed, and takes them offline when enough other disks are writable. */
   #arrangeReadOnly(): void {
     const wanted = this.wantsReadOnly;
     for (const watch of this.#watches.values())
       if (wanted && watch.reason?.code === 'EROFS') void watch.check(true);
       else if (!wanted && watch.readOnly)
-        watch.takeOut(
-          new OperatingError('EROFS', 'its file system is read-only, and enough others can be written', { disk: watch.directory }),
+        watch.takeOffline(
+          new OperatingError('EROFS', 'its file system is read-only, and enough other disks are writable', { disk: watch.directory }),
         );
   }
 
-  // What the watches ask
+  // WatchHost
 
   get wantsReadOnly(): boolean {
     return this.#tooFewWithout(undefined);
@@ -227,7 +233,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
 
   async open(member: Member, directory: string, forReading: boolean): Promise<Disk> {
     if (member.state === 'failed' && !member.voter)
-      throw new OperatingError('ENODEV', `disk ${member.number} was given up by "ostraka disk replace" or "disk remove --force"`, {
+      throw new OperatingError('ENODEV', `disk ${member.number} was marked as failed by "ostraka disk replace" or "disk remove --force"`, {
         disk: directory,
       });
     const { opener, gate } = this.#options;
@@ -249,7 +255,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
       await this.update(disk);
       return disk;
     } catch (error) {
-      // A full disk can be read from; it gets the newer membership when there is room again. So can one that is read-only.
+      // A full or read-only disk can still be read. It gets the newer membership when it accepts writes again.
       if (error instanceof OperatingError && (error.code === 'ENOSPC' || (error.code === 'EROFS' && forReading))) return disk;
       await disk.close();
       throw error;
@@ -257,11 +263,11 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
   }
 
   async update(disk: Disk): Promise<void> {
-    // Under the lock, so that nobody changes it any more.
+    // Read it again under the lock, when no other process can change it.
     const { membership: seen } = await readSuperblock(disk);
     this.#writer.saw(seen);
     if (isNewer(seen, this.membership)) {
-      // Of a change that never came into force. Once the log is led, the next change puts it right: see `#change`.
+      // It comes from a change that never took effect. Once the log has a leader, the next change overrides it (see `#change`).
       if (isNewer(seen, this.#newerSeen)) this.#newerSeen = seen;
     } else if (isNewer(this.membership, seen) && this.#options.gate?.contested !== true) await updateSuperblock(disk, this.membership);
   }
@@ -270,15 +276,15 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     if (!this.#started || this.#closed) return;
     const { number } = watch.member;
     if (watch.disk)
-      this.#options.log('info', `disk ${number} is in${watch.readOnly ? ', for reading' : ''}: ${watch.directory}`, describe(watch));
-    else this.#options.log('warn', `disk ${number} is out: ${watch.reason?.message ?? ''}`, describe(watch));
+      this.#options.log('info', `disk ${number} is online${watch.readOnly ? ' (read-only)' : ''}: ${watch.directory}`, describe(watch));
+    else this.#options.log('warn', `disk ${number} is offline: ${watch.reason?.message ?? ''}`, describe(watch));
     for (const listener of this.#listeners) listener(number, watch.disk, watch.reason);
   }
 
   reserved(watch: DiskWatch, held: boolean): void {
     const { number } = watch.member;
-    if (held) this.#options.log('info', `disk ${number} has its reserve`, describe(watch));
-    else this.#options.log('warn', `disk ${number} is full: its reserve is let go, so that files can be deleted`, describe(watch));
+    if (held) this.#options.log('info', `disk ${number} has allocated its reserve space`, describe(watch));
+    else this.#options.log('warn', `disk ${number} is full: its reserve space was released so that files can be deleted`, describe(watch));
   }
 
   // Changing the membership
@@ -298,7 +304,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     }
   }
 
-  /** A directory becomes a disk of this pool. It stays locked until the change is written. */
+  /** Makes a directory a disk of this pool. It stays locked until the change is written. */
   async #makeDisk(member: Member, membership: Membership): Promise<OpenDirectory> {
     const other = this.members().find(({ disk }) => disk !== undefined)?.disk;
     const { settings, features } = await readSuperblock(must(other, 'a pool that is led has a disk'));
@@ -321,7 +327,9 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
       const member = members.find((each) => each.number === number);
       if (member !== undefined) watch.member = member;
       if (member !== undefined && (member.state !== 'failed' || member.voter)) continue;
-      watch.takeOut(new OperatingError('ENODEV', `disk ${number} is no longer a disk of pool "${poolName}"`, { disk: watch.directory }));
+      watch.takeOffline(
+        new OperatingError('ENODEV', `disk ${number} is no longer a disk of pool "${poolName}"`, { disk: watch.directory }),
+      );
       if (member !== undefined) continue;
       this.#watches.delete(number);
       await watch.close();
@@ -336,8 +344,8 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
 
   #checkIdentity(member: Member, directory: string, found: Superblock): void {
     if (found.diskId === member.id && found.membership.poolId === this.membership.poolId) return;
-    const who = `disk ${found.diskNumber} of pool "${found.membership.poolName}" (${found.diskId})`;
-    throw new OperatingError('ESTALE', `${directory} holds ${who}, not disk ${member.number} of "${this.membership.poolName}"`, {
+    const actual = `disk ${found.diskNumber} of pool "${found.membership.poolName}" (${found.diskId})`;
+    throw new OperatingError('ESTALE', `${directory} holds ${actual}, not disk ${member.number} of "${this.membership.poolName}"`, {
       disk: directory,
       hint: 'Mount the disk that belongs there.',
     });
@@ -357,7 +365,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     });
   }
 
-  // Looking for disks in other places than where they were last seen
+  // Searching for disks that have moved
 
   #candidates(): string[] {
     const directories = new Set(this.#options.searchDirectories ?? []);
@@ -367,7 +375,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     return [...directories];
   }
 
-  async #look(directories: readonly string[]): Promise<Map<Uuid, { directory: string; superblock: Superblock }>> {
+  async #readCandidates(directories: readonly string[]): Promise<Map<Uuid, { directory: string; superblock: Superblock }>> {
     const superblocks = await forEachBounded(directories, async (directory) => {
       try {
         return await withDirectory(this.#options.opener, directory, async (opened) => {
@@ -377,7 +385,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
           return superblock;
         });
       } catch (error) {
-        // What is wrong with a place shows when the disk that belongs there is opened.
+        // The error is reported when the disk that belongs here is opened.
         if (error instanceof OperatingError) return undefined;
         throw error;
       }
@@ -386,7 +394,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     for (const [index, directory] of directories.entries()) {
       const superblock = superblocks[index];
       if (superblock?.membership.poolId !== this.membership.poolId) continue;
-      // Of a disk and its copy the newer one, or else the one in the place that comes first: where the operator said that it is.
+      // Between a disk and its copy, prefer the newer membership, and then the earlier directory, which the operator named.
       if (isNewer(superblock.membership, found.get(superblock.diskId)?.superblock.membership))
         found.set(superblock.diskId, { directory, superblock });
     }
@@ -398,7 +406,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
     this.#searching = true;
     this.#searchedAtMs = this.clock.monotonicMs();
     try {
-      const found = await this.#look(this.#candidates());
+      const found = await this.#readCandidates(this.#candidates());
       for (const watch of this.#watches.values()) {
         const place = found.get(watch.member.id);
         if (watch.absent && place) watch.directory = place.directory;
@@ -415,8 +423,8 @@ function describe(watch: DiskWatch): Record<string, unknown> {
 }
 
 /**
- * Finds, identifies and locks the pool's disks, and watches over them from then on.
- * @throws OperatingError EBUSY: another process owns one of them (its pid is in the message).
+ * Finds, identifies and locks the pool's disks, and monitors them from then on.
+ * @throws OperatingError EBUSY if another process owns one of the disks. The message names its pid.
  */
 export async function openWatchedDiskSet(options: WatchedDiskSetOptions): Promise<WatchedDiskSet> {
   const set = new WatchedDiskSet(options);

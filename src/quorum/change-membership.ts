@@ -1,10 +1,10 @@
 /**
- * The order in which the members of a pool change, so that a crash at any point leaves a membership under which everything acknowledged is found (I4, I7):
+ * Orders the steps of a membership change, so that a start after a crash at any step still finds every acknowledged entry (I4, I7).
  *
  *   an entry is durable under the voters in force ─▶ a new voter follows as a learner ─▶ superblocks: a majority of the old and of the new voters
  *     ─▶ the log counts the new voters ─▶ an entry is durable under them ─▶ the next change
  *
- * Called by the process that leads the log alone, one change at a time. README.md ("Members") argues why it is right.
+ * Only the leader calls it, for one change at a time. README.md ("Members") explains why the order is safe.
  */
 import { OperatingError } from '../base/errors.js';
 import type { DiskNumber } from '../base/data/ids.js';
@@ -21,25 +21,26 @@ export interface ChangingPool {
   readonly disks: Pick<DiskSet, 'membership' | 'disk' | 'changeMembership'>;
 }
 
-/** Who votes by this membership, and how many of them must have synced a batch. */
+/** Returns the voters of a membership and the number of them that must sync an entry. */
 export function votersOf({ members, m }: Membership): VoterChange {
   const voters = members.filter(({ voter }) => voter).map(({ number }) => number);
   return { voters, acknowledgements: acknowledgementsFor(voters.length, m) };
 }
 
 /**
- * Makes `members` the pool's, among which voters differ by one at most from those in force.
- * @throws OperatingError EROFS: no majority; EIO: the new voter could not be brought up; or what is wrong with a new member's directory. It may be
- * tried again, then and after a restart.
+ * Replaces the pool's members. The new voters may differ from the current ones by at most one. A failed change may be retried, also after a
+ * restart.
+ * @throws OperatingError EROFS without a majority; EIO if the new voter could not be brought up to date; or the error from a new member's
+ *   directory.
  */
 export async function changeMembers({ log, disks }: ChangingPool, members: readonly Member[]): Promise<void> {
   if (!log.writable)
-    throw new OperatingError('EROFS', 'the members of a pool change only while it can be written', { hint: log.readOnlyReason });
+    throw new OperatingError('EROFS', "the pool's members cannot be changed while it is read-only", { hint: log.readOnlyReason });
   const before = disks.membership;
   const next: Membership = { ...before, epoch: log.epoch, members };
   const joining = votersOf(next).voters.filter((number) => !votersOf(before).voters.includes(number));
   const same = joining.length === 0 && votersOf(next).voters.length === votersOf(before).voters.length;
-  // Whatever became of an earlier change: everything is on a majority of those that vote now.
+  // An earlier change may have failed halfway, so first make sure that a majority of the current voters has every entry.
   if (!same) await log.changeVoters(votersOf(before));
   for (const number of joining) await log.addLearner(number, diskOf(disks, number));
   await disks.changeMembership(next, (disk) => checkLeads(disk, log.epoch));
@@ -49,14 +50,14 @@ export async function changeMembers({ log, disks }: ChangingPool, members: reado
 
 function diskOf(disks: Pick<DiskSet, 'disk'>, number: DiskNumber): Disk {
   const disk = disks.disk(number);
-  if (disk === undefined) throw new OperatingError('ENODEV', `disk ${number} is not there, so it cannot become a voter`);
+  if (disk === undefined) throw new OperatingError('ENODEV', `disk ${number} is offline, so it cannot become a voter`);
   return disk;
 }
 
-/** After a superblock was written: does nobody else lead? A new leader promises first and reads superblocks then. */
+/** Checks for a newer leader after a superblock was written. A new leader writes its promises before it reads superblocks. */
 async function checkLeads(disk: Disk, epoch: number): Promise<void> {
   const names = await surveyVoter(disk);
   if (names === undefined) throw new OperatingError('EIO', 'its quorum files are gone', { disk: disk.directory });
   const promised = highestEpoch({ ...names, marks: [], logs: [] });
-  if (promised > epoch) throw new OperatingError('EROFS', `another process leads this pool in epoch ${promised}`);
+  if (promised > epoch) throw new OperatingError('EROFS', `another process has opened this pool for writing (epoch ${promised})`);
 }

@@ -1,4 +1,4 @@
-/** The door of this folder for the daemon: open the log of a pool, and make its voters when the pool is made. */
+/** The entry points for the daemon: open a pool's log, create its voters, and set old voters aside. */
 import { Buffer } from 'node:buffer';
 import { asOperatingError, OperatingError } from '../base/errors.js';
 import type { Disk } from '../disk/device/disk.js';
@@ -19,9 +19,9 @@ import { surveyVoter } from './files/voter-reader.js';
 import { createSynced } from './files/voter-writer.js';
 
 /**
- * Opens the quorum log of a pool. All disks must be locked, and synced (`syncAll`), before. The disks, the journal and the working replica stay
- * the caller's, to be closed after the log.
- * @throws OperatingError EIO when nothing is left to recover from.
+ * Opens the log of a pool. The caller must first lock all disks and sync them with `syncAll`. It keeps ownership of the disks, the journal
+ * and the working replica, and closes them after the log.
+ * @throws OperatingError EIO if nothing is left to recover from.
  */
 export const openQuorumLog: OpenQuorumLog = recoverLog;
 
@@ -29,20 +29,20 @@ export interface FreshVoters {
   readonly poolId: string;
   readonly voters: readonly { readonly number: number; readonly disk: Disk }[];
   readonly replicas: ReplicaStore;
-  /** No lower epoch is ever used again: of a pool that had voters before. Default 0. */
+  /** For a pool that had voters before, the highest epoch used so far. The default is 0. */
   readonly epoch?: number;
 }
 
 /**
- * Makes the voters of a new pool, or new voters of one that lost them: `epoch` promised, nothing synced, an empty replica. From then on a voter without these files is broken,
- * not new.
- * @throws OperatingError EEXIST where a voter's directory is there already.
+ * Creates the voters of a new pool, or of a pool that lost its voters. Each gets a promise of `epoch`, a mark at position 0 and an empty
+ * replica. From then on, a voter without these files counts as broken and never as new.
+ * @throws OperatingError EEXIST if a disk already has a voter's directory.
  */
 export async function initialiseVoters({ poolId, voters, replicas, epoch = 0 }: FreshVoters): Promise<void> {
   await Promise.all(
     voters.map(async ({ number, disk }) => {
       if (await exists(disk))
-        throw new OperatingError('EEXIST', 'the disk holds the log of a pool already', { disk: disk.directory, path: QUORUM_DIRECTORY });
+        throw new OperatingError('EEXIST', 'the disk already holds the log of a pool', { disk: disk.directory, path: QUORUM_DIRECTORY });
       const identity = { poolId, voter: number };
       const id = { epoch: 0, sequence: 1 };
       await disk.makeDirectory(QUORUM_DIRECTORY);
@@ -58,7 +58,7 @@ export async function initialiseVoters({ poolId, voters, replicas, epoch = 0 }: 
   );
 }
 
-/** Puts the log of an earlier life of the pool aside, on its disk, for whoever wants to look at it. Resolves with where it is now. */
+/** Renames a disk's voter directory, which is kept for inspection. Resolves with the new name, or undefined if there was none. */
 export async function setVoterAside(disk: Disk, epoch: number): Promise<string | undefined> {
   if (!(await exists(disk))) return undefined;
   const names = await disk.list('');
@@ -69,7 +69,7 @@ export async function setVoterAside(disk: Disk, epoch: number): Promise<string |
   return aside;
 }
 
-/** The highest epoch that a voter's directory on this disk tells of; 0 where there is none. */
+/** The highest epoch in the file names of a disk's voter directory, or 0 if there is no such directory. */
 export async function highestEpochOn(disk: Disk): Promise<number> {
   const names = await surveyVoter(disk);
   return names === undefined ? 0 : highestEpoch(names);

@@ -1,6 +1,7 @@
 /**
- * The quorum log without a majority: the working replica shows the most advanced survivor, and appends are refused. It stays read-only, because
- * every layer above would need a new epoch. `worthReopening` tells the daemon when to open the pool again.
+ * The log of a pool that was opened without a majority. The working replica shows the most advanced surviving state, and appends are
+ * refused. This log never becomes writable, because every layer above it would need a new epoch. Instead, `worthReopening` tells the daemon
+ * when to reopen the pool.
  */
 import type { Clock } from '../base/async/clock.js';
 import { OperatingError } from '../base/errors.js';
@@ -9,10 +10,10 @@ import { majorityOf } from './api/acknowledgements.js';
 import { outcomeOf, type AuditedPart, type AuditOptions } from './api/audit.js';
 import { originPoint } from './api/point.js';
 import type { QuorumLog, QuorumOptions, VoterStatus } from './api/quorum-log.js';
-import { takesMore } from './files/write-trial.js';
+import { acceptsWrites } from './files/write-trial.js';
 import type { LogPoint } from './api/state-machine.js';
 
-/** Voters that failed for a reason that no trial shows are tried again after this long. Each try uses up epochs, so tries are rare. */
+/** The retry interval for failures that a trial write cannot detect. Each attempt uses up epochs, so attempts are rare. */
 const BLIND_RETRY_MS = 10 * 60_000;
 
 export interface ReadOnlyState {
@@ -22,7 +23,7 @@ export interface ReadOnlyState {
   readonly head: LogPoint | undefined;
   readonly durablePosition: number;
   readonly voters: readonly VoterStatus[];
-  /** The voters did not fail, so only a disk that returns can change anything. */
+  /** No voter failed, so reopening is pointless until a disk returns. */
   readonly waitsForDisks: boolean;
 }
 
@@ -40,7 +41,7 @@ export class ReadOnlyLog implements QuorumLog {
   readonly #waitsForDisks: boolean;
   readonly #openedMs: number;
   #diskReturned = false;
-  /** The voters were present at one time, and too few of them took a trial write. */
+  /** A majority of the voters was present at some time, but too few of them accepted a trial write. */
   #trialFailed = false;
 
   constructor(state: ReadOnlyState, { clock, voters, working }: Pick<QuorumOptions, 'clock' | 'voters' | 'working'>) {
@@ -72,7 +73,7 @@ export class ReadOnlyLog implements QuorumLog {
     this.#disks.set(number, disk);
     this.#diskReturned ||= disk !== undefined;
     const state = disk === undefined ? 'absent' : 'behind';
-    const reason = disk === undefined ? 'its disk is not there' : 'its disk is back, and it waits for a majority';
+    const reason = disk === undefined ? 'its disk is offline' : 'its disk is back, but the pool still has no majority';
     this.#voters = this.#voters.map((voter) => (voter.number === number ? { ...voter, state, reason } : voter));
   }
 
@@ -84,12 +85,12 @@ export class ReadOnlyLog implements QuorumLog {
     const majority = majorityOf(this.#voters.length);
     const disks = this.#voters.flatMap(({ number, state }) => (state === 'broken' ? [] : (this.#disks.get(number) ?? [])));
     if (disks.length < majority || (this.#waitsForDisks && !this.#diskReturned)) return false;
-    const writable = (await Promise.all(disks.map(takesMore))).filter(Boolean).length >= majority;
+    const writable = (await Promise.all(disks.map(acceptsWrites))).filter(Boolean).length >= majority;
     this.#trialFailed ||= !writable;
     return writable && (this.#diskReturned || this.#trialFailed || this.#clock.monotonicMs() - this.#openedMs > BLIND_RETRY_MS);
   }
 
-  /** The replicas are closed, and nothing could be repaired. */
+  /** Verifies only the working replica. The durable replicas are closed, and could not be repaired anyway. */
   async audit({ pause }: AuditOptions): Promise<AuditedPart[]> {
     const unverified = { state: 'unverified', message: 'the pool has no majority of its voters' } as const;
     const parts = this.#voters.flatMap(({ number }) =>

@@ -1,13 +1,13 @@
 /**
- * Opens the quorum log: leads it where a majority of the voters can be read, otherwise opens it read-only. Called once by the daemon, after
- * it has locked and synced all disks (`syncAll`): what a process that died had written and not synced is then on the disks, as far as it is there.
+ * Opens the log: as its leader if a majority of the voters can be read, and read-only otherwise. The caller has locked and synced all disks
+ * (`syncAll`), so everything that remains of a crashed process's writes is durable.
  *
  *   survey ─▶ promise a higher epoch (synced, on a majority) ─▶ read ─▶ choose the history ─▶ record the leadership
  *          ─▶ bring voters to it ─▶ working replica ─▶ first entry of the own epoch, synced on a majority ─▶ serve
  *
- * The order is what makes it safe (I4, I9): logs are read after the promise, so whatever an earlier leader acknowledges is seen, or its
- * acknowledgement fails; nothing is served before an entry of the own epoch is on a majority, so what was recovered stays. A voter that is damaged
- * below its mark counts for no majority. Where a voter fails in the midst, all begins anew without it.
+ * The order makes it safe (I4, I9). Logs are read after the promise, so an earlier leader's write is either seen or never acknowledged.
+ * Nothing is served until an entry of the new epoch is on a majority, so the recovered history is final. A voter that is damaged below its
+ * mark does not count toward the majority. If voters fail during recovery, it starts again.
  */
 import { AssertionError, must } from '../base/assert.js';
 import { asOperatingError, crashOnBug, ignoreFailure, OperatingError } from '../base/errors.js';
@@ -34,13 +34,13 @@ interface Present {
   readonly disk: Disk;
 }
 
-/** One try. What it learns about voters that cannot be used goes into `reasons`. */
+/** One attempt to open the log. `reasons` collects why voters could not be used. */
 class Attempt {
   readonly options: QuorumOptions;
   readonly majority: number;
   readonly reasons: Map<number, string>;
   highest = 0;
-  /** Why a log that has its majority is not led all the same. */
+  /** Why the log must stay read-only even with a majority. */
   #waitsFor: string | undefined;
 
   constructor(options: QuorumOptions, reasons = new Map<number, string>()) {
@@ -77,7 +77,7 @@ class Attempt {
     return results.flat();
   }
 
-  /** The log, leading; undefined without a majority; 'again' when a voter failed in the midst. */
+  /** Resolves with the writable log, with undefined if it must be read-only, or with 'again' if a voter failed during the attempt. */
   async lead(): Promise<OpenedLog | undefined | 'again'> {
     const surveyed = await this.each(this.present, async (voter) => {
       const names = await surveyVoter(voter.disk);
@@ -92,16 +92,16 @@ class Attempt {
     if (surveyed.filter((voter) => hasBasics(voter.value)).length < this.majority) return undefined;
     const epoch = this.highest + 1;
     if (epoch > EPOCH_MAX) {
-      this.#waitsFor = `it has been opened ${EPOCH_MAX} times, as often as a pool can be: copy its files to a new one`;
+      this.#waitsFor = `it has been opened ${EPOCH_MAX} times, which is the limit for a pool: copy its files to a new pool`;
       return undefined;
     }
     const promised = await this.each(surveyed, async (voter) => {
       await writePromise(voter.disk, this.identity(voter.number), epoch);
       return true;
     });
-    // Read after the promise, as the logs are: a leader before us that still changes it fails its check for promises, or we see its change.
+    // This follows the promise, so either we see an earlier leader's membership change or that leader sees our promise.
     if ((await this.options.membershipStands?.()) === false)
-      throw new OperatingError('ESTALE', 'the members of the pool were changed while it was opened', { hint: 'Mount it again.' });
+      throw new OperatingError('ESTALE', "the pool's members changed while it was being opened", { hint: 'Mount it again.' });
     const read = await this.readAll(promised);
     const good = read.filter((voter) => voter.image.broken === undefined);
     // A call that failed may succeed the next time; damage stays.
@@ -112,7 +112,7 @@ class Attempt {
       const points = pointsOf(holders);
       const recovered = await recoverHistory(this.options, good, points);
       const { cutEntries, journalEntries } = recovered;
-      // A disk that is away is not a lost one: nothing is given up for good that it may have.
+      // An absent disk may return, so do not discard entries whose data it may hold.
       this.#waitsFor = cutEntries > 0 ? this.options.mayReturn?.() : undefined;
       if (this.#waitsFor !== undefined) {
         await Promise.all([...holders.values()].map((holder) => holder.close()));
@@ -124,7 +124,7 @@ class Attempt {
       if (await this.take(log, recovered.history, read, holders)) return { log, recovered: head, cutEntries, journalEntries };
     } catch (thrown) {
       crashOnBug(thrown);
-      this.options.log('warn', `recovery failed and begins anew: ${asOperatingError(thrown).message}`);
+      this.options.log('warn', `an attempt to recover the log failed: ${asOperatingError(thrown).message}`);
     }
     for (const { number, reason } of log?.voters() ?? []) if (reason !== undefined) this.reasons.set(number, reason);
     await log?.abandon();
@@ -154,7 +154,7 @@ class Attempt {
     const quick = new Set<number>();
     for (const { number, image } of read) {
       const holder = holders.get(number);
-      // One that could not be opened is tried again with the voter.
+      // A replica that could not be opened is retried when its voter is brought up.
       if (holder === undefined) continue;
       prepared.set(number, { image, holder });
       if (isQuick(image, holder, history)) quick.add(number);
@@ -176,7 +176,7 @@ class Attempt {
     return new Map(opened.map((voter) => [voter.number, voter.value]));
   }
 
-  /** The log without a majority, from whatever can be read, broken voters too. Writes nothing but the working replica. */
+  /** Opens the log read-only from whatever can be read, including broken voters. It writes only to the working replica. */
   async readOnly(): Promise<OpenedLog> {
     const surveyed = await this.each(this.present, (voter) => surveyVoter(voter.disk));
     const read = await this.readAll(surveyed);
@@ -188,7 +188,7 @@ class Attempt {
       if (read.length === 0) throw new OperatingError('EIO', 'no voter of the pool can be read', { hint: this.reason([]) });
       let recovered = await recoverHistory(this.options, read, points);
       let sources = replicasOn(recovered.history, [...holders.values()]);
-      // A replica may be all that is left of the log, or further on than what is left.
+      // A replica may be the only survivor, or be ahead of the surviving logs.
       const alone = furthest?.point !== undefined && compareAdvance(furthest.point, recovered.history.head) > 0;
       if (furthest?.point !== undefined && (alone || (sources.length === 0 && !recovered.history.reaches(0)))) {
         sources = [furthest];
@@ -212,7 +212,7 @@ class Attempt {
       const image = read.find((voter) => voter.number === number)?.image;
       const broken = image?.broken !== undefined || (disk !== undefined && image === undefined);
       const state: VoterState = disk === undefined ? 'absent' : broken ? 'broken' : 'behind';
-      const reason = this.reasons.get(number) ?? (disk === undefined ? 'its disk is not there' : 'there is no majority to follow');
+      const reason = this.reasons.get(number) ?? (disk === undefined ? 'its disk is offline' : 'the pool has no majority');
       const replicaPosition = holders.get(number)?.point?.position ?? 0;
       return { number, state, syncedPosition: image?.mark?.point.position ?? 0, replicaPosition, reason };
     });
@@ -220,13 +220,15 @@ class Attempt {
 
   reason(voters: readonly VoterStatus[]): string {
     if (this.#waitsFor !== undefined) return this.#waitsFor;
-    // One that is well otherwise may have refused a promise: its disk is full, say.
+    // An otherwise healthy voter may have failed to write its promise, for example because its disk is full.
     const isUsable = (voter: VoterStatus): boolean => voter.state === 'behind' && !this.reasons.has(voter.number);
     const usable = voters.filter(isUsable).length;
-    const out = voters.filter((voter) => !isUsable(voter)).map((voter) => `voter ${voter.number} is ${voter.state}: ${voter.reason ?? ''}`);
+    const unusable = voters
+      .filter((voter) => !isUsable(voter))
+      .map((voter) => `voter ${voter.number} is ${voter.state}: ${voter.reason ?? ''}`);
     return (
-      `${usable} of ${this.options.voters.length} voters can be used, ${this.majority} are needed (${out.join('; ')}). ` +
-      'Bring back their disks: a mounted pool then becomes writable by itself'
+      `${usable} of ${this.options.voters.length} voters can be used, but ${this.majority} are needed (${unusable.join('; ')}). ` +
+      'Bring back their disks, and a mounted pool becomes writable automatically'
     );
   }
 }
@@ -244,28 +246,28 @@ function pointsOf(holders: ReadonlyMap<number, ReplicaHolder>): LogPoint[] {
   return [...holders.values()].flatMap(({ point }) => (point === undefined ? [] : [point]));
 }
 
-/** Are the files there that every voter has from the beginning? */
+/** Whether the promise and the mark exist, which every voter has from its creation. */
 function hasBasics(names: VoterNames): boolean {
   return names.promises.length > 0 && names.marks.length > 0;
 }
 
-/** Needs no replica copied: such voters are waited for at the start. */
+/** Whether the voter can be brought up without copying a replica. Opening waits for such voters. */
 function isQuick(image: VoterImage, holder: ReplicaHolder, history: History): boolean {
   const { point } = holder;
   if (image.broken !== undefined || history.commonWith(image.table) === undefined || point === undefined) return false;
   return history.holds(point) && history.reaches(point.position) && point.position >= image.table.base.position;
 }
 
-/** Brings the working replica to the end of the history: goes on where it stands if it is on it, else from one of these durable replicas. */
+/** Replays the history into the working replica. If that is not on the history, it is first rebuilt from one of `sources`. */
 async function bringUpWorking(options: QuorumOptions, history: History, sources: readonly ReplicaHolder[]): Promise<void> {
   const { working } = options;
   const usable = (point: LogPoint | undefined): boolean => point !== undefined && history.holds(point) && history.reaches(point.position);
   if (!usable(working.point)) {
     if (sources.length === 0 && !history.reaches(0))
-      throw new OperatingError('EIO', 'no replica of the index is left, and the logs do not reach back to the beginning', {
+      throw new OperatingError('EIO', 'no replica of the index is left, and the logs are too short to rebuild it', {
         hint: 'Bring back more disks of the pool.',
       });
-    options.log('info', 'the working replica is made anew');
+    options.log('info', 'rebuilding the working replica');
     if (sources.length === 0) await working.rebuildFrom(undefined);
     else await rebuildFromOne(options, sources);
   }
@@ -280,7 +282,7 @@ async function bringUpWorking(options: QuorumOptions, history: History, sources:
   }
 }
 
-/** A large replica is verified only when it is copied: where one is damaged, the next will do. @throws what the last one gave */
+/** Tries each source in order, because damage in a large replica shows only when it is copied. @throws the last source's error */
 async function rebuildFromOne({ working, log }: QuorumOptions, sources: readonly ReplicaHolder[]): Promise<void> {
   for (const [at, source] of sources.entries())
     try {
@@ -288,7 +290,7 @@ async function rebuildFromOne({ working, log }: QuorumOptions, sources: readonly
       return;
     } catch (error) {
       if (error instanceof AssertionError || at === sources.length - 1) throw error;
-      log('warn', `the working replica is made from another voter's: ${asOperatingError(error).message}`);
+      log('warn', `rebuilding the working replica from the next voter, because the copy failed: ${asOperatingError(error).message}`);
     }
 }
 
@@ -301,6 +303,6 @@ export async function recoverLog(options: QuorumOptions): Promise<OpenedLog> {
     if (opened !== 'again') return opened ?? attempt.readOnly();
     reasons = attempt.reasons;
   }
-  // With what the last one learned.
+  // Keep the last attempt's reasons for the error message.
   return new Attempt(options, reasons).readOnly();
 }

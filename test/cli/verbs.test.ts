@@ -195,7 +195,7 @@ t.test('import', async (t) => {
   t.match(mixed.stderr, /2 pools/);
   const foreign = await place.ostraka(['import', ...disks([...(await place.folders('empty')), ...paths.slice(1)])], elsewhere);
   t.equal(foreign.code, missing.code);
-  t.match(foreign.stderr, /no disk of a pool is at .*empty/);
+  t.match(foreign.stderr, /empty is not a disk of a pool/);
 
   // The name is another pool's on this machine.
   await rm(place.at('config2'), { recursive: true });

@@ -237,7 +237,7 @@ void t.test('without a majority nothing is acknowledged; when voters return ever
   log.setVoterDisk(3, undefined);
   await waiting;
   t.notOk(log.writable, 'two of three are gone');
-  t.match(log.readOnlyReason, /1 of 3 voters are online, 2 are needed/);
+  t.match(log.readOnlyReason, /1 of 3 voters are online, but 2 are needed/);
   t.equal(log.reserve(1), undefined);
   t.throws(() => log.append(Buffer.from('x')), { code: 'EROFS' });
   await t.rejects(log.durable(log.head.position), { code: 'EROFS' });
@@ -319,7 +319,7 @@ void t.test('too many broken or absent voters: read-only from the most advanced 
   const before = [3, 4, 5].map((voter) => world.fingerprint(voter, true));
   const { log: again } = await world.open({ missing: [3] });
   t.notOk(again.writable);
-  t.match(again.readOnlyReason, /2 of 5 voters can be used, 3 are needed/);
+  t.match(again.readOnlyReason, /2 of 5 voters can be used, but 3 are needed/);
   t.same(states(again), ['broken', 'broken', 'absent', 'behind', 'behind']);
   t.same(world.working.state.data, ['a', 'b']);
   t.throws(() => again.append(Buffer.from('x')), { code: 'EROFS' });
@@ -378,7 +378,7 @@ void t.test('a second leader fences the first', async (t) => {
   put(log, 'b');
   await t.rejects(log.durable(log.head.position), { code: 'EROFS' });
   t.notOk(log.writable);
-  t.match(log.readOnlyReason, /another process leads this pool in epoch 2/);
+  t.match(log.readOnlyReason, /another process has opened this pool for writing \(epoch 2\)/);
 });
 
 void t.test('a disk that returns with the promise of a start that came to nothing takes nobody else out', async (t) => {

@@ -13,7 +13,7 @@ export function damageOf(thrown: unknown): string {
   return error.message;
 }
 
-/** What a verification found in a small file of a disk, and how the file is repaired. */
+/** The result of verifying a small file on a disk, with a function that repairs the file. */
 export interface Inspection {
   readonly damage: string | undefined;
   readonly rewrite: () => Promise<void>;

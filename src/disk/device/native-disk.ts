@@ -1,10 +1,10 @@
 /**
- * The real disk: a mounted directory, its files and its health, over native/io. `openNativeDirectory` opens and identifies the
- * directory; `openNativeDisk` adds the identity from the superblock (read by a function that is given to it) and the lock.
+ * Implements `Disk` for a real directory, using native/io. `openNativeDirectory` opens a directory. `openNativeDisk` also identifies it,
+ * with a function that the caller supplies, and locks it.
  *
- * Keeps: everything is resolved below the descriptor that was opened, never by a path that another file system might answer; a failed sync
- * poisons its file; a call that hangs longer than the stall limit takes the whole disk down with ETIMEDOUT and leaves the thread behind.
- * I9: the lock is an flock of a file on the disk, with the owner's pid in it.
+ * All paths are resolved below the open descriptor, never through a path on which another file system could be mounted. A failed sync
+ * poisons its file. A call that exceeds the stall limit fails the whole disk with ETIMEDOUT, and its thread is abandoned. The lock (I9) is
+ * an flock on a file that holds the owner's pid.
  */
 import { constants } from 'node:os';
 import { join } from 'node:path';
@@ -20,25 +20,25 @@ import { DISK_STALL_CHECK_MS, DISK_STALL_MS } from '../limits.js';
 import type { Capacity, Disk, DiskFile, DiskHealth, OpenMode } from './disk.js';
 import { nativeError } from './native-error.js';
 
-/** Holds the lock and the owner's pid, in the disk's directory. */
+/** The file in the disk's directory that is locked, and that holds the owner's pid. */
 export const LOCK_FILE = 'ostraka.lock';
 
 export interface NativeDirectoryOptions {
-  /** Drives the watch for stalls. */
+  /** Drives stall detection. */
   clock?: Clock;
-  /** A call that takes longer takes the disk down. Default DISK_STALL_MS. */
+  /** A call that takes longer fails the whole disk. The default is DISK_STALL_MS. */
   stallMs?: number;
 }
 
-/** How often a close looks whether the calls in flight have ended. */
+/** How often `close` checks whether the running calls have ended. */
 const CLOSE_POLL_MS = 10;
 
-/** Reads the disk's identity from its superblock; rejects when it has none or it cannot be read. */
+/** Reads the disk's id from its superblock. Rejects if the superblock is missing or unreadable. */
 export type Identify = (directory: NativeDirectory) => Promise<Uuid>;
 
 type HealthCounter = keyof DiskHealth;
 
-/** A directory that was opened and identified by device and inode, with its own threads. Not locked until `lock` resolved. */
+/** An open directory, identified by device and inode, with its own I/O threads. It is not locked until `lock` resolves. */
 export class NativeDirectory {
   readonly health: DiskHealth = { readErrors: 0, writeErrors: 0, syncErrors: 0, checksumErrors: 0, stalls: 0 };
   /** See `Disk.onFull`. */
@@ -49,7 +49,7 @@ export class NativeDirectory {
   readonly #stallMs: number;
   #watch: Cancel | undefined;
   #fileSystem = '';
-  /** Set when it can no longer be used: what every further call rejects with. */
+  /** Once the directory is closed or abandoned, every further call rejects with this error. */
   #ended: OperatingError | undefined;
 
   /** Use `openNativeDirectory`. */
@@ -65,19 +65,19 @@ export class NativeDirectory {
     this.#watchStalls();
   }
 
-  /** Looks at the age of running calls. Twice before it acts: a process that was stopped finds all its calls old when it goes on. */
+  /** Checks for stalled calls. It acts only on the second sighting, because all calls appear old when a stopped process resumes. */
   #watchStalls(): void {
     let suspected = false;
     this.#watch = repeatEvery(this.#clock, Math.min(DISK_STALL_CHECK_MS, this.#stallMs), () => {
       if (this.#ended !== undefined) return;
       const ageMs = this.#io.oldestAgeMs(this.#handle);
       const stalled = ageMs >= this.#stallMs;
-      if (stalled && suspected) this.abandon(`a call has not come back for ${Math.round(ageMs / 1000)} s`);
+      if (stalled && suspected) this.abandon(`an I/O call has not finished after ${Math.round(ageMs / 1000)} s`);
       suspected = stalled;
     });
   }
 
-  /** Fails all calls, now and later, with ETIMEDOUT, and leaves hanging threads behind. Only `close` is of use afterwards. */
+  /** Fails all running and later calls with ETIMEDOUT, and abandons hung threads. Only `close` may be used after this. */
   abandon(why: string): void {
     if (this.#ended !== undefined) return;
     this.health.stalls++;
@@ -95,20 +95,17 @@ export class NativeDirectory {
     this.#watch?.();
   }
 
-  /** Ms for which the oldest running call has been running, 0 when idle. */
+  /** The age of the oldest running call, or 0 if there is none. */
   oldestAgeMs(): number {
     return this.#ended === undefined ? this.#io.oldestAgeMs(this.#handle) : 0;
   }
 
-  /** Throws what ended this directory, if anything did. */
+  /** Throws if the directory was closed or abandoned. */
   checkUsable(): void {
     if (this.#ended !== undefined) throw this.#ended;
   }
 
-  /**
-   * Counts and makes the error of a call that failed.
-   * @param status negative errno
-   */
+  /** Counts a failed call and returns its error. `status` is a negative errno. */
   failure(status: Status, action: string, path: string | undefined, counter: HealthCounter | undefined): OperatingError {
     const error = nativeError(status, action, this.directory, path);
     // A stall has been counted already, and a lack of descriptors is not the disk's fault.
@@ -117,7 +114,7 @@ export class NativeDirectory {
     return error;
   }
 
-  /** Counts and makes the error of a shard record that a stripe call could not read or write. `errno` is positive. */
+  /** Counts a shard record that a stripe call could not read or write, and returns its error. `errno` is positive. */
   stripeFailure(errno: number, action: 'read' | 'write', path: string): OperatingError {
     const mismatch = errno === constants.errno.EBADMSG || errno === constants.errno.ENODATA;
     return this.failure(
@@ -143,7 +140,7 @@ export class NativeDirectory {
     });
   }
 
-  /** Called once, before everything else. */
+  /** Opens the directory. It must be called once, before any other method. */
   async openDirectory(): Promise<void> {
     const identity = await this.call('open', undefined, undefined, (io, disk) => io.openDirectory(disk, this.directory));
     this.#fileSystem = identity.slice(0, identity.indexOf(':'));
@@ -158,17 +155,17 @@ export class NativeDirectory {
       path: join(this.directory, LOCK_FILE),
       hint:
         owner === process.pid
-          ? 'This process has opened it already: is the same directory given twice?'
-          : 'Where that serves a mount, unmount it first; otherwise try again when it has ended.',
+          ? 'This process has already opened it. Check whether the same directory is given twice.'
+          : 'If that process serves a mount, unmount it first. Otherwise try again after it exits.',
     });
   }
 
-  /** Resolves when `path` still leads to the directory that was opened; else rejects (ENOENT gone, ESTALE something else). */
+  /** Checks that `path` still leads to this directory. Rejects with ENOENT if it is gone, or ESTALE if something else is there. */
   async identityStillAt(path: string): Promise<void> {
     await this.call('probe', path, 'readErrors', (io, disk) => io.identityStillAt(disk, path));
   }
 
-  /** Opens a file. `owner` is the disk that the file says it belongs to. */
+  /** Opens a file. `owner` becomes the file's `disk`. */
   async open(path: string, mode: OpenMode = {}, owner?: Disk): Promise<NativeFile> {
     const create = mode.create ?? false;
     const handle = await this.call(create ? 'create' : 'open', path, create ? 'writeErrors' : undefined, (io, disk) =>
@@ -198,7 +195,7 @@ export class NativeDirectory {
   }
 
   async capacity(): Promise<Capacity> {
-    const [totalBytes, freeBytes] = await this.call('ask the capacity', undefined, 'readErrors', (io, disk) => io.capacity(disk));
+    const [totalBytes, freeBytes] = await this.call('get the capacity', undefined, 'readErrors', (io, disk) => io.capacity(disk));
     return { totalBytes, freeBytes, fileSystem: this.#fileSystem };
   }
 
@@ -218,7 +215,7 @@ export class NativeDirectory {
   async close(): Promise<void> {
     if (this.#ended !== undefined) return;
     this.#end(new OperatingError('EBADF', `disk ${this.directory} was closed`, { disk: this.directory }));
-    // The watch is over, but a call that hangs must not hold up the close, nor whoever waits for the call.
+    // Stall detection has stopped, but a hung call must not block the close or its own caller.
     for (let ageMs = this.#io.oldestAgeMs(this.#handle); ageMs > 0; ageMs = this.#io.oldestAgeMs(this.#handle)) {
       if (ageMs >= this.#stallMs) {
         this.health.stalls++;
@@ -259,14 +256,14 @@ export class NativeFile implements DiskFile {
     return this.#poisoned;
   }
 
-  /** For stripe calls, which go to several disks at once. Throws when the disk has ended. */
+  /** Returns the native handle, for stripe calls that span several disks. Throws if the disk was closed or abandoned. */
   usableHandle(): FileHandle {
     this.directory.checkUsable();
     assert(this.#handle !== undefined, () => `${this.path} is closed`);
     return this.#handle;
   }
 
-  /** What a write on a poisoned file fails with. */
+  /** The error for a write or sync on a poisoned file. */
   poisonedError(action: string): OperatingError {
     return new OperatingError('EIO', `cannot ${action} ${this.path} on disk ${this.directory.directory}: an earlier sync of it failed`, {
       disk: this.directory.directory,
@@ -348,7 +345,7 @@ export class NativeFile implements DiskFile {
   }
 }
 
-/** A native directory whose identity is known and whose lock is ours. */
+/** A native directory that this process has identified and locked. */
 class NativeDisk implements Disk {
   readonly health: DiskHealth;
 
@@ -408,14 +405,10 @@ class NativeDisk implements Disk {
     await this.native.identityStillAt(this.directory);
     const id = await this.identify(this.native);
     if (id !== this.id)
-      throw new OperatingError(
-        'ESTALE',
-        `disk ${this.directory} is not the one that was opened: it now calls itself ${id}, not ${this.id}`,
-        {
-          disk: this.directory,
-          hint: 'Mount the disk that belongs here.',
-        },
-      );
+      throw new OperatingError('ESTALE', `disk ${this.directory} is not the one that was opened: its id is now ${id}, not ${this.id}`, {
+        disk: this.directory,
+        hint: 'Mount the disk that belongs here.',
+      });
   }
 
   externalPath(path: string): Promise<string> {
@@ -428,8 +421,8 @@ class NativeDisk implements Disk {
 }
 
 /**
- * Opens a directory and starts its threads; does not lock it and writes nothing.
- * @throws OperatingError ENOENT, ENOTDIR, EACCES…
+ * Opens a directory and starts its threads. It takes no lock and writes nothing.
+ * @throws OperatingError such as ENOENT, ENOTDIR or EACCES.
  */
 export async function openNativeDirectory(path: string, options: NativeDirectoryOptions = {}): Promise<NativeDirectory> {
   const directory = new NativeDirectory(path, options);
@@ -443,14 +436,14 @@ export async function openNativeDirectory(path: string, options: NativeDirectory
 }
 
 export interface NativeDiskOptions extends NativeDirectoryOptions {
-  /** Also one whose file system is read-only. */
+  /** Also accepts a disk whose file system is read-only. */
   readonly forReading?: boolean;
 }
 
 /**
- * Opens a disk: its directory, its identity, its lock, in this order, so that nothing is written to a directory that is no disk of ours.
- * @param identify reads and checks the superblock; called again by each `probe`.
- * @throws OperatingError what `identify` rejects with; EBUSY when another process owns the disk.
+ * Opens a directory, identifies it and locks it. This order ensures that nothing is written to a directory that is not the expected disk.
+ * @param identify reads and checks the superblock. Each `probe` calls it again.
+ * @throws OperatingError from `identify`, or EBUSY if another process owns the disk.
  */
 export async function openNativeDisk(path: string, identify: Identify, options: NativeDiskOptions = {}): Promise<Disk> {
   const directory = await openNativeDirectory(path, options);

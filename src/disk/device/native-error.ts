@@ -1,4 +1,4 @@
-/** Turns a native call's errno into an operating error that names the disk and says what to do. */
+/** Converts the errno of a native call into an operating error that names the disk and suggests a remedy. */
 import { getSystemErrorMap } from 'node:util';
 import { errnoName, OperatingError, type ErrnoName } from '../../base/errors.js';
 import type { Status } from '../../base/native/native-io.js';
@@ -14,10 +14,10 @@ const hints: Partial<Record<ErrnoName, string>> = {
 };
 
 const texts: Partial<Record<ErrnoName, string>> = {
-  EBADMSG: 'a checksum or the record does not match',
+  EBADMSG: 'the record has a wrong checksum or identity',
   ENODATA: 'the file ends before the record does',
-  ESTALE: 'it leads to something else than what was opened',
-  EAGAIN: 'the queue of the disk is full',
+  ESTALE: 'the path no longer leads to what was opened',
+  EAGAIN: "the disk's I/O queue is full",
 };
 
 /**

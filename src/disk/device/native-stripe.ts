@@ -1,6 +1,7 @@
 /**
- * Stripe I/O on real disks: each call is one native call that encodes, checks and reads or writes on the threads of all its disks in parallel.
- * I6: native code verifies header, prefix, digest and every frame that it uses; what does not match is counted on its disk and reported.
+ * Stripe I/O on real disks. Each operation is one native call that encodes, verifies, and reads or writes in parallel on the threads of all
+ * its disks. Native code verifies the header, prefix, digest and every frame that it uses (I6). A mismatch is reported, and counted against
+ * its disk.
  */
 import { constants } from 'node:os';
 import { assert, must } from '../../base/assert.js';
@@ -18,20 +19,21 @@ import type {
   ShardFailure,
   ShardRecord,
   StoreWatch,
-  Stretch,
+  ScannedRange,
   StripeGeometry,
   StripeIo,
 } from './stripe.js';
 
 /**
- * Does a read go past the page cache? What is read ahead does, which is more than a request of the kernel's. So does one request of the full size, as of a reader for whom
- * there was no room to read ahead; unless a data shard is absent: what that is rebuilt from, the next requests want again.
+ * Whether a read bypasses the page cache. Read-ahead does, and is recognised by being larger than a kernel request. So does a full-size
+ * request, which comes from a sequential reader that got no read-ahead buffer. The exception is a missing data shard, because the next
+ * requests need the same source shards to reconstruct it.
  */
 function readsDirectly({ k }: StripeGeometry, records: readonly ShardRecord[], bytes: number): boolean {
   return bytes > FUSE_IO_BYTES_MAX || (bytes === FUSE_IO_BYTES_MAX && records.filter(({ shard }) => shard < k).length === k);
 }
 
-/** The records that a native call takes part in, packed, and those that could not even be tried. */
+/** The records of a native call in packed form, and the failures of those that could not be submitted. */
 interface Packed {
   readonly records: readonly { readonly record: ShardRecord; readonly file: NativeFile }[];
   readonly table: Float64Array;
@@ -44,13 +46,13 @@ function nativeFile(record: ShardRecord): NativeFile {
   return record.file;
 }
 
-/** What native code is handed; it takes a copy within the call. One for records that are read, one for those that are written. */
+/** Argument buffers, one set for reads and one for writes. Native code copies them during the call. */
 const scratches = [false, true].map(() => ({
   table: new Float64Array(BLOB_SHARDS_MAX * RECORD_COLUMNS),
   prefixes: new Uint8Array(BLOB_SHARDS_MAX * RECORD_PREFIX_BYTES),
 }));
 
-/** `table` and `prefixes` are valid until the next call for as many that are written, or read. */
+/** Packs records for a native call. `table` and `prefixes` are valid until the next call with the same `writing`. */
 function pack(records: readonly ShardRecord[], writing: boolean): Packed {
   const usable: { record: ShardRecord; file: NativeFile }[] = [];
   const failures: ShardFailure[] = [];
@@ -89,7 +91,7 @@ function collect(packed: Packed, statuses: Int32Array, action: 'write' | 'read')
   packed.records.forEach(({ record, file }, index) => {
     const errno = statuses[index] ?? 0;
     if (errno === 0) return;
-    // Not waited for: that is no failure of the disk's.
+    // The caller stopped waiting, which does not count as a disk error.
     if (errno === constants.errno.ETIME) {
       packed.failures.push({ shard: record.shard, error: nativeError(-errno, `${action} in time`, file.directory.directory, file.path) });
       return;
@@ -122,10 +124,10 @@ function digestsFrom(results: Int32Array, from: number): number[] {
   return digests;
 }
 
-/** Names stripe calls to native code, in this process. */
+/** Tokens identify running stripe calls to native code. */
 let lastToken = 0;
 
-/** Sets of shards as native code has them: a bit each. */
+/** Converts shard numbers to the bit set that native code uses. */
 function bitsOf(shards: readonly number[]): number {
   return shards.reduce((bits, shard) => bits | (1 << shard), 0) >>> 0;
 }
@@ -134,7 +136,7 @@ function shardsOf(bits: number): number[] {
   return Array.from({ length: BLOB_SHARDS_MAX }, (_, shard) => shard).filter((shard) => ((bits >>> shard) & 1) === 1);
 }
 
-/** Of two attempts, one failure for each shard. Who was only late with the first is judged by the second. */
+/** Merges the failures of two attempts, one per shard. A shard that was only late in the first is judged by the second. */
 function together(first: readonly ShardFailure[], second: readonly ShardFailure[]): ShardFailure[] {
   const bad = first.filter(({ error }) => error.code !== 'ETIME');
   return [...bad, ...second.filter(({ shard }) => !bad.some((failure) => failure.shard === shard))];
@@ -144,7 +146,7 @@ function tooFew({ k, m }: StripeGeometry, records: readonly ShardRecord[], failu
   const reasons = failures.map(({ shard, error }) => `shard ${shard}: ${error.message}`);
   return new OperatingError(
     'EIO',
-    `${k} good shards are needed, ${records.length - failures.length} of ${k + m} were there; ${reasons.join('; ')}`,
+    `${k} good shards are needed, but only ${records.length - failures.length} of ${k + m} are available; ${reasons.join('; ')}`,
     {
       hint: 'Bring the missing disks of the pool back ("ostraka status" names them).',
       cause: failures[0]?.error,
@@ -235,7 +237,8 @@ export class NativeStripeIo implements StripeIo {
       ended?.();
       const failures = collect(packed, statuses, 'read');
       if (statuses[packed.records.length] === 0) return failures;
-      // The page cache may have the last good copy: of what the disks failed to write, say. They are told of all the same (I8), and heal copies it from there.
+      // The page cache may hold the last good copy, for example after a failed write. The first failures are still reported (I8), so that
+      // heal copies the data from the cache.
       if (direct) return this.#fetch(geometry, records, offset, out, hedging, false).then((later) => together(failures, later));
       throw tooFew(geometry, records, failures);
     });
@@ -255,7 +258,7 @@ export class NativeStripeIo implements StripeIo {
     };
   }
 
-  async scan(file: DiskFile, offset: number, bytes: number, identity: Uint8Array): Promise<Stretch> {
+  async scan(file: DiskFile, offset: number, bytes: number, identity: Uint8Array): Promise<ScannedRange> {
     assert(file instanceof NativeFile, 'a segment on a native disk');
     const found = await this.#io.scan(file.usableHandle(), offset, bytes, identity);
     if (typeof found === 'number') throw nativeError(found, 'scan', file.directory.directory, file.path);

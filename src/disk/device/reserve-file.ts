@@ -1,51 +1,51 @@
 /**
- * Space that is kept allocated on a disk for the time when it is really full, because other programs filled it too or because of what no arithmetic
- * foresaw: then it is let go, so that log and replicas can go on, and what the users delete can be deleted (an unlink is a transaction, too). When
- * there is plenty of room again, it is taken anew. Owned by disk-watch.ts, one for each data disk that is in.
+ * Keeps space allocated on a disk for the case that it fills up completely, for example because of other programs. The space is then
+ * released, so that the log and the replicas keep working and users can delete files, which also needs a transaction. It is allocated again
+ * when there is plenty of room. ../disk-watch.ts keeps one reserve for each writable data disk.
  *
- *   let go ──free space is three times its size──▶ held ──less than half its size is free, or a call said ENOSPC──▶ let go
+ *   released ──three times its size is free──▶ held ──less than half its size is free, or a call fails with ENOSPC──▶ released
  */
 import { asOperatingError } from '../../base/errors.js';
 import { RESERVE_FILE_BYTES_MAX } from '../limits.js';
 import type { Disk } from './disk.js';
 
-/** In the disk's directory. Holds nothing; may be deleted at any time. */
+/** The file's name in the disk's directory. It holds no data and may be deleted at any time. */
 export const RESERVE_FILE = 'ostraka.reserve';
 
-/** Its size on a disk of this size: a sixty-fourth, but no more than a log may take. */
+/** The size of the reserve on a disk of this size. */
 function reserveFileBytes(totalBytes: number): number {
   return Math.floor(Math.min(RESERVE_FILE_BYTES_MAX, totalBytes / 64));
 }
 
 export class ReserveFile {
   readonly #disk: Disk;
-  readonly #told: (held: boolean) => void;
+  readonly #onChange: (held: boolean) => void;
   #heldBytes = 0;
   #known = false;
-  /** This file system allocates nothing in advance: there is no reserve. */
+  /** The file system cannot preallocate, so there is no reserve. */
   #impossible = false;
   #busy: Promise<void> | undefined;
   #ended = false;
 
-  /** @param told it was let go because the disk is full, or taken anew after that */
-  constructor(disk: Disk, told: (held: boolean) => void) {
+  /** @param onChange called when the reserve is allocated or released */
+  constructor(disk: Disk, onChange: (held: boolean) => void) {
     this.#disk = disk;
-    this.#told = told;
-    disk.onFull = () => this.#letGo();
+    this.#onChange = onChange;
+    disk.onFull = () => this.#release();
   }
 
-  /** Bytes that it keeps from others now. */
+  /** The bytes that are currently reserved. */
   get heldBytes(): number {
     return this.#heldBytes;
   }
 
-  async #letGo(): Promise<void> {
-    // A look that has begun already may have seen the disk when it was not full yet.
+  async #release(): Promise<void> {
+    // A running check may have seen the disk before it was full.
     await this.#busy;
     await this.check(true);
   }
 
-  /** Looks how full the disk is, and takes or lets go. Never rejects: whatever is wrong with the disk shows elsewhere. */
+  /** Allocates or releases the reserve, depending on the free space. Disk errors are ignored, because other calls report them. */
   check(full = false): Promise<void> {
     if (this.#ended) return Promise.resolve();
     this.#busy ??= this.#check(full)
@@ -66,7 +66,7 @@ export class ReserveFile {
     if (this.#heldBytes > 0 && (full || freeBytes < this.#heldBytes / 2)) {
       await this.#remove();
       this.#heldBytes = 0;
-      this.#told(false);
+      this.#onChange(false);
     } else if (this.#heldBytes === 0 && !full && !this.#impossible && freeBytes >= 3 * bytes) await this.#take(bytes);
   }
 
@@ -82,7 +82,7 @@ export class ReserveFile {
     }
     if (this.#impossible) return this.#remove();
     this.#heldBytes = bytes;
-    this.#told(true);
+    this.#onChange(true);
   }
 
   async #remove(): Promise<void> {
@@ -93,7 +93,7 @@ export class ReserveFile {
     }
   }
 
-  /** The disk goes: nothing more is done on it. */
+  /** Stops managing the reserve, because the disk is going offline or has become read-only. */
   end(): void {
     this.#ended = true;
     this.#disk.onFull = undefined;

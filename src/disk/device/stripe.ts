@@ -1,17 +1,17 @@
 /**
- * Stripe I/O: erasure code, checksums and the parallel I/O of one blob's shard records, fused into one call so that
- * storing or fetching a blob costs one hop off the main thread.
+ * The interface of stripe I/O. Erasure coding, checksums and the parallel I/O of one blob's shard records are combined in one call, so that
+ * storing or fetching a blob leaves the main thread only once.
  *
- * A record is a header block (RECORD_HEADER_BYTES) followed by the shard's frames (FRAME_BYTES each, the last one may be
- * shorter). Bytes 0 … RECORD_PREFIX_BYTES-1 of the header come from the caller (`prefix`); then follows the table of the
- * frames' CRC32C (little endian, zero-filled to the end), and in the last four bytes the CRC32C (seed 0) of everything before
- * them. Frame f's CRC is seeded with `frameSeed(seed, f)`. A shard's digest is the CRC32C (seed 0) of its table, without the zeros.
+ * A record is a header block (RECORD_HEADER_BYTES) followed by the shard's frames (FRAME_BYTES each, except that the last may be shorter).
+ * The header starts with RECORD_PREFIX_BYTES from the caller (`prefix`). A table of the frames' CRC32C values follows, little endian and
+ * zero-padded. The last four bytes are the CRC32C (seed 0) of the rest of the header. The CRC of frame f is seeded with `frameSeed(seed,
+ * f)`. A shard's digest is the CRC32C (seed 0) of its table, without the padding.
  */
 import type { DiskFile } from './disk.js';
 import type { OperatingError } from '../../base/errors.js';
 import { FRAME_BYTES, RECORD_PREFIX_BYTES } from '../../base/limits.js';
 
-/** The code of one blob. */
+/** The erasure code and shard size of one blob. */
 export interface StripeGeometry {
   readonly k: number;
   readonly m: number;
@@ -21,7 +21,7 @@ export interface StripeGeometry {
 
 /** One shard record to write or to read. */
 export interface ShardRecord {
-  /** 0 … k+m-1. */
+  /** The shard's number, from 0 to k+m-1. */
   readonly shard: number;
   readonly file: DiskFile;
   /** Offset of the header in the file. */
@@ -35,8 +35,10 @@ export interface ShardRecord {
 }
 
 /**
- * A record that could not be used, and why. EBADMSG: a checksum, the prefix or the digest did not match. ETIME: it was not waited for.
- * EILSEQ: the shard that was to be written does not have the expected digest, which is no fault of its disk.
+ * A record that could not be used, and why. Besides I/O errors, the code can be:
+ * - EBADMSG: a checksum, the prefix or the digest did not match.
+ * - ETIME: the caller stopped waiting for the record.
+ * - EILSEQ: the shard to be written does not have the expected digest, which is not the disk's fault.
  */
 export interface ShardFailure {
   readonly shard: number;
@@ -44,32 +46,32 @@ export interface ShardFailure {
 }
 
 /**
- * How long a fetch waits for disks that do not answer. Called with `hurry` when it begins; returns what is called when it has ended. Each call of
- * `hurry` makes the fetch go around the records that have not answered yet, if k others are left; they are then reported with ETIME.
+ * Controls how long a fetch waits for slow disks. The fetch calls it at the start, and calls the returned function at the end. Each call of
+ * `hurry` makes the fetch skip the records that have not answered yet, if k others remain. Skipped records are reported with ETIME.
  */
 export type Hedging = (hurry: () => void) => () => void;
 
-/** What became of a remake. */
+/** The result of `remake`. */
 export interface Remade {
-  /** Sources that were tried and are not good. */
+  /** The sources that were tried and found unusable. */
   readonly sources: ShardFailure[];
-  /** Targets that did not land. */
+  /** The targets that could not be written. */
   readonly targets: ShardFailure[];
-  /** false: fewer than k sources are good, and nothing was written. */
+  /** False if fewer than k sources were good, in which case nothing was written. */
   readonly enough: boolean;
 }
 
-/** The good records at the start of a stretch. */
-export interface Stretch {
-  /** Bytes that were walked over. */
+/** The good records at the start of a scanned range. */
+export interface ScannedRange {
+  /** The number of bytes that the scan accepted. */
   readonly bytes: number;
-  /** RECORD_PREFIX_BYTES of each record, in their order, one behind the other. */
+  /** The prefixes of the records, concatenated in order. */
   readonly prefixes: Buffer;
   /** The digest of each record. */
   readonly digests: readonly number[];
 }
 
-/** Asks a store for the digests of all k+m shards, including those that have no record or do not land. */
+/** Asks a store for the digests of all k+m shards, including those that have no record or cannot be written. */
 export interface DigestRequest {
   /** The CRC seed of each shard. */
   readonly seeds: readonly number[];
@@ -80,7 +82,7 @@ export interface DigestRequest {
 /** A shard with at least this many different byte values is varied. Fill patterns and nearly empty shards have fewer. Same as in native/io. */
 export const VARIED_BYTE_VALUES_MIN = 8;
 
-/** What a comparison found in one record whose checksums match. */
+/** The result of a comparison for one record whose checksums match. */
 export interface ComparedShard {
   readonly shard: number;
   /** Its bytes are not those that the k sources yield. */
@@ -98,27 +100,27 @@ export interface Comparison {
   readonly digests: readonly number[];
 }
 
-/** Where in a prefix a scan finds what it needs (storage/format/record.ts lays all of it out; native/io/format.h has the same numbers). */
+/** The offsets of the prefix fields that a scan reads. storage/format/record.ts has the layout, and native/io/format.h the same numbers. */
 export const SCAN_FIELDS = { magic: 'OSTKSHRD', identity: 16, identityBytes: 32, offset: 48, shardBytes: 72, seed: 76 } as const;
-/** The same for the marks of freed records (storage/format/freed-record.ts), where these differ. */
+/** The fields that differ in the marker of a freed record (storage/format/freed-record.ts). */
 export const FREED_FIELDS = { magic: 'OSTKFREE\u0001\u0000', bytes: 56 } as const;
 
-/** A store under way, as whoever watches it sees it. */
+/** The view of a running store that its watcher gets. */
 export interface StoreUnderWay {
-  /** Shards that their disks were given, and that have neither landed nor failed yet. */
+  /** The shards whose writes were submitted and have not finished. */
   late(): number[];
-  /** These are not waited for any more, and reported with ETIME. Their disks may go on writing, and what they write then is of no use to anybody. */
+  /** Stops waiting for these shards and reports them with ETIME. Their writes may still complete, but the records are never used. */
   giveUp(shards: readonly number[]): void;
 }
 
-/** Called with a store when it begins; returns what is called when it has ended. */
+/** A store calls this at its start, and calls the returned function at its end. */
 export type StoreWatch = (store: StoreUnderWay) => () => void;
 
 export interface StripeIo {
   /**
-   * Encodes `data` (the blob's content, at most k × shardBytes; the rest is taken as zeros) and writes the records given, which
-   * may be any subset of the k+m shards. Resolves with what failed (empty: all landed). `data` must not change until then.
-   * @param streamed one of many in a row that nobody will read soon: written past the page cache, where that can be. It needs a sync like any other.
+   * Encodes `data` and writes the given records, which may be any subset of the k+m shards. `data` is the blob's content, and is
+   * zero-padded to k × shardBytes. It must not change during the call. Resolves with the records that could not be written.
+   * @param streamed the blob is part of a long sequential write, so it bypasses the page cache if possible. It still needs a sync.
    */
   store(
     geometry: StripeGeometry,
@@ -129,9 +131,9 @@ export interface StripeIo {
     digests?: DigestRequest,
   ): Promise<ShardFailure[]>;
   /**
-   * Reads content bytes `offset` … `offset + out.length - 1` into `out`, verifying every frame used. Tries the data shards that hold the
-   * range, and falls back to reconstruction from any k good ones of the records given, all in one call. Resolves with the records that
-   * turned out unusable; rejects with EIO when fewer than k could be used for some part of the range (`out` is then undefined).
+   * Fills `out` with the blob's content from `offset`, and verifies every frame that it uses. It tries the data shards that hold the range,
+   * and falls back to reconstruction from any k good records. Resolves with the records that were unusable. Rejects with EIO if some part
+   * of the range had fewer than k usable records, and the content of `out` is then undefined.
    */
   fetch(
     geometry: StripeGeometry,
@@ -141,22 +143,23 @@ export interface StripeIo {
     hedging?: Hedging,
   ): Promise<ShardFailure[]>;
   /**
-   * Writes the targets, whose shards are made of k good sources, without their content passing through here. Sources are tried in the order given and no
-   * more of them read than are needed. A shard may be source and target: with k = 1 and shard 0 on both sides this is a verified copy.
+   * Computes the target shards from k good sources and writes them, without passing their content through JavaScript. Sources are tried in
+   * order, and only as many as needed are read. A shard may be both source and target: with k = 1 and shard 0 on both sides, this is a
+   * verified copy.
    */
   remake(geometry: StripeGeometry, sources: readonly ShardRecord[], targets: readonly ShardRecord[]): Promise<Remade>;
   /**
-   * Reads a stretch of a segment at once and walks from its start over blocks of zeros, marked places of freed records and records, as far as those are good: header and frames match
-   * their checksums, and bytes 16 … 47 of the prefix are `identity`, 48 … 55 the record's offset. It stops before whatever else it meets, or what does not lie
-   * in the stretch as a whole, and leaves it to the caller to find out more. Where a shard's length and seed stand in the prefix: see SCAN_FIELDS.
-   * @throws OperatingError when it cannot be read: nothing is known then
+   * Reads a range of a segment in one call, and walks over zero blocks, freed records and good records. A record is good if its header and
+   * frames match their checksums, and its prefix holds `identity` and the record's own offset (see SCAN_FIELDS). The scan stops before
+   * anything else, and before a record that extends past the range. The caller examines what follows.
+   * @throws OperatingError if the range cannot be read.
    */
-  scan(file: DiskFile, offset: number, bytes: number, identity: Uint8Array): Promise<Stretch>;
+  scan(file: DiskFile, offset: number, bytes: number, identity: Uint8Array): Promise<ScannedRange>;
   /** Reads every frame of each record given, and resolves with those that are not good. */
   verify(geometry: StripeGeometry, records: readonly ShardRecord[]): Promise<ShardFailure[]>;
   /**
-   * Reads each record whole, computes all shards from the first k good ones in the order given, and compares the other good ones with the result.
-   * Resolves with undefined if fewer than k are good.
+   * Reads each record completely, computes all shards from the first k good ones in the order given, and compares the other good ones with
+   * the result. Resolves with undefined if fewer than k are good.
    * @param seeds the CRC seed of each of the k+m shards
    */
   compare(geometry: StripeGeometry, records: readonly ShardRecord[], seeds: readonly number[]): Promise<Comparison | undefined>;
@@ -167,7 +170,7 @@ export function frameTable(header: Uint8Array, shardBytes: number): Uint8Array {
   return header.subarray(RECORD_PREFIX_BYTES, RECORD_PREFIX_BYTES + 4 * Math.ceil(shardBytes / FRAME_BYTES));
 }
 
-/** CRC seed of frame `frame` of a shard: mixes so that neighbours differ in about half their bits. Same as in native/io. */
+/** The CRC seed of one frame of a shard. Seeds of adjacent frames differ in about half their bits. It must match native/io. */
 export function frameSeed(seed: number, frame: number): number {
   let x = (seed + Math.imul(frame + 1, 0x9e3779b1)) >>> 0;
   x = Math.imul(x ^ (x >>> 16), 0x85ebca6b) >>> 0;

@@ -1,13 +1,13 @@
 /**
- * Trials of disks. Of one that was late: it writes a little and syncs it. A file system that is frozen, and many a dying disk, read well and write never. Of
- * one that is to join: does its file system give back the space of what is deleted?
+ * Trial writes that test a disk. A disk that timed out must write and sync a file before it returns, because frozen file systems and many
+ * dying disks read well but never finish a write. A disk that joins a pool is tested for hole punching.
  */
 import { Buffer } from 'node:buffer';
 import { asOperatingError } from '../../base/errors.js';
 import { KiB, TRIAL_BYTES } from '../../base/limits.js';
 import type { DiskFile, OpenMode } from './disk.js';
 
-/** In the disk's directory. Holds nothing; may be deleted at any time. */
+/** The file's name in the disk's directory. It holds no useful data and may be deleted at any time. */
 export const TRIAL_FILE = 'ostraka.trial';
 
 interface Tried {
@@ -15,7 +15,7 @@ interface Tried {
   unlink(path: string): Promise<void>;
 }
 
-/** Resolves when the disk has written it; a full disk has nothing to prove. */
+/** Writes, syncs and deletes a trial file. A full disk passes the test. */
 export async function tryWriting(disk: Tried): Promise<void> {
   try {
     await remove(disk);
@@ -37,7 +37,7 @@ export async function tryWriting(disk: Tried): Promise<void> {
 /** More than one block of any file system. */
 const PART_BYTES = 256 * KiB;
 
-/** Is a part of a file free again once it was punched out, as far as the file system tells? @throws OperatingError the disk cannot be written to */
+/** Whether the file system reports a punched range as a hole. @throws OperatingError if the disk cannot be written. */
 export async function freesParts(disk: Tried): Promise<boolean> {
   await remove(disk);
   const file = await disk.open(TRIAL_FILE, { create: true, write: true });

@@ -1,4 +1,6 @@
-/** Which pools the disks at given directories belong to; for `import` and for `init`'s and `mount`'s messages. Only reads. */
+/**
+ * Finds the pools that the disks in given directories belong to, for `import` and for the messages of `init` and `mount`. It only reads.
+ */
 import { OperatingError, asOperatingError } from '../../base/errors.js';
 import type { DiskNumber, Uuid } from '../../base/data/ids.js';
 import { forEachBounded, withDirectory, type DiskOpener } from './disk-opener.js';
@@ -7,7 +9,7 @@ import { readSuperblock } from './superblock-file.js';
 import type { PoolSettings, Superblock } from './superblock.js';
 
 interface FoundPool {
-  /** The newest on any of the disks, with the directories where members were found now. */
+  /** The newest membership on any of the disks, updated with the directories in which members were found. */
   readonly membership: Membership;
   readonly settings: PoolSettings;
   /** Where members were found. */
@@ -17,11 +19,11 @@ interface FoundPool {
 
 export interface FoundPools {
   readonly pools: readonly FoundPool[];
-  /** Directories that are of no use, and why: no disk, damaged, a copy of another, no longer a member. */
+  /** The unusable directories, each with the reason: it holds no disk, a damaged one, a duplicate or a former member. */
   readonly failures: readonly { readonly directory: string; readonly error: OperatingError }[];
 }
 
-/** Reads the superblocks at `directories`. Never rejects for what is wrong with one of them. */
+/** Reads the superblocks in `directories`. Problems with a directory are returned in `failures` and never thrown. */
 export async function findPools(opener: DiskOpener, directories: readonly string[]): Promise<FoundPools> {
   const failures: { directory: string; error: OperatingError }[] = [];
   const byPool = new Map<Uuid, { directory: string; superblock: Superblock }[]>();

@@ -1,6 +1,6 @@
 /**
- * Makes directories the disks of a pool: of a new one all of them or none, of one that is open one more. The only place that ever makes a
- * superblock; for `init` and the disk set's `changeMembership` alone.
+ * Turns directories into disks: all the disks of a new pool or none of them, or one more disk of an open pool. No other code creates a
+ * disk's first superblock. Only `init` and the disk set's `changeMembership` call it.
  */
 import { isAbsolute } from 'node:path';
 import { crashOnBug, OperatingError } from '../../base/errors.js';
@@ -12,7 +12,7 @@ import { SUPERBLOCK_FILE, type PoolSettings, type Superblock } from './superbloc
 
 export interface InitialiseOptions {
   readonly opener: DiskOpener;
-  /** Its members' directories, which must be absolute, become the disks; they exist, and are empty apart from `lost+found`. */
+  /** The members' directories become the disks. They must be absolute paths, exist, and be empty apart from `lost+found`. */
   readonly membership: Membership;
   readonly settings: PoolSettings;
   /** ISO 8601, UTC. */
@@ -20,10 +20,10 @@ export interface InitialiseOptions {
 }
 
 /**
- * Checks all directories, locks all, then writes all superblocks, durably. When one fails those written before are removed again. Until `clearMarks` they are
- * marked as unfinished.
- * @throws OperatingError ENOENT, ENOTDIR, EACCES: a directory cannot be opened; EEXIST: it is a disk already; ENOTEMPTY; EBUSY: it is locked, or
- * given twice; EINVAL: a path is not absolute; ENOSPC, EROFS, EIO…
+ * Checks and locks all directories, and then writes their superblocks durably. If one write fails, the earlier ones are undone. The disks
+ * stay marked as unfinished until `clearMarks`.
+ * @throws OperatingError ENOENT, ENOTDIR or EACCES if a directory cannot be opened; EEXIST if it is already a disk; ENOTEMPTY; EBUSY if it
+ *   is locked or given twice; EINVAL if a path is not absolute; or the error of a failed write.
  */
 export async function initialiseDisks({ opener, membership, settings, created }: InitialiseOptions): Promise<void> {
   const opened: OpenDirectory[] = [];
@@ -35,7 +35,7 @@ export async function initialiseDisks({ opener, membership, settings, created }:
     }
     for (const directory of opened) await checkUnused(directory);
     for (const directory of opened) await directory.lock();
-    // Again under the locks: another `init` may have come in between, and what is undone below must be ours.
+    // Check again under the locks. Another `init` may have run in between, and the rollback below must remove only our own files.
     for (const directory of opened) await checkUnused(directory);
     for (const [index, { id, number }] of membership.members.entries()) {
       const directory = opened[index];
@@ -53,9 +53,9 @@ export async function initialiseDisks({ opener, membership, settings, created }:
 }
 
 /**
- * Makes one more directory a disk of an open pool. What a cut-off attempt to add it left (a superblock of this pool, and nothing else) is made anew.
- * Resolves with the directory, locked.
- * @throws OperatingError as `initialiseDisks`.
+ * Makes a directory a disk of an open pool, and resolves with the locked directory. If an interrupted attempt left only a superblock of
+ * this pool there, that superblock is replaced.
+ * @throws OperatingError as `initialiseDisks` does.
  */
 export async function makeDisk(opener: DiskOpener, path: string, superblock: Superblock): Promise<OpenDirectory> {
   if (!isAbsolute(path)) throw new OperatingError('EINVAL', `not an absolute path: ${path}`, { path });
@@ -77,7 +77,7 @@ export async function makeDisk(opener: DiskOpener, path: string, superblock: Sup
   }
 }
 
-/** Does it hold nothing but a superblock of this pool, for a disk that is no member? */
+/** Whether the directory holds nothing but a superblock of this pool for a disk that is not a member. */
 async function isUnfinished(directory: OpenDirectory, { membership }: Superblock): Promise<boolean> {
   if (!(await holdsOnlySuperblock(directory))) return false;
   const found = await readSuperblock(directory);
@@ -85,7 +85,7 @@ async function isUnfinished(directory: OpenDirectory, { membership }: Superblock
   return found.membership.poolId === poolId && !members.some(({ id }) => id === found.diskId);
 }
 
-/** Takes back what this very call made; as far as the disk lets us. */
+/** Removes the files that this call created, as far as the disk allows. */
 async function removeSuperblock(directory: OpenDirectory): Promise<void> {
   for (const name of [SUPERBLOCK_FILE, UNFINISHED_FILE, UNFINISHED_MARK])
     try {
@@ -93,6 +93,6 @@ async function removeSuperblock(directory: OpenDirectory): Promise<void> {
       await directory.syncDirectory('');
     } catch (thrown) {
       crashOnBug(thrown);
-      // It was not made, or the disk fails: what failed first is reported.
+      // The file does not exist or the disk is failing. The caller reports the original error.
     }
 }

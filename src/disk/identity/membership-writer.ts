@@ -1,10 +1,11 @@
 /**
- * Changes the membership in superblocks so that no later start can miss it. Kept by the disk set alone; src/quorum/README.md ("Members") argues why it is
- * safe. Its rules:
+ * Writes membership changes to the superblocks so that no later start can miss them. Only the disk set uses it. src/quorum/README.md
+ * ("Members") explains why these rules are safe:
  *
- * - A change is durable on a majority of those that vote now and of those that will before it is in force.
- * - Before the first change of an epoch the membership in force gets the epoch's stamp on a majority: whatever an earlier leader left on a disk that is
- *   away is older then. A change that failed may be on some disk, so the stamp is renewed at once where that can be, and before the next one.
+ * - A change takes effect only after it is durable on a majority of the old voters and a majority of the new voters.
+ * - Before the first change of an epoch, the current membership is stamped with that epoch on a majority. It is then newer than anything
+ *   that an earlier leader left on an absent disk.
+ * - A failed change may have reached some disks, so the stamp is renewed at once if possible, and again before the next change.
  */
 import { assert } from '../../base/assert.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
@@ -13,13 +14,13 @@ import type { Disk } from '../device/disk.js';
 import type { Membership } from './membership.js';
 import { updateSuperblock } from './superblock-file.js';
 
-/** Rejects when another process leads the pool by now; asked on each voter's disk after its superblock was written. */
+/** Rejects if another process has become the leader. It is called for each voter's disk after its superblock was written. */
 export type Fence = (disk: Disk) => Promise<void>;
 
 export interface MembershipWriterOptions {
-  /** The disk while it is in. */
+  /** Returns the disk if it is online and writable. */
   readonly disk: (number: DiskNumber) => Disk | undefined;
-  /** Told of each disk that could not be written. */
+  /** Called for each disk that could not be written. */
   readonly failed: (number: DiskNumber, error: OperatingError) => void;
 }
 
@@ -28,7 +29,7 @@ function votersOf(membership: Membership): DiskNumber[] {
 }
 
 function minority(have: number, voters: number): OperatingError {
-  return new OperatingError('EROFS', `only ${have} of ${voters} voters could be told of the change of the pool's members`, {
+  return new OperatingError('EROFS', `only ${have} of ${voters} voters could record the change of the pool's members`, {
     hint: 'Bring back their disks, then try again.',
   });
 }
@@ -36,9 +37,9 @@ function minority(have: number, voters: number): OperatingError {
 export class MembershipWriter {
   readonly #options: MembershipWriterOptions;
   #current: Membership;
-  /** The highest version that was seen or given. */
+  /** The highest version that was seen or assigned. */
   #version: number;
-  /** The membership in force stands on a majority of its voters with the stamp of this epoch; undefined: not known. */
+  /** The epoch with which the current membership is stamped on a majority of its voters, if that is known. */
   #stampedIn: number | undefined;
 
   constructor(current: Membership, options: MembershipWriterOptions) {
@@ -47,26 +48,27 @@ export class MembershipWriter {
     this.#options = options;
   }
 
-  /** In force. */
+  /** The membership in force. */
   get current(): Membership {
     return this.#current;
   }
 
-  /** A superblock with this membership was read. */
+  /** Records a membership that was read from a superblock, so that later versions exceed it. */
   saw({ version }: Membership): void {
     this.#version = Math.max(this.#version, version);
   }
 
-  /** Takes over what was found on a disk at the start. */
+  /** Makes a membership that was found on a disk at the start the current one. */
   adopt(membership: Membership): void {
     this.saw(membership);
     this.#current = membership;
   }
 
   /**
-   * Makes `next` the membership in force; one call at a time.
-   * @param prepare called with the stamped membership before it is written to disks that are in
-   * @throws OperatingError EROFS: no majority has it; or what `prepare` threw. It is not in force then, and on no disk but those that went meanwhile.
+   * Makes `next` the membership in force. Only one call may run at a time.
+   * @param prepare called with the stamped membership before that is written
+   * @throws OperatingError EROFS if no majority was written, or the error from `prepare`. The change is then not in force, and remains only
+   *   on disks that failed during the call.
    */
   async change(next: Membership, fence: Fence, prepare: (stamped: Membership) => Promise<void>): Promise<Membership> {
     const { epoch, poolId } = next;
@@ -83,7 +85,8 @@ export class MembershipWriter {
     try {
       await this.#write(stamped, fence);
     } catch (error) {
-      // Where it landed the next start would believe it: what is in force shall be newer there. What fails now is told by what failed first.
+      // The next start would believe any disk that got the change, so override it with a newer copy of the current membership. The caller
+      // gets the original error.
       await this.#write(this.#stamp(this.#current), fence).catch(ignoreFailure);
       throw error;
     }
@@ -94,13 +97,13 @@ export class MembershipWriter {
 
   #stamp(membership: Membership): Membership {
     const { lastNumber, members } = membership;
-    // A number is never given again, also when its disk has left.
+    // A disk number is never reused, even after its disk has left.
     return { ...membership, version: ++this.#version, lastNumber: Math.max(lastNumber, ...members.map(({ number }) => number)) };
   }
 
   /**
-   * What is refused for want of a majority must not be on any disk: the next start takes the newest membership that it finds, and would look for a majority of voters
-   * that were not there when it was made.
+   * Refuses a change before any write if a majority is missing. The next start takes the newest membership that it finds, and would
+   * otherwise wait for a majority that never existed.
    */
   #refuseMinority(next: Membership): void {
     for (const voters of [votersOf(this.#current), votersOf(next)]) {
@@ -109,7 +112,7 @@ export class MembershipWriter {
     }
   }
 
-  /** Writes to all disks of either membership that are in, at the same time. */
+  /** Writes concurrently to all online disks of the old and the new membership. */
   async #write(next: Membership, fence: Fence): Promise<void> {
     const before = votersOf(this.#current);
     const after = votersOf(next);

@@ -1,56 +1,58 @@
 /**
- * Who belongs to a pool. A copy stands in every superblock; of all that can be read the newest is right, by (epoch, version). How it changes is
- * argued in src/quorum/README.md: one voter at a time, by the leader of the log alone, durable on a majority of the old and of the new voters.
+ * The list of a pool's members. Every superblock holds a copy, and the newest readable copy, by (epoch, version), is authoritative. Only
+ * the log's leader changes it, one voter at a time, on a majority of both the old and the new voters. src/quorum/README.md explains why.
  */
 import type { DiskNumber, Uuid } from '../../base/data/ids.js';
 
-/** data: holds shards (and may vote); witness: a small directory elsewhere that only votes. */
+/** A data disk holds shards and may vote. A witness is a small directory that only votes. */
 export type MemberRole = 'data' | 'witness';
 
 /**
- * active: takes new shards; draining: takes none, is still read, and leaves when it is empty; failed: the operator said that it will not come back,
- * so its shards count as missing for good.
+ * The state that the operator chose for a member.
+ * - active: the disk receives new shards.
+ * - draining: the disk receives no new shards, but is still read until it is empty.
+ * - failed: the disk will not return, so its shards count as permanently missing.
  */
 export type MemberState = 'active' | 'draining' | 'failed';
 
 export interface Member {
-  /** Given when it joins, never given again. */
+  /** Assigned when the disk joins, and never reused. */
   readonly number: DiskNumber;
   readonly id: Uuid;
   readonly role: MemberRole;
   readonly state: MemberState;
   readonly voter: boolean;
-  /** Disks of one zone fail together; undefined: its own zone. */
+  /** Disks in one zone can fail together. A disk without a zone forms its own. */
   readonly zone: string | undefined;
-  /** Where it was last seen; a hint only, the id decides. */
+  /** Where the disk was last seen. This is only a hint, because the id identifies the disk. */
   readonly directory: string;
 }
 
 export interface Membership {
-  /** The epoch of the leader that made this change; 0 as `init` made it. */
+  /** The epoch of the leader that wrote this membership, or 0 if `init` wrote it. */
   readonly epoch: number;
-  /** Grows with each change. */
+  /** Increases with each change. */
   readonly version: number;
   readonly poolId: Uuid;
   readonly poolName: string;
-  /** The code of new blobs. */
+  /** With `m`, the erasure code of new blobs. */
   readonly k: number;
   readonly m: number;
-  /** The highest number that was ever given. */
+  /** The highest disk number ever assigned. */
   readonly lastNumber: DiskNumber;
-  /** A recovery is making new voters: until it is finished their index is no index of this pool. */
+  /** Set while a recovery creates new voters. Their index is not valid until the recovery finishes. */
   readonly recovering?: true | undefined;
   readonly members: readonly Member[];
 }
 
 type Stamp = Pick<Membership, 'epoch' | 'version'>;
 
-/** Positive where `a` is the newer one; 0 for the same. */
+/** Positive if `a` is newer than `b`, and 0 if they are the same version. */
 export function compareMemberships(a: Stamp, b: Stamp): number {
   return a.epoch - b.epoch || a.version - b.version;
 }
 
-/** Is `a` newer than `b`, or is there no `b`? */
+/** Whether `a` is newer than `b`, or `b` is undefined. */
 export function isNewer(a: Stamp, b: Stamp | undefined): boolean {
   return b === undefined || compareMemberships(a, b) > 0;
 }

@@ -1,8 +1,9 @@
 /**
- * The file that holds a disk's superblock: two slots with the same content, so that a bad sector leaves the other. May be called on a directory
- * that is not (yet) known to be a disk: reading never changes anything, and only `createSuperblock` ever makes the file.
+ * Reads and writes the file that holds a disk's superblock. The file has two identical slots, so that it survives a bad sector. The
+ * functions are safe on a directory that is not known to be a disk: reading changes nothing, and only `createSuperblock` turns a directory
+ * into a disk.
  *
- * Missing is not new: a directory without the file is an absent disk (ENOENT here), never one to initialise.
+ * A directory without the file is an absent disk (ENOENT). It is never initialised automatically.
  */
 import { assert } from '../../base/assert.js';
 import { allSettled, ignoreFailure, OperatingError } from '../../base/errors.js';
@@ -15,16 +16,16 @@ import { SLOT_BYTES, SLOT_HEADER_BYTES, SUPERBLOCK_FILE, SUPERBLOCK_VERSION, dec
 import type { Slot, Superblock } from './superblock.js';
 import { TRIAL_FILE } from '../device/trial.js';
 
-/** What of a directory the superblock needs. A `Disk` has it all. */
+/** The directory operations that the superblock needs. Every `Disk` provides them. */
 export type SuperblockDirectory = Pick<Disk, 'directory' | 'open' | 'list' | 'unlink' | 'rename' | 'syncDirectory'>;
 
-/** Where a superblock is written before it gets its name; left by an `init` that was cut off. */
+/** The temporary name of a superblock that is being written. An interrupted write may leave it behind. */
 export const UNFINISHED_FILE = `${SUPERBLOCK_FILE}.new`;
-/** The lock's file, as in native-disk.ts; made by whoever opened the directory before. */
+/** The lock file of ../device/native-disk.ts, which an earlier process may have left. */
 const LOCK_FILE = 'ostraka.lock';
-/** Lies in a directory while its pool is being made (unfinished.ts). */
+/** The marker file that exists while a disk's pool is being created (unfinished.ts). */
 export const UNFINISHED_MARK = 'ostraka.unfinished';
-/** What may lie in a directory that becomes a disk: nobody needs it, and an `init` that took its time before it was cut off leaves all of it. */
+/** The names allowed in a directory that becomes a disk. They hold nothing of value, and an interrupted `init` can leave them. */
 const IGNORED_NAMES: ReadonlySet<string> = new Set(['lost+found', LOCK_FILE, UNFINISHED_FILE, UNFINISHED_MARK, RESERVE_FILE, TRIAL_FILE]);
 /** Most superblocks are shorter than this, so one read gets them. */
 const FIRST_READ_BYTES = 4096;
@@ -49,7 +50,7 @@ async function readCurrent(file: DiskFile, directory: string): Promise<Found> {
     if (slot.state === 'newer')
       throw new OperatingError(
         'ENOTSUP',
-        `the superblock has format version ${slot.version}, this program knows versions up to ${SUPERBLOCK_VERSION}`,
+        `the superblock has format version ${slot.version}, but this release supports only versions up to ${SUPERBLOCK_VERSION}`,
         { disk: directory, path: SUPERBLOCK_FILE, hint: 'Use a newer release of ostraka. Nothing was changed.' },
       );
     if (slot.state !== 'good') reasons.push(slot.state === 'empty' ? 'it is empty' : slot.why);
@@ -60,13 +61,14 @@ async function readCurrent(file: DiskFile, directory: string): Promise<Found> {
   throw new OperatingError('EBADMSG', `both copies in ${directory}/${SUPERBLOCK_FILE} are damaged (${reasons.join('; ')})`, {
     disk: directory,
     path: SUPERBLOCK_FILE,
-    hint: 'Nothing was changed. The pool works without this disk as long as enough others are there; check the disk and keep its files.',
+    hint: 'Nothing was changed. The pool works without this disk if enough other disks are online. Check the disk and keep its files.',
   });
 }
 
 /**
  * Reads the superblock.
- * @throws OperatingError ENOENT: there is none; EBADMSG: both copies are damaged; ENOTSUP: a newer version made it, or it requires an unknown feature; or what reading gave.
+ * @throws OperatingError ENOENT if there is none; EBADMSG if both copies are damaged; ENOTSUP if it has a newer version or requires an
+ *   unknown feature; or the error of a failed read.
  */
 export async function readSuperblock(directory: SuperblockDirectory): Promise<Superblock> {
   return (await readFound(directory)).superblock;
@@ -86,7 +88,7 @@ async function openSuperblock(directory: SuperblockDirectory): Promise<DiskFile>
     return await directory.open(SUPERBLOCK_FILE);
   } catch (error) {
     if (!(error instanceof OperatingError) || error.code !== 'ENOENT') throw error;
-    throw new OperatingError('ENOENT', `no disk of a pool is at ${directory.directory}: it has no superblock`, {
+    throw new OperatingError('ENOENT', `${directory.directory} is not a disk of a pool: it has no superblock`, {
       disk: directory.directory,
       path: SUPERBLOCK_FILE,
       hint: 'If a file system belongs there, mount it.',
@@ -96,18 +98,19 @@ async function openSuperblock(directory: SuperblockDirectory): Promise<DiskFile>
 }
 
 /**
- * Can this directory become a disk? Changes nothing.
- * @throws OperatingError EEXIST: it is a disk of a pool (which is named) or was one; ENOTEMPTY: something else lies in it; or what reading gave.
+ * Checks that the directory can become a disk. It changes nothing.
+ * @throws OperatingError EEXIST if it is or was a disk of a pool, which the message names; ENOTEMPTY if it holds other files; or the error
+ *   of a failed read.
  */
 export async function checkUnused(directory: SuperblockDirectory): Promise<void> {
   const names = await directory.list('');
   const where = { disk: directory.directory };
   if (names.includes(SUPERBLOCK_FILE)) {
-    // A superblock that cannot be read says so itself.
+    // If the superblock is unreadable, that error is reported instead.
     const { membership, diskNumber } = await readSuperblock(directory);
-    throw new OperatingError('EEXIST', `${directory.directory} is disk ${diskNumber} of pool "${membership.poolName}" already`, {
+    throw new OperatingError('EEXIST', `${directory.directory} is already disk ${diskNumber} of pool "${membership.poolName}"`, {
       ...where,
-      hint: 'Name another directory, or take the pool over with "ostraka import".',
+      hint: 'Name another directory, or use the existing pool with "ostraka import".',
     });
   }
   const others = names.filter((name) => !IGNORED_NAMES.has(name));
@@ -120,13 +123,13 @@ export async function checkUnused(directory: SuperblockDirectory): Promise<void>
   }
 }
 
-/** Is there a superblock, and nothing else that anyone may need? */
+/** Whether the directory holds a superblock and nothing else of value. */
 export async function holdsOnlySuperblock(directory: SuperblockDirectory): Promise<boolean> {
   const names = await directory.list('');
   return names.includes(SUPERBLOCK_FILE) && names.every((name) => name === SUPERBLOCK_FILE || IGNORED_NAMES.has(name));
 }
 
-/** Writes a whole new file and gives it the name, durably: after a crash at any point the old one or the new one is there. */
+/** Writes a new file and renames it into place, durably. A crash leaves either the old file or the new one. */
 async function replaceFile(directory: SuperblockDirectory, superblock: Superblock, sequence: number): Promise<void> {
   const content = encodeSlot(superblock, sequence);
   if ((await directory.list('')).includes(UNFINISHED_FILE)) await directory.unlink(UNFINISHED_FILE);
@@ -142,8 +145,8 @@ async function replaceFile(directory: SuperblockDirectory, superblock: Superbloc
 }
 
 /**
- * Makes an unused directory a disk, durably: it is one wholly or not at all. The caller holds its lock.
- * @throws OperatingError as `checkUnused`, E2BIG, or what writing gave.
+ * Makes an unused directory a disk, atomically and durably. The caller holds its lock.
+ * @throws OperatingError as `checkUnused` does, E2BIG, or the error of a failed write.
  */
 export async function createSuperblock(directory: SuperblockDirectory, superblock: Superblock): Promise<void> {
   await checkUnused(directory);
@@ -151,8 +154,8 @@ export async function createSuperblock(directory: SuperblockDirectory, superbloc
 }
 
 /**
- * Replaces the membership, durably. The caller holds the disk's lock. Does nothing when the disk has this version or a newer one.
- * The file is made anew each time: a slot whose sync failed once may look good in the cache and not be there, and would be built upon.
+ * Durably replaces the membership, unless the disk already has this version or a newer one. The caller holds the disk's lock. Each update
+ * writes a new file, because a slot whose sync failed can appear valid in the page cache without being on the disk.
  */
 export async function updateSuperblock(directory: SuperblockDirectory, membership: Membership): Promise<void> {
   await changeSuperblock(directory, (superblock) => {
@@ -170,9 +173,9 @@ export async function addFeatures(directory: SuperblockDirectory, features: read
 }
 
 /**
- * Verifies both slots on the media. The caller holds the disk's lock. The repair writes what the disk says by then, or else the last intact superblock that was
- * seen here, which may have come from the cache.
- * @throws OperatingError when the disk cannot be reached
+ * Verifies both slots on the media. The caller holds the disk's lock. The repair rewrites the superblock that is readable at that time, or
+ * else the last intact one that this call saw, which may have come from the page cache.
+ * @throws OperatingError if the disk cannot be reached.
  */
 export async function inspectSuperblock(directory: SuperblockDirectory): Promise<Inspection> {
   let intact = await readFound(directory).catch(ignoreFailure);

@@ -1,6 +1,6 @@
 /**
- * The superblock of a disk: its identity and a copy of the pool's membership, as bytes. Pure: superblock-file.ts reads and writes the file.
- * README.md beside this file lays out the bytes. Everything that is read is checked; nothing that is not wholly right is ever believed.
+ * The encoding of a disk's superblock, which holds the disk's identity and a copy of the pool's membership. It does no I/O, which is the
+ * job of superblock-file.ts. ../README.md gives the byte layout. A slot is accepted only if its checksum and every field are valid.
  */
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
@@ -15,9 +15,9 @@ import type { Membership } from './membership.js';
 
 /** The file's name in a disk's directory. */
 export const SUPERBLOCK_FILE = 'ostraka.superblock';
-/** Two of these make the file. Room for POOL_DISKS_MAX members with names of about 900 bytes. */
+/** The size of each of the file's two slots. It has room for POOL_DISKS_MAX members with names of about 900 bytes. */
 export const SLOT_BYTES = 256 * KiB;
-/** The header of every version, now and later: magic, version, body length, sequence, checksum, zeros. */
+/** The size of the header, which is the same in every version: magic, version, body length, sequence, checksum and zeros. */
 export const SLOT_HEADER_BYTES = 64;
 /** The newest version that this program reads. Version 3 adds required features; a superblock without any is written as version 2. */
 export const SUPERBLOCK_VERSION = 3;
@@ -27,7 +27,7 @@ const BODY_BYTES_MAX = SLOT_BYTES - SLOT_HEADER_BYTES;
 /** Bytes of the header that the checksum covers, before the body: magic, version, length, sequence. */
 const CHECKED_HEADER_BYTES = 24;
 
-/** What `init` fixes for good, beyond the code: names and plain values. */
+/** The settings, other than the erasure code, that `init` fixes permanently. */
 export type PoolSettings = Readonly<Record<string, string | number | boolean>>;
 
 export interface Superblock {
@@ -37,11 +37,11 @@ export interface Superblock {
   readonly created: string;
   readonly settings: PoolSettings;
   readonly membership: Membership;
-  /** What a program must understand to open the pool (features.ts). Left out while there are none. */
+  /** The features that a program must understand to open the pool (features.ts). Omitted if there are none. */
   readonly features?: readonly string[] | undefined;
 }
 
-/** One slot as found. empty: never written; newer: intact, but of a later version of the format. */
+/** A decoded slot. An `empty` slot was never written. A `newer` slot is intact, but has a later format version. */
 export type Slot =
   | { readonly state: 'good'; readonly sequence: number; readonly superblock: Superblock }
   | { readonly state: 'empty' }
@@ -84,14 +84,14 @@ const body = v.object({
   features: v.optional(v.pipe(v.array(text(255)), v.minLength(1))),
 });
 
-/** The bytes of a slot: header and body, without the zeros behind them. @throws OperatingError E2BIG: paths and zones are too long. */
+/** Encodes a slot's header and body, without padding. @throws OperatingError E2BIG if paths and zones are too long. */
 export function encodeSlot(superblock: Superblock, sequence: number): Buffer {
   assert(Number.isSafeInteger(sequence) && sequence > 0, 'sequence is positive');
   const checked = v.safeParse(body, superblock);
   assert(checked.success, `superblock is well formed: ${checked.issues?.[0].message ?? ''}`);
   const text = Buffer.from(JSON.stringify(checked.output), 'utf8');
   if (text.length > BODY_BYTES_MAX)
-    throw new OperatingError('E2BIG', `the pool's description takes ${text.length} bytes, a superblock holds ${BODY_BYTES_MAX}`, {
+    throw new OperatingError('E2BIG', `the pool's description takes ${text.length} bytes, but a superblock holds only ${BODY_BYTES_MAX}`, {
       hint: 'Use shorter paths for the disks.',
     });
   const version = superblock.features === undefined ? VERSION_WITHOUT_FEATURES : SUPERBLOCK_VERSION;
@@ -104,19 +104,19 @@ export function encodeSlot(superblock: Superblock, sequence: number): Buffer {
     .copy();
 }
 
-/** How many bytes of a slot `decodeSlot` needs, from its first SLOT_HEADER_BYTES; 0 when these are no header. */
+/** The number of bytes that `decodeSlot` needs, according to the slot's header. It is 0 if the header is invalid. */
 export function slotLength(header: Uint8Array): number {
   if (header.length < SLOT_HEADER_BYTES || !sameBytes(header.subarray(0, 8), SUPERBLOCK_MAGIC)) return 0;
   const bodyBytes = new ByteReader(header.subarray(12, 16)).u32();
   return bodyBytes > BODY_BYTES_MAX ? 0 : SLOT_HEADER_BYTES + bodyBytes;
 }
 
-/** Judges the bytes of one slot (as many as there are; at least `slotLength` of them if it is to be good). Never throws. */
+/** Decodes one slot, and reports damage in the result instead of throwing. `bytes` must include the first `slotLength` bytes. */
 export function decodeSlot(bytes: Uint8Array): Slot {
   if (bytes.every((byte) => byte === 0)) return { state: 'empty' };
   const length = slotLength(bytes);
   if (length === 0) return { state: 'damaged', why: 'no superblock header' };
-  if (bytes.length < length) return { state: 'damaged', why: 'it ends early' };
+  if (bytes.length < length) return { state: 'damaged', why: 'it is truncated' };
   const reader = new ByteReader(bytes.subarray(8));
   const version = reader.u32();
   reader.u32();

@@ -1,11 +1,11 @@
 /**
- * The mark of a disk whose pool is being made, and what may be done where making was cut off. `initialisePool` makes and clears it, `init` asks
- * about it, the daemon clears what it still finds.
+ * The marker on the disks of a pool that is being created, and the cleanup after an interrupted `init`. `initialisePool` sets and clears
+ * the markers, `init` checks for them, and the daemon clears any that remain.
  *
- *   unused ──mark──▶ marked ──superblock──▶ marked disk ──voters of the pool are made──▶ mark cleared: a disk
+ *   unused ──mark──▶ marked ──write superblock──▶ marked disk ──create the pool's voters, clear the mark──▶ disk
  *
- * A pool is usable from the moment on in which the first mark was cleared, durably, and no earlier: only then its definition is written, and only with a
- * disk that is not marked `import` takes it. So a pool all of whose disks are marked, or are none yet, was never used by anyone, and nothing is in it.
+ * A pool becomes usable when its first marker is durably cleared. Its definition is written only after that, and `import` needs an unmarked
+ * disk. So if all of a pool's directories are marked or unused, the pool was never used and holds no data.
  */
 import { OperatingError } from '../../base/errors.js';
 import { forEachBounded, withDirectory, type DiskOpener, type OpenDirectory } from './disk-opener.js';
@@ -21,28 +21,28 @@ export async function markUnfinished(directory: SuperblockDirectory): Promise<vo
   await directory.syncDirectory('');
 }
 
-/** Clears the mark, durably; does nothing where there is none. */
+/** Durably removes the marker, if there is one. */
 export async function clearMark(directory: SuperblockDirectory | Disk): Promise<void> {
   if (!(await directory.list('')).includes(UNFINISHED_MARK)) return;
   await directory.unlink(UNFINISHED_MARK);
   await directory.syncDirectory('');
 }
 
-/** The pool is made: clears the marks of all its disks. */
+/** Clears the markers of all disks once the pool has been created. */
 export async function clearMarks(opener: DiskOpener, { members }: Membership): Promise<void> {
   await forEachBounded(members, ({ directory }) => withDirectory(opener, directory, clearMark));
 }
 
-/** Is it a disk, and marked? @throws OperatingError what reading gave */
+/** Whether the directory has both a superblock and the marker. @throws OperatingError if it cannot be read. */
 export async function isMarked(directory: SuperblockDirectory): Promise<boolean> {
   const names = await directory.list('');
   return names.includes(UNFINISHED_MARK) && names.includes(SUPERBLOCK_FILE);
 }
 
 /**
- * If the disk in this directory is of a pool whose making was cut off, runs `remove` with the directories of all its disks, all of them locked. Proof is
- * that every member is there, and is marked or unused; if one is not (it may be finished, and its disk in use) this does nothing.
- * @throws OperatingError EBUSY: it is being made right now; what reading gave; what `remove` throws
+ * If the disk at `path` belongs to a pool whose creation was interrupted, locks all that pool's directories and passes them to `remove`.
+ * Every member must be present, and marked or unused. Otherwise the pool may be in use, and this does nothing.
+ * @throws OperatingError EBUSY if the pool is being created right now, the error of a failed read, or the error from `remove`.
  */
 export async function withUnfinished(
   opener: DiskOpener,
@@ -62,7 +62,7 @@ export async function withUnfinished(
     }
     if (!(await allUnfinished(opened, membership))) return;
     for (const directory of opened) await directory.lock();
-    // Again under the locks: who held them may have gone on.
+    // Check again under the locks, because their previous holder may have finished the pool.
     if (await allUnfinished(opened, membership)) await remove(opened.map(({ directory }) => directory));
   } finally {
     for (const directory of opened) await directory.close();

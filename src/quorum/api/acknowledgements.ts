@@ -1,15 +1,15 @@
-/** How many voters must have synced a batch. */
+/** Computes how many voters must sync an entry before it counts as replicated. */
 import { assert } from '../../base/assert.js';
 
-/** Voters that are more than half. */
+/** The smallest number of voters that is more than half. */
 export function majorityOf(voterCount: number): number {
   assert(voterCount >= 1, 'a pool has a voter');
   return Math.floor(voterCount / 2) + 1;
 }
 
 /**
- * Voters that must have synced a batch before it is durable: at least a majority, and at least m + 1, so that it survives the loss of any
- * m (I7); where there are fewer, all.
+ * The number of voters that must sync an entry: a majority, and at least m + 1 so that the entry survives the loss of any m voters (I7). If
+ * there are fewer voters than that, all must sync it.
  */
 export function acknowledgementsFor(voterCount: number, m: number): number {
   return Math.min(voterCount, Math.max(majorityOf(voterCount), m + 1));

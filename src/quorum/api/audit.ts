@@ -1,24 +1,29 @@
-/** What `QuorumLog.audit` is asked, and what it answers. */
+/** The options and results of `QuorumLog.audit`, and helpers that build the results. */
 import { OperatingError } from '../../base/errors.js';
 import type { Pause } from './state-machine.js';
 
 export interface AuditOptions {
   readonly repair: boolean;
-  /** Also logs, marks and promises. A start has just read these. */
+  /** Also verifies log files, marks and promises. This is unnecessary right after the log was opened, because opening reads them. */
   readonly logs: boolean;
   readonly pause: Pause;
 }
 
-/** repaired: it was damaged and is intact now; damaged: it still is; unverified: it could not be read to the end, for a reason other than damage. */
+/**
+ * The result for one part.
+ * - repaired: the part was damaged and is intact now.
+ * - damaged: the part is still damaged.
+ * - unverified: the part could not be read to the end, for a reason other than damage.
+ */
 export type AuditState = 'verified' | 'repaired' | 'damaged' | 'unverified';
 
 export interface AuditedPart {
-  /** log: a voter's log files, mark and promise. */
+  /** `log` stands for a voter's log files, mark and promise. */
   readonly part: 'replica' | 'working-replica' | 'log';
   /** The voter's number; null for the working replica. */
   readonly disk: number | null;
   readonly state: AuditState;
-  /** What is or was wrong; null if it is verified. */
+  /** Describes the problem that was found. Null if the state is `verified`. */
   readonly message: string | null;
 }
 
@@ -46,7 +51,7 @@ export async function failureOf(action: () => Promise<unknown>): Promise<string 
   }
 }
 
-/** Combines what was found with what the verification after the repair says. */
+/** Combines the original finding with the result of the verification that followed the repair. */
 export function afterRepair(found: Outcome, again: Outcome, failure: string | undefined): Outcome {
   if (again.state === 'verified') return { ...found, state: 'repaired' };
   return { ...found, message: `${found.message ?? ''}; the repair failed: ${failure ?? again.message ?? ''}` };

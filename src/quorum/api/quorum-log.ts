@@ -1,4 +1,4 @@
-/** The replicated log's public face. The rules and the files are described in README.md beside this file. */
+/** The public interface of the replicated log. ../README.md describes its rules and file formats. */
 import type { Disk } from '../../disk/device/disk.js';
 import type { Clock } from '../../base/async/clock.js';
 import type { OperatingError } from '../../base/errors.js';
@@ -6,32 +6,39 @@ import type { Log } from '../../base/log.js';
 import type { AuditedPart, AuditOptions } from './audit.js';
 import type { LogEntry, LogPoint, ReplicaStore, WorkingReplica } from './state-machine.js';
 
-/** A place that votes: a pool disk or a witness directory. */
+/** A pool disk or witness directory that stores the log. */
 export interface Voter {
   /** The number of the disk (or witness) in the pool's membership. */
   readonly number: number;
-  /** undefined: absent now. */
+  /** Undefined while the disk is absent. */
   readonly disk: Disk | undefined;
 }
 
-/** online: follows; damaged: follows, but a verification found its replica or log damaged; behind: being brought up; broken: damaged below its mark or its files are gone; absent: no disk. */
+/**
+ * The state of a voter.
+ * - online: it receives new entries.
+ * - damaged: it receives new entries, but verification found damage in its replica or log.
+ * - behind: it is being brought up to date, or waits for another attempt.
+ * - broken: its log is damaged below its mark, or its files are gone.
+ * - absent: its disk is not available.
+ */
 export type VoterState = 'online' | 'damaged' | 'behind' | 'broken' | 'absent';
 
 export interface VoterStatus {
   readonly number: number;
   readonly state: VoterState;
-  /** How far it is synced, 0 if unknown. */
+  /** The position up to which the voter's log is synced, or 0 if that is unknown. */
   readonly syncedPosition: number;
   readonly replicaPosition: number;
-  /** Why it is not online. */
+  /** Why the state is not `online`. */
   readonly reason: string | undefined;
 }
 
-/** Gives each leadership an identity that a copy of the pool cannot repeat, and records it on the disks (lineage.ts). */
+/** Gives each leadership an id that a copy of the pool cannot repeat, and records it on the disks (../lineage/lineage.ts). */
 export interface LeadershipRecorder {
-  /** Why the pool must not be led: its disks hold conflicting histories. */
+  /** Set if the disks hold conflicting histories. The pool must not be opened for writing, and the text explains why. */
   readonly conflict: string | undefined;
-  /** Draws the identity of the leadership of this epoch. */
+  /** Chooses the random id of this epoch's leadership. */
   begin(epoch: number): void;
   /** Records on a voter, durably, that the leadership exists. @throws OperatingError */
   promise(disk: Disk): Promise<void>;
@@ -40,119 +47,140 @@ export interface LeadershipRecorder {
 }
 
 export interface QuorumOptions {
-  /** Left out by tests of the log alone. */
+  /** Omitted by tests that exercise only the log. */
   readonly lineage?: LeadershipRecorder | undefined;
   readonly poolId: string;
   readonly clock: Clock;
   readonly voters: readonly Voter[];
-  /** Disks that do not vote, but may have: one may have promised an epoch to a start that came to nothing, and could not vote again in a lower one. */
+  /**
+   * Disks that do not vote now. The new epoch must also exceed their promises: a former voter may have promised an epoch to a start that
+   * failed, and could never vote again in a lower one.
+   */
   readonly others?: readonly Disk[];
-  /** Voters that must have synced a batch before it is durable: at least a majority, and at least m+1 (or all). */
+  /** The number of voters that must sync an entry before it is durable. See `acknowledgementsFor`. */
   readonly acknowledgements: number;
   readonly working: WorkingReplica;
   readonly replicas: ReplicaStore;
   readonly journal: Journal;
-  /** ms between flushes when nobody asks. */
+  /** The time after which appended entries are flushed even though no caller waits for them. */
   readonly commitIntervalMs: number;
-  /** ms; default MARK_INTERVAL_MS. 0: with each append. */
+  /** The minimum time between mark updates. The default is MARK_INTERVAL_MS, and 0 updates the mark after each append. */
   readonly markIntervalMs?: number;
-  /** All voters are asked to write at the same time, whether or not so many are needed. */
+  /** Sends each flush to all voters at once, instead of to the fastest ones first. */
   readonly allVotersAtOnce?: boolean;
-  /** How long a flush may wait for more who sync (commit-delay.ts), ms; COMMIT_DELAY_MS by default. */
+  /** How long a flush may wait for more callers (../leader/commit-delay.ts). The default is COMMIT_DELAY_MS. */
   readonly commitDelayMs?: number;
   /**
-   * Makes durable on the data disks what all entries appended so far point to. Called at the start of every flush, before the voters are
-   * written. Resolves false when it had to append entries itself (shards moved after a failed sync): the flush then takes these in and asks again.
+   * Syncs the file data that the entries appended so far refer to. Each flush calls it before it writes its barrier. It resolves with false
+   * if it had to append entries itself, because shards moved after a failed sync. The flush then includes those entries and calls it again.
    */
   readonly syncData: () => Promise<boolean>;
   /**
-   * Recovery: may this entry behind the last barrier stay, i.e. is all data there that it points to? Asked also of entries that an earlier recovery kept, as
-   * long as no barrier came after it: whoever answers notes which of the data is there in part, and records that before anything else is appended.
+   * During recovery, checks whether the data of an entry after the last barrier exists, so that the entry can be kept. It is also called
+   * for entries that an earlier recovery kept, until a barrier follows them. The callee must note which data lacks shards, and record that
+   * before it appends anything else.
    */
   readonly verifyEntry: (entry: LogEntry) => Promise<boolean>;
-  /** Recovery: told of each entry that it leaves out because of its data, or because it comes after such a one; more than once, perhaps. */
+  /**
+   * During recovery, called for each entry that is discarded because its data, or an earlier entry's data, is missing. It may be called
+   * more than once for an entry.
+   */
   readonly onCut?: (entry: LogEntry) => void;
-  /** Recovery: why entries whose data is not there must not be cut for good, after they were asked about: disks that are away may have it. The log is read-only then. */
+  /**
+   * Called before recovery discards entries. If absent disks may hold the missing data, it returns an explanation, and the log opens
+   * read-only instead.
+   */
   readonly mayReturn?: () => string | undefined;
   /**
-   * Asked after the promise: is the membership that names these voters still the newest on all disks? Otherwise another process changed it, and the
-   * opening fails with ESTALE.
+   * Called after the promises are written. It checks that no disk has a newer membership than the one that names `voters`. If one has,
+   * another process changed the membership, and opening fails with ESTALE.
    */
   readonly membershipStands?: () => Promise<boolean>;
   readonly log: Log;
-  /** A voter was taken out because a call on its disk failed; it is also logged. */
+  /** Called when a voter goes offline because of an error. The error is also logged. */
   readonly voterFailed?: (number: number, error: OperatingError) => void;
 }
 
-/** Who votes from now on. */
+/** A new set of voters, and the number of them that must sync an entry. */
 export interface VoterChange {
   readonly voters: readonly number[];
   readonly acknowledgements: number;
 }
 
-/** A bounded ring in shared memory that outlives the daemon, not the boot: where an appended entry lands first. */
+/** A ring buffer in shared memory that receives each entry first. It survives a daemon crash, but not a reboot. */
 export interface Journal {
   readonly capacityBytes: number;
-  /** Bytes that can still be appended before older entries are dropped. */
+  /** The size of the largest record that fits now. */
   freeBytes(): number;
-  /** Copies an encoded entry in; it is there for the next process as soon as this returns. */
+  /** Copies an encoded entry into the ring. The entry survives a daemon crash as soon as this returns. */
   append(record: Buffer): void;
-  /** Drops entries up to and including `position` (they are durable). */
+  /** Drops the entries up to and including `position`, which the voters now have. */
   trim(position: number): void;
-  /** What an earlier process of this boot left, oldest first; empty after a boot, or where it does not belong to this pool. */
+  /**
+   * Returns the records that an earlier process left, oldest first. There are none after a reboot, or if the journal belongs to another
+   * pool.
+   */
   recover(): Uint8Array[];
-  /** Starts empty. */
+  /** Empties the journal. */
   reset(): void;
   close(): void;
 }
 
 export interface QuorumLog {
-  /** False: no majority. Reads work, appends are refused with EROFS. */
+  /** False without a majority of the voters. Reads still work, but appends are refused. */
   readonly writable: boolean;
-  /** Why not, and what to do, for the operator. */
+  /** Tells the operator why the log is not writable and what to do. */
   readonly readOnlyReason: string | undefined;
-  /** What a change is refused with while it is not writable: ENOSPC when voters that have no room would make the majority. */
+  /** The error code for changes while the log is not writable. It is ENOSPC if the voters with full disks would complete a majority. */
   readonly refusalCode: 'EROFS' | 'ENOSPC';
   /** The epoch of this leadership. */
   readonly epoch: number;
   /** The last appended entry. */
   readonly head: LogPoint;
-  /** Everything up to here is durable. */
+  /** All entries up to this position are durable. */
   readonly durablePosition: number;
-  /** Only a log that is led has it: some appended data entry is not durable. Still true after `close` if the majority was lost. */
+  /**
+   * Whether some data entry is not durable yet. It stays true after `close` if the majority was lost. A log that was opened read-only does
+   * not have this property.
+   */
   readonly hasUndurable?: boolean;
-  /** Waits until an entry of `payloadBytes` fits into the journal; undefined when it does now (no await needed). */
+  /** Returns undefined if an entry of this size fits now. Otherwise it returns a promise, after which the caller must ask again. */
   reserve(payloadBytes: number): Promise<void> | undefined;
   /**
-   * Appends a data entry to the journal and applies it to the working replica: committed when this returns. `reserve` must have
-   * resolved in the same turn. Copies the payload.
-   * @throws OperatingError EROFS without a majority.
+   * Copies the payload into the journal as a data entry, applies it to the working replica, and returns its position. The entry is
+   * committed when this returns. The caller must have checked for room with `reserve` in the same event-loop tick.
+   * @throws OperatingError with `refusalCode` if the log is not writable.
    */
   append(payload: Uint8Array): number;
-  /** Resolves when everything up to `position` is durable; starts a flush if needed. Rejects with EIO/EROFS when that cannot be. */
+  /**
+   * Resolves when all entries up to `position` are durable, and starts a flush if needed. Rejects if the flush fails or the majority is
+   * lost.
+   */
   durable(position: number): Promise<void>;
-  /** A disk left (undefined) or came back. If it votes or learns, a returned one is brought up in the background. */
+  /** Reports that a disk went offline (undefined) or returned. A returning voter or learner is brought up to date in the background. */
   setVoterDisk(number: number, disk: Disk | undefined): void;
   voters(): VoterStatus[];
   /** Verifies the voters' files and the working replica, and repairs the voters' files if asked to. @throws what `pause` throws */
   audit(options: AuditOptions): Promise<AuditedPart[]>;
-  /** Only a log that was opened read-only has it: has anything changed so that opening the pool again may give a writable log? */
+  /** Whether reopening the pool may now give a writable log. Only a log that was opened read-only has this method. */
   worthReopening?(): Promise<boolean>;
   /**
-   * Makes a disk follow without counting: gives it a promise, a replica and a log as far as it lacks them. Resolves when it follows. Does nothing
-   * more for one that follows already.
-   * @throws OperatingError EIO: why it could not be brought up; it is no learner then. EROFS.
+   * Makes a disk a learner, which receives entries but does not count toward a majority. The disk gets a promise, a replica and a log if it
+   * lacks them. Resolves when the learner is online, at once if it already is.
+   * @throws OperatingError EIO if the disk could not be brought up to date, in which case it is not a learner; EROFS if the log is
+   *   read-only.
    */
   addLearner(number: number, disk: Disk): Promise<void>;
-  /** A learner that is not to become a voter after all. */
+  /** Removes a learner that will not become a voter. */
   dropLearner(number: number): Promise<void>;
   /**
-   * Changes who votes by at most one; a new voter must be a learner that follows. Resolves when an entry is durable under the new set. May be called
-   * again with the same set after a failure. Only change-membership.ts calls it: the new membership must stand in superblocks before.
-   * @throws OperatingError EROFS: no majority now; the new set is in force.
+   * Adds or removes at most one voter. A new voter must be an online learner. Resolves when an entry is durable under the new set. After a
+   * failure it may be called again with the same set. Only ../change-membership.ts calls it, because the superblocks must hold the new
+   * membership first.
+   * @throws OperatingError EROFS if there is no majority. If the majority was lost during the call, the new set is in force.
    */
   changeVoters(change: VoterChange): Promise<void>;
-  /** Flushes, brings durable replicas up to the last barrier, closes all files. */
+  /** Flushes, brings the durable replicas up to the last barrier, and closes all files. */
   close(): Promise<void>;
 }
 
@@ -160,9 +188,9 @@ export interface OpenedLog {
   readonly log: QuorumLog;
   /** The end of the history that was recovered, before the first entry of this epoch. */
   readonly recovered: LogPoint;
-  /** Entries behind the last barrier that were cut because their data was not there. */
+  /** The number of data entries after the last barrier that were discarded because data was missing. */
   readonly cutEntries: number;
-  /** Entries taken over from the journal. */
+  /** The number of entries that were recovered from the journal. */
   readonly journalEntries: number;
 }
 

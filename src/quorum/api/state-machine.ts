@@ -1,20 +1,25 @@
 /**
- * What the quorum log drives. `index/` is one state machine (SQLite); the simulation has one in memory. The log knows
- * nothing of what entries mean.
+ * The interfaces of the state machine that the log drives. `index/` implements them with SQLite, and the simulation in memory. The log does
+ * not interpret the entries.
  */
 import type { Disk } from '../../disk/device/disk.js';
 
-/** A point of the history. Position 0, epoch 0 and a chain of zeros is the empty history. */
+/** Identifies an entry and the history up to it. The empty history has position 0, epoch 0 and a chain of zeros. */
 export interface LogPoint {
   /** Entries are numbered from 1 without gaps. */
   readonly position: number;
   /** Epoch of the entry at this position. */
   readonly epoch: number;
-  /** Checksum over that entry and, by its own chain field, all before it; 16 bytes (XXH3-128). */
+  /** The checksum of this entry (XXH3-128, 16 bytes). It includes the previous entry's chain, and so covers the whole history. */
   readonly chain: Uint8Array;
 }
 
-/** data: a transaction's write set; barrier: everything before it is durable; lead: the first entry of an epoch. */
+/**
+ * The kind of an entry.
+ * - data: the write set of a transaction.
+ * - barrier: records that the file data of earlier entries is synced.
+ * - lead: the first entry of an epoch.
+ */
 export type EntryKind = 'data' | 'barrier' | 'lead';
 
 export interface LogEntry {
@@ -24,17 +29,17 @@ export interface LogEntry {
   readonly payload: Uint8Array;
 }
 
-/** Records of a log that lie in one file, in order, with nothing but zeros up to the end of a block between them. */
+/** Consecutive records in one log file. Only zero padding up to the end of a block can lie between them. */
 export interface LogPiece {
-  /** Within the disk. */
+  /** Relative to the disk's directory. */
   readonly path: string;
   readonly offset: number;
   readonly bytes: number;
 }
 
-/** Entries that follow each other, where a voter's log has them. Who applies them reads them there, and checks that they are those: log-run.ts. */
+/** The location of consecutive entries in a voter's log. The replica reads and verifies them there (../files/log-run.ts). */
 export interface LogRun {
-  /** Before the first one, and of the last one. */
+  /** `from` is the point before the first entry, and `to` is the point of the last entry. */
   readonly from: LogPoint;
   readonly to: LogPoint;
   readonly disk: Disk;
@@ -52,62 +57,63 @@ export interface WorkingCopy {
 /** What a durable replica can be copied from. */
 export type ReplicaSource = DurableReplica | WorkingCopy;
 
-/** A verified copy that lies beside a durable replica, ready to take its place. */
+/** A verified copy, stored next to a durable replica and ready to replace it. */
 export interface PreparedCopy {
   readonly point: LogPoint;
-  /** Atomic: a crash leaves the old replica, the new one, or none. */
+  /** Replaces the replica atomically. A crash leaves the old replica, the new one, or none. */
   install(): Promise<void>;
 }
 
-/** The replica that serves reads. Disposable: valid within one boot, made anew from a durable one otherwise. */
+/** The replica that serves reads. It is valid only until a reboot, and is then rebuilt from a durable replica. */
 export interface WorkingReplica {
-  /** Where it stands; undefined: unusable, must be rebuilt. */
+  /** The last applied entry. Undefined if the replica is unusable and must be rebuilt. */
   readonly point: LogPoint | undefined;
-  /** Applies the next entry (its position is point.position + 1). Synchronous and in memory as far as the caller can tell. */
+  /** Applies the entry at `point.position + 1`. The effect is visible as soon as this returns. */
   apply(entry: LogEntry): void;
   /**
-   * Undefined: there is room for more entries. Otherwise look again once it resolves; it never rejects. Who applies without asking uses memory without a bound.
-   * @throws OperatingError ENOSPC, EROFS: there will be none before the machine's own disk takes writes again; EIO: it cannot be used any more
+   * Returns undefined if there is room for more entries. Otherwise it returns a promise that never rejects, after which the caller must ask
+   * again. A caller that applies entries without asking can use unbounded memory.
+   * @throws OperatingError ENOSPC or EROFS until the system disk accepts writes again; EIO if the replica has become unusable.
    */
   room(): Promise<void> | undefined;
-  /** Becomes a copy of a durable replica, or empty where there is none. */
+  /** Replaces the contents with a copy of `source`, or empties the replica if `source` is undefined. */
   rebuildFrom(source: DurableReplica | undefined): Promise<void>;
-  /** Verifies all rows while entries are applied. Resolves with a description of the damage, or undefined. A damaged replica goes on serving. */
+  /** Verifies all rows, concurrently with `apply`. Resolves with a description of any damage. A damaged replica keeps serving. */
   verify(pause: Pause): Promise<string | undefined>;
   /**
-   * Lends a copy that holds at least what was applied before the call. Entries are applied meanwhile.
-   * @throws OperatingError EIO if the replica is damaged; ENOSPC
+   * Calls `use` with a temporary copy that holds at least the entries applied before this call. `apply` may be called concurrently.
+   * @throws OperatingError EIO if the replica is damaged; ENOSPC if the copy does not fit.
    */
   lendCopy(use: (copy: WorkingCopy) => Promise<void>): Promise<void>;
 }
 
-/** A voter's replica on its disk; never ahead of the last barrier. All work happens off the main thread. */
+/** The replica on a voter's disk. It is never ahead of the last barrier, and it does its work off the main thread. */
 export interface DurableReplica {
-  /** Where it stands, durably; undefined: none or damaged. An empty new one stands at position 0. */
+  /** The last durably applied entry. Undefined if the replica is missing or unusable. A new, empty replica is at position 0. */
   readonly point: LogPoint | undefined;
-  /** What a verification found wrong with it. A damaged replica keeps its point and is fed until it is replaced, but is not copied. */
+  /** The damage that `verify` found. A damaged replica keeps its point and receives entries until it is replaced, but is not copied. */
   readonly damage: string | undefined;
   /**
-   * Applies entries that follow its point in one durable step (in which rows that come and go may cancel out).
-   * @throws OperatingError EBADMSG where the log has others, or damaged ones: the replica stands where it stood
+   * Applies the entries that follow `point` in one durable step. Rows that the run both creates and deletes may never be written.
+   * @throws OperatingError EBADMSG if the log holds different or damaged entries. The replica is then unchanged.
    */
   apply(run: LogRun): Promise<void>;
-  /** Replaces this replica by a copy of another one. Atomic: a crash leaves the old one, the new one, or none. */
+  /** Atomically replaces this replica with a copy of `source`. A crash leaves the old replica, the new one, or none. */
   rebuildFrom(source: ReplicaSource): Promise<void>;
-  /** Does the slow part of `rebuildFrom` while this replica is still fed. One call at a time. */
+  /** Does the slow part of `rebuildFrom` while this replica still receives entries. Only one call may run at a time. */
   prepareCopy(source: ReplicaSource): Promise<PreparedCopy>;
-  /** Verifies all that is on the media, in short steps between which entries are applied. Sets `damage` and resolves with it. */
+  /** Verifies the replica on the media, in short steps between which entries can be applied. Sets `damage` and resolves with it. */
   verify(pause: Pause): Promise<string | undefined>;
   /** Returns some unused space to the file system. Resolves true if another call would return more. */
   shrink(): Promise<boolean>;
-  /** Throws this replica away and starts an empty one. */
+  /** Replaces this replica with an empty one. */
   reset(): Promise<void>;
   close(): Promise<void>;
 }
 
-/** Opens the durable replica that lives in directory `directory` of a voter's disk; creates an empty one if none is there. */
+/** Opens the durable replica in a directory of a voter's disk, or creates an empty one there. */
 export interface ReplicaStore {
   open(voter: Disk, directory: string): Promise<DurableReplica>;
-  /** The pool is closing: from now on a call that hangs in its disk is given up sooner. */
+  /** Shortens the timeout for calls that hang on a disk. It is called when the pool closes. */
   hurry?(): void;
 }

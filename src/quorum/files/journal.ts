@@ -1,8 +1,9 @@
 /**
- * The journal: a bounded ring in shared memory (tmpfs) that outlives the daemon, not the boot. An entry is copied in and then published by one
- * atomic store, so the next process finds it whole or not at all. Only the pool's owner uses it (I9). The layout is in README.md.
+ * The journal: a ring buffer in shared memory (tmpfs) that survives a daemon crash, but not a reboot. An entry is copied in and then
+ * published by one atomic store, so the next process finds it completely or not at all. Only the pool's owner uses it (I9). ../README.md
+ * gives the layout.
  *
- * `openSharedJournal` is the real one; `memoryJournal` is over plain memory, which a test keeps across a simulated death of the daemon.
+ * `openSharedJournal` maps a real file. `memoryJournal` uses plain memory, which a test keeps across a simulated crash.
  */
 import { Buffer } from 'node:buffer';
 import { assert, must } from '../../base/assert.js';
@@ -14,11 +15,11 @@ import { nativeIo } from '../../base/native/native-io.js';
 import type { Journal } from '../api/quorum-log.js';
 import { decodeRecord, followsPoint, RECORD_BYTES_MAX, recordPosition, type LogRecord } from '../format/record.js';
 
-/** Before the ring: identity, and the two counters. */
+/** The header before the ring holds the identity and the two counters. */
 const HEADER_BYTES = 4 * KiB;
 const MAGIC = Buffer.from('OSTRAJNL', 'latin1');
 const VERSION = 1;
-/** The counters count units of this, modulo 2^32; each record starts at one. */
+/** The counters count units of this size, modulo 2^32. Each record starts on a unit boundary. */
 const UNIT_BYTES = 8;
 /** Where the counters are, as indices of 32-bit words; each on a cache line of its own. */
 const TAIL_WORD = 256;
@@ -28,11 +29,11 @@ const IDENTITY_BYTES = 56;
 
 export interface JournalIdentity {
   readonly poolId: string;
-  /** Of this boot; the kernel's random boot_id. */
+  /** The kernel's random boot_id. */
   readonly bootId: string;
 }
 
-/** A record's bytes in the ring: its length (u32), itself, padding to a unit. */
+/** The units that a record takes in the ring, with its length (u32) and padding. */
 function ringUnits(recordBytes: number): number {
   return Math.ceil((4 + recordBytes) / UNIT_BYTES);
 }
@@ -44,7 +45,7 @@ class RingJournal implements Journal {
   readonly #units: number;
   readonly #identity: Buffer;
   readonly #release: () => void;
-  /** Counters behind the entries in the ring that this process appended; the first of them has this position. */
+  /** The head counter after each entry that this process appended. `#first` is the position of the first of these entries. */
   #ends: number[] = [];
   #first = 0;
   #closed = false;
@@ -76,7 +77,7 @@ class RingJournal implements Journal {
 
   freeBytes(): number {
     const used = (this.#head() - this.#tail()) >>> 0;
-    // The length's four bytes and the padding of one record are taken off, so that the figure is what one append may take.
+    // Subtract the length field, so that the result is the size of the largest record that fits.
     return Math.max(0, (this.#units - used) * UNIT_BYTES - 4);
   }
 
@@ -176,7 +177,7 @@ function encodeIdentity(identity: JournalIdentity, ringBytes: number): Buffer {
 export interface SharedJournalOptions extends JournalIdentity {
   /** A file in a directory on tmpfs that only this user can enter. */
   readonly path: string;
-  /** Of the ring; a power of two. */
+  /** The size of the ring, a power of two. */
   readonly bytes: number;
 }
 
@@ -198,12 +199,12 @@ export function openSharedJournal(options: SharedJournalOptions): Journal {
   });
 }
 
-/** A journal over `memory`, which a simulated death of the daemon leaves and a power cut does not. Its size: 4 KiB and a power of two. */
+/** A journal in `memory`, whose size must be 4 KiB plus a power of two. */
 export function memoryJournal(memory: ArrayBuffer, identity: JournalIdentity): Journal {
   return new RingJournal(memory, identity, () => undefined);
 }
 
-/** Memory for `memoryJournal` with a ring of `bytes`, a power of two. */
+/** Allocates memory for `memoryJournal` with a ring of `bytes`, a power of two. */
 export function journalMemory(bytes: number): ArrayBuffer {
   return new ArrayBuffer(HEADER_BYTES + bytes);
 }

@@ -1,6 +1,6 @@
 /**
- * The file that holds a disk's lineage record. It has two slots that are overwritten in turn, so a torn write leaves the previous record, and an
- * update needs no free space. Reading needs no lock; the caller of `writeLineage` holds the disk's lock.
+ * The file that holds a disk's lineage record. Its two slots are overwritten alternately, so a torn write leaves the previous record, and
+ * an update needs no free space. Reading needs no lock. The caller of `writeLineage` holds the disk's lock.
  */
 import { DecodeError } from '../../base/data/bytes.js';
 import { isErrno } from '../../base/errors.js';

@@ -1,4 +1,4 @@
-/** Verifies the log, the mark and the promise of an online voter by reading them from the media as a start would. Changes nothing. */
+/** Verifies the log, mark and promise of an online voter. It reads them from the media as recovery would, and changes nothing. */
 import type { Buffer } from 'node:buffer';
 import { DecodeError } from '../../base/data/bytes.js';
 import type { Disk } from '../../disk/device/disk.js';
@@ -16,7 +16,10 @@ import {
 import { readVoter } from './voter-reader.js';
 import type { VoterWriter } from './voter-writer.js';
 
-/** The writer goes on meanwhile, and a file that it trims or a slot that it writes looks damaged. Damage counts once it is seen twice in a row. */
+/**
+ * The writer runs concurrently, so a file that it trims or a slot that it writes can appear damaged. Damage counts only when two reads in a
+ * row find it.
+ */
 const READS_MAX = 6;
 
 export interface VoterFiles {

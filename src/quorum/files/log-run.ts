@@ -1,6 +1,6 @@
 /**
- * Entries for durable replicas, read from a voter's log by whoever applies them: the leader only says where they are. Nothing of a file is believed: each record must
- * be intact and follow the one before it, and the last one must be the one that the leader means (I6).
+ * Lets a durable replica read entries directly from a voter's log. The leader supplies only their location. The file is not trusted: each
+ * record must be intact and follow the previous one, and the last record must be the one that the leader expects (I6).
  */
 import { Buffer } from 'node:buffer';
 import { assert, must } from '../../base/assert.js';
@@ -15,7 +15,7 @@ import { closeQuietly } from './voter-reader.js';
 
 const ZEROS = Buffer.alloc(BLOCK_BYTES);
 
-/** The entries behind `from` up to position `to`, where the log of this table has them. */
+/** Locates the entries after `from`, up to position `to`, in the log that `table` describes. */
 export function runOf(disk: Disk, table: EntryTable, from: LogPoint, to: number): LogRun {
   assert(table.has(from.position + 1) && table.has(to), () => `the log has no entries ${from.position + 1} … ${to}`);
   const pieces: LogPiece[] = [];
@@ -30,9 +30,9 @@ export function runOf(disk: Disk, table: EntryTable, from: LogPoint, to: number)
 }
 
 /**
- * Applies the entries behind `from` up to `to`, or as many of them as the disk has room for. A batch needs a journal of all pages that it changes, so on a nearly
- * full disk a smaller one may fit, and if it deletes rows it makes room for the next.
- * @throws OperatingError ENOSPC if not even one entry fits; what `apply` throws
+ * Applies the entries after `from` up to `to`, or as many as the disk has room for. SQLite must journal every page that a batch changes, so
+ * a smaller batch may fit on a nearly full disk. If that batch deletes rows, it makes room for the next.
+ * @throws OperatingError ENOSPC if not even one entry fits, or the error from `apply`.
  */
 export async function applySome(replica: DurableReplica, disk: Disk, table: EntryTable, from: LogPoint, to: number): Promise<void> {
   for (let entries = to - from.position; ; entries = Math.ceil(entries / 4))
@@ -44,7 +44,7 @@ export async function applySome(replica: DurableReplica, disk: Disk, table: Entr
     }
 }
 
-/** Of the entries `first` … `to` the last one that is in the same file as the first. */
+/** The last position up to `to` whose entry is in the same file as entry `first`. */
 export function lastOfFile(table: EntryTable, first: number, to: number): number {
   const { file } = table.place(first);
   let low = first;
@@ -56,7 +56,7 @@ export function lastOfFile(table: EntryTable, first: number, to: number): number
   return low;
 }
 
-/** Goes through the records of a run, as their bytes come. */
+/** Verifies and decodes the records of a run incrementally. */
 export class RunReader {
   readonly #to: LogPoint;
   #at: LogPoint;
@@ -67,10 +67,10 @@ export class RunReader {
   }
 
   /**
-   * Gives the entries of the records at the start of `bytes`, which lie at `offset` of a file; payloads and chains are views into `bytes`.
-   * @param last nothing of this piece comes after these
-   * @returns how many bytes that were: the rest is the beginning of a record
-   * @throws OperatingError EBADMSG where there is no record that follows
+   * Calls `visit` for each complete record in `bytes`, which were read at `offset` of a file. The entries are views into `bytes`.
+   * @param last whether `bytes` reach the end of the piece
+   * @returns the number of bytes consumed. The rest is the start of a record.
+   * @throws OperatingError EBADMSG if the next record is damaged or does not follow the previous one.
    */
   take(bytes: Buffer, offset: number, last: boolean, visit: (entry: LogEntry) => void): number {
     let at = 0;
@@ -94,22 +94,22 @@ export class RunReader {
       }
       at += needed;
     }
-    // The bytes are the caller's.
+    // The caller may reuse `bytes`.
     this.#at = ownPoint(this.#at);
     return at;
   }
 
-  /** @throws OperatingError EBADMSG where these were not all of them */
+  /** @throws OperatingError EBADMSG if the last record read is not the last of the run. */
   end(): void {
     if (!samePoint(this.#at, this.#to)) throw this.#damaged();
   }
 
   #damaged(): OperatingError {
-    return new OperatingError('EBADMSG', `the log is damaged behind entry ${this.#at.position}`);
+    return new OperatingError('EBADMSG', `the log is damaged after entry ${this.#at.position}`);
   }
 }
 
-/** All of a run at once, for replicas in memory. @throws OperatingError EBADMSG where they are not there. */
+/** Reads a whole run, for in-memory replicas. @throws OperatingError EBADMSG if the log does not hold these entries. */
 export async function readRun(run: LogRun): Promise<LogEntry[]> {
   const reader = new RunReader(run.from, run.to);
   const entries: LogEntry[] = [];

@@ -1,11 +1,12 @@
 /**
- * Reads a voter's directory: which epoch it promised, how far it is marked as synced, and its log. Changes nothing. Used by recovery and when
- * a voter comes back.
+ * Reads a voter's promises, mark and log, and changes nothing. It is used during recovery and when a voter returns.
  *
- * Files are read in the order of (epoch, sequence). An entry of a later file that differs from what is at its position replaces everything from
- * there on; the same entry again (a leader writes what lies above the mark anew) leaves what follows alone, so that a torn rewrite takes
- * nothing away. What does not fit (a torn tail, a file that does not connect) is left out, and then the mark decides: a log that does not hold
- * the marked point is broken, not behind.
+ * Files are read in the order of (epoch, sequence). If a later file has a different entry at a known position, that entry replaces the old
+ * one and all that follow it. A leader also rewrites the entries above the mark unchanged. Such a duplicate leaves the following entries
+ * alone, so a torn rewrite loses nothing.
+ *
+ * A torn tail, or a file that does not continue the log, is ignored. If the resulting log does not contain the marked point, the voter is
+ * broken and not merely behind.
  */
 import { Buffer } from 'node:buffer';
 import { asOperatingError, crashOnBug, OperatingError } from '../../base/errors.js';
@@ -39,25 +40,25 @@ import {
 const READ_BYTES = 2 * MiB;
 const zeros = Buffer.alloc(BLOCK_BYTES);
 
-/** The part of a disk that reading needs. A directory that is not locked has it too. */
+/** The disk operations that reading needs. An unlocked directory provides them too. */
 type VoterDirectory = Pick<Disk, 'list' | 'open'>;
 
-/** What a voter's directory holds. */
+/** The contents of a voter's directory. */
 export interface VoterImage {
   readonly voter: number;
   readonly names: VoterNames;
-  /** The highest epoch promised, by the names alone. */
+  /** The highest promised epoch, judged by file names alone. */
   readonly promised: number;
-  /** Why it does not count: damaged below the mark, or files that must be there are not. */
+  /** Why the voter does not count toward a majority: its log is damaged below the mark, or required files are missing. */
   readonly broken: string | undefined;
   readonly mark: Mark | undefined;
-  /** What can be read of the log; where the voter is broken, up to the damage. */
+  /** The readable part of the log. For a broken voter it ends at the damage. */
   readonly table: EntryTable;
 }
 
 /**
- * The names in a voter's directory; undefined when there is no such directory.
- * @throws OperatingError when the disk cannot be read.
+ * Lists a voter's directory. Resolves with undefined if the directory does not exist.
+ * @throws OperatingError if the disk cannot be read.
  */
 export async function surveyVoter(disk: VoterDirectory): Promise<VoterNames | undefined> {
   try {
@@ -70,8 +71,8 @@ export async function surveyVoter(disk: VoterDirectory): Promise<VoterNames | un
 }
 
 /**
- * Reads a voter.
- * @throws OperatingError when the disk has gone; damage of files makes the image broken instead.
+ * Reads a voter's directory. Damaged files make the image `broken`.
+ * @throws OperatingError if the disk cannot be reached.
  */
 export async function readVoter(disk: VoterDirectory, identity: VoterIdentity): Promise<VoterImage> {
   const names = (await surveyVoter(disk)) ?? { promises: [], marks: [], logs: [] };
@@ -90,7 +91,7 @@ export async function readMark(disk: VoterDirectory, identity: VoterIdentity): P
 class ImageReader {
   table = new EntryTable(originPoint);
   mark: Mark | undefined;
-  /** Files are missing that must be there. */
+  /** Set if the promise or the mark is missing or unreadable. */
   missing: string | undefined;
   #damage: string | undefined;
 
@@ -139,7 +140,7 @@ class ImageReader {
     return false;
   }
 
-  /** The mark of the last writer that has an intact one: a file that was being made at a crash has none yet. */
+  /** The newest intact mark. A mark file that was being created during a crash has no intact slot. */
   async readMark(): Promise<Mark | undefined> {
     for (const id of [...this.names.marks].reverse()) {
       const bytes = (await this.#readAll(markName(id), 2 * BLOCK_BYTES)) ?? Buffer.alloc(0);
@@ -153,7 +154,7 @@ class ImageReader {
     return undefined;
   }
 
-  /** Adds a file's entries. False where it does not connect to what was read before. */
+  /** Adds a file's entries to the table. Resolves with false if the file does not continue the log read so far. */
   async #readFile(id: FileId, started: boolean): Promise<boolean> {
     const file = await this.#open(logName(id));
     if (file === undefined) return false;
@@ -224,7 +225,7 @@ class ImageReader {
   }
 }
 
-/** Goes through the records of one log file. */
+/** Iterates over the records of one log file. */
 class LogFileScan {
   readonly #file: DiskFile;
   #buffer: Buffer<ArrayBufferLike> = Buffer.alloc(0);
@@ -263,7 +264,7 @@ class LogFileScan {
     return length === undefined ? undefined : decodeRecord(await this.#view(offset, length));
   }
 
-  /** The file from `offset` on, `bytes` of it at least unless it ends before. */
+  /** The file's bytes from `offset`. There are at least `bytes` of them unless the file ends first. */
   async #view(offset: number, bytes: number): Promise<Buffer> {
     if (offset < this.#start || offset + bytes > this.#start + this.#buffer.length) {
       const atEnd = this.#buffer.length > 0 && this.#buffer.length < READ_BYTES && offset >= this.#start;
@@ -280,8 +281,8 @@ class LogFileScan {
 const READ_RECORDS_MAX = 1024;
 
 /**
- * Reads records `from`, `from` + 1, … of a log, up to `to` and about `bytesMax` (at least one record).
- * @throws OperatingError EIO where a record is not what the table says (damage since it was read).
+ * Reads consecutive records, starting at `from`. It stops at `to`, at the end of the file or at about `bytesMax`, but reads at least one.
+ * @throws OperatingError EIO if a record no longer matches the table.
  */
 export async function readRecords(disk: Disk, table: EntryTable, from: number, to: number, bytesMax: number): Promise<LogRecord[]> {
   const first = table.place(from);
@@ -317,7 +318,7 @@ export async function readRecords(disk: Disk, table: EntryTable, from: number, t
   return records;
 }
 
-/** Nothing depends on a close that fails. */
+/** Closes a file and ignores I/O errors, for callers that do not depend on the result. */
 export async function closeQuietly(file: { close(): Promise<void> }): Promise<void> {
   try {
     await file.close();
@@ -327,9 +328,12 @@ export async function closeQuietly(file: { close(): Promise<void> }): Promise<vo
   }
 }
 
-/** It has promised a higher epoch to another start, which may have come to nothing. README.md ("Opening") argues why the log may go on without it. */
+/**
+ * The voter promised a higher epoch to another start, which may have failed. ../README.md ("Opening") explains why the log can safely
+ * continue without this voter.
+ */
 export class PromisedAway extends OperatingError {
   constructor(epoch: number) {
-    super('EROFS', `it has promised epoch ${epoch} to another start, and takes part again once the pool is restarted or mounted anew`);
+    super('EROFS', `it has promised epoch ${epoch} to another start, and will rejoin when the pool is restarted or mounted again`);
   }
 }

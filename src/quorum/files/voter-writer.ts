@@ -1,12 +1,14 @@
 /**
- * Writes one voter's directory for one epoch: log files of its own, and the mark. Made by `VoterLink` after the voter was read; one call at
- * a time. Nothing of the log that was synced is ever rewritten, but for zeros: each write starts at a new block, and after any error the writer is thrown
- * away and the next one starts a new file behind the mark (a failed sync is final).
+ * Writes one voter's log files and mark within one epoch. `VoterLink` creates a writer after it has read the voter, and makes one call at a
+ * time. Synced entries are never overwritten while they are part of the log, because each write starts at a new block. A failed sync is
+ * final: after any error the writer is discarded, and the next writer starts a new file at the mark.
  *
- *   append:  [new file, its name synced] ─▶ write, sync, list, in one call ─▶ the caller looks for promises in the list and acknowledges
- *   prepare: where appends are small, the space for the next ones is written with zeros and synced, so that their syncs change no metadata
- *   note:    the mark's slot is written and synced; now and then
- *   trim:    the mark begins the log with a later file ─▶ one of those before it becomes the next new file, the others go
+ *   append:     [create a file, sync its name] ─▶ write, sync and list in one call ─▶ the caller checks the list for promises
+ *   prepare:    zero-fill and sync the space for the next small appends, so that their syncs change no metadata
+ *   writeMark:  write and sync one slot of the mark
+ *   trim:       the mark names a later first file ─▶ one earlier file is kept for reuse, and the others are deleted
+ *
+ * Write, sync and list are one call on the disk's thread, because waking threads is most of the cost of a commit.
  */
 import { Buffer } from 'node:buffer';
 import { joined } from '../../base/data/arena.js';
@@ -44,7 +46,7 @@ import {
 } from '../limits.js';
 import { closeQuietly } from './voter-reader.js';
 
-/** Creates a file with this content, synced; its name is durable only after `syncDirectory`. */
+/** Creates and syncs a file in the voter's directory. Its name is durable only after `syncDirectory`. */
 export async function createSynced(disk: Disk, name: string, content: Buffer): Promise<void> {
   const file = await disk.open(voterPath(name), { create: true, write: true });
   try {
@@ -56,8 +58,8 @@ export async function createSynced(disk: Disk, name: string, content: Buffer): P
 }
 
 /**
- * Promises an epoch on a voter, durably. Only one process can: the file must not be there.
- * @throws OperatingError EEXIST when someone else promised it.
+ * Durably promises an epoch on a voter. The file is created exclusively, so only one process can succeed.
+ * @throws OperatingError EEXIST if the epoch was already promised.
  */
 export async function writePromise(disk: Disk, identity: VoterIdentity, epoch: number): Promise<void> {
   await createSynced(disk, promiseName(epoch), encodePromise(identity, epoch));
@@ -68,13 +70,13 @@ export interface WriterOptions {
   readonly disk: Disk;
   readonly identity: VoterIdentity;
   readonly epoch: number;
-  /** The log to go on with, cut to what is right. New entries follow `base`. */
+  /** The log to continue, cut to the part that agrees with the history. New entries follow `base`. */
   readonly table: EntryTable;
-  /** The point from which entries are written (anew); at or before the table's last. */
+  /** The point after which entries are written or rewritten. It is at or before the table's last entry. */
   readonly base: LogPoint;
-  /** The file with which the log begins; undefined: with the first one that this writer makes. */
+  /** The first file of the log. If undefined, the log begins with this writer's first file. */
   readonly first: FileId | undefined;
-  /** Number of this writer's mark file and of its first log file: above all of this epoch that are there. */
+  /** The number of this writer's mark file and first log file. It must exceed all existing numbers of this epoch. */
   readonly sequence: number;
 }
 
@@ -84,26 +86,26 @@ interface PackedWrite {
   readonly bytes: number;
 }
 
-/** What a run of records looks like in a file. */
+/** The layout of consecutive records in a file. */
 interface PackedRecords {
   readonly writes: readonly PackedWrite[];
-  /** Of each record, behind the start of the first write. */
+  /** The offset of each record, relative to the start of the first write. */
   readonly places: readonly number[];
-  /** For the tables of those voters. */
+  /** The records' rows for `EntryTable.append`. */
   readonly rows: Buffer;
 }
 
-/** A promise has this name while it is being repaired. No reader looks at it. */
+/** The temporary name of a promise during its repair. Readers ignore it. */
 const NEW_PROMISE = 'promise.new';
 
 const blank = Buffer.alloc(LOG_BLANK_BYTES);
 
-/** Records that lie in more places than so many are copied together. */
+/** A write that would have more buffers than this is copied into one. */
 const WRITE_BUFFERS_MAX = 8;
 
 const packs = new WeakMap<readonly LogRecord[], PackedRecords>();
 
-/** Records one after the other; each write ends with zeros up to a whole block. Made once for voters that follow in step. */
+/** Packs records into writes that are zero-padded to full blocks. Voters that are in step share the result. */
 function packRecords(records: readonly LogRecord[]): PackedRecords {
   const known = packs.get(records);
   if (known !== undefined) return known;
@@ -143,12 +145,12 @@ export class VoterWriter {
   #header: LogFileHeader | undefined;
   #offset = 0;
   #allocated = 0;
-  /** Up to here the file was written to, and synced, before. */
+  /** The file has been written and synced before up to this offset. */
   #blank = 0;
-  /** Small appends one after the other. */
+  /** The number of consecutive small appends. */
   #smallAppends = 0;
   #written: LogPoint;
-  /** No part of the log any more. Its space has been written to, which makes it better than new. */
+  /** A trimmed file that is kept for reuse. Its blocks were written before, so it needs no allocation, zero-filling or metadata sync. */
   #spare: FileId | undefined;
   #mark: DiskFile | undefined;
   #markVersion = 0;
@@ -169,7 +171,7 @@ export class VoterWriter {
     return this.#options.table;
   }
 
-  /** The last entry written and synced (or the base). */
+  /** The last entry that was written and synced, or the base if there is none yet. */
   get written(): LogPoint {
     return this.#written;
   }
@@ -192,10 +194,10 @@ export class VoterWriter {
   }
 
   /**
-   * Writes the entries that follow `written` and syncs them.
-   * @param records at least one
-   * @returns the names in the voter's directory, listed after that; each with a slash behind it
-   * @throws OperatingError; the writer must not be used any more then.
+   * Writes and syncs the entries that follow `written`.
+   * @param records at least one record
+   * @returns the names in the voter's directory, listed after the sync, each followed by a slash
+   * @throws OperatingError, after which the writer must not be used again.
    */
   async append(records: readonly LogRecord[]): Promise<string> {
     const { disk } = this.#options;
@@ -217,7 +219,7 @@ export class VoterWriter {
     }
     this.#smallAppends = this.#offset - start <= LOG_BLANK_APPEND_BYTES_MAX ? this.#smallAppends + 1 : 0;
     if (startsFile) this.table.addFile(must(this.#header, 'a file was started'));
-    // What is above the mark is written anew.
+    // Entries above the mark are being rewritten.
     if (this.#written.position < this.table.lastPosition)
       for (const [index, record] of records.entries()) this.table.put(record, start + must(places[index], 'one place a record'));
     else this.table.append(rows, start);
@@ -226,9 +228,10 @@ export class VoterWriter {
   }
 
   /**
-   * Where appends are small and the blank space runs low, makes more: a sync of what was written once, and lies within the file's length, writes
-   * nothing but the data. The voters do it at different times, so that a majority is always at hand.
-   * @throws OperatingError as `append`
+   * Zero-fills more space ahead if appends are small and little is left. A sync of blocks that were written before changes no file-system
+   * metadata, so it needs one write and one flush instead of two of each. Voters use different thresholds so that a majority stays
+   * available.
+   * @throws OperatingError as `append` does.
    */
   async prepare(): Promise<void> {
     const file = this.#file;
@@ -247,11 +250,11 @@ export class VoterWriter {
     const id = { epoch, sequence: this.#sequence++ };
     const spare = this.#spare;
     this.#spare = undefined;
-    // What it holds are earlier entries, which fit nowhere behind a later one (I6); and until its new header is synced it is no file of this name.
+    // A reused file's old entries cannot follow a later entry (I6), and readers ignore the file until its new header is there.
     if (spare !== undefined) await disk.rename(voterPath(logName(spare)), voterPath(logName(id)));
     const file = await disk.open(voterPath(logName(id)), { create: spare === undefined, write: true });
     this.#file = file;
-    // It stays as long as the file.
+    // The header lives as long as the file, so it must not keep a record's buffer alive.
     this.#header = { id, base: ownPoint(this.#written) };
     this.#ownFirst ??= id;
     this.#first ??= id;
@@ -262,7 +265,7 @@ export class VoterWriter {
     await file.write(0, [encodeLogHeader(identity, this.#header)]);
   }
 
-  /** A full disk says so here, before anything is written; then it lets go of its reserve, and is asked once more. */
+  /** Allocates space, so that a full disk fails before anything is written. On ENOSPC it releases the disk's reserve and retries once. */
   async #allocate(file: DiskFile, end: number): Promise<void> {
     if (end <= this.#allocated) return;
     const bytes = Math.ceil((end - this.#allocated) / LOG_PREALLOCATE_BYTES) * LOG_PREALLOCATE_BYTES;
@@ -278,19 +281,19 @@ export class VoterWriter {
   }
 
   /**
-   * Makes this writer's mark file with what was written so far, durably: from now on the voter is as this writer made it. Then removes what
-   * that makes superfluous: earlier marks and promises, log files of which nothing is in the log.
+   * Durably creates this writer's mark at the position written so far, which makes this writer's log the voter's current one. Then deletes
+   * obsolete files: earlier marks and promises, and files that are not part of the log.
    */
   async createMark(): Promise<void> {
     const { disk, epoch, sequence } = this.#options;
-    // A log that does not begin at the origin needs a file that says where it begins.
+    // A log that does not begin at position 0 needs a file header that records its base.
     if (this.#first === undefined && this.#written.position > 0) await this.#startEmptyFile();
     const id = { epoch, sequence };
     this.#mark = await disk.open(voterPath(markName(id)), { create: true, write: true });
-    await this.note();
+    await this.writeMark();
     await disk.syncDirectory(QUORUM_DIRECTORY);
     const names = parseNames(await disk.list(QUORUM_DIRECTORY));
-    // A new leader may count on what is there.
+    // A newer leader may depend on these files.
     if (names.promises.some((promised) => promised > epoch)) return;
     const kept = new Set(this.table.files.map((file) => logName(file.id)));
     for (const old of names.marks) if (compareFiles(old, id) < 0) await disk.unlink(voterPath(markName(old)));
@@ -326,17 +329,17 @@ export class VoterWriter {
     await createSynced(disk, NEW_PROMISE, encodePromise(identity, epoch));
     await disk.rename(voterPath(NEW_PROMISE), voterPath(promiseName(epoch)));
     await disk.syncDirectory(QUORUM_DIRECTORY);
-    await this.note();
-    await this.note();
+    await this.writeMark();
+    await this.writeMark();
   }
 
-  /** Was more written than the mark tells of? */
+  /** Whether entries were written since the last mark update. */
   get markBehind(): boolean {
     return this.#marked < this.#written.position;
   }
 
-  /** Writes the mark at `written`, durably. */
-  async note(): Promise<void> {
+  /** Durably moves the mark to `written`. */
+  async writeMark(): Promise<void> {
     const { identity, epoch, sequence } = this.#options;
     const file = must(this.#mark, 'the mark is open');
     const version = ++this.#markVersion;
@@ -348,16 +351,16 @@ export class VoterWriter {
     this.#markSlots.add(at);
   }
 
-  /** Takes log files that end at or before `position` out of the log; no more of them once somebody else leads, who may count on them (I9). */
+  /** Drops the log files that end at or before `position`. They stay on the disk if a newer leader exists, which may need them (I9). */
   async trim(position: number): Promise<void> {
     if (this.#ownFirst === undefined) return;
     const dropped = this.table.dropFiles(position, this.#ownFirst);
     if (dropped.length === 0) return;
     this.#first = must(this.table.files[0], 'the last file stays').id;
     // Both slots, so that none names a file that is gone.
-    await this.note();
-    await this.note();
-    // A new leader promises first and reads then: it finds either the mark that was just synced, or all files.
+    await this.writeMark();
+    await this.writeMark();
+    // A new leader promises before it reads, so it finds either the mark that was just synced or all the files.
     const names = parseNames(await this.#options.disk.list(QUORUM_DIRECTORY));
     if (names.promises.some((promised) => promised > this.#options.epoch)) return;
     for (const id of dropped)
@@ -365,7 +368,7 @@ export class VoterWriter {
       else await this.#options.disk.unlink(voterPath(logName(id)));
   }
 
-  /** Closes the files. What was appended is synced already. A spare file is removed by whoever writes here next. */
+  /** Closes the files. All appended entries are already synced. The next writer deletes any spare file. */
   async close(): Promise<void> {
     if (this.#file !== undefined) await closeQuietly(this.#file);
     if (this.#mark !== undefined) await closeQuietly(this.#mark);

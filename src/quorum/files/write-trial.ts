@@ -1,4 +1,4 @@
-/** Tests whether a voter's disk takes writes again after it was full or read-only. The trial reads nothing and leaves nothing. */
+/** Tests whether a voter's disk accepts writes again after it was full or read-only. The trial reads nothing and leaves no file. */
 import { Buffer } from 'node:buffer';
 import { asOperatingError, ignoreFailure, type ErrnoName } from '../../base/errors.js';
 import type { Disk } from '../../disk/device/disk.js';
@@ -6,13 +6,13 @@ import { BLOCK_BYTES, voterPath } from '../format/voter-format.js';
 import { LOG_PREALLOCATE_BYTES } from '../limits.js';
 import { closeQuietly } from './voter-reader.js';
 
-/** The errors of a disk that works but takes no more. */
+/** The errors of a disk that works but is full or read-only. */
 export const refusals: ReadonlySet<ErrnoName> = new Set(['ENOSPC', 'EDQUOT', 'EROFS']);
 
 const TRIAL_FILE = voterPath('trial');
 
-/** Would the disk take the beginning of a log file? Any other fault shows when the voter is brought up. */
-export async function takesMore(disk: Disk): Promise<boolean> {
+/** Whether the disk has room for the start of a log file. Other faults are ignored here, and show when the voter is brought up. */
+export async function acceptsWrites(disk: Disk): Promise<boolean> {
   try {
     await disk.unlink(TRIAL_FILE).catch(ignoreFailure);
     const file = await disk.open(TRIAL_FILE, { create: true, write: true });

@@ -1,6 +1,6 @@
 /**
- * Where the entries of one voter's log are: one row an entry, 48 bytes, so that long logs cost little memory. Positions have no gaps. The
- * reader builds it, the writer goes on with it, trimming drops its front.
+ * The in-memory table that locates the entries of one voter's log. Each entry takes one 48-byte row, so long logs cost little memory.
+ * Positions have no gaps. The reader builds the table, the writer extends it, and trimming drops its oldest rows.
  */
 import { Buffer } from 'node:buffer';
 import { assert, must } from '../../base/assert.js';
@@ -11,13 +11,13 @@ import { compareFiles, type FileId, type LogFileHeader } from './voter-format.js
 
 /** Row: chain 16, epoch 4, kind 1 (+3), file 4, record bytes 4, offset 8, covers 8. */
 const ROW_BYTES = 48;
-/** Rows come and go by pieces of so many: a log of 100,000 entries grows without copies, and takes what it needs. */
+/** Rows are allocated in pieces of this many, so that a large table grows without copying and wastes little memory. */
 const PIECE_ROWS = 128;
 const kinds: readonly EntryKind[] = ['data', 'barrier', 'lead'];
 const FILE_AT = 24;
 const OFFSET_AT = 32;
 
-/** Puts a record's row at `at`: an entry of this file, by the number that the table gives it. */
+/** Writes a record's row at `at`. `file` is the table's own number for the log file. */
 function putRow(rows: Buffer, at: number, record: LogRecord, file: number, offset: number): void {
   const { bytes } = record;
   for (let i = 0; i < CHECKSUM_BYTES; i++) rows[at + i] = bytes[CHAIN_AT + i] as number;
@@ -29,7 +29,10 @@ function putRow(rows: Buffer, at: number, record: LogRecord, file: number, offse
   rows.writeDoubleLE(record.covers, at + 40);
 }
 
-/** Rows for records that follow each other, for the tables of all voters that get them. @param places of each record, behind where the first one will be */
+/**
+ * Builds the rows for consecutive records, to be shared by the tables of all voters.
+ * @param places the offset of each record, relative to the first one
+ */
 export function rowsOf(records: readonly LogRecord[], places: readonly number[]): Buffer {
   const rows = Buffer.alloc(records.length * ROW_BYTES);
   let at = 0;
@@ -40,7 +43,7 @@ export function rowsOf(records: readonly LogRecord[], places: readonly number[])
   return rows;
 }
 
-/** Where one record is. */
+/** The location of one record. */
 export interface EntryPlace {
   readonly file: FileId;
   readonly offset: number;
@@ -52,7 +55,7 @@ export class EntryTable {
   readonly #pieces: Buffer[] = [];
   /** Rows at the beginning of the first piece that were dropped. */
   #droppedRows = 0;
-  /** Rows in use, behind those. */
+  /** The number of rows in use, not counting the dropped ones. */
   #count = 0;
   /** All files of the log in order. Rows name them by index + #filesDropped. */
   readonly #files: LogFileHeader[] = [];
@@ -79,7 +82,7 @@ export class EntryTable {
     return must(this.pointAt(this.lastPosition), 'the last entry is in the table');
   }
 
-  /** The point at `position`; undefined outside base … last. */
+  /** The point at `position`, or undefined if that is outside the table. */
   pointAt(position: number): LogPoint | undefined {
     if (position === this.#base.position) return this.#base;
     const row = this.#row(position);
@@ -87,7 +90,7 @@ export class EntryTable {
     return { position, epoch: row.readUInt32LE(16), chain: Buffer.from(row.subarray(0, CHECKSUM_BYTES)) };
   }
 
-  /** Is the history at `point` this log's? False where the log does not reach. */
+  /** Whether this log contains `point`. False if the position is outside the table. */
   holds(point: LogPoint): boolean {
     const own = this.pointAt(point.position);
     return own !== undefined && sameBytes(own.chain, point.chain);
@@ -107,7 +110,10 @@ export class EntryTable {
     return must(kinds[must(this.#row(position), () => `no entry ${position}`).readUInt8(20)], 'a kind');
   }
 
-  /** The highest position up to which a barrier (or, unless `barriers` alone count, a lead entry) at or before `end` says that all was synced; 0 if none. */
+  /**
+   * The position that the last barrier or lead entry at or before `end` covers, or 0 if there is none.
+   * @param barriers ignores lead entries
+   */
   covered(end: number, barriers = false): number {
     for (let position = Math.min(end, this.lastPosition); this.has(position); position--) {
       const covers = must(this.#row(position), 'in range').readDoubleLE(40);
@@ -125,8 +131,8 @@ export class EntryTable {
   }
 
   /**
-   * Adds an entry of the last file. At a position that the table has already, the same entry takes its place with what follows it left
-   * alone; a different one cuts everything from there on (Raft's rule for conflicting entries).
+   * Adds an entry that is stored in the last file. If the table has the same entry already, only its location changes. A different entry at
+   * that position is dropped with all that follow it, which is Raft's rule for conflicts.
    */
   put(record: LogRecord, offset: number): void {
     const { position } = record;
@@ -137,7 +143,11 @@ export class EntryTable {
     putRow(this.#pieceFor(index), (index % PIECE_ROWS) * ROW_BYTES, record, this.#lastFile, offset);
   }
 
-  /** Adds entries of the last file behind the last one. @param rows of `rowsOf` @param start where the first one is */
+  /**
+   * Appends entries that are stored in the last file.
+   * @param rows the result of `rowsOf`
+   * @param start the file offset of the first entry
+   */
   append(rows: Buffer, start: number): void {
     for (let done = 0; done < rows.length;) {
       const index = this.#droppedRows + this.#count;
@@ -165,8 +175,8 @@ export class EntryTable {
   }
 
   /**
-   * Files that are not needed by who starts at `position`, the oldest first; drops them and their entries. The log then begins with `from` or a
-   * file after it: the first file of the present writer, from which on nothing is torn or written twice.
+   * Drops the files that hold no entry after `position`, and returns them, oldest first. It drops nothing unless the log then begins with
+   * `from` or a later file. `from` is the current writer's first file, from which on nothing is torn or written twice.
    */
   dropFiles(position: number, from: FileId): FileId[] {
     let drop = 0;
@@ -192,7 +202,7 @@ export class EntryTable {
     return this.#pieceOf(index).subarray(at, at + ROW_BYTES);
   }
 
-  /** The same for a row that may be the next one. */
+  /** Like `#pieceOf`, but allocates a piece if the row is the first of a new one. */
   #pieceFor(index: number): Buffer {
     if (index === this.#pieces.length * PIECE_ROWS) this.#pieces.push(Buffer.alloc(PIECE_ROWS * ROW_BYTES));
     return this.#pieceOf(index);
@@ -203,7 +213,7 @@ export class EntryTable {
   }
 }
 
-/** The highest position at which two logs are the same; undefined where they have no position in common or differ everywhere. */
+/** The highest position at which two logs agree. Undefined if they do not overlap or differ wherever they do. */
 export function commonPosition(
   a: { readonly base: LogPoint; readonly lastPosition: number; pointAt(position: number): LogPoint | undefined },
   b: { readonly base: LogPoint; readonly lastPosition: number; pointAt(position: number): LogPoint | undefined },

@@ -1,6 +1,6 @@
 /**
- * The lineage record of a disk: the leaderships that its pool has had, and the last one that wrote to this disk. This file holds the type, the
- * encoding and the merge, and does no I/O. README.md lays out the bytes.
+ * The lineage record of a disk: the leaderships that its pool has had, and the last one that wrote to this disk. This file holds the type,
+ * the encoding and the merge, and does no I/O. ../README.md gives the byte layout.
  */
 import { Buffer } from 'node:buffer';
 import { DecodeError, type ByteReader, type ByteWriter } from '../../base/data/bytes.js';
@@ -24,7 +24,7 @@ export interface Leadership {
 }
 
 export interface LineageRecord {
-  /** The leaderships that this disk promised to or was told of, in the order of their epochs. */
+  /** The leaderships that were recorded on this disk, ordered by epoch. */
   readonly known: readonly Leadership[];
   /** The last leadership that could write to this disk. A majority of the voters knew of it before it was set here. */
   readonly followed: Leadership | undefined;
@@ -62,7 +62,7 @@ export function mergeLineages(records: readonly LineageRecord[], followed: Leade
 }
 
 export interface LineageSlot {
-  /** Grows with each write. The intact slot with the higher sequence counts. */
+  /** Increases with each write. The intact slot with the higher sequence is current. */
   readonly sequence: number;
   readonly record: LineageRecord;
 }

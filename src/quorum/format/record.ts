@@ -1,9 +1,9 @@
 /**
- * One entry of the log as bytes: the same in the journal and in voters' log files. The layout is in README.md and held by golden files.
+ * The encoding of a log entry, which is the same in the journal and in log files. ../README.md gives the layout, and golden files test it.
  *
- * A record names its position and the chain of the entry before it, and its own chain is the checksum over all of that and the payload. So
- * a record that is stale, misplaced, torn or of another history never fits (I6), and two logs with the same chain at a position are the
- * same up to there.
+ * A record holds its position and the previous entry's chain. Its own chain is a checksum over its header and payload. A record that is
+ * stale, misplaced, torn or from another history is therefore never accepted (I6), and two logs with the same chain at a position are
+ * identical up to it.
  */
 import { Arena } from '../../base/data/arena.js';
 import { assert, must } from '../../base/assert.js';
@@ -15,23 +15,23 @@ import type { EntryKind, LogEntry, LogPoint } from '../api/state-machine.js';
 
 /** "OLE1", little endian. */
 const MAGIC = 0x31454c4f;
-/** Bytes before the payload. */
+/** The size of the header that precedes the payload. */
 export const RECORD_HEADER_BYTES = 64;
-/** The longest record. */
+/** The size of the longest record. */
 export const RECORD_BYTES_MAX = RECORD_HEADER_BYTES + LOG_ENTRY_BYTES_MAX;
 const EPOCH_AT = 12;
 const COVERS_AT = 24;
 const PREVIOUS_AT = 32;
-/** The record's own one. */
+/** The offset of the record's own chain. */
 export const CHAIN_AT = 48;
 
-/** Records that follow each other lie side by side, and are written as one run. */
+/** Consecutive records are adjacent in memory, so they can be written as one buffer. */
 const arena = new Arena();
 
-/** By their code. */
+/** The entry kinds, indexed by their stored code. */
 const kindNames: readonly (EntryKind | undefined)[] = [undefined, 'data', 'barrier', 'lead'];
 
-/** An entry in its encoded form. What it says of itself is read when it is asked for: many are kept for a second or longer, and each view of one is an object. */
+/** An encoded entry. Most fields are decoded on demand, because many records live for a second or more and each view is an object. */
 export class LogRecord implements LogEntry {
   /** Header and payload; the payload and the chains are views into it. */
   readonly bytes: Buffer;
@@ -49,12 +49,12 @@ export class LogRecord implements LogEntry {
     return getU32(this.bytes, EPOCH_AT);
   }
 
-  /** barrier, lead: what all entries up to this position point to was synced before this one was made. data: 0. */
+  /** For a barrier or lead entry, the position up to which the file data of all entries was synced. It is 0 for a data entry. */
   get covers(): number {
     return must(readNumber(this.bytes, COVERS_AT), 'it was checked');
   }
 
-  /** Chain of the entry before it. */
+  /** The chain of the previous entry. */
   get previous(): Uint8Array {
     return this.bytes.subarray(PREVIOUS_AT, CHAIN_AT);
   }
@@ -72,7 +72,7 @@ export class LogRecord implements LogEntry {
   }
 }
 
-/** Makes the record that follows `before`. Copies the payload. */
+/** Encodes the record that follows `before`. It copies the payload. */
 export function encodeRecord(before: LogPoint, epoch: number, kind: EntryKind, covers: number, payload: Uint8Array): LogRecord {
   const position = before.position + 1;
   assert(payload.length <= LOG_ENTRY_BYTES_MAX, () => `a log entry of ${payload.length} bytes`);
@@ -93,10 +93,7 @@ export function encodeRecord(before: LogPoint, epoch: number, kind: EntryKind, c
   return new LogRecord(bytes, position, kind);
 }
 
-/**
- * The record at the start of `bytes` (what follows it is ignored); undefined where there is no intact one. The views of the
- * result are into `bytes`.
- */
+/** Decodes the record at the start of `bytes`, or returns undefined if it is not intact. The result is a view into `bytes`. */
 export function decodeRecord(bytes: Buffer): LogRecord | undefined {
   const length = recordLength(bytes);
   if (length === undefined || bytes.length < length) return undefined;
@@ -112,7 +109,7 @@ export function decodeRecord(bytes: Buffer): LogRecord | undefined {
   return new LogRecord(bytes.subarray(0, length), position, kind);
 }
 
-/** Length of the record whose header starts `bytes`, as far as the header alone can tell; undefined where none starts. */
+/** The record length that the header at the start of `bytes` states, or undefined if there is no plausible header. */
 export function recordLength(bytes: Buffer): number | undefined {
   if (bytes.length < RECORD_HEADER_BYTES || getU32(bytes, 0) !== MAGIC) return undefined;
   const payloadBytes = getU32(bytes, 8);
@@ -124,7 +121,7 @@ export function recordPosition(bytes: Buffer): number | undefined {
   return bytes.length < RECORD_HEADER_BYTES ? undefined : readNumber(bytes, 16);
 }
 
-/** Does the record continue the history at `before`? */
+/** Whether `record` directly follows `before` in the same history. */
 export function followsPoint(record: LogRecord, before: LogPoint): boolean {
   return record.position === before.position + 1 && record.epoch >= before.epoch && sameBytes(record.previous, before.chain);
 }

@@ -1,6 +1,6 @@
 /**
- * The small structures of a voter's directory (promise, mark, header of a log file) as bytes, and the names of its files. Pure; layouts are in
- * README.md and held by golden files. Every structure names pool and voter: a directory that was copied from elsewhere never fits.
+ * The file names of a voter's directory, and the encodings of promises, marks and log file headers. It does no I/O. ../README.md gives the
+ * layouts, and golden files test them. Every structure names its pool and voter, so files from another voter are rejected.
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../../base/assert.js';
@@ -10,22 +10,22 @@ import { isUuid, uuidBytes } from '../../base/data/ids.js';
 import { KiB } from '../../base/limits.js';
 import type { LogPoint } from '../api/state-machine.js';
 
-/** A voter's files, relative to its disk. */
+/** The directory of a voter's files, relative to its disk. */
 export const QUORUM_DIRECTORY = 'quorum';
-/** Its durable replica. */
+/** The directory of a voter's durable replica. */
 export const REPLICA_DIRECTORY = 'quorum/replica';
-/** Unit of writing: what was synced is never rewritten, so each write starts at a multiple of this. */
+/** Each write starts at a multiple of this size, so that it never rewrites a block that was already synced. */
 export const BLOCK_BYTES = 4 * KiB;
 
 const VERSION = 1;
 
-/** Whose files: the pool and the voter's number in it. */
+/** The owner of a file: the pool, and the voter's number in that pool. */
 export interface VoterIdentity {
   readonly poolId: string;
   readonly voter: number;
 }
 
-/** A log or mark file: each epoch writes only its own, each writer within it too. In the order of (epoch, sequence). */
+/** Identifies a log or mark file. Each writer of each epoch creates its own files. Files are ordered by epoch, then sequence. */
 export interface FileId {
   readonly epoch: number;
   readonly sequence: number;
@@ -37,13 +37,13 @@ export interface LogFileHeader {
   readonly base: LogPoint;
 }
 
-/** How far a voter was synced: a lower bound, never ahead. */
+/** Records a position up to which a voter's log is synced. The log may be synced further, but never less far. */
 export interface Mark {
-  /** The mark file: epoch and number of the writer. */
+  /** The id of the mark file, which identifies the writer. */
   readonly id: FileId;
-  /** Grows with each write; the slot with the higher one counts. */
+  /** Increases with each write. The slot with the higher version is current. */
   readonly version: number;
-  /** The log begins with this file; earlier ones are to be removed. {0, 0} before the first file was made. */
+  /** The first file of the log. Earlier files are obsolete. It is {0, 0} until the first file exists. */
   readonly first: FileId;
   readonly point: LogPoint;
 }
@@ -55,20 +55,20 @@ export function compareFiles(a: FileId, b: FileId): number {
 export const promiseName = (epoch: number): string => `promise-${pad(epoch, 7)}`;
 export const markName = (id: FileId): string => `mark-${pad(id.epoch, 7)}-${pad(id.sequence, 5)}`;
 export const logName = (id: FileId): string => `log-${pad(id.epoch, 7)}-${pad(id.sequence, 5)}`;
-/** Path of a voter's file on its disk. */
+/** The path of a voter's file, relative to its disk. */
 export const voterPath = (name: string): string => `${QUORUM_DIRECTORY}/${name}`;
 
 function pad(value: number, digits: number): string {
   return String(value).padStart(digits, '0');
 }
 
-/** The names in a voter's directory, sorted by what they are. Unknown names are ignored. */
+/** The files in a voter's directory, grouped by kind. Unknown names are ignored. */
 export interface VoterNames {
-  /** Ascending. */
+  /** In ascending order. */
   readonly promises: readonly number[];
-  /** Ascending. */
+  /** In ascending order. */
   readonly marks: readonly FileId[];
-  /** Ascending. */
+  /** In ascending order. */
   readonly logs: readonly FileId[];
 }
 
@@ -85,12 +85,12 @@ export function parseNames(names: readonly string[]): VoterNames {
   return { promises: promises.sort((a, b) => a - b), marks: marks.sort(compareFiles), logs: logs.sort(compareFiles) };
 }
 
-/** The highest epoch that any name tells of. */
+/** The highest epoch in any of the names. */
 export function highestEpoch(names: VoterNames): number {
   return Math.max(0, ...names.promises, ...names.marks.map((id) => id.epoch), ...names.logs.map((id) => id.epoch));
 }
 
-/** A promise not to take part under a lower epoch. One sector. */
+/** Encodes a voter's promise to reject lower epochs. It fills one sector. */
 export function encodePromise(identity: VoterIdentity, epoch: number): Buffer {
   return sealStructure(startStructure('OSTRAPRO', identity).u32(epoch).u32(0), 512);
 }
@@ -103,7 +103,7 @@ export function decodePromise(bytes: Buffer, identity: VoterIdentity): number {
   return epoch;
 }
 
-/** One slot of a mark file: a block. */
+/** Encodes one slot of a mark file. It fills one block. */
 export function encodeMark(identity: VoterIdentity, mark: Mark): Buffer {
   const writer = startStructure('OSTRAMRK', identity).u32(mark.id.epoch).u32(mark.id.sequence).u64(mark.version);
   writer.u32(mark.first.epoch).u32(mark.first.sequence);
@@ -119,7 +119,7 @@ export function decodeMark(bytes: Buffer, identity: VoterIdentity): Mark {
   return { id, version, first, point: takePoint(reader) };
 }
 
-/** The first block of a log file. */
+/** Encodes the first block of a log file. */
 export function encodeLogHeader(identity: VoterIdentity, header: LogFileHeader): Buffer {
   const writer = startStructure('OSTRALOG', identity).u32(header.id.epoch).u32(header.id.sequence);
   return sealStructure(putPoint(writer, header.base), BLOCK_BYTES);
@@ -148,7 +148,7 @@ function takePoint(reader: ByteReader): LogPoint {
   return { position, epoch, chain: Buffer.from(reader.bytes(CHECKSUM_BYTES)) };
 }
 
-/** Zero-fills to `bytes`, the checksum of all before it in the last 16. */
+/** Pads the structure with zeros to `bytes`, and stores its checksum in the last 16 bytes. */
 export function sealStructure(writer: ByteWriter, bytes: number): Buffer {
   const out = Buffer.alloc(bytes);
   assert(writer.length <= bytes - CHECKSUM_BYTES, 'a structure does not fit into its block');

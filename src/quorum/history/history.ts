@@ -1,9 +1,12 @@
 /**
- * The recovered history, and what was appended to it since: the newest entries in memory (the window), older ones in the voters' logs. Gives
- * entries to voters and replicas that are behind. Kept by `LeadingLog`; recovery fills it.
+ * The log's history as the leader sees it: the newest entries in memory (the window), and older ones in the voters' logs. It supplies
+ * entries to voters and replicas that are behind. Recovery builds it, and `LeadingLog` then owns it.
  *
- * The window holds what is not replicated yet, and what voters who follow a little later will ask for; it is bounded because appends wait when it is full.
- * Durable replicas read what they get from the voters' logs, in stretches: all end in the same places, so that what is made of one is made once for all voters.
+ * The window holds the entries that are not replicated yet, and those that slightly slower voters will need. It is bounded because appends
+ * wait when it is full.
+ *
+ * The history also divides the log into batches for the durable replicas. All replicas use the same batch boundaries, so the net effect of
+ * a batch is computed once for all voters.
  */
 import { assert, must } from '../../base/assert.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
@@ -14,15 +17,15 @@ import type { LogRecord } from '../format/record.js';
 import type { LogPoint } from '../api/state-machine.js';
 import { BLOCK_BYTES } from '../format/voter-format.js';
 import { readRecords } from '../files/voter-reader.js';
-import { LOG_ENTRY_MEMORY_BYTES, LOG_BATCH_BYTES, LOG_BATCH_ENTRY_BYTES } from '../limits.js';
+import { LOG_ENTRY_MEMORY_BYTES, REPLICA_BATCH_BYTES, REPLICA_BATCH_ENTRY_BYTES } from '../limits.js';
 
-/** A voter's log from which entries can be read. Of its table only what agrees with the history is used. */
+/** A voter's log from which entries can be read. Its table holds only entries that agree with the history. */
 export interface LogSource {
   readonly disk: Disk;
   readonly table: EntryTable;
 }
 
-/** Entries `from` … `last`; full: there was no room for the next one. */
+/** The cached result of a read of entries `from` to `last`. `full` means that the next entry did not fit. */
 interface LastRead {
   readonly bytesMax: number;
   readonly from: number;
@@ -31,8 +34,8 @@ interface LastRead {
   readonly records: LogRecord[];
 }
 
-/** A replica that is further behind follows in steps of its own. */
-const STRETCHES_MAX = 64;
+/** The number of batch boundaries that are remembered. A replica that lags further advances one log file at a time. */
+const BATCHES_MAX = 64;
 
 export class History {
   readonly #sources = new Map<number, LogSource>();
@@ -44,19 +47,19 @@ export class History {
   #bytes = 0;
   #pushedBytes = 0;
   #lastRead: LastRead | undefined;
-  /** Last entries of stretches, in order: those that a replica may lack. */
-  readonly #stretches: number[] = [];
-  /** Behind this entry the first of them begins. */
-  #stretchesStart: number;
-  #stretchBytes = 0;
-  /** Told of a log that could not be read; it is not asked again. */
+  /** The last position of each remembered batch, in ascending order. */
+  readonly #batchEnds: number[] = [];
+  /** The first remembered batch begins after this position. */
+  #batchesStart: number;
+  #batchBytes = 0;
+  /** Called when a voter's log cannot be read. That log is then dropped as a source. */
   onFailure: (voter: number, error: OperatingError) => void = () => undefined;
 
-  /** @param end the history's last entry; the window starts empty behind it */
+  /** @param end the last entry of the history. The window starts empty after it. */
   constructor(end: LogPoint) {
     this.#before = end;
     this.#head = end;
-    this.#stretchesStart = end.position;
+    this.#batchesStart = end.position;
   }
 
   /** The last entry. */
@@ -64,12 +67,12 @@ export class History {
     return this.#head;
   }
 
-  /** What the entries in the window take in memory. */
+  /** The memory that the entries in the window take. */
   get windowBytes(): number {
     return this.#bytes;
   }
 
-  /** Of all entries that were pushed, kept or not. */
+  /** The total size of all entries ever pushed, including evicted ones. */
   get pushedBytes(): number {
     return this.#pushedBytes;
   }
@@ -86,29 +89,29 @@ export class History {
     this.#pushedBytes += record.bytes.length;
     this.#head = record.point;
     // A barrier is a write to the log, which ends with a whole block.
-    this.#stretchBytes += record.bytes.length + (record.kind === 'data' ? LOG_BATCH_ENTRY_BYTES : BLOCK_BYTES);
-    if (this.#stretchBytes < LOG_BATCH_BYTES) return;
-    this.#stretchBytes = 0;
-    this.#stretches.push(this.#head.position);
-    if (this.#stretches.length > STRETCHES_MAX) this.#stretchesStart = must(this.#stretches.shift(), 'there are some');
+    this.#batchBytes += record.bytes.length + (record.kind === 'data' ? REPLICA_BATCH_ENTRY_BYTES : BLOCK_BYTES);
+    if (this.#batchBytes < REPLICA_BATCH_BYTES) return;
+    this.#batchBytes = 0;
+    this.#batchEnds.push(this.#head.position);
+    if (this.#batchEnds.length > BATCHES_MAX) this.#batchesStart = must(this.#batchEnds.shift(), 'there are some');
   }
 
-  /** Where the stretch ends that the entry behind `position` is in; undefined while it grows, and where nobody knows any more. */
-  stretchEnd(position: number): number | undefined {
-    return position < this.#stretchesStart ? undefined : this.#stretches[this.#stretches.length - this.stretchesBehind(position)];
+  /** The end of the batch that holds the entry after `position`. Undefined if that batch is incomplete or no longer remembered. */
+  batchEnd(position: number): number | undefined {
+    return position < this.#batchesStart ? undefined : this.#batchEnds[this.#batchEnds.length - this.batchesBehind(position)];
   }
 
-  /** Where the last stretch ends that is whole up to `position`; 0 if none is. */
-  lastStretchEnd(position: number): number {
-    return this.#stretches[this.#stretches.length - this.stretchesBehind(position) - 1] ?? 0;
+  /** The end of the last complete batch at or before `position`, or 0 if there is none. */
+  lastBatchEnd(position: number): number {
+    return this.#batchEnds[this.#batchEnds.length - this.batchesBehind(position) - 1] ?? 0;
   }
 
-  /** How many stretches have ended behind `position`. */
-  stretchesBehind(position: number): number {
-    const stretches = this.#stretches;
-    let first = stretches.length;
-    while (first > 0 && must(stretches[first - 1], 'in range') > position) first--;
-    return stretches.length - first;
+  /** The number of batches that end after `position`. */
+  batchesBehind(position: number): number {
+    const batchEnds = this.#batchEnds;
+    let first = batchEnds.length;
+    while (first > 0 && must(batchEnds[first - 1], 'in range') > position) first--;
+    return batchEnds.length - first;
   }
 
   /** Drops the window's entries up to `position`. */
@@ -136,7 +139,7 @@ export class History {
     this.#sources.delete(voter);
   }
 
-  /** The point at `position`; undefined where no log reaches. */
+  /** The point at `position`, or undefined if neither the window nor a log holds it. */
   pointAt(position: number): LogPoint | undefined {
     if (position === 0) return originPoint;
     if (position > this.#head.position) return undefined;
@@ -149,13 +152,13 @@ export class History {
     return undefined;
   }
 
-  /** Is this point on the history? False too where no log reaches back to it. */
+  /** Whether the history contains `point`. It is also false if no log reaches back that far. */
   holds(point: LogPoint): boolean {
     const own = this.pointAt(point.position);
     return own !== undefined && samePoint(own, point);
   }
 
-  /** The highest position up to which `table` agrees with the history; undefined where they do not meet. */
+  /** The highest position up to which `table` agrees with the history, or undefined if they share no point. */
   commonWith(table: EntryTable): number | undefined {
     let best: number | undefined;
     const windowPart = {
@@ -170,7 +173,7 @@ export class History {
     return best;
   }
 
-  /** Can all entries after `position` be read? */
+  /** Whether all entries after `position` are available. */
   reaches(position: number): boolean {
     let at = Math.max(position, 0);
     while (at < this.#before.position) {
@@ -184,8 +187,8 @@ export class History {
   }
 
   /**
-   * Entries from `from` on, up to `to` and about `bytesMax` (at least one).
-   * @throws OperatingError EIO when no log has the first of them.
+   * Reads entries starting at `from`. It stops at `to` or at about `bytesMax`, or earlier, but returns at least one.
+   * @throws OperatingError EIO if no log has the first entry.
    */
   async read(from: number, to: number, bytesMax: number): Promise<LogRecord[]> {
     assert(from >= 1 && from <= to && to <= this.#head.position, () => `no entries ${from} … ${to}`);
@@ -197,7 +200,7 @@ export class History {
         try {
           return await readRecords(disk, table, from, Math.min(to, this.#before.position), bytesMax);
         } catch (thrown) {
-          // Cut away while it was read: nothing is wrong with that log.
+          // The entry was trimmed during the read, so this log is not damaged.
           if (!table.has(from)) continue;
           failure = asOperatingError(thrown);
           this.onFailure(voter, failure);
@@ -207,12 +210,12 @@ export class History {
     throw new OperatingError('EIO', `no voter's log reaches back to entry ${from}`, { cause: failure });
   }
 
-  /** The same where they are in memory. */
+  /** Like `read`, but returns undefined unless the entries are in memory. */
   readNow(from: number, to: number, bytesMax: number): LogRecord[] | undefined {
     return from > this.#before.position ? this.#fromWindow(from, to, bytesMax) : undefined;
   }
 
-  /** Voters that follow in step get the same array, so that what is written is made of it once. */
+  /** Voters that are in step get the same array, so that the records are packed only once. */
   #fromWindow(from: number, to: number, bytesMax: number): LogRecord[] {
     const cached = this.#lastRead;
     if (cached?.from === from && cached.bytesMax === bytesMax && cached.last <= to && (cached.full || cached.last === to))

@@ -1,7 +1,7 @@
 /**
- * Chooses the history from what voters and journal hold: the most advanced log (by the epoch of its last entry, then by position), then what
- * the journal adds to it, cut behind the last barrier where an entry's data is not there. So the history stays a prefix (I4). Used by
- * recovery for a leader and for a read-only log alike. Changes nothing on disks.
+ * Chooses the history from what the voters and the journal hold. It takes the most advanced log, by the epoch of its last entry and then by
+ * position, and extends it with the journal. After the last barrier, it discards everything from the first entry whose data is missing, so
+ * the result is always a prefix (I4). Both writable and read-only recovery use it. It writes nothing to the disks.
  */
 import { Buffer } from 'node:buffer';
 import { must } from '../../base/assert.js';
@@ -22,20 +22,20 @@ export interface ReadVoter {
 }
 
 export interface RecoveredHistory {
-  /** Sources are the voters' logs as far as they agree; the window holds what the journal added. */
+  /** Its sources are the voters' logs, as far as they agree with it. Its window holds the entries from the journal. */
   readonly history: History;
-  /** Up to here a barrier says that all data was synced. */
+  /** The file data of all entries up to this position is known to be synced. */
   readonly covered: number;
   readonly cutEntries: number;
   readonly journalEntries: number;
 }
 
-/** Entries whose data is looked for at one time. */
+/** The number of entries whose data is verified concurrently. */
 const VERIFY_AT_ONCE = 16;
 
 /**
- * @param voters whose logs count; their tables are cut to what agrees with the history
- * @param replicas where durable replicas stand: what they hold was covered by a barrier
+ * @param voters the voters whose logs count. Their tables are cut to the part that agrees with the history.
+ * @param replicas the points of the durable replicas. A barrier has covered everything that they hold.
  */
 export async function recoverHistory(
   options: QuorumOptions,
@@ -49,7 +49,7 @@ export async function recoverHistory(
   for (const record of carried) all.push(record);
   const applied = replicas.filter((point) => all.holds(point)).map((point) => point.position);
   const covered = Math.max(best.covered(logEnd.position), best.base.position, ...applied, ...carried.map((record) => record.covers));
-  // What a recovery verified, and no barrier covers since, is looked at again: it may have died before it could say which shards are missing.
+  // Verify again what an earlier recovery kept and no barrier covers yet. It may have crashed before it recorded missing shards.
   const surveyed = Math.max(best.covered(logEnd.position, true), best.base.position, ...carried.map((record) => record.covers));
   const end = await verifiedEnd(options, all, Math.min(surveyed, covered), covered);
   if (end === all.head.position) return { history: all, covered, cutEntries: 0, journalEntries: carried.length };
@@ -65,7 +65,7 @@ function mostAdvanced(tables: readonly EntryTable[]): EntryTable {
   return must(byAdvance[0], 'there is a voter');
 }
 
-/** The history up to `end`, read from all voters that agree with it, also through each other. */
+/** Builds the history up to `end` from all logs that overlap it, directly or through another log. */
 function connect(end: LogPoint, voters: readonly ReadVoter[]): History {
   const history = new History(end);
   let left = [...voters];
@@ -99,7 +99,7 @@ function fromJournal(options: QuorumOptions, end: LogPoint): LogRecord[] {
   return carried;
 }
 
-/** The last position up to which the data of all entries is there, looking at those behind `surveyed`. Up to `covered` all stay. */
+/** Verifies the entries after `surveyed`, and returns the last position to keep. Entries up to `covered` are always kept. */
 async function verifiedEnd(options: QuorumOptions, history: History, surveyed: number, covered: number): Promise<number> {
   const end = history.head.position;
   for (let position = surveyed; position < end;) {
@@ -115,7 +115,7 @@ async function verifiedEnd(options: QuorumOptions, history: History, surveyed: n
   return end;
 }
 
-/** How many changes are behind `end`. */
+/** Reports each data entry after `end` to `onCut`, and returns their number. */
 async function cutBehind({ onCut }: QuorumOptions, history: History, end: number): Promise<number> {
   let count = 0;
   for (let position = end; position < history.head.position;) {

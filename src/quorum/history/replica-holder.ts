@@ -1,6 +1,4 @@
-/**
- * A voter's durable replica with a lock: while it is copied from, nothing is applied to it. Held by `VoterLink`.
- */
+/** A voter's durable replica with a lock, so that no entries are applied while it is being copied. `VoterLink` owns it. */
 import { Mutex } from '../../base/async/mutex.js';
 import { OperatingError } from '../../base/errors.js';
 import type { Disk } from '../../disk/device/disk.js';
@@ -26,16 +24,13 @@ export class ReplicaHolder {
     return this.replica.point;
   }
 
-  /** Runs `task` after all that was given before it. @throws OperatingError EIO when its voter went out meanwhile; what `task` throws */
+  /** Runs `task` under the lock. @throws OperatingError EIO if the replica was closed, or the error from `task`. */
   run<T>(task: () => Promise<T>): Promise<T> {
-    if (this.#closed !== undefined) return Promise.reject(new OperatingError('EIO', 'the replica was closed: its voter is out'));
+    if (this.#closed !== undefined) return Promise.reject(new OperatingError('EIO', 'the replica was closed: its voter is offline'));
     return this.#mutex.enqueue(task);
   }
 
-  /**
-   * Makes this replica a copy of another one, which stands still meanwhile. Only ever from one that is further on, so that no two wait
-   * for each other.
-   */
+  /** Replaces this replica with a copy of `source`, holding both locks. The source must be more advanced, which rules out a deadlock. */
   copyFrom(source: ReplicaHolder): Promise<void> {
     return this.run(() => source.run(() => this.replica.rebuildFrom(source.replica)));
   }
@@ -46,7 +41,7 @@ export class ReplicaHolder {
   }
 }
 
-/** Those without known damage on the history from which it can go on, the furthest first. */
+/** The replicas that have no known damage and can be continued from the history, most advanced first. */
 export function replicasOn(history: History, holders: readonly ReplicaHolder[]): ReplicaHolder[] {
   const positionOf = ({ point, replica }: ReplicaHolder): number =>
     replica.damage === undefined && point !== undefined && history.holds(point) && history.reaches(point.position) ? point.position : -1;

@@ -12,16 +12,16 @@ export interface RepairSources {
   readonly working: WorkingReplica;
   /** The most advanced replica of another voter. */
   readonly best: () => ReplicaHolder | undefined;
-  /** Resolves when the data is synced that the entries up to this position point to. */
+  /** Resolves when the file data of all entries up to this position is synced. */
   readonly dataSynced: (position: number) => Promise<void>;
   /** Announces a copy. The logs must keep the entries after this position. */
   readonly copying: (from: string, position: number) => void;
 }
 
 /**
- * Leaves the holder with a replica that is on the history and, if any is, not older than `oldest`. The sources, in order: another voter's replica, the logs
- * alone, the working replica.
- * @throws OperatingError EIO when there is no source
+ * Ensures that the holder's replica is on the history and, if possible, at or after position `oldest`. In order of preference, it is
+ * rebuilt from another voter's replica, from the logs alone, or from the working replica.
+ * @throws OperatingError EIO if there is no source.
  */
 export async function makeUsable(holder: ReplicaHolder, oldest: number, sources: RepairSources): Promise<LogPoint> {
   const { history, working, copying, dataSynced } = sources;
@@ -42,7 +42,7 @@ export async function makeUsable(holder: ReplicaHolder, oldest: number, sources:
         await dataSynced(copy.point.position);
         await holder.run(() => holder.replica.rebuildFrom(copy));
       });
-    } else throw new OperatingError('EIO', 'no replica is there to copy, and the logs do not reach back to the beginning');
+    } else throw new OperatingError('EIO', 'there is no replica to copy, and the logs are too short to rebuild one');
   }
   const point = holder.point;
   if (!usable(point)) throw new OperatingError('EIO', 'its replica could not be repaired');
@@ -50,7 +50,7 @@ export async function makeUsable(holder: ReplicaHolder, oldest: number, sources:
 }
 
 /**
- * Replaces the replica of an online voter. The old one is fed until the copy is ready, so commits wait for the swap alone.
+ * Replaces the replica of an online voter. The old replica receives entries until the copy is ready, so commits wait only for the swap.
  * @param mayInstall rejects if a replica at this point must not be installed
  */
 export async function replaceReplica(

@@ -1,11 +1,12 @@
 /**
- * Lets the next flush wait a moment for company, where many sync at one time (as PostgreSQL's commit_delay, and jbd2's batching). A flush costs this thread as much as a
- * small file does, and with quick disks each would take just the one or two who came during the last. So it waits until most of those are there who were seen; the others
- * work while it is under way. One or two writers never wait, and nobody for longer than the delay. Kept by `LeadingLog`.
+ * Group commit: delays a flush briefly when many callers sync concurrently, like PostgreSQL's commit_delay and jbd2's batching. A flush
+ * costs the main thread as much as creating a small file, and on fast disks each flush would serve only the one or two callers that arrived
+ * during the previous one. So the next flush waits for most of the callers that the last one saw, while the rest keep working. One or two
+ * writers never wait, and no caller waits longer than the delay. `LeadingLog` owns it.
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
 
-/** Batches grow until they are three times what comes during a flush; with a half they would stay as they are. */
+/** The share of recent callers to wait for. Groups grow to three times the arrivals during a flush. With 1/2 they would not grow. */
 const SHARE = 3 / 4;
 
 export class CommitDelay {
@@ -16,19 +17,22 @@ export class CommitDelay {
   #wanted = 0;
   #cancel: Cancel | undefined;
 
-  /** @param delayMs 0: nobody ever waits @param onOver the delay has passed without a flush */
+  /**
+   * @param delayMs the longest delay; 0 disables it
+   * @param onOver called when the delay passes without a flush
+   */
   constructor(clock: Clock, delayMs: number, onOver: () => void) {
     this.#clock = clock;
     this.#delayMs = delayMs;
     this.#onOver = onOver;
   }
 
-  /** The flush under way has let so many go on. */
+  /** Records that the current flush released `count` callers. */
   served(count: number): void {
     this.#served += count;
   }
 
-  /** It has ended, and so many wait for the next. */
+  /** Starts a delay if it is worthwhile. Called at the end of a flush, with the number of callers that wait for the next. */
   begin(waiting: number): void {
     const seen = this.#served + waiting;
     if (seen <= 2 || this.#delayMs === 0) return;
@@ -39,12 +43,12 @@ export class CommitDelay {
     });
   }
 
-  /** Are so many too few for a flush just now? */
+  /** Whether the next flush should wait for more callers than `waiting`. */
   holds(waiting: number): boolean {
     return waiting < this.#wanted;
   }
 
-  /** A flush begins, for whatever reason, or none will any more. */
+  /** Ends the delay, because a flush starts or the log closes. */
   end(): void {
     this.#cancel?.();
     this.#cancel = undefined;

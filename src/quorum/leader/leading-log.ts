@@ -1,13 +1,13 @@
 /**
- * The quorum log while this process leads it. Made by recovery, which then calls `lead`; serves as `QuorumLog` from then on.
+ * The log while this process is its leader. Recovery creates it and calls `bringUp` and `lead`. It then serves as the `QuorumLog`.
  *
  *   append ─▶ journal, working replica (committed)
- *   flush:    syncData ─▶ barrier (covers what was there when syncData was asked) ─▶ voters write and sync, in parallel ─▶ durable
+ *   flush:    syncData ─▶ barrier (covers the entries appended before syncData) ─▶ voters write and sync in parallel ─▶ durable
  *
- * One flush runs at a time; what arrives meanwhile is the next one's. A position is *replicated* when enough voters have synced it, and
- * *durable* when besides a replicated barrier covers it (I2, I4). The journal keeps what is not replicated.
+ * One flush runs at a time, and later entries wait for the next. A position is replicated when enough voters have synced it, and durable
+ * when a replicated barrier also covers it (I2, I4). The journal keeps the entries that are not replicated.
  *
- * Loss of the majority makes the log read-only; journal and working replica stay, and when voters return all goes on.
+ * Without a majority the log is read-only. It keeps the journal and the working replica, and resumes when voters return.
  */
 import { assert } from '../../base/assert.js';
 import type { Cancel } from '../../base/async/clock.js';
@@ -35,7 +35,7 @@ const nothing = new Uint8Array(0);
 export class LeadingLog implements QuorumLog {
   readonly epoch: number;
   readonly #options: QuorumOptions;
-  /** Of the options; used for each entry. */
+  /** Cached from the options, because every append uses them. */
   readonly #journal: Journal;
   readonly #working: WorkingReplica;
   /** Journal bytes that only flushes may take. */
@@ -47,7 +47,7 @@ export class LeadingLog implements QuorumLog {
   #target: number;
   #replicated = 0;
   #durable = 0;
-  /** Barriers that are not replicated yet, in order, and up to where everything is durable with each. */
+  /** The barriers that are not replicated yet, in order, each with the position that it will make durable. */
   #barriers: { readonly position: number; readonly reaches: number }[] = [];
   /** What the last barrier covers, replicated or not. */
   #covered = 0;
@@ -67,7 +67,7 @@ export class LeadingLog implements QuorumLog {
   readonly #feeder: ReplicaFeeder;
   readonly #upkeep: LogUpkeep;
 
-  /** @param history what was recovered; its window holds what was taken over from the journal */
+  /** @param history the recovered history, whose window holds the entries from the journal */
   constructor(options: QuorumOptions, epoch: number, history: History, absent: ReadonlyMap<number, string>) {
     this.#options = options;
     this.#journal = options.journal;
@@ -92,17 +92,14 @@ export class LeadingLog implements QuorumLog {
 
   // ── Becoming the leader ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
-  /** Durable replicas that others can be made from, the most advanced first. */
+  /** The durable replicas that can be copied, most advanced first. */
   replicas(except?: VoterLink): ReplicaHolder[] {
-    // Of a voter that is out it is closed, or about to be.
+    // An offline voter has no holder, because its replica is closed or closing.
     const holders = this.#voters.all.flatMap((link) => (link === except ? [] : (link.holder ?? [])));
     return replicasOn(this.#history, holders);
   }
 
-  /**
-   * Brings voters up. Resolves when those in `quick` are settled, and a majority is online or all are settled.
-   * @returns whether a majority is online
-   */
+  /** Brings the voters up to date, as `bringUpAll` describes. Resolves with whether a majority is online. */
   async bringUp(
     disks: ReadonlyMap<number, Disk>,
     prepared: ReadonlyMap<number, PreparedVoter>,
@@ -113,9 +110,8 @@ export class LeadingLog implements QuorumLog {
   }
 
   /**
-   * Appends the first entry of this epoch and has it synced; from then on the log serves. All that it covers was verified, and its data is
-   * synced: recovery sees to both.
-   * @returns false when the majority was lost meanwhile
+   * Appends and replicates the first entry of this epoch, after which the log serves. Recovery has verified and synced the data of all
+   * earlier entries. Resolves with false if the majority is lost first.
    */
   async lead(): Promise<boolean> {
     const covers = this.#history.head.position;
@@ -132,7 +128,7 @@ export class LeadingLog implements QuorumLog {
       await this.#moved.wait();
     }
     this.#working.apply(record);
-    // What it held is on the voters now.
+    // The voters now have everything that the journal held.
     this.#journal.reset();
     this.#serving = true;
     this.#changed();
@@ -149,13 +145,13 @@ export class LeadingLog implements QuorumLog {
     if (this.writable) return undefined;
     if (this.#closed) return 'the log is closed';
     if (this.#fencedBy !== undefined)
-      return `another process leads this pool in epoch ${this.#fencedBy}: stop one of the two and mount again`;
+      return `another process has opened this pool for writing (epoch ${this.#fencedBy}): stop one of the two and mount again`;
     return this.#voters.shortage;
   }
 
   get refusalCode(): 'EROFS' | 'ENOSPC' {
     if (this.#closed || this.#fencedBy !== undefined) return 'EROFS';
-    return this.#voters.lackRoomAlone ? 'ENOSPC' : 'EROFS';
+    return this.#voters.lacksOnlySpace ? 'ENOSPC' : 'EROFS';
   }
 
   get head(): LogPoint {
@@ -171,7 +167,7 @@ export class LeadingLog implements QuorumLog {
   }
 
   reserve(payloadBytes: number): Promise<void> | undefined {
-    // `append` says why not.
+    // `append` reports the error.
     if (!this.writable || this.#hasRoom(payloadBytes)) return undefined;
     const room = this.#room.wait();
     this.#makeRoom();
@@ -220,7 +216,7 @@ export class LeadingLog implements QuorumLog {
     if (link.online) return;
     const reason = link.status().reason ?? 'unknown';
     if (!this.#voters.votes(number)) await this.dropLearner(number);
-    throw new OperatingError('EIO', `voter ${number} could not be brought up: ${reason}`, { disk: disk.directory });
+    throw new OperatingError('EIO', `voter ${number} could not be brought up to date: ${reason}`, { disk: disk.directory });
   }
 
   async dropLearner(number: number): Promise<void> {
@@ -232,7 +228,7 @@ export class LeadingLog implements QuorumLog {
   async changeVoters({ voters, acknowledgements }: VoterChange): Promise<void> {
     if (!this.writable) throw this.#readOnlyError();
     const gone = this.#voters.change(voters, acknowledgements);
-    // An entry under the new set, so that all before it is on a majority of that.
+    // Replicate an entry under the new set, so that a majority of that set has all earlier entries.
     const covers = Math.max(this.#covered, this.#durable);
     const position = this.#put('barrier', covers, nothing);
     this.#pushBarrier(position, covers);
@@ -269,7 +265,7 @@ export class LeadingLog implements QuorumLog {
     await this.abandon();
   }
 
-  /** Ends without flushing. */
+  /** Closes the log without flushing. */
   async abandon(): Promise<void> {
     this.#closed = true;
     this.#cancelTimer?.();
@@ -299,7 +295,7 @@ export class LeadingLog implements QuorumLog {
     const bytes = RECORD_HEADER_BYTES + payloadBytes;
     assert(bytes + this.#headroom <= journal.capacityBytes / 2, () => `an entry of ${payloadBytes} bytes is too large for the journal`);
     if (journal.freeBytes() - this.#headroom < bytes) return false;
-    // While data is being synced the flush itself may have to append, and must not wait for what only it can bring about.
+    // `syncData` may have to append, and must not wait for a limit that only its own flush can lift.
     return this.#syncing || (this.#history.windowBytes + bytes <= LOG_AHEAD_BYTES_MAX && !this.#feeder.behind);
   }
 
@@ -307,10 +303,10 @@ export class LeadingLog implements QuorumLog {
     return this.#journal.freeBytes() < this.#journal.capacityBytes / 2;
   }
 
-  /** Someone waits for room. */
+  /** Called when a caller waits for room. */
   #makeRoom(): void {
     this.#startFlush();
-    // While data is being synced, voters take what is there already: the journal may let go of it then.
+    // During a long data sync, replicate without a barrier so that the journal can be trimmed.
     if (this.#syncing) this.#replicateAll();
   }
 
@@ -352,7 +348,7 @@ export class LeadingLog implements QuorumLog {
     }
     const end = this.#covered;
     this.#target = this.head.position;
-    // Where nobody waits it may be megabytes: voters that followed later would find them gone from memory, and read the logs of others.
+    // A background flush may be large. Voters that followed later would find it evicted, and have to read other voters' logs.
     if (this.#waiters.size === 0) this.#prompt.askAll();
     else this.#prompt.flush();
     while (this.#durable < end && this.#writable) await this.#moved.wait();
@@ -361,15 +357,15 @@ export class LeadingLog implements QuorumLog {
     return true;
   }
 
-  /** Barriers need no data themselves: where nothing else follows what one covers, all up to it is durable with it. */
+  /** A barrier has no file data, so it is itself durable if no uncovered data entry precedes it. */
   #pushBarrier(position: number, covers: number): void {
     this.#barriers.push({ position, reaches: this.#lastData <= covers ? position : covers });
   }
 
-  /** Returns the position up to which everything points to synced data. */
+  /** Syncs file data, and returns the last position whose data is synced. */
   async #syncData(): Promise<number> {
     this.#syncing = true;
-    // What is synced may have to wait for what somebody appends who waits for room since before: there is room for that now, or voters make some.
+    // The sync may depend on a caller that already waits for room. Wake it, because the limits are looser during a sync.
     this.#room.open();
     try {
       for (let round = 0; round < FLUSH_ROUNDS_MAX; round++) {
@@ -381,7 +377,7 @@ export class LeadingLog implements QuorumLog {
     } finally {
       this.#syncing = false;
     }
-    throw new OperatingError('EIO', 'data could not be synced: it had to be moved again and again');
+    throw new OperatingError('EIO', 'data could not be synced because syncs kept failing on every disk it moved to');
   }
 
   #afterFlush(): void {
@@ -390,7 +386,7 @@ export class LeadingLog implements QuorumLog {
     else this.#arm();
   }
 
-  /** The commit interval: flushes what is there then; when nothing is, makes the marks durable once. */
+  /** Starts the commit timer. When it fires, it flushes any pending entries, or else updates the marks. */
   #arm(): void {
     if (this.#cancelTimer !== undefined || this.#closed) return;
     this.#cancelTimer = this.#options.clock.after(this.#options.commitIntervalMs, () => {
@@ -433,20 +429,20 @@ export class LeadingLog implements QuorumLog {
     return this.#voters.hasMajority && this.#fencedBy === undefined;
   }
 
-  /** A voter synced more, came or went. */
+  /** Called when a voter has synced more entries or changed its state. */
   #changed(link?: VoterLink): void {
-    // Those that are left have to do.
+    // The remaining voters must stand in for it.
     if (link?.online === false) this.#prompt.askAll();
     if (this.#hasMajority) this.#replicatedUpTo(this.#voters.replicated());
     this.#setWritable(this.#serving && this.#hasMajority);
-    if (this.#serving) this.#feeder.inTime();
+    if (this.#serving) this.#feeder.schedule();
     if (this.#serving) this.#upkeep.cleaner.changed();
     this.#moved.open();
   }
 
   #replicatedUpTo(position: number): void {
     if (position > this.#replicated) this.#moveTo(position);
-    // What voters will ask for that follow a little later stays, but for so much; the others read each other's logs.
+    // Keep the entries that slower voters still need, up to a limit. Beyond it they read other voters' logs.
     const { windowBytes } = this.#history;
     this.#history.evict(windowBytes > LOG_AHEAD_BYTES_MAX / 2 ? this.#replicated : Math.min(this.#replicated, this.#voters.followedTo));
   }
@@ -477,12 +473,14 @@ export class LeadingLog implements QuorumLog {
   }
 
   #readOnlyError(): OperatingError {
-    return new OperatingError(this.refusalCode, 'no majority of the voters: it cannot be made durable', { hint: this.readOnlyReason });
+    return new OperatingError(this.refusalCode, 'changes cannot be made durable without a majority of the voters', {
+      hint: this.readOnlyReason,
+    });
   }
 
   // ── Durable replicas ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
-  /** What the replicas of a majority have leaves the logs. */
+  /** Trims from the logs the entries that the replicas of a majority have applied. */
   #replicasMoved(): void {
     const behind = Math.min(this.#durable, this.#voters.replicasAt());
     const kept = Math.min(behind, this.#voters.neededAfter);

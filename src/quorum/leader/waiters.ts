@@ -1,4 +1,4 @@
-/** Those who wait for a leading log: for a position to become durable, or for something to move. Bounded by who asks: each is a request in flight. */
+/** The wait lists of a leading log. Each waiter is a request in flight, which bounds their number. */
 import type { OperatingError } from '../../base/errors.js';
 
 interface Waiter {
@@ -18,7 +18,7 @@ export class Waiters {
     return this.#waiting.length;
   }
 
-  /** Everything up to `position` is durable. Returns how many waited for no more. */
+  /** Resolves the waiters for positions up to `position`, and returns their number. */
   reached(position: number): number {
     const done = this.#waiting.filter((waiter) => waiter.position <= position);
     this.#waiting = this.#waiting.filter((waiter) => waiter.position > position);
@@ -33,11 +33,11 @@ export class Waiters {
   }
 }
 
-/** Those who wait for a change, and look for themselves whether it is what they wait for. */
+/** A condition variable. `open` wakes all waiters, and each must check its own condition again. */
 export class Gate {
   #waiting: (() => void)[] = [];
 
-  /** Does anyone wait? */
+  /** Whether any caller is waiting. */
   get wanted(): boolean {
     return this.#waiting.length > 0;
   }

@@ -1,6 +1,14 @@
 /**
- * Decides which disks belong to another history of the pool, that is, to a copy that was opened separately. It does no I/O. README.md
- * ("Disks from another history") gives the rules and the reason why they keep I4.
+ * Decides which disks belong to another history of the pool, that is, to a copy that was opened separately. It does no I/O. ../README.md
+ * ("Disks from another history") gives the main rules and why they keep I4. These are the special cases:
+ *
+ * - A majority is counted both in the judged disk's own membership and in the newest membership of the disks that contradict it, because a
+ *   copy may have changed its voters. A disk whose record is lost contradicts no other disk.
+ * - `ostraka recover` records its epoch. A disk that followed an earlier leadership may return, because it holds shards that the pool
+ *   needs, unless it was found to be foreign before. If a majority of the old voters is present at a start and has a history that the
+ *   recovered disks do not know, the histories conflict.
+ * - Format version 1 wrote no lineage. A voter without one is judged by its log: it is foreign if a majority never promised the epoch of
+ *   its last entry, or holds different entries of the same epoch. A non-voting disk of that version cannot be recognised as foreign.
  */
 import { Buffer } from 'node:buffer';
 import { must } from '../../base/assert.js';
@@ -12,7 +20,7 @@ import { includesLeadership, LEADERSHIP_ID_BYTES, type Leadership, type LineageR
 import type { LogPoint } from '../api/state-machine.js';
 import type { VoterImage } from '../files/voter-reader.js';
 
-/** What one disk says about its history. */
+/** The evidence of one disk's history. */
 export interface DiskHistory {
   readonly diskId: Uuid;
   /** The membership in its own superblock. */
@@ -37,7 +45,7 @@ export function markIdentity({ epoch, chain }: LogPoint): Leadership {
   return { epoch, id: Buffer.from(chain.subarray(0, LEADERSHIP_ID_BYTES)).toString('hex') };
 }
 
-/** The end of the disk's history; undefined if the disk cannot tell. */
+/** The end of the disk's history, or undefined if it is unknown. */
 export function historyEnd({ record, log }: DiskHistory): Leadership | undefined {
   return record?.followed ?? (log?.mark === undefined ? undefined : markIdentity(log.mark.point));
 }
@@ -92,12 +100,12 @@ function supersedes(record: LineageRecord | undefined, disk: DiskHistory): boole
   return epoch > own && (historyEnd(disk)?.epoch ?? 0) <= epoch && !isRejected(record, disk);
 }
 
-/** Is the disk foreign to an established leadership? Its record holds every earlier leadership of this history. */
+/** Whether the disk is foreign to an established leadership, whose `record` holds every earlier leadership of its history. */
 export function isForeignTo(record: LineageRecord, disk: DiskHistory): boolean {
   return neverShared({ record, log: undefined }, disk) && !supersedes(record, disk);
 }
 
-/** Do these disks include a majority of the voters of this membership? */
+/** Whether these disks include a majority of the membership's voters. */
 export function formMajority(disks: readonly DiskHistory[], { members }: Membership): boolean {
   const voters = members.filter(({ voter }) => voter);
   return voters.filter(({ id }) => disks.some(({ diskId }) => diskId === id)).length >= majorityOf(voters.length);
@@ -106,7 +114,8 @@ export function formMajority(disks: readonly DiskHistory[], { members }: Members
 function isOutvoted(disk: DiskHistory, all: readonly DiskHistory[]): boolean {
   const against = all.filter((other) => neverShared(other, disk) && !supersedes(other.record, disk));
   if (formMajority(against, disk.membership)) return true;
-  // The copy may have changed its voters, so the others' membership counts too. A recovery changes them by right, and a log alone does not show one.
+  // The copy may have changed its voters, so the others' membership counts too. A recovery changes voters legitimately, and a log alone
+  // does not show whether there was one.
   if (disk.record?.followed === undefined) return false;
   const others = against.filter((other) => !supersedes(disk.record, other));
   const [newest] = others.map(({ membership }) => membership).sort((a, b) => compareMemberships(b, a));

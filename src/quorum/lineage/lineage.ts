@@ -1,11 +1,11 @@
 /**
- * Keeps disks from another history out of a pool, and records each leadership on the pool's disks so that a later start can do the same. One
- * instance serves one opening of the pool: it is the gate of the disk set, and recovery calls it when it becomes the leader.
+ * Keeps disks from another history out of a pool, and records each leadership on the pool's disks so that a later start can do the same.
+ * One instance serves one opening of the pool. It is the gate of the disk set, and recovery calls it when this process becomes the leader.
  *
  *   survey ─▶ the disk set opens (admit, enter) ─▶ begin ─▶ promise, on a majority of the voters ─▶ establish, on every disk
  *
- * Until `establish`, all disks that were seen judge each other. From then on the leadership's own record judges a disk that arrives. Nothing is
- * written to a disk that is refused, not even its lock file.
+ * Until `establish`, each disk is judged against all others that were seen. After that, an arriving disk is judged against the leadership's
+ * own record. Nothing is written to a refused disk, not even its lock file.
  */
 import { Buffer } from 'node:buffer';
 import { must } from '../../base/assert.js';
@@ -28,12 +28,12 @@ import type { LeadershipRecorder } from '../api/quorum-log.js';
 import type { VoterIdentity } from '../format/voter-format.js';
 import { readMark, readVoter, type VoterImage } from '../files/voter-reader.js';
 
-/** A leadership of this process, and what the disks are told of it. */
+/** A leadership of this process, and the record that is written to the disks. */
 interface Term {
   readonly leadership: Leadership;
   readonly record: LineageRecord;
-  /** The disks that follow it, or are being told to. */
-  readonly told: WeakSet<Disk>;
+  /** The disks on which it is recorded as followed, or is being recorded. */
+  readonly followers: WeakSet<Disk>;
 }
 
 function identityOf({ membership, diskNumber }: Superblock): VoterIdentity {
@@ -41,7 +41,7 @@ function identityOf({ membership, diskNumber }: Superblock): VoterIdentity {
 }
 
 export class Lineage implements DiskGate, LeadershipRecorder {
-  /** By directory. A disk that has left still counts: what it said stays true while this process holds the locks. */
+  /** The disks seen, by directory. A disk that has left still counts, because its evidence holds while this process has the locks. */
   readonly #seen = new Map<string, DiskHistory>();
   /** The directories of the disks that were locked. */
   readonly #entered = new Set<string>();
@@ -65,7 +65,7 @@ export class Lineage implements DiskGate, LeadershipRecorder {
     });
   }
 
-  /** Tells it of the disk set whose gate it is. */
+  /** Connects the lineage to the disk set that uses it as its gate. */
   attach(disks: DiskSet, random: Random): void {
     this.#pool = { disks, random };
   }
@@ -82,7 +82,7 @@ export class Lineage implements DiskGate, LeadershipRecorder {
     return new OperatingError('ESTALE', message, { disk: directory });
   }
 
-  /** Disks that were seen later have shown that a disk in use is foreign. */
+  /** Whether disks that were seen later have shown that a disk in use is foreign. */
   get admittedForeign(): boolean {
     return this.#established === undefined && [...this.#entered].some((directory) => this.refusal(directory) !== undefined);
   }
@@ -114,7 +114,7 @@ export class Lineage implements DiskGate, LeadershipRecorder {
   }
 
   retry(): void {
-    void this.#tellAll();
+    void this.#recordOnAll();
   }
 
   // ── LeadershipRecorder ───────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -124,7 +124,7 @@ export class Lineage implements DiskGate, LeadershipRecorder {
     const refused = [...this.#seen.keys()].sort().filter((directory) => this.refusal(directory) !== undefined);
     return (
       `its disks hold conflicting histories, and no majority of the voters decides between them (${refused.join(', ')} against the others). ` +
-      'A copy of the pool was probably opened separately. Bring back the missing voters, or take away the disks whose history you do not want'
+      'A copy of the pool was probably opened separately. Bring back the missing voters, or detach the disks whose history you do not want'
     );
   }
 
@@ -142,7 +142,7 @@ export class Lineage implements DiskGate, LeadershipRecorder {
       rejected: [...this.#seen].flatMap(([directory, disk]) => (this.refusal(directory) === undefined ? [] : (historyEnd(disk) ?? []))),
     };
     const record = mergeLineages([own, ...intact.flatMap((disk) => disk.record ?? [])], leadership);
-    this.#proposed = { leadership, record, told: new WeakSet() };
+    this.#proposed = { leadership, record, followers: new WeakSet() };
   }
 
   async promise(disk: Disk): Promise<void> {
@@ -151,7 +151,7 @@ export class Lineage implements DiskGate, LeadershipRecorder {
 
   async establish(): Promise<void> {
     this.#established = must(this.#proposed, 'a leadership was begun');
-    await this.#tellAll();
+    await this.#recordOnAll();
   }
 
   // ── Scrub ────────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -205,7 +205,7 @@ export class Lineage implements DiskGate, LeadershipRecorder {
     return stored;
   }
 
-  /** A disk that is refused is looked at every second, so its log is read again only when its mark has changed. */
+  /** A refused disk is checked every second, so its log is read again only when its mark has changed. */
   async #readLog(directory: SuperblockDirectory, identity: VoterIdentity): Promise<VoterImage> {
     const known = this.#seen.get(directory.directory)?.log;
     if (known?.mark !== undefined) {
@@ -230,25 +230,25 @@ export class Lineage implements DiskGate, LeadershipRecorder {
     if (BASE_FEATURES.some((feature) => !features.includes(feature))) await addFeatures(disk, BASE_FEATURES);
   }
 
-  async #follow(disk: Disk, { leadership, record, told }: Term): Promise<void> {
-    told.add(disk);
+  async #follow(disk: Disk, { leadership, record, followers }: Term): Promise<void> {
+    followers.add(disk);
     try {
       await this.#write(disk, record, leadership);
     } catch (error) {
-      told.delete(disk);
+      followers.delete(disk);
       throw error;
     }
   }
 
   /** Records the established leadership on the disks that lack it. A disk that fails is reported to the disk set. */
-  async #tellAll(): Promise<void> {
+  async #recordOnAll(): Promise<void> {
     const term = this.#established;
     if (term === undefined) return;
     const { disks } = must(this.#pool, 'a disk set is attached');
     await Promise.all(
       disks.members().map(async (each) => {
         const { disk, member } = each;
-        if (disk === undefined || !takesWrites(each) || term.told.has(disk)) return;
+        if (disk === undefined || !takesWrites(each) || term.followers.has(disk)) return;
         try {
           await this.#follow(disk, term);
         } catch (thrown) {

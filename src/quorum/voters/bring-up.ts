@@ -1,15 +1,15 @@
-/** Brings the voters of a new leadership up, all at the same time. */
+/** Brings the voters of a new leadership up to date, concurrently. */
 import type { Disk } from '../../disk/device/disk.js';
 import type { PreparedVoter, VoterLink } from './voter-link.js';
 
 export interface VotersToBringUp {
   readonly disks: ReadonlyMap<number, Disk>;
   readonly prepared: ReadonlyMap<number, PreparedVoter>;
-  /** Voters that are waited for in any case, because they need no copy of a replica. */
+  /** The voters that need no copy of a replica. The caller always waits for these. */
   readonly quick: ReadonlySet<number>;
 }
 
-/** Resolves when the quick voters are settled, and a majority is online or all are settled. */
+/** Resolves once every quick voter is online or has failed, and either a majority is online or no attempt is still running. */
 export async function bringUpAll(
   links: readonly VoterLink[],
   { disks, prepared, quick }: VotersToBringUp,

@@ -1,6 +1,6 @@
 /**
- * Frees the space that the voters no longer need once the log has been idle for a while: unused pages of the durable replicas, and log files. While entries
- * are appended, both are kept because they will be used again. Kept by `LeadingLog`.
+ * Frees space on the voters once the log has been idle for a while: unused pages of the durable replicas, the spare log file, and large log
+ * files. A busy log keeps that space because it will use it again. `LogUpkeep` owns the cleaner.
  */
 import type { Cancel } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
@@ -25,7 +25,7 @@ export class IdleCleaner {
     this.#log = log;
   }
 
-  /** A voter synced more, came or went. */
+  /** Restarts the idle period. Called when a voter has synced more entries or changed its state. */
   changed(): void {
     this.#changedMs = this.#log.clock.monotonicMs();
     this.#arm(IDLE_MS);
@@ -36,7 +36,10 @@ export class IdleCleaner {
     this.#cancel?.();
   }
 
-  /** Called at the close, when the replicas have everything: lets the logs be trimmed to almost nothing, because the next start reads all that is left of them. */
+  /**
+   * Starts new log files so that the logs can be trimmed to almost nothing, which leaves little for the next start to read. Called during
+   * close, when the replicas are up to date.
+   */
   async shortenLogs(): Promise<void> {
     await Promise.all(this.#log.voters.all.map(startSmallFile));
   }

@@ -6,29 +6,29 @@ import type { History } from '../history/history.js';
 import type { ReplicaHolder } from '../history/replica-holder.js';
 import type { ReplicaStore, WorkingReplica } from '../api/state-machine.js';
 
-/** What a link knows of its log. */
+/** The parts of the leading log that a link uses. */
 export interface LinkContext<Link> {
   readonly poolId: string;
   readonly epoch: number;
   readonly clock: Clock;
-  /** A voter's mark is brought up so often while it is written to. */
+  /** The minimum time between mark updates while the voter is being written. */
   readonly markIntervalMs: number;
   readonly replicas: ReplicaStore;
   readonly working: WorkingReplica;
-  /** Resolves when the data is synced that the entries up to this position point to. */
+  /** Resolves when the file data of all entries up to this position is synced. */
   readonly dataSynced: (position: number) => Promise<void>;
   readonly history: History;
-  /** Up to here voters shall have the entries. */
+  /** The position up to which voters should write entries. */
   target(): number;
   durablePosition(): number;
-  /** Nothing can be committed until voters are back. */
+  /** Whether commits are blocked until more voters return. */
   lacksMajority(): boolean;
   readonly log: Log;
-  /** The most advanced replica on the history beside that of `except`. */
+  /** The most advanced usable replica, other than that of `except`. */
   bestReplica(except: Link): ReplicaHolder | undefined;
-  /** A voter synced more, or its state changed. */
+  /** Reports that a voter has synced more entries or changed its state. */
   changed(link: Link): void;
   failed(link: Link, error: OperatingError): void;
-  /** Another process leads. */
+  /** Reports that another process has become the leader in this higher epoch. */
   fenced(epoch: number): void;
 }

@@ -1,4 +1,4 @@
-/** Connects a leading log with what maintains its voters' files: the audit and the idle cleaner. */
+/** Connects a leading log to the audit and the idle cleaner, which maintain its voters' files. */
 import { OperatingError } from '../../base/errors.js';
 import { IdleCleaner } from './idle-cleaner.js';
 import type { QuorumLog, QuorumOptions } from '../api/quorum-log.js';
@@ -13,7 +13,7 @@ export class LogUpkeep {
   readonly #options: QuorumOptions;
   readonly #log: LogProgress;
 
-  /** @param replicasMoved has the logs trimmed behind the replicas */
+  /** @param replicasMoved trims the logs after the replicas have advanced */
   constructor(options: QuorumOptions, log: LogProgress, voters: VoterSet, replicasMoved: () => void) {
     this.#options = options;
     this.#log = log;
@@ -34,8 +34,9 @@ export class LogUpkeep {
   }
 
   /**
-   * A recovery takes the data behind a replica's point for synced (I2). Without a majority no barrier can say so, and the majority may be waiting for this very
-   * replica, so the data is synced without one.
+   * Resolves when the file data of all entries up to `position` is synced. Recovery assumes this of every entry in a replica (I2). Without
+   * a majority no barrier can be replicated, and the majority may depend on the very replica that is being copied, so the data is then
+   * synced without a barrier.
    */
   async dataSynced(position: number): Promise<void> {
     if (this.#log.writable || position <= this.#log.durablePosition) await this.#log.durable(position);

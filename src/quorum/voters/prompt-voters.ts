@@ -1,9 +1,9 @@
 /**
- * Which voters are asked to write at once, and which a little later. A flush is durable when enough voters have it: the quickest ones are asked first. The
- * others follow a moment later, many flushes with one write and one sync, which leaves processors and disks to those who are waited for. Where a quick one is
- * late, all are asked.
+ * Decides which voters write a flush at once and which write it slightly later. The fastest voters are asked first, as many as the flush
+ * needs. The others follow with one write and one sync for many flushes, which leaves CPU and disk time for the voters that callers wait
+ * for. If a fast voter is late, all are asked.
  *
- * What is durable is on as many voters as ever, so the promise is the same; those that follow are as voters that are slow.
+ * Durability is unaffected: a flush needs the same number of acknowledgements, and the delayed voters merely behave like slow ones.
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { UsualDuration } from '../../base/async/usual-duration.js';
@@ -19,21 +19,21 @@ export class PromptVoters {
   #cancelTimeout: Cancel | undefined;
   #cancelFollow: Cancel | undefined;
 
-  /** @param atOnce all voters are always asked */
+  /** @param atOnce always asks all voters at once */
   constructor(clock: Clock, voters: VoterSet, atOnce: boolean) {
     this.#clock = clock;
     this.#voters = voters;
     this.#atOnce = atOnce;
   }
 
-  /** There is something for everybody. */
+  /** Asks all voters to write now. */
   askAll(): void {
     this.#cancelFollow?.();
     this.#cancelFollow = undefined;
     for (const link of this.#voters.all) link.kick();
   }
 
-  /** A flush begins: somebody waits until enough voters have what was appended. */
+  /** Starts a flush that a caller waits for. */
   flush(): void {
     if (this.#atOnce) {
       this.askAll();
@@ -50,7 +50,7 @@ export class PromptVoters {
     });
   }
 
-  /** Enough have it, or it is given up. */
+  /** Ends the flush, whether it succeeded or failed. */
   flushed(): void {
     if (this.#startedMs !== undefined) this.#usual.note(this.#clock.monotonicMs() - this.#startedMs);
     this.#startedMs = undefined;

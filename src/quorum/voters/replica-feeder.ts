@@ -1,34 +1,34 @@
 /**
- * Decides when durable replicas get what is durable: in whole stretches of the log, since a batch of few entries costs as much as one of thousands, and what comes
- * and goes within a batch is never written. Kept by `LeadingLog`.
+ * Decides when durable entries are applied to the durable replicas. It prefers full batches, because a few entries cost as much to apply as
+ * thousands, and a row that is created and deleted within a batch is never written. `LeadingLog` owns it.
  *
- *   resting ──a stretch is durable──▶ each that lacks it is fed to the end of a stretch ──all are done──▶ resting
- *      └──interval, the end──▶ each is fed as far as it can go
+ *   idle ──a full batch is durable──▶ each replica that lacks it is fed to the end of a batch ──all are done──▶ idle
+ *     └───the interval passes──▶ each replica is fed as far as possible
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import type { History } from '../history/history.js';
-import { LOG_BATCHES_BEHIND_MAX, REPLICA_INTERVAL_MS } from '../limits.js';
+import { REPLICA_BATCHES_BEHIND_MAX, REPLICA_INTERVAL_MS } from '../limits.js';
 import type { VoterLink } from './voter-link.js';
 
-/** What is asked of a voter. */
+/** The parts of a voter that the feeder uses. */
 export type FedVoter = Pick<VoterLink, 'online' | 'applicable' | 'replicaBehind' | 'feedReplica'>;
 
 export interface ReplicaFeederOptions {
   readonly clock: Clock;
-  readonly history: Pick<History, 'lastStretchEnd' | 'stretchesBehind'>;
+  readonly history: Pick<History, 'lastBatchEnd' | 'batchesBehind'>;
   readonly voters: {
     readonly all: readonly FedVoter[];
-    /** The position that the replicas of a majority have. */
+    /** The position that the replicas of a majority have reached. */
     replicasAt(): number;
   };
-  /** A replica has more, perhaps. */
+  /** Called when a replica may have advanced. */
   readonly moved: () => void;
 }
 
 export class ReplicaFeeder {
   readonly #options: ReplicaFeederOptions;
   readonly #feeding = new Set<FedVoter>();
-  /** What the replicas of a majority have; asked for with each append, and kept as it was at the last move. */
+  /** The cached result of `replicasAt`, because every append needs it. */
   #followed = 0;
   #cancel: Cancel | undefined;
   #stopped = false;
@@ -37,15 +37,15 @@ export class ReplicaFeeder {
     this.#options = options;
   }
 
-  /** Nothing more should be appended before a majority has followed: what they are behind is in the logs, and is what a start has to catch up with. */
+  /** Whether appends must wait for the replicas of a majority to catch up. Their lag is what a start after a crash must replay. */
   get behind(): boolean {
-    return this.#options.history.stretchesBehind(this.#followed) > LOG_BATCHES_BEHIND_MAX;
+    return this.#options.history.batchesBehind(this.#followed) > REPLICA_BATCHES_BEHIND_MAX;
   }
 
-  /** A voter has more, came or went. Feeds at once where a stretch is durable; in any case after a while, with what else comes until then. */
-  inTime(): void {
+  /** Feeds complete batches now, and the rest after the interval. Called when a voter has synced more entries or changed its state. */
+  schedule(): void {
     this.#followed = this.#options.voters.replicasAt();
-    this.#feedAll((link) => this.#options.history.lastStretchEnd(link.applicable));
+    this.#feedAll((link) => this.#options.history.lastBatchEnd(link.applicable));
     this.#later();
   }
 
@@ -68,7 +68,7 @@ export class ReplicaFeeder {
       this.#feeding.delete(link);
       this.#followed = this.#options.voters.replicasAt();
       this.#options.moved();
-      if (!this.#stopped && link.replicaBehind(Infinity)) this.inTime();
+      if (!this.#stopped && link.replicaBehind(Infinity)) this.schedule();
     });
   }
 

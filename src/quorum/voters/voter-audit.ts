@@ -1,10 +1,12 @@
 /**
- * Verifies what the voters of a leading log keep on their disks, and the working replica, and repairs it. Commits go on meanwhile and the voters stay online.
+ * Verifies the voters' files and the working replica of a leading log, and repairs the voters' files. Commits continue during the audit,
+ * and the voters stay online.
  *
  *   durable replicas, one at a time ─▶ working replica ─▶ damaged replicas are replaced ─▶ logs, marks and promises, each repaired at once
  *
- * A damaged replica is replaced by a copy of the working replica if that is intact, and otherwise by a copy of an intact durable one. A damaged log is
- * replaced by starting a new file and feeding the replica until the old files can be trimmed. Nothing is reported as repaired before it was verified again (I8).
+ * A damaged replica is replaced by a copy of the working replica if that is intact, and otherwise by a copy of an intact durable one. A
+ * damaged log is replaced by starting a new file and feeding the replica until the old files can be trimmed. Nothing is reported as
+ * repaired before it has been verified again (I8).
  */
 import type { Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
@@ -18,7 +20,7 @@ import type { VoterSet } from './voter-set.js';
 
 /** A voter that has just failed is tried again after VOTER_RETRY_MS. The audit waits for that once. */
 const RETURN_WAIT_MS = VOTER_RETRY_MS + 1000;
-const RETURN_LOOK_MS = 100;
+const RETURN_POLL_MS = 100;
 
 /** What the audit and the idle cleaner need of the log. */
 export interface MaintainedLog {
@@ -28,7 +30,7 @@ export interface MaintainedLog {
   readonly voters: VoterSet;
   readonly headPosition: () => number;
   readonly durable: (position: number) => Promise<void>;
-  /** Feeds all durable replicas as far as they can go, and has the logs trimmed behind them. */
+  /** Brings all durable replicas up to date, and then trims the logs. */
   readonly feedAndTrim: () => Promise<void>;
 }
 
@@ -81,7 +83,7 @@ export class VoterAudit {
     const endMs = clock.monotonicMs() + RETURN_WAIT_MS;
     await pause(0);
     while (!link.online && link.hasDisk && (link.comingUp || clock.monotonicMs() < endMs)) {
-      await clock.sleep(RETURN_LOOK_MS);
+      await clock.sleep(RETURN_POLL_MS);
       await pause(0);
     }
     return link.current;
@@ -98,7 +100,7 @@ export class VoterAudit {
     const left = (): VoterLink[] => damaged.filter((link) => link.current?.holder.replica.damage !== undefined);
     const copyFrom = async (source: ReplicaSource): Promise<void> => {
       for (const link of left()) {
-        log('info', `the damaged replica of voter ${link.number} is replaced`);
+        log('info', `replacing the damaged replica of voter ${link.number}`);
         const failure = await failureOf(() => link.replaceReplica(source));
         if (failure !== undefined) failures.set(link, failure);
       }

@@ -1,15 +1,15 @@
 /**
- * One voter of a leading log: brings it up, feeds it what is appended, feeds its durable replica what is durable. Made by `LeadingLog`, one
- * for each voter; lives as long as the leadership, while the voter's disk comes and goes.
+ * One voter of a leading log. The link brings the voter up to date, writes appended entries to it, and applies durable entries to its
+ * replica. `LeadingLog` keeps one link per voter for the whole leadership, even while the voter's disk is absent.
  *
  *   absent ──setDisk──▶ behind ──bringUp: read, promise, replica, entries, mark──▶ online
  *      ▲                  ▲  ▲                                                       │
  *      │                  │  └────── any error (tried again later) ─────────────────┤
  *      └── disk left ─────┴─ (broken, where it is damaged below its mark) ◀──────────┘
  *
- * It counts as online only when its log holds the history and its replica and log alone would do for a recovery (I7). A write is acknowledged
- * after it was synced and, after that, no promise of a higher epoch was seen on the voter (I9): a new leader promises first and reads
- * then, so either it sees the write or we see the promise.
+ * A voter is online only when its log holds the history and its own replica and log would suffice for a recovery (I7). A write is
+ * acknowledged only if, after its sync, the voter shows no promise of a higher epoch (I9). A new leader promises before it reads, so either
+ * it sees the write or this link sees the promise.
  */
 import { must } from '../../base/assert.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
@@ -27,20 +27,20 @@ import { planVoter } from './voter-plan.js';
 import { PromisedAway, readVoter, surveyVoter, type VoterImage } from '../files/voter-reader.js';
 import { VoterRetry } from './voter-retry.js';
 import { writePromise, type VoterWriter } from '../files/voter-writer.js';
-import { LOG_BATCH_BYTES_MAX, LOG_KEPT_BYTES_MAX, LOG_BATCH_BYTES } from '../limits.js';
+import { LOG_BATCH_BYTES_MAX, LOG_KEPT_BYTES_MAX, REPLICA_BATCH_BYTES } from '../limits.js';
 
 /** An online voter's disk, log writer and replica. They are valid until it goes offline. */
 export interface OnlineVoter extends VoterFiles {
   readonly holder: ReplicaHolder;
 }
 
-/** What recovery has read and opened already. */
+/** The files that recovery has already read and opened. */
 export interface PreparedVoter {
   readonly image: VoterImage;
   readonly holder: ReplicaHolder | undefined;
 }
 
-/** The disk of a bring-up or write left meanwhile: nothing to report. */
+/** The disk left during a bring-up or a write. This is not reported as an error. */
 class TenureEnded extends Error {}
 
 export class VoterLink {
@@ -48,11 +48,11 @@ export class VoterLink {
   readonly #context: LinkContext<VoterLink>;
   readonly #learner: boolean;
   #disk: Disk | undefined;
-  /** Counts comings and goings: what belongs to an earlier one ends without effect. */
+  /** Increases whenever the voter goes offline or gets a disk. Work from an earlier tenure ends without effect. */
   #tenure = 0;
   #state: VoterState = 'absent';
   #reason: string | undefined;
-  /** Why it was out the last time: a retry that ends in the same way is no news. A disk that can only be read may stay in for long. */
+  /** The last failure, so that retries that fail in the same way are logged only once. A read-only disk can fail for a long time. */
   #lastFailure: string | undefined;
   #full = false;
   #synced = 0;
@@ -61,12 +61,12 @@ export class VoterLink {
   #pump: Promise<void> | undefined;
   #closing: Promise<unknown> = Promise.resolve();
   #trimTo = 0;
-  /** Entries that it needs while it is brought up come after this one; and what the log had grown to when that began. */
+  /** During a bring-up, the position after which the voter needs entries, and the log's total size when the bring-up began. */
   #needs: { position: number; readonly sinceBytes: number } | undefined;
-  /** Of its writes lately. */
+  /** The moving average of its write times. */
   #usualMs = 0;
-  #noteMark = false;
-  #notedMs = 0;
+  #markWanted = false;
+  #markedMs = 0;
   /** What the voter's directory held after the last append. */
   #seenNames = '';
   readonly #retry: VoterRetry;
@@ -77,7 +77,7 @@ export class VoterLink {
   /** While this is set, no log file is trimmed: the replica is about to be replaced by an older one. */
   keepsLog = false;
 
-  /** @param learner it never voted: that it has no files yet is nothing to worry about */
+  /** @param learner the disk has never voted, so missing files are expected */
   constructor(context: LinkContext<VoterLink>, voter: number, absentReason: string | undefined, learner: boolean) {
     this.#context = context;
     this.#retry = new VoterRetry(context);
@@ -108,7 +108,7 @@ export class VoterLink {
     return { disk, writer, holder, identity: this.identity, epoch: this.#context.epoch };
   }
 
-  /** It is out because its disk has no room, and is tried again. */
+  /** Whether the voter is offline because its disk is full. It will be retried. */
   get full(): boolean {
     return this.#full && this.#disk !== undefined;
   }
@@ -118,12 +118,12 @@ export class VoterLink {
     return this.#synced;
   }
 
-  /** Is it writing, or about to? */
+  /** Whether the voter is writing or about to write. */
   get busy(): boolean {
     return this.#pump !== undefined;
   }
 
-  /** How long a write of it takes, ms, about. */
+  /** The typical duration of a write to this voter. */
   get usualMs(): number {
     return this.#usualMs;
   }
@@ -137,12 +137,12 @@ export class VoterLink {
   }
 
   /**
-   * The others' logs must keep what comes after this entry: a slow voter would be out without it, and one that is brought up would have to begin anew with each
-   * attempt. Not for ever: a voter that cannot keep up shall not fill the others' disks.
+   * The position after which the other logs must keep entries for this voter. Without them a slow voter would go offline, and a bring-up
+   * would keep restarting. It is undefined once the voter lags so far that it could fill the other disks.
    */
   get needsAfter(): number | undefined {
     const { history } = this.#context;
-    if (this.online) return history.stretchesBehind(this.#synced) * LOG_BATCH_BYTES > LOG_KEPT_BYTES_MAX ? undefined : this.#synced;
+    if (this.online) return history.batchesBehind(this.#synced) * REPLICA_BATCH_BYTES > LOG_KEPT_BYTES_MAX ? undefined : this.#synced;
     if (this.#needs === undefined || history.pushedBytes - this.#needs.sinceBytes > LOG_KEPT_BYTES_MAX) return undefined;
     return this.#needs.position;
   }
@@ -163,9 +163,9 @@ export class VoterLink {
     };
   }
 
-  /** The disk left (undefined) or came (back); brings the voter up. Resolves when it is online, or was given up for now. */
+  /** Sets the voter's disk, or undefined if it left, and brings the voter up. Resolves when it is online or the attempt has failed. */
   async setDisk(disk: Disk | undefined, prepared?: PreparedVoter): Promise<void> {
-    this.#end(disk === undefined ? 'absent' : 'behind', disk === undefined ? 'its disk is not there' : 'it is being brought up');
+    this.#end(disk === undefined ? 'absent' : 'behind', disk === undefined ? 'its disk is offline' : 'it is catching up');
     this.#disk = disk;
     if (disk === undefined || this.#closed) return;
     const tenure = this.#tenure;
@@ -179,7 +179,7 @@ export class VoterLink {
     }
   }
 
-  /** There is more to write. */
+  /** Starts writing pending work, unless the voter is already writing. */
   kick(): void {
     if (this.#closed || this.#state !== 'online' || this.#pump !== undefined) return;
     const tenure = this.#tenure;
@@ -189,40 +189,40 @@ export class VoterLink {
       })
       .finally(() => {
         this.#pump = undefined;
-        // Something may have come after the last look.
+        // More work may have arrived since the last check.
         if (this.#hasWork()) this.kick();
       });
   }
 
-  /** Resolves when it is not writing. */
+  /** Resolves when the voter is not writing. */
   async settled(): Promise<void> {
     while (this.#pump !== undefined) await this.#pump;
   }
 
-  /** Makes the mark durable though nothing more is to be written. */
+  /** Updates the mark without waiting for another append. */
   settleMark(): void {
-    this.#noteMark = true;
+    this.#markWanted = true;
     this.kick();
   }
 
-  /** Removes log files behind `position` and the own replica. */
+  /** Drops the log files that end at or before both `position` and the voter's own replica. */
   trim(position: number): void {
     if (!this.keepsLog) this.#trimTo = Math.max(this.#trimTo, Math.min(position, this.replicaPosition));
     this.kick();
   }
 
-  /** How far the durable replica may go: never ahead of the barrier, nor of this voter's own log. */
+  /** The position up to which the replica may be fed: entries must be durable and in this voter's own log. */
   get applicable(): number {
     return Math.min(this.#context.durablePosition(), this.#synced);
   }
 
-  /** There is something for the durable replica up to `end`, or it is damaged. */
+  /** Whether the replica is unusable or lacks applicable entries up to `end`. */
   replicaBehind(end: number): boolean {
     const point = this.#holder?.point;
     return point === undefined || point.position < Math.min(end, this.applicable);
   }
 
-  /** Brings the durable replica up to `end`, as far as that is durable and synced here when it begins: from this voter's log, which reaches back to it. */
+  /** Applies the entries up to `end` that are applicable now. They are read from this voter's log, which reaches back to the replica. */
   async feedReplica(end = Infinity): Promise<void> {
     const tenure = this.#tenure;
     const voter = this.current;
@@ -235,10 +235,10 @@ export class VoterLink {
           const point = holder.point;
           if (point === undefined) throw new OperatingError('EIO', 'its replica is damaged');
           if (point.position >= last) return;
-          // The file is the voter's, not this epoch's: a new leader shall find it as it reads it (I9).
+          // The replica is shared between epochs, so it must not change after a new leader has read it (I9).
           await this.#checkFence(disk);
-          // In the steps in which the others go: the net effect of each is found once for all.
-          const stepEnd = this.#context.history.stretchEnd(point.position) ?? lastOfFile(writer.table, point.position + 1, last);
+          // Use the same batches as the other voters, so that the net effect of each is computed only once.
+          const stepEnd = this.#context.history.batchEnd(point.position) ?? lastOfFile(writer.table, point.position + 1, last);
           await applySome(holder.replica, disk, writer.table, point, Math.min(stepEnd, last));
         }
       });
@@ -281,7 +281,7 @@ export class VoterLink {
     });
   }
 
-  /** Waits for what is being written and closes the files. The link is of no use afterwards. */
+  /** Waits for pending writes and closes the files. The link cannot be used again. */
   async close(): Promise<void> {
     this.#closed = true;
     this.#retry.cancel();
@@ -292,7 +292,7 @@ export class VoterLink {
     this.#writer = undefined;
     this.#holder = undefined;
     this.#tenure++;
-    if (this.online && writer?.markBehind === true) await writer.note().catch(ignoreFailure);
+    if (this.online && writer?.markBehind === true) await writer.writeMark().catch(ignoreFailure);
     await Promise.all([this.#closing, writer?.close(), holder?.close()]);
   }
 
@@ -303,9 +303,9 @@ export class VoterLink {
     this.#holder = prepared?.holder;
     // The same files must not be open twice.
     await this.#closing;
-    this.#still(tenure);
+    this.#checkTenure(tenure);
     const image = prepared?.image ?? (await readVoter(disk, this.identity));
-    this.#still(tenure);
+    this.#checkTenure(tenure);
     if (image.promised > epoch) throw new PromisedAway(image.promised);
     if (image.broken !== undefined && !this.#learner) {
       this.#state = 'broken';
@@ -316,23 +316,23 @@ export class VoterLink {
       await disk.makeDirectory(QUORUM_DIRECTORY);
       await disk.syncDirectory('');
       await writePromise(disk, this.identity, epoch);
-      this.#still(tenure);
+      this.#checkTenure(tenure);
     }
     const holder = this.#holder ?? (await ReplicaHolder.open(replicas, disk));
     if (tenure !== this.#tenure) await holder.close();
-    this.#still(tenure);
+    this.#checkTenure(tenure);
     this.#holder = holder;
     const writer = await planVoter(this.#context, this, { disk, image, holder }, (position) => this.#need(position));
-    this.#still(tenure);
+    this.#checkTenure(tenure);
     this.#writer = writer;
     this.#need(writer.written.position);
     await this.#catchUp(writer, tenure);
     await writer.createMark();
-    this.#still(tenure);
+    this.#checkTenure(tenure);
     history.setSource(this.number, { disk, table: writer.table });
     await this.#catchUp(writer, tenure);
     await this.#checkFence(disk);
-    this.#still(tenure);
+    this.#checkTenure(tenure);
     this.#synced = writer.written.position;
     this.#needs = undefined;
     this.#state = 'online';
@@ -348,9 +348,9 @@ export class VoterLink {
       const end = this.#context.target();
       if (writer.written.position >= end) return;
       const records = await this.#context.history.read(writer.written.position + 1, end, LOG_BATCH_BYTES_MAX);
-      this.#still(tenure);
+      this.#checkTenure(tenure);
       await writer.append(records);
-      this.#still(tenure);
+      this.#checkTenure(tenure);
       if (this.#needs !== undefined) this.#need(writer.written.position);
     }
   }
@@ -361,7 +361,7 @@ export class VoterLink {
     if (this.#state !== 'online' || this.#writer === undefined) return false;
     if (this.#tasks.length > 0) return true;
     const { written, table, markBehind } = this.#writer;
-    return written.position < this.#context.target() || this.#trimTo > table.base.position || (this.#noteMark && markBehind);
+    return written.position < this.#context.target() || this.#trimTo > table.base.position || (this.#markWanted && markBehind);
   }
 
   async #write(tenure: number): Promise<void> {
@@ -372,10 +372,10 @@ export class VoterLink {
         const { history } = this.#context;
         const from = writer.written.position + 1;
         const records = history.readNow(from, end, LOG_BATCH_BYTES_MAX) ?? (await history.read(from, end, LOG_BATCH_BYTES_MAX));
-        this.#still(tenure);
+        this.#checkTenure(tenure);
         const names = await this.#append(writer, records);
         this.#checkNames(names);
-        this.#still(tenure);
+        this.#checkTenure(tenure);
         this.#synced = writer.written.position;
         this.#context.changed(this);
         await this.#afterAppend(writer);
@@ -383,9 +383,9 @@ export class VoterLink {
         const to = this.#trimTo;
         this.#trimTo = 0;
         await writer.trim(to);
-      } else if (this.#noteMark && writer.markBehind) {
-        this.#noteMark = false;
-        await this.#note(writer);
+      } else if (this.#markWanted && writer.markBehind) {
+        this.#markWanted = false;
+        await this.#writeMark(writer);
       } else {
         const task = this.#tasks.shift();
         if (task === undefined) return;
@@ -393,7 +393,7 @@ export class VoterLink {
           .then(() => task.run(writer))
           .finally(task.done);
       }
-      this.#still(tenure);
+      this.#checkTenure(tenure);
     }
   }
 
@@ -405,26 +405,26 @@ export class VoterLink {
     return names;
   }
 
-  /** What need not be done with each append, and whoever waits for the append does not wait for. */
+  /** Does occasional work after an append has been acknowledged, so that callers do not wait for it. */
   async #afterAppend(writer: VoterWriter): Promise<void> {
     const { clock, markIntervalMs } = this.#context;
     await writer.prepare();
-    if (clock.monotonicMs() - this.#notedMs >= markIntervalMs) await this.#note(writer);
+    if (clock.monotonicMs() - this.#markedMs >= markIntervalMs) await this.#writeMark(writer);
   }
 
-  async #note(writer: VoterWriter): Promise<void> {
-    await writer.note();
-    this.#notedMs = this.#context.clock.monotonicMs();
+  async #writeMark(writer: VoterWriter): Promise<void> {
+    await writer.writeMark();
+    this.#markedMs = this.#context.clock.monotonicMs();
   }
 
-  /** Does nobody else lead? Asked before files change that outlive this epoch. */
+  /** Throws if a newer leader exists. Called before any change to files that outlive this epoch. */
   async #checkFence(disk: Disk): Promise<void> {
     const names = await surveyVoter(disk);
     if (names === undefined) throw new OperatingError('EIO', 'its quorum files are gone', { disk: disk.directory });
     this.#checkPromises(names);
   }
 
-  /** The same of names that were listed after a sync. They are hardly ever others than the last time. */
+  /** Does the same check on the names that were listed after a sync. They rarely change, so the last result is cached. */
   #checkNames(names: string): void {
     if (names === this.#seenNames) return;
     this.#checkPromises(parseNames(names.split('/')));
@@ -439,16 +439,16 @@ export class VoterLink {
 
   #fenced(promised: number): never {
     this.#context.fenced(promised);
-    throw new OperatingError('EROFS', `another process leads this pool in epoch ${promised}`);
+    throw new OperatingError('EROFS', `another process has opened this pool for writing (epoch ${promised})`);
   }
 
-  // ── Going ────────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── Going offline ────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
-  #still(tenure: number): void {
+  #checkTenure(tenure: number): void {
     if (tenure !== this.#tenure) throw new TenureEnded();
   }
 
-  /** An error of the present tenure takes the voter out until its disk returns, or a retry. */
+  /** Takes the voter offline after an error of the current tenure, until its disk returns or a retry succeeds. */
   #lose(tenure: number, thrown: unknown): void {
     if (tenure !== this.#tenure || thrown instanceof TenureEnded) return;
     const error = asOperatingError(thrown);
@@ -456,7 +456,7 @@ export class VoterLink {
     this.#full = error.code === 'ENOSPC' || error.code === 'EDQUOT';
     this.#end(this.#state === 'broken' ? 'broken' : 'behind', error.message);
     if (error.message !== this.#lastFailure)
-      this.#context.log('warn', `voter ${this.number} is out: ${error.message}`, { disk: disk?.directory, code: error.code });
+      this.#context.log('warn', `voter ${this.number} is offline: ${error.message}`, { disk: disk?.directory, code: error.code });
     this.#lastFailure = error.message;
     if (disk !== undefined && !this.#closed && !(thrown instanceof PromisedAway))
       this.#retry.failed(error, disk, () => {
@@ -474,11 +474,11 @@ export class VoterLink {
     this.#holder = undefined;
     this.#synced = 0;
     for (const { done } of this.#tasks.splice(0)) done();
-    this.#noteMark = false;
+    this.#markWanted = false;
     this.#seenNames = '';
     this.#trimTo = 0;
     this.#needs = undefined;
-    // At the start the history knows the voters' logs from recovery: they stay until the voters have had their turn.
+    // Before a voter first gets its disk, the history still needs the log that recovery read from it.
     if (this.#disk !== undefined) this.#context.history.dropSource(this.number);
     this.#state = state;
     this.#reason = reason;

@@ -1,4 +1,4 @@
-/** Decides how a voter that is brought up goes on: with which replica, and from where its log is written. Called by `VoterLink`. */
+/** Decides which replica a voter uses when `VoterLink` brings it up, and from which position its log is written. */
 import { must } from '../../base/assert.js';
 import type { Disk } from '../../disk/device/disk.js';
 import { EntryTable } from '../format/entry-table.js';
@@ -17,10 +17,10 @@ export interface ReadFiles {
 }
 
 /**
- * Goes on with the voter's log where that holds the history and reaches back to its replica; otherwise the log begins again at the replica.
- * Entries above the mark are written again: they may be in the kernel's memory only, and a sync that failed in an earlier process may
- * never put them on the disk.
- * @param need told of a position after which the other voters' logs must keep the entries
+ * Continues the voter's log if that agrees with the history and reaches back to its replica. Otherwise it starts a new log at the replica.
+ * Entries above the mark are rewritten: they may exist only in the page cache, and after a failed sync in an earlier process they might
+ * never reach the disk.
+ * @param need called with a position after which the other voters' logs must keep their entries
  */
 export async function planVoter<Link extends { readonly number: number; readonly identity: VoterIdentity }>(
   context: LinkContext<Link>,
@@ -51,11 +51,11 @@ export async function planVoter<Link extends { readonly number: number; readonly
   const start = { disk, identity: link.identity, epoch, sequence: Math.max(0, ...own) + 1 };
   if (common !== undefined && synced !== undefined && replica.position >= oldest && synced >= oldest) {
     const base = must(table.pointAt(Math.min(synced, common)), 'the log holds what lies at its mark');
-    // A log that was never marked may have files that were never synced: it begins anew at the origin.
+    // A log whose mark names no file may have files that were never synced, so it starts again.
     const first = mark?.first;
     if (first === undefined || first.epoch === 0) return new VoterWriter({ ...start, table: new EntryTable(base), base, first: undefined });
     return new VoterWriter({ ...start, table, base, first });
   }
-  context.log('info', `voter ${link.number} gets a new log from ${pointText(replica)} on`, { disk: disk.directory });
+  context.log('info', `voter ${link.number} gets a new log that starts at entry ${pointText(replica)}`, { disk: disk.directory });
   return new VoterWriter({ ...start, table: new EntryTable(replica), base: replica, first: undefined });
 }

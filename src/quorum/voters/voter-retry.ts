@@ -1,22 +1,23 @@
 /**
- * When a voter that failed while its disk stayed is brought up again. That reads its whole log, and a disk can be full for days: one that took no more is asked for a
- * little room first, which reads nothing. It is brought up as soon as there is some; where that was not enough, less and less often, unless the log waits for it.
+ * Schedules the next bring-up of a voter that failed while its disk stayed online. A bring-up reads the voter's whole log, and a disk can
+ * be full for days. A full or read-only disk therefore gets a trial write first, which reads nothing, and is brought up once that succeeds.
+ * If the bring-up then runs out of space again, retries back off, unless the log has no majority without this voter.
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import type { OperatingError } from '../../base/errors.js';
 import type { Disk } from '../../disk/device/disk.js';
 import type { LinkContext } from './link-context.js';
-import { refusals, takesMore } from '../files/write-trial.js';
+import { refusals, acceptsWrites } from '../files/write-trial.js';
 import { VOTER_RETRY_MS } from '../limits.js';
 
-/** So seldom, at least, one is brought up whose disk has some room, and each time too little. */
+/** The longest pause between retries of a voter whose disk passes the trial write but has too little room for a bring-up. */
 export const VOTER_RETRY_MS_MAX = 60_000;
 
 export class VoterRetry {
   readonly #clock: Clock;
   readonly #lacksMajority: () => boolean;
   #timer: Cancel | undefined;
-  /** From a refusal to the next try, where there is some room. */
+  /** The pause between a refused write and the next bring-up. */
   #pauseMs = VOTER_RETRY_MS;
   #refusedMs = -Infinity;
 
@@ -25,7 +26,7 @@ export class VoterRetry {
     this.#lacksMajority = lacksMajority;
   }
 
-  /** The voter failed: calls `again` when it is worth a try, unless `cancel` comes first. */
+  /** Reports a failure. Calls `again` when a retry is due, unless `cancel` is called first. */
   failed({ code }: OperatingError, disk: Disk, again: () => void): void {
     this.cancel();
     if (!refusals.has(code)) {
@@ -36,7 +37,7 @@ export class VoterRetry {
     const soon = nowMs - this.#refusedMs < 2 * VOTER_RETRY_MS_MAX;
     this.#pauseMs = soon ? Math.min(2 * this.#pauseMs, VOTER_RETRY_MS_MAX) : VOTER_RETRY_MS;
     this.#refusedMs = nowMs;
-    this.#lookLater(disk, again);
+    this.#probeLater(disk, again);
   }
 
   cancel(): void {
@@ -44,15 +45,15 @@ export class VoterRetry {
     this.#timer = undefined;
   }
 
-  #lookLater(disk: Disk, again: () => void): void {
+  #probeLater(disk: Disk, again: () => void): void {
     const timer = this.#clock.after(VOTER_RETRY_MS, () => {
-      void takesMore(disk).then((takes) => {
+      void acceptsWrites(disk).then((accepts) => {
         if (this.#timer !== timer) return;
-        if (!takes) this.#pauseMs = VOTER_RETRY_MS;
-        // A timer may be early by a fraction of a millisecond, which is not to cost another round.
+        if (!accepts) this.#pauseMs = VOTER_RETRY_MS;
+        // A timer may fire a fraction of a millisecond early, which must not cost another round.
         const waitedMs = this.#clock.monotonicMs() - this.#refusedMs + VOTER_RETRY_MS / 2;
-        if (takes && (waitedMs >= this.#pauseMs || this.#lacksMajority())) again();
-        else this.#lookLater(disk, again);
+        if (accepts && (waitedMs >= this.#pauseMs || this.#lacksMajority())) again();
+        else this.#probeLater(disk, again);
       });
     });
     this.#timer = timer;

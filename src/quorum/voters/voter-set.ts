@@ -1,6 +1,7 @@
 /**
- * The voters of a leading log, and the learners that are to become voters: learners get everything that voters get, and count for nothing. Kept by
- * `LeadingLog`, which asks it what enough voters have. The set changes by one voter at a time (change-membership.ts says when).
+ * The voters and learners of a leading log. A learner receives everything that a voter does, but does not count toward a majority.
+ * `LeadingLog` asks the set which positions enough voters have reached. The set changes by one voter at a time, in the order that
+ * ../change-membership.ts enforces.
  */
 import { assert, must } from '../../base/assert.js';
 import { majorityOf } from '../api/acknowledgements.js';
@@ -8,8 +9,8 @@ import type { VoterStatus } from '../api/quorum-log.js';
 import type { VoterLink } from './voter-link.js';
 
 /**
- * The highest position that `count` of these have reached. Asked several times for each flush, so it sorts nothing: they are few.
- * @param count at most as many as there are
+ * The highest position that `count` of the links have reached. It runs several times per flush on a few links, so it avoids sorting.
+ * @param count at most the number of links
  */
 function reachedBy(links: readonly VoterLink[], count: number, positionOf: (link: VoterLink) => number): number {
   let reached: number | undefined;
@@ -31,7 +32,7 @@ export class VoterSet {
   #learners: readonly VoterLink[] = [];
   /** Voters and learners. */
   #all: readonly VoterLink[];
-  /** Voters that must have synced a batch while all are there. */
+  /** The number of voters that must sync an entry while all are online. */
   #acknowledgements: number;
 
   constructor(voters: readonly VoterLink[], acknowledgements: number) {
@@ -69,17 +70,17 @@ export class VoterSet {
     return this.#onlineCount >= majorityOf(this.size);
   }
 
-  /** Would there be a majority, if only the disks of some voters were not full? */
-  get lackRoomAlone(): boolean {
+  /** Whether the online voters and those with full disks together form a majority. */
+  get lacksOnlySpace(): boolean {
     return this.#voters.filter((link) => link.online || link.full).length >= majorityOf(this.size);
   }
 
-  /** Which voters are missing for a majority, in words. */
+  /** Tells the operator which voters are missing for a majority. */
   get shortage(): string {
-    const out = this.status().filter((voter) => voter.state !== 'online' && voter.state !== 'damaged');
-    const why = out.map((voter) => `voter ${voter.number} is ${voter.state}: ${voter.reason ?? 'unknown'}`).join('; ');
-    const online = this.size - out.length;
-    return `${online} of ${this.size} voters are online, ${majorityOf(this.size)} are needed. Bring back their disks (${why})`;
+    const offline = this.status().filter((voter) => voter.state !== 'online' && voter.state !== 'damaged');
+    const why = offline.map((voter) => `voter ${voter.number} is ${voter.state}: ${voter.reason ?? 'unknown'}`).join('; ');
+    const online = this.size - offline.length;
+    return `${online} of ${this.size} voters are online, but ${majorityOf(this.size)} are needed. Bring back their disks (${why})`;
   }
 
   get #onlineCount(): number {
@@ -88,20 +89,18 @@ export class VoterSet {
     return online;
   }
 
-  /** Of `online` voters, so many must have synced a batch. Those that are out count among the m that may be lost. */
+  /** How many voters must sync an entry when `online` are available. Offline voters count among the m that may be lost. */
   #needed(online: number): number {
     return Math.min(this.#acknowledgements, Math.max(majorityOf(this.size), online));
   }
 
-  /** As many of those that are online as must have a batch: those that are not at work, and usually quick. */
+  /** As many online voters as a flush needs. Idle voters come first, then those with the shortest write times. */
   quickest(): VoterLink[] {
     const online = this.#voters.filter((link) => link.online).sort((a, b) => Number(a.busy) - Number(b.busy) || a.usualMs - b.usualMs);
     return online.slice(0, this.#needed(online.length));
   }
 
-  /**
-   * The position that enough voters have synced; there must be a majority.
-   */
+  /** The position that enough voters have synced. A majority must be online. */
   replicated(): number {
     const online = this.#onlineCount;
     const needed = this.#needed(online);
@@ -109,19 +108,19 @@ export class VoterSet {
     return reachedBy(this.#voters, needed, syncedPosition);
   }
 
-  /** The position that all have synced that are online, learners too. */
+  /** The position that all online voters and learners have synced. */
   get followedTo(): number {
     let position = Infinity;
     for (const link of this.#all) if (link.online) position = Math.min(position, link.syncedPosition);
     return position;
   }
 
-  /** The position that the replicas of a majority have. */
+  /** The position that the replicas of a majority have reached. */
   replicasAt(): number {
     return reachedBy(this.#voters, majorityOf(this.size), replicaPosition);
   }
 
-  /** What comes after this position must stay in the logs, for voters that are being brought up; while one has no room for its log, nobody may ask for that. */
+  /** The logs must keep the entries after this position for lagging voters. While any disk is full, nothing is kept for them. */
   get neededAfter(): number {
     if (this.#all.some((link) => link.full)) return Infinity;
     return Math.min(...this.#all.map((link) => link.needsAfter ?? Infinity));
@@ -133,7 +132,7 @@ export class VoterSet {
     this.#all = [...this.#voters, ...this.#learners];
   }
 
-  /** Takes a learner out; the caller closes it. */
+  /** Removes a learner and returns it. The caller closes it. */
   dropLearner(number: number): VoterLink | undefined {
     const link = this.#learners.find((each) => each.number === number);
     this.#learners = this.#learners.filter((each) => each !== link);
@@ -142,8 +141,8 @@ export class VoterSet {
   }
 
   /**
-   * Changes who votes, at once. A new voter was a learner before.
-   * @returns those that vote no more; the caller closes them
+   * Changes the voters immediately. A new voter must be a learner.
+   * @returns the links that no longer vote, which the caller closes
    */
   change(numbers: readonly number[], acknowledgements: number): VoterLink[] {
     const before = this.#voters;

@@ -11,7 +11,7 @@ import type { DiskNumber, SegmentId } from '../../base/data/ids.js';
 import { RECORD_PREFIX_BYTES } from '../../base/limits.js';
 import type { Location } from '../../base/data/location.js';
 import type { Disk, DiskFile } from '../../disk/device/disk.js';
-import type { Stretch } from '../../disk/device/stripe.js';
+import type { ScannedRange } from '../../disk/device/stripe.js';
 import type { HeldFile } from '../segments/file-cache.js';
 import { freedBytesAt } from '../format/freed-record.js';
 import { placeOf, presentShards, type Pool } from '../disks/pool.js';
@@ -131,7 +131,7 @@ export class Inspector {
   ): AsyncGenerator<ScannedRecord, number, undefined> {
     const { poolId, stripeIo } = this.#pool.options;
     const identity = segmentIdentity(poolId, scan.shelf.number, segment);
-    const read = async (at: number): Promise<Stretch | undefined> => {
+    const read = async (at: number): Promise<ScannedRange | undefined> => {
       if (at >= to) return undefined;
       // What cannot be read is found out about block by block.
       return stripeIo.scan(file, at, Math.min(SCAN_RANGE_BYTES, to - at), identity).catch((error: unknown) => {
@@ -294,7 +294,7 @@ export class Inspector {
 }
 
 /** Undefined: a header that says impossible things under a good checksum, which ends it. */
-function* headersOf({ prefixes, digests }: Stretch): Generator<RecordHeader | undefined, void> {
+function* headersOf({ prefixes, digests }: ScannedRange): Generator<RecordHeader | undefined, void> {
   for (const [index, digest] of digests.entries()) {
     const at = index * RECORD_PREFIX_BYTES;
     try {

@@ -84,7 +84,7 @@ t.test('refusals', async (t) => {
   const { usage, missing, refused: busy } = exitCodes;
   const all = (...more: string[]): string[] => ['new', ...disks([...paths.slice(0, 5), ...more])];
   await refused(all(place.at('used')), busy.code, /used is not empty: it holds thesis\.txt/, /what to do/);
-  await refused(all(place.at('other')), busy.code, /other is disk 1 of pool "old" already/);
+  await refused(all(place.at('other')), busy.code, /other is already disk 1 of pool "old"/);
   await refused(all(first), usage.code, /given twice/, /d1/);
   await refused(all(`${first}/../d1`), usage.code, /given twice/);
   await refused(all(place.at('link')), usage.code, /given twice: .*\/d1 and .*\/link/);
@@ -181,7 +181,7 @@ t.test('cut off at any moment: init takes over what is provably unfinished, and 
       for (const path of paths) await rm(mark(path), { force: true });
       break;
     }
-    t.match(imported.stderr, /cut off|ENOENT|no disk of a pool/, 'it is no pool');
+    t.match(imported.stderr, /cut off|ENOENT|not a disk of a pool/, 'it is no pool');
   }
   t.comment(`cut off after ${cutOffMs.join(', ')} ms`);
   t.equal(await marked(), 0, 'the one that got through has finished');
@@ -192,12 +192,12 @@ t.test('cut off at any moment: init takes over what is provably unfinished, and 
   // As a disk that was cleared last would look after a cut, and after the others were used.
   await writeFile(mark(paths[5] ?? ''), '');
   const before = await place.content();
-  t.match((await place.ostraka(['init', 'other', ...disks(paths.slice(5))])).stderr, /is disk 6 of pool "new" already/);
+  t.match((await place.ostraka(['init', 'other', ...disks(paths.slice(5))])).stderr, /is already disk 6 of pool "new"/);
   t.same(await place.content(), before, 'one marked disk of a finished pool is left alone');
   await rename(paths[0] ?? '', place.at('elsewhere'));
   t.match(
     (await place.ostraka(['init', 'other', ...disks(paths.slice(5))])).stderr,
-    /is disk 6 of pool "new" already/,
+    /is already disk 6 of pool "new"/,
     'also while another is away',
   );
   await rename(place.at('elsewhere'), paths[0] ?? '');
@@ -207,7 +207,7 @@ t.test('cut off at any moment: init takes over what is provably unfinished, and 
   await rm(place.at('config', 'new.json'));
   const half = await place.ostraka(['init', 'new', ...disks(paths)]);
   t.equal(half.code, exitCodes.refused.code);
-  t.match(half.stderr, /is disk 1 of pool "new" already[^]*ostraka import/);
+  t.match(half.stderr, /is already disk 1 of pool "new"[^]*ostraka import/);
   t.equal((await place.ostraka(['import', ...disks(paths)])).code, 0, 'import takes it over');
 
   // All of them marked, as a cut before the first was cleared leaves them; one has no superblock yet.

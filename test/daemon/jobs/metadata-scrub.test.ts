@@ -44,7 +44,7 @@ t.test('scrub repairs a data disk and a witness, which are a bare majority, whil
   test.same(found(await report).filter((item) => item.endsWith('repaired')).length, 4);
   test.match(await report, { state: 'failed', damaged: 0, unverified: 3 }, 'what is on the missing disk is not called verified');
   test.notOk(
-    scene.rig.warnings.some((warning) => /read-only|voter \d is out/.test(warning)),
+    scene.rig.warnings.some((warning) => /read-only|voter \d is offline/.test(warning)),
     'no voter went offline',
   );
   test.ok(await scene.reboot());

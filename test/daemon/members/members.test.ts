@@ -290,7 +290,7 @@ t.test('a disk that is drained is not replaced by one that the pool has already'
   const before = membersOf(pool);
   await t.rejects(members.replace(1, { directory: rig.disk(3), zone: undefined }, false), {
     code: 'EEXIST',
-    message: /disk3 is disk 3 of pool "p" already/,
+    message: /disk3 is already disk 3 of pool "p"/,
   });
   t.same(membersOf(pool), before);
   await mkdir(rig.disk(8));

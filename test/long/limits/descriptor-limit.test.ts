@@ -40,7 +40,9 @@ async function wrongFiles(): Promise<string[]> {
 async function unmountCleanly(t: Test): Promise<void> {
   t.match(await pool.status(), { endangered_blobs: 0 });
   await pool.unmount();
-  const complaints = (await pool.daemonLog()).filter((line) => /EMFILE|too many open|internal error|ended with|is out/i.test(line));
+  const complaints = (await pool.daemonLog()).filter((line) =>
+    /EMFILE|too many open|internal error|ended with|is out|is offline/i.test(line),
+  );
   t.same(complaints.slice(0, 5), [], 'the log shows no crash, no shortage and no disk that went out');
 }
 

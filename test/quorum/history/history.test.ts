@@ -1,4 +1,4 @@
-/** What is read of the window: the same array for those that follow in step, since what is made of it is made once. And where stretches end. */
+/** What is read of the window: the same array for those that follow in step, since what is made of it is made once. And where batches end. */
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
 import { OperatingError } from '../../../src/base/errors.js';
@@ -8,7 +8,7 @@ import { History } from '../../../src/quorum/history/history.js';
 import { originPoint } from '../../../src/quorum/api/point.js';
 import { encodeRecord, RECORD_HEADER_BYTES, type LogRecord } from '../../../src/quorum/format/record.js';
 import { BLOCK_BYTES } from '../../../src/quorum/format/voter-format.js';
-import { LOG_BATCH_BYTES, LOG_BATCH_ENTRY_BYTES } from '../../../src/quorum/limits.js';
+import { REPLICA_BATCH_BYTES, REPLICA_BATCH_ENTRY_BYTES } from '../../../src/quorum/limits.js';
 
 function filled(count: number): History {
   const history = new History(originPoint);
@@ -76,29 +76,29 @@ t.test('a log that is cut while it is read from is not taken for a damaged one',
   test.ok(history.reaches(3), 'what is left of it is there for others');
 });
 
-t.test('stretches end where enough was appended, for all in the same places', (test) => {
+t.test('batches end where enough was appended, for all in the same places', (test) => {
   const history = new History(originPoint);
   const payload = Buffer.alloc(MiB / 2);
-  const perEntry = payload.length + RECORD_HEADER_BYTES + LOG_BATCH_ENTRY_BYTES;
-  const each = Math.ceil(LOG_BATCH_BYTES / perEntry);
+  const perEntry = payload.length + RECORD_HEADER_BYTES + REPLICA_BATCH_ENTRY_BYTES;
+  const each = Math.ceil(REPLICA_BATCH_BYTES / perEntry);
   for (let i = 0; i < 2 * each + 1; i++) history.push(encodeRecord(history.head, 1, 'data', 0, payload));
-  test.equal(history.stretchEnd(0), each);
-  test.equal(history.stretchEnd(each - 1), each);
-  test.equal(history.stretchEnd(each), 2 * each);
-  test.equal(history.stretchEnd(2 * each), undefined, 'this one grows');
+  test.equal(history.batchEnd(0), each);
+  test.equal(history.batchEnd(each - 1), each);
+  test.equal(history.batchEnd(each), 2 * each);
+  test.equal(history.batchEnd(2 * each), undefined, 'this one grows');
   test.same(
-    [0, each - 1, each, 2 * each].map((position) => history.stretchesBehind(position)),
+    [0, each - 1, each, 2 * each].map((position) => history.batchesBehind(position)),
     [2, 2, 1, 0],
   );
   test.same(
-    [each - 1, each, 2 * each - 1, 2 * each + 1].map((position) => history.lastStretchEnd(position)),
+    [each - 1, each, 2 * each - 1, 2 * each + 1].map((position) => history.lastBatchEnd(position)),
     [0, each, each, 2 * each],
   );
   history.evict(history.head.position);
-  test.equal(history.stretchEnd(0), each, 'whatever is in memory');
+  test.equal(history.batchEnd(0), each, 'whatever is in memory');
   const recovered = new History(history.head);
   for (let i = 0; i < each; i++) recovered.push(encodeRecord(recovered.head, 1, 'data', 0, payload));
-  test.equal(recovered.stretchEnd(history.head.position), recovered.head.position);
-  test.equal(recovered.stretchEnd(history.head.position - 1), undefined, 'what was there before has ends that nobody knows');
+  test.equal(recovered.batchEnd(history.head.position), recovered.head.position);
+  test.equal(recovered.batchEnd(history.head.position - 1), undefined, 'what was there before has ends that nobody knows');
   test.end();
 });

@@ -1,6 +1,6 @@
-/** When replicas are fed: late, by whole stretches, and not again and again with the little that came meanwhile. */
+/** When replicas are fed: late, by whole batches, and not again and again with the little that came meanwhile. */
 import t from 'tap';
-import { LOG_BATCHES_BEHIND_MAX, REPLICA_INTERVAL_MS } from '../../../src/quorum/limits.js';
+import { REPLICA_BATCHES_BEHIND_MAX, REPLICA_INTERVAL_MS } from '../../../src/quorum/limits.js';
 import { ReplicaFeeder, type FedVoter } from '../../../src/quorum/voters/replica-feeder.js';
 import { ManualClock } from '../../disk/manual-clock.js';
 
@@ -34,7 +34,7 @@ class FakeVoter implements FedVoter {
   }
 }
 
-/** Each hundred entries are a stretch. */
+/** Each hundred entries are a batch. */
 function world(count: number): {
   readonly voters: FakeVoter[];
   readonly clock: ManualClock;
@@ -50,8 +50,8 @@ function world(count: number): {
   const feeder = new ReplicaFeeder({
     clock,
     history: {
-      lastStretchEnd: (position) => Math.floor(Math.min(position, head) / 100) * 100,
-      stretchesBehind: (position) => Math.floor(head / 100) - Math.floor(position / 100),
+      lastBatchEnd: (position) => Math.floor(Math.min(position, head) / 100) * 100,
+      batchesBehind: (position) => Math.floor(head / 100) - Math.floor(position / 100),
     },
     voters: {
       all: voters,
@@ -62,7 +62,7 @@ function world(count: number): {
   const durable = (position: number, late = position): void => {
     head = position;
     for (const [at, voter] of voters.entries()) voter.applicable = at === count - 1 ? late : position;
-    feeder.inTime();
+    feeder.schedule();
   };
   t.teardown(() => {
     feeder.stop();
@@ -72,7 +72,7 @@ function world(count: number): {
 
 const feedsOf = (voters: readonly FakeVoter[]): number[][] => voters.map(({ feeds }) => feeds);
 
-t.test('less than a stretch waits for more, and for the interval at most', async (test) => {
+t.test('less than a batch waits for more, and for the interval at most', async (test) => {
   const { voters, clock, durable } = world(3);
   durable(10);
   durable(20);
@@ -83,7 +83,7 @@ t.test('less than a stretch waits for more, and for the interval at most', async
   test.same(feedsOf(voters), [[20], [20], [20]]);
 });
 
-t.test('a stretch is fed when it is whole, and nothing of the next one', async (test) => {
+t.test('a batch is fed when it is whole, and nothing of the next one', async (test) => {
   const { voters, clock, moves, durable } = world(3);
   durable(99);
   test.same(feedsOf(voters), [[], [], []]);
@@ -101,10 +101,10 @@ t.test('a stretch is fed when it is whole, and nothing of the next one', async (
   ]);
   for (const voter of voters) await voter.applied();
   durable(205);
-  test.same(feedsOf(voters)[0], [100, 110, 200], 'and then stretches end where they did for all');
+  test.same(feedsOf(voters)[0], [100, 110, 200], 'and then batches end where they did for all');
 });
 
-t.test('whole stretches that came during a feed are fed at its end', async (test) => {
+t.test('whole batches that came during a feed are fed at its end', async (test) => {
   const { voters, durable } = world(1);
   durable(100);
   durable(350);
@@ -117,7 +117,7 @@ t.test('one whose log is late holds up nobody, nor does one that hangs', async (
   const { voters, durable } = world(3);
   const [first, second, third] = voters;
   durable(100, 70);
-  test.same(feedsOf(voters), [[100], [100], []], 'its log has no whole stretch');
+  test.same(feedsOf(voters), [[100], [100], []], 'its log has no whole batch');
   await first?.applied();
   await second?.applied();
   durable(150);
@@ -134,11 +134,11 @@ t.test('one whose log is late holds up nobody, nor does one that hangs', async (
   ]);
 });
 
-t.test('they are too far behind when a majority lacks several stretches', async (test) => {
+t.test('they are too far behind when a majority lacks several batches', async (test) => {
   const { voters, feeder, durable } = world(3);
-  durable(100 * LOG_BATCHES_BEHIND_MAX + 99);
+  durable(100 * REPLICA_BATCHES_BEHIND_MAX + 99);
   test.notOk(feeder.behind);
-  durable(100 * LOG_BATCHES_BEHIND_MAX + 100);
+  durable(100 * REPLICA_BATCHES_BEHIND_MAX + 100);
   test.ok(feeder.behind);
   await voters[0]?.applied();
   test.ok(feeder.behind, 'one of three is no majority');

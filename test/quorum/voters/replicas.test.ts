@@ -4,9 +4,9 @@ import { journalMemory, memoryJournal } from '../../../src/quorum/files/journal.
 import { RECORD_HEADER_BYTES } from '../../../src/quorum/format/record.js';
 import {
   LOG_FILE_BYTES_MAX,
-  LOG_BATCH_BYTES,
-  LOG_BATCH_ENTRY_BYTES,
-  LOG_BATCHES_BEHIND_MAX,
+  REPLICA_BATCH_BYTES,
+  REPLICA_BATCH_ENTRY_BYTES,
+  REPLICA_BATCHES_BEHIND_MAX,
   REPLICA_INTERVAL_MS,
 } from '../../../src/quorum/limits.js';
 import { poolId, put, quiet, World } from '../world.js';
@@ -78,14 +78,14 @@ void t.test('a durable replica goes no further than the log beside it', async (t
   await log.close();
 });
 
-void t.test('appends wait while a majority of the replicas lacks several stretches', async (t) => {
+void t.test('appends wait while a majority of the replicas lacks several batches', async (t) => {
   const world = await World.fresh(3);
   const journal = memoryJournal(journalMemory(2 ** 23), { poolId, bootId: 'b' });
   const { log } = await world.open({ options: { journal } });
   let release = (): void => undefined;
   world.replicas.held = new Promise((resolve) => (release = resolve));
   const payload = Buffer.alloc(2 ** 20 - 100, 1);
-  const each = Math.ceil(LOG_BATCH_BYTES / (payload.length + RECORD_HEADER_BYTES + LOG_BATCH_ENTRY_BYTES));
+  const each = Math.ceil(REPLICA_BATCH_BYTES / (payload.length + RECORD_HEADER_BYTES + REPLICA_BATCH_ENTRY_BYTES));
   let appended = 0;
   const append = async (): Promise<boolean> => {
     for (let turns = 0; log.reserve(payload.length) !== undefined; turns++) {
@@ -98,8 +98,8 @@ void t.test('appends wait while a majority of the replicas lacks several stretch
   };
   while (await append()) t.ok(appended < 10 * each, `${appended} entries`);
   t.ok(
-    appended >= (LOG_BATCHES_BEHIND_MAX + 1) * each - 1 && appended <= (LOG_BATCHES_BEHIND_MAX + 1) * each,
-    `${appended} entries, ${each} to a stretch`,
+    appended >= (REPLICA_BATCHES_BEHIND_MAX + 1) * each - 1 && appended <= (REPLICA_BATCHES_BEHIND_MAX + 1) * each,
+    `${appended} entries, ${each} to a batch`,
   );
   t.ok(log.writable);
   await log.durable(log.head.position);
@@ -124,7 +124,7 @@ void t.test('a start does without the replica of a voter that goes out while ano
   world.medium(1).failNext('write', 'ENOSPC', 1000, 'quorum/mark-');
   const opening = world.open();
   await quiet();
-  t.match(world.messages.join(), /voter 1 is out/);
+  t.match(world.messages.join(), /voter 1 is offline/);
   release();
   const { log: again } = await opening;
   t.ok(again.writable);

@@ -1,6 +1,6 @@
 /**
- * The simulated twin of a disk: `Disk` and `DiskFile` over a `SimulatedMedium`. Each call is handed to the machine's `schedule` and takes effect
- * and completes when that runs it, so a test chooses the order of all completions. The faults are listed in machine.ts.
+ * A simulated disk: `Disk` and `DiskFile` over a `SimulatedMedium`. Each call is passed to the machine's `schedule`, and takes effect and
+ * completes when the scheduler runs it. A test can therefore choose the order of all completions. machine.ts lists the faults.
  */
 import { Buffer } from 'node:buffer';
 import { crashOnBug, OperatingError, type ErrnoName } from '../../../src/base/errors.js';

@@ -1,6 +1,6 @@
 /**
- * A file of a simulated disk: what programs see now (*current*, the page cache) and what a power cut leaves (*durable*), with the list of
- * changes between the two. Used by medium.ts alone; knows no paths, no faults, no time.
+ * A file on a simulated disk. It tracks the current contents (the page cache), the durable contents (what a power cut leaves), and the
+ * changes between the two. Only medium.ts uses it. It has no notion of paths, faults or time.
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../../../src/base/assert.js';

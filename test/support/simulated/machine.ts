@@ -1,19 +1,19 @@
 /**
- * A machine with simulated disks: which disk is mounted on which directory, when calls take effect, crashes and power cuts. Driven by one
- * `Random`; no real time and no real I/O. For tests of everything above disk/.
+ * A machine with simulated disks, for tests of the layers above disk/. It controls which disk is mounted where, when calls take effect, and
+ * crashes and power cuts. One `Random` drives it, and it uses no real time or I/O.
  *
- * Faults that must be survived (whoever builds on disks runs against them):
- *   power cut               what was not synced is gone, kept, or torn at sectors; names and contents independently
- *   death of the daemon     calls in flight took effect or not; everything else stays
- *   a disk vanishes         ENODEV, its unsynced writes are gone, it may return (with old handles dead)
- *   a directory is moved, or another file system lies over it: open handles work, `probe` and `open` tell
- *   EIO, EROFS, ENOSPC…     of any call; a sync that failed once, after which its pages count as clean
- *   a file system turns read-only: what changes something fails with EROFS, reads go on, until it takes writes again
- *   silent damage           flipped bits, lost writes, misdirected writes
- *   bad sectors             reads of a range of a file fail with EIO for good
- *   a stall                 calls do not complete until released
- *   another host            does not see the locks of this one: a process may go on that was taken over
- *   any order               concurrent calls complete in the order that `schedule` chooses
+ * Code that uses disks must survive these faults:
+ *   power cut          unsynced writes are lost, kept, or torn at sector boundaries; names and contents independently
+ *   daemon crash       each call in flight may or may not take effect; everything else stays
+ *   vanished disk      calls fail with ENODEV and unsynced writes are lost; the disk may return, but old handles stay dead
+ *   moved directory    it is moved or mounted over; open handles still work, and `probe` and `open` detect it
+ *   errors             any call can fail with EIO, EROFS, ENOSPC and so on; after a failed sync the pages count as clean
+ *   read-only remount  changes fail with EROFS and reads continue, until the file system is writable again
+ *   silent damage      flipped bits, lost writes and misdirected writes
+ *   bad sectors        reads of a range of a file fail permanently with EIO
+ *   stall              calls do not complete until the test releases them
+ *   another host       it does not see this host's locks, so a replaced process may keep running
+ *   reordering         concurrent calls complete in the order that `schedule` chooses
  */
 import { assert, must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';

@@ -1,7 +1,7 @@
 /**
- * The inside of a simulated disk: a tree of directories and files with what is durable of it, its capacity, and the faults that a test
- * injects. It survives the handles (`SimulatedDisk`) that are opened on it. Everything here happens at once; disk.ts
- * decides when. Names become durable by a sync of their directory, contents by a sync of the file, neither by the other.
+ * The contents of a simulated disk: its tree of directories and files, the durable part of that tree, its capacity, and the faults that a
+ * test injects. It outlives the handles (`SimulatedDisk`) that are opened on it. Its operations are synchronous, and disk.ts decides when
+ * they run. Syncing a directory makes only its names durable, and syncing a file only its contents.
  */
 import { Buffer } from 'node:buffer';
 import { assert, must } from '../../../src/base/assert.js';

@@ -1,7 +1,7 @@
 /**
- * Replicas in memory, for simulation and tests. They follow the same contract as the SQLite ones (one conformance suite runs on both). A durable one
- * lives in its store under the id of its disk, so it survives a simulated crash of the daemon and of the machine as at its last `apply`.
- * Faults that callers must survive: a replica that was damaged (`damage`) opens without a point.
+ * In-memory replicas for simulation and tests. They follow the same contract as the SQLite replicas, and one conformance suite runs on
+ * both. The store keeps each durable replica under its disk's id, so the state after the last `apply` survives a simulated crash or power
+ * cut. Callers must survive one fault: after `damage`, a replica opens without a point.
  */
 import { Buffer } from 'node:buffer';
 import { assert, must } from '../../../src/base/assert.js';

@@ -1,4 +1,4 @@
-/** Opens simulated disks as real ones are opened: for tests of whatever takes a `DiskOpener`. */
+/** A `DiskOpener` for simulated disks. It opens them in the same steps as real ones. */
 import type { DiskOpener, Identify, OpenDirectory } from '../../../src/disk/identity/disk-opener.js';
 import type { SimulatedMachine } from './machine.js';
 

@@ -1,6 +1,6 @@
 /**
- * Stripe I/O in plain TypeScript over any `DiskFile`s: the simulated twin of native-stripe.ts, with the same bytes on disk.
- * Slow and clear; keeps I6: no byte is handed out before its frame matched its seeded CRC and its header the expected prefix and digest.
+ * Stripe I/O in plain TypeScript over any `DiskFile`. It writes the same bytes as native-stripe.ts, but favours clarity over speed. It
+ * keeps I6: data is returned only after its frame matches the seeded CRC and its header matches the expected prefix and digest.
  */
 import { Buffer } from 'node:buffer';
 import { assert, must } from '../../../src/base/assert.js';
@@ -21,7 +21,7 @@ import {
   type ShardFailure,
   type ShardRecord,
   type StoreWatch,
-  type Stretch,
+  type ScannedRange,
   type StripeGeometry,
   type StripeIo,
 } from '../../../src/disk/device/stripe.js';
@@ -323,7 +323,7 @@ export class SimulatedStripeIo implements StripeIo {
     return { sources: failed, targets: failures, enough: true };
   }
 
-  async scan(file: DiskFile, offset: number, bytes: number, identity: Uint8Array): Promise<Stretch> {
+  async scan(file: DiskFile, offset: number, bytes: number, identity: Uint8Array): Promise<ScannedRange> {
     const content = await file.read(offset, bytes);
     const prefixes: Buffer[] = [];
     const digests: number[] = [];
