@@ -15,13 +15,13 @@ export class AssertionError extends Error {
 
 /**
  * Ends the process unless `condition` holds.
- * @param message as a function where it is put together of numbers, on paths where that would take longer than the rest of it
+ * @param message a hot path passes a function, so that the text is built only on failure
  */
 export function assert(condition: unknown, message: string | (() => string)): asserts condition {
   if (!condition) throw new AssertionError(typeof message === 'string' ? message : message());
 }
 
-/** Asserts that `value` is there and returns it. */
+/** Asserts that `value` is neither undefined nor null, and returns it. */
 export function must<T>(value: T | undefined | null, message: string | (() => string)): T {
   assert(value !== undefined && value !== null, message);
   return value;

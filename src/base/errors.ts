@@ -1,7 +1,7 @@
 /**
- * Operating errors: what a disk, a kernel or a user can do to us. They are values with a code, the disk and path
- * concerned and a hint for the operator. Programmer errors end the process (`bugs.ts`), so code that handles an error
- * first passes it to one of the functions at the end of this file. A lint rule checks that.
+ * Operating errors are the failures that a disk, the kernel or a user can cause. They carry an errno, the disk and path concerned, and a
+ * hint for the operator. Programmer errors end the process instead (bugs.ts), so code that handles an error first passes it to one of the
+ * functions at the end of this file. A lint rule checks that.
  */
 import { constants } from 'node:os';
 import { isBug, reportIfBug } from './bugs.js';
@@ -9,18 +9,18 @@ import { isBug, reportIfBug } from './bugs.js';
 /** Symbolic errno names as in errno(3). */
 export type ErrnoName = keyof typeof constants.errno | 'ENOTSUP' | 'EDQUOT' | 'ENODATA' | 'ESTALE';
 
-/** What an operating error may carry beside its code. */
+/** The optional fields of an operating error. */
 export interface ErrorDetail {
   /** The disk's directory as given to `init`, or its id where no directory is known. */
   disk?: string | undefined;
   /** File or directory concerned. */
   path?: string | undefined;
-  /** What the operator can do about it, one sentence. */
+  /** One sentence that tells the operator what to do. */
   hint?: string | undefined;
   cause?: unknown;
 }
 
-/** An error of operation: expected, handled, shown. */
+/** An expected failure, which the program handles or shows to the user. */
 export class OperatingError extends Error {
   readonly code: ErrnoName;
   readonly disk: string | undefined;
@@ -28,7 +28,7 @@ export class OperatingError extends Error {
   readonly hint: string | undefined;
 
   constructor(code: ErrnoName, message: string, detail: ErrorDetail = {}) {
-    // "No such name" is the answer to every other lookup: where it was made tells nobody anything, and the stack is most of its cost.
+    // Half of all lookups end in "not found". The stack trace is most of that error's cost, and of no use.
     const limit = Error.stackTraceLimit;
     if (code === 'ENOENT' || code === 'ENODATA') Error.stackTraceLimit = 0;
     super(message, detail.cause === undefined ? undefined : { cause: detail.cause });
@@ -40,13 +40,13 @@ export class OperatingError extends Error {
     this.hint = detail.hint;
   }
 
-  /** errno(3) number, positive. */
+  /** The positive errno(3) number. */
   get errno(): number {
     return errnoNumber(this.code);
   }
 }
 
-/** True for the operating error of this code. */
+/** Returns true if `thrown` is an operating error with this code. */
 export function isErrno(thrown: unknown, code: ErrnoName): boolean {
   return thrown instanceof OperatingError && thrown.code === code;
 }
@@ -55,12 +55,12 @@ const numbers = constants.errno as Readonly<Record<string, number>>;
 const names = new Map<number, ErrnoName>();
 for (const [name, number] of Object.entries(numbers)) if (!names.has(number)) names.set(number, name as ErrnoName);
 
-/** The positive number of an errno name on this system. Unknown names are EIO. */
+/** Returns the positive number of an errno name on this system. An unknown name counts as EIO. */
 export function errnoNumber(name: ErrnoName): number {
   return numbers[name] ?? numbers.EIO ?? 5;
 }
 
-/** The errno name of a positive number. Unknown numbers are EIO. */
+/** Returns the errno name of a positive number. An unknown number counts as EIO. */
 export function errnoName(number: number): ErrnoName {
   return names.get(number) ?? 'EIO';
 }

@@ -1,14 +1,14 @@
-/** Room on a file system, asked for before something large is copied to it: a copy that fails half way has filled it for everybody. */
+/** Checks a file system's free space before a large copy. A copy that failed halfway would have filled it for other programs too. */
 import { statfsSync } from 'node:fs';
 import { OperatingError } from './errors.js';
 import { MiB } from './limits.js';
 
-/** @throws OperatingError ENOSPC unless so many bytes are free for us in this folder; what statfs(2) gave */
+/** @throws OperatingError ENOSPC unless this process may use `bytes` more in the folder; any error of statfs(2) */
 export function checkRoom(folder: string, bytes: number): void {
   const { blocks, bavail, bfree, bsize } = statfsSync(folder);
-  // What others may not fill is there so that root's services go on: on a full ext4 a twentieth.
+  // Root may also use the reserved blocks, which are 5 % of an ext4 file system by default.
   const free = (process.getuid?.() === 0 ? bfree : bavail) * bsize;
-  // A file system without a bound (tmpfs can be one) says that it has no blocks.
+  // A file system without a size limit, such as some tmpfs mounts, reports zero blocks.
   if (blocks === 0 || bytes <= free) return;
   throw new OperatingError('ENOSPC', `${Math.ceil(bytes / MiB)} MiB are needed, and ${Math.floor(free / MiB)} MiB are free`, {
     path: folder,

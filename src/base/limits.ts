@@ -2,86 +2,80 @@
 export const KiB = 1024;
 export const MiB = 1024 * KiB;
 export const GiB = 1024 * MiB;
-/** Bytes that one CRC covers; the smallest unit of a verified read. 16 KiB: four pages, one CRC per 0.025 % of space. */
+/** The bytes that one CRC covers, and the smallest unit of a verified read. At four pages, the CRCs take 0.025 % of the space. */
 export const FRAME_BYTES = 16 * KiB;
-/** Shards are padded to this: the block of common file systems, so that records can be punched out whole. */
+/** Shards are padded to the block size of common file systems, so that a record can be punched out completely. */
 export const SHARD_ALIGN_BYTES = 4 * KiB;
-/** The part of the header that is a pure function of the record's identity; the rest is the CRC table. */
+/** The part of a record's header that depends only on the record's identity. The rest is the CRC table. */
 export const RECORD_PREFIX_BYTES = 256;
-/** A blob's bytes at most. 8 MiB: with 4 data disks 2 MiB a disk, where disks reach their sequential rate. */
+/** The size of a blob. With four data disks each gets 2 MiB, which is enough for a disk's sequential rate. */
 export const BLOB_BYTES_MAX = 8 * MiB;
-/** Disks that one blob may span. */
+/** The disks that one blob may span. */
 export const BLOB_SHARDS_MAX = 32;
 
-/** One entry of the log. */
+/** The size of one log entry. */
 export const LOG_ENTRY_BYTES_MAX = 1 * MiB;
 
-/** Blobs that are being encoded and written at one time. Each pins its data and 1/2 as much parity (4+2). */
+/** The blobs that are encoded and written concurrently. With a 4+2 code, each holds its data and half as much parity in memory. */
 export const STORES_IN_FLIGHT_MAX = 2;
-/** Open files of a mount. Each takes three quarters of a KiB of V8's heap, which must not burst whoever opens how many. */
+/** The open files of a mount. Each takes about 750 bytes of the V8 heap, which no user may be able to exhaust. */
 export const OPEN_FILES_MAX = 100_000;
 
-/** FUSE: bytes of one READ or WRITE. The kernel's own limit by default (max_pages 256). */
+/** The size of one FUSE READ or WRITE. It is the kernel's default limit (max_pages 256). */
 export const FUSE_IO_BYTES_MAX = 1 * MiB;
 
-/** Length of a file name, bytes (NAME_MAX). */
+/** The length of a file name (NAME_MAX). */
 export const NAME_BYTES_MAX = 255;
-/** Length of a symbolic link's target, bytes (PATH_MAX - 1). */
+/** The length of a symbolic link's target (PATH_MAX - 1). */
 export const SYMLINK_BYTES_MAX = 4095;
-/** Value of one extended attribute (XATTR_SIZE_MAX). */
+/** The size of one extended attribute's value (XATTR_SIZE_MAX). */
 export const XATTR_VALUE_BYTES_MAX = 64 * KiB;
-/** Attributes that are looked at in one go, and inodes of which it is known what theirs take. */
-export const XATTR_PAGE_ROWS = 32;
-export const XATTR_TOTALS_MAX = 1024;
-/** Disks of one pool. */
+/** The disks of one pool. */
 export const POOL_DISKS_MAX = 256;
 
-/** Transactions that wait for their turn; far above the requests that a kernel keeps in flight. More are refused with EAGAIN. */
+/** The transactions that may wait for a lock. This is far above the requests that a kernel keeps in flight; more get EAGAIN. */
 export const INDEX_WAITERS_MAX = 4096;
 
-/** How old a disk's free space may be before it is asked again. */
+/** A disk's free space is measured again after this time. */
 export const CAPACITY_AGE_MS = 1000;
-/** A disk that was put out for being late shall write this much, synced, within so long before it is in again: a megabyte a second. */
+/** A disk that went offline for being slow must write and sync TRIAL_BYTES within TRIAL_MS before it is used again. */
 export const TRIAL_BYTES = 1 * MiB;
 export const TRIAL_MS = 1_000;
-/** A segment with less in it is small: each life of the daemon leaves one on each disk. */
+/** A segment with less data counts as small. Each run of the daemon leaves one on each disk. */
 export const SMALL_SEGMENT_BYTES = 16 * MiB;
-/** A segment of which less than this part is live, and that is not shorter than so much, is nearly empty: moving costs a third of what it frees. */
+/** A segment of at least this size with less than this share of live data is compacted. Moving the data costs a third of what it frees. */
 export const COMPACT_LIVE_SHARE = 0.25;
 export const COMPACT_SEGMENT_BYTES_MIN = 1 * MiB;
 
-/** A replica's thread that showed no progress for so long hangs in its disk. A sync of one large batch on a slow disk stays below it. */
+/** A replica's thread that makes no progress for this long hangs in its disk. Syncing a large batch on a slow disk takes less. */
 export const REPLICA_STALL_MS = 120_000;
 
-/** A transaction of the namespace is cut into steps past this: far below LOG_ENTRY_BYTES_MAX, and applied within a few milliseconds. */
+/** A larger namespace transaction is split into steps. This is far below LOG_ENTRY_BYTES_MAX, and is applied within milliseconds. */
 export const CHANGE_STEP_BYTES = 256 * KiB;
-/** Extents that one transaction drops, and parts or rows that one background step handles: a millisecond or two of the event loop. */
+/** The extents that one transaction drops, and the rows that one background step handles. That takes a millisecond or two. */
 export const CHANGE_STEP_ROWS = 256;
-/** Small pieces of one commit that ride in its transaction, together; more are gathered into blobs first. Who writes across two of them puts what is left of both into it, too. */
+/**
+ * The inline bytes of one commit; more are gathered into blobs first. A write across two inline extents also rewrites the rest of both in
+ * its transaction.
+ */
 export const COMMIT_INLINE_BYTES_MAX = 128 * KiB;
-/** Reads up to this that lie in one shard ask its disk alone at first. */
+/** A read of up to this size that lies within one shard first asks only that shard's disk. */
 export const READ_ALONE_BYTES_MAX = 64 * KiB;
-/** Large buffers that nobody took for so long are given back … */
+/** A large pooled buffer that was not used for this long is returned to the system. */
 export const BUFFERS_REST_MS = 1_000;
-/** … and what was read for readers who did not come for it. One who takes 1 MiB each second asks every four seconds: the kernel reads so far ahead. */
-export const READ_CACHE_REST_MS = 10_000;
-/** Pause between looks of the background services for work. */
+/** The pause between two checks of a background service for work. */
 export const BACKGROUND_INTERVAL_MS = 500;
-/** Background work that failed is tried again after its interval, twice that … up to this. */
+/** After each failure of background work, the pause before the next attempt doubles, up to this. */
 export const REPEAT_PAUSE_MS_MAX = 60_000;
-/** Blobs that are rebuilt or moved at one time while nobody uses the pool: small ones need so many to keep disks busy. Memory has a bound of its own. */
-export const REBUILDS_IN_FLIGHT_MAX = 16;
-/** … and what they hold in memory together, outside of JavaScript's: four of 4+2 and 8 MiB, so that disks read for some while others write. */
-export const REBUILD_BYTES_MAX = 48 * MiB;
 
-/** Memberships that a start takes over, each newer than the last, before it gives up: another process is at work on the disks. */
+/** How often a start adopts a newer membership before it gives up, because another process must be changing the disks. */
 export const MEMBERSHIP_TRIES_MAX = 4;
 
-/** Log entries and rows with content are cut from pieces of this size. */
+/** The size of the blocks from which an `Arena` cuts log entries and inline rows. */
 export const ARENA_PIECE_BYTES = 256 * KiB;
 
 /**
- * How far the thread that answers goes before those that copy and encode (nice(2)): while a big write keeps all processors busy, a small request waits for none
- * of them. Nine times their share, for the moments in which it has something to answer.
+ * The nice(2) steps by which the request thread outranks the threads that copy and encode. This gives it nine times their CPU share, so a
+ * small request does not wait for them while a large write keeps all processors busy.
  */
 export const DAEMON_NICE_STEPS = 10;

@@ -1,4 +1,4 @@
-/** Where this package lies: the nearest folder upwards that holds package.json. Built files may be at any depth below it. */
+/** Finds the package's root: the nearest parent folder with a package.json. Built files may lie at any depth below it. */
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -11,5 +11,5 @@ function find(from: string): string | undefined {
   }
 }
 
-/** Absolute path of the package's folder. */
+/** The absolute path of the package's folder. */
 export const packageRoot: string = must(find(dirname(fileURLToPath(import.meta.url))), 'package.json not found above the program');

@@ -67,3 +67,5 @@ export const CHECK_ROUNDS_MAX = 16;
 export const BACKUP_READ_BYTES = 1 * MiB;
 /** Recovery: lost blobs whose files are named. More than these is a pool that is lost. */
 export const LOST_BLOBS_MAX = 1024 * KiB;
+/** The blobs that are rebuilt or moved concurrently in an idle pool. Small blobs need this many to keep the disks busy. */
+export const REBUILDS_IN_FLIGHT_MAX = 16;

@@ -65,3 +65,5 @@ export const REPLICA_REST_MS = 15_000;
 export const EXPORT_CHUNK_BYTES = 64 * KiB;
 /** … at most: the last rows of it may be the largest there are. */
 export const EXPORT_CHUNK_BYTES_MAX = 64 * MiB;
+/** The extended attributes that one scan reads. */
+export const XATTR_PAGE_ROWS = 32;

@@ -1,13 +1,13 @@
-/** How much the namespace is used just now, by those who wait for it: services in the background give way to them. Counted for every request that may reach a disk. */
+/** Counts the requests that may reach a disk, so that background services can give way to users. */
 import { withFinally, type Awaitable } from '../base/async/awaitable.js';
 import type { Clock } from '../base/async/clock.js';
 
 export class Activity {
-  /** Requests under way. */
+  /** The requests in progress. */
   inFlight = 0;
-  /** Requests since the start. */
+  /** The requests since the start. */
   requests = 0;
-  /** When the last one began or ended, monotonic. */
+  /** The monotonic time at which the last request ended. */
   lastMs = -Infinity;
   readonly #end: () => void;
 

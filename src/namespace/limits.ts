@@ -1,103 +1,107 @@
 /** The bounds of the namespace, each with the reason for its size. */
 import { KiB, MiB } from '../base/limits.js';
 
-/** Whoever brings at most this much at one time does not wait for memory behind those who bring more … */
+/** A write of at most this size does not wait for memory behind larger writes. */
 export const BUDGET_SMALL_BYTES_MAX = 64 * KiB;
-/** … but may overdraw it by this, at most by a quarter, beside what those who wait brought. */
+/** Such small writes may exceed the budget by this much, or by a quarter if that is less, not counting the data of waiting writers. */
 export const BUDGET_SMALL_OVERDRAFT_BYTES_MAX = 4 * MiB;
-/** Rows of the index cached as objects (inodes, names). */
+/** The inode rows, and separately the name rows, that are cached in decoded form. */
 export const INODE_CACHE_MAX = 8_192;
-/** Names of new directories that are known, two slots of 4 bytes or more for each; and of how many directories. */
+/** The hash slots (4 bytes each, at least two for each name) and the directories that `KnownNames` keeps. */
 export const KNOWN_NAMES_SLOTS_MAX = 1_048_576;
 export const KNOWN_DIRECTORIES_MAX = 8_192;
 
 /** Hard links of one file, as in ext4. */
 export const LINKS_MAX = 65_000;
-/** Names of all extended attributes of one inode together (XATTR_LIST_MAX). */
+/** The total size of the names of one inode's extended attributes (XATTR_LIST_MAX). */
 export const XATTR_LIST_BYTES_MAX = 64 * KiB;
-/** All extended attributes of one inode together, each counted with XATTR_ROW_BYTES besides: what listing and removing them may take at a time. */
+/** The total size of one inode's extended attributes, with XATTR_ROW_BYTES added for each. It bounds listing and removing them. */
 export const XATTRS_BYTES_MAX = 2 * MiB;
 export const XATTR_ROW_BYTES = 1 * KiB;
 
-/** Quotas of a pool: their rows are all in memory, some 200 bytes each, and looked through when one is set or taken away. */
+/** The quotas of a pool. All rows stay in memory, at about 200 bytes each, and are scanned when a quota is set or cleared. */
 export const QUOTAS_MAX = 10_000;
-/** Inodes that a rename takes from one quota to another: about as many rows as other transactions have. */
+/** The inodes that one rename may move between quotas. This keeps its transaction about as large as others. */
 export const QUOTA_MOVE_INODES_MAX = 256;
-/** Extents that a commit puts before others have their turn: each takes a look at the index, and up to three rows. */
+/** A commit yields after this many extents. Each costs one index read and up to three rows. */
 export const YIELD_EXTENTS = 64;
-/** Extents that SEEK_DATA and SEEK_HOLE look at first. */
+/** The extents that SEEK_DATA and SEEK_HOLE read first. */
 export const SEEK_ROWS = 4;
-/** Separate dirty ranges of one upload before it is committed early: bounds the map and the rows of one commit. */
+/** A write buffer with more separate ranges is committed early. This bounds its map and the rows of one commit. */
 export const WRITE_BUFFER_RANGES_MAX = 4096;
-/** Dirty bytes of one window that are kept as separate pieces; more, and the window gets one buffer for all of it. */
+/** A window keeps up to this many dirty bytes as separate pieces. Beyond that it gets one buffer for the whole window. */
 export const WINDOW_PIECES_BYTES_MAX = 1 * MiB;
-/** … and so many pieces. */
+/** The same limit, as a number of pieces. */
 export const WINDOW_PIECES_MAX = 64;
-/** Uploads that are committed at one time because of memory or time, and as many by each sync of the whole pool; each may hold a buffer for gathering. */
+/** The concurrent commits caused by memory or time, and those of each pool-wide sync. Each may hold a gather buffer. */
 export const COMMITS_IN_FLIGHT_MAX = 4;
-/** Length of a file: offsets and lengths stay exact in a double, with room for sums. */
+/** The size of a file. Offsets, sizes and their sums stay exact in a double. */
 export const FILE_BYTES_MAX = 2 ** 52;
-/** The kernel's clock for files is at most a tick ahead of ours; what is further ahead is no clock. */
+/** The kernel's file clock is at most one tick ahead of ours. A larger lead means that the clock was set back. */
 export const FILE_CLOCK_AHEAD_SECONDS = 1;
-/** Files whose ctime the kernel told last. What it flushes late it has read milliseconds before. */
-export const TOLD_CTIMES_MAX = 1024;
-/** Extents that a sequential reader has: the one that it is in, and those that are fetched ahead of it, which keep all disks busy. */
+/** The files for which the last ctime from the kernel is remembered. An overtaken ctime is only milliseconds late. */
+export const KERNEL_CTIMES_MAX = 1024;
+/** The extents held for a sequential reader: the current one and those read ahead, which keep all disks busy. */
 export const READ_AHEAD_EXTENTS = 3;
-/** A pack is read in pieces of this when several files of it are wanted: one disk's part of it. */
+/** When several files of a pack are read, the pack is fetched in granules of this size, which is one disk's share. */
 export const READ_GRANULE_BYTES = 256 * KiB;
-/** A read this far from where the last one ended still counts as sequential: the kernel's read-ahead comes out of order. */
+/** A read this far from the end of the previous one still counts as sequential, because the kernel's read-ahead arrives out of order. */
 export const READ_SEQUENTIAL_SLACK_BYTES = 2 * MiB;
-/** Manifests (stretches of them) kept for readers; inline data counts in full. */
+/** The size of the cache of extent lists. Inline data counts in full. */
 export const EXTENT_CACHE_BYTES_MAX = 4 * MiB;
-/** Extents fetched at once for a reader: 512 MiB ahead in a file of whole blobs. */
+/** The extents fetched at once for a reader. In a file of full blobs they cover 512 MiB. */
 export const EXTENT_RANGE_ROWS = 64;
-/** Locations kept decoded, about 500 bytes each. */
+/** The locations that are cached in decoded form, at about 500 bytes each. */
 export const LOCATION_CACHE_MAX = 4096;
-/** Inline extents up to this stay rows for good: their place in a pack would cost as much. */
+/** Inline extents up to this size are never packed, because the row that points into a pack would cost as much. */
 export const PACK_EXTENT_BYTES_MIN = 512;
-/** A pack's content: enough for the disks' sequential rate, small enough to be read whole. */
+/** The size of a pack: large enough for the disks' sequential rate, and small enough to read in one piece. */
 export const PACK_BYTES_MAX = 1 * MiB;
-/** Extents that go into one pack. */
+/** The extents in one pack. */
 export const PACK_EXTENTS_MAX = 2048;
-/** Then the packer looks at what else there is to do. */
+/** After this many packs the packer checks what else it has to do. */
 export const PACKS_AT_A_TIME_MAX = 256;
-/** One file is not packed beyond this many extents at a time. */
+/** The extents of one file that are packed at a time. */
 export const PACK_FILE_EXTENTS_MAX = 256;
-/** Small extents of large files whose places are known without looking, some 50 bytes each. */
+/** The small extents of large files whose offsets are remembered, at about 50 bytes each: in total, and for one file. */
 export const SMALL_EXTENTS_MAX = 65_536;
 export const SMALL_EXTENTS_PER_FILE_MAX = 16_384;
-/** The packer begins when so much waits, or when nothing was written for PACK_IDLE_MS. */
+/** The packer starts when this much data waits, or when nothing was written for PACK_IDLE_MS. */
 export const PACK_WAITING_BYTES_MIN = 2 * MiB;
 export const PACK_IDLE_MS = 2000;
 /**
- * While disks are out a new blob has fewer shards than it should: small data, of which every voter has all, stays in the index until they are back, or until
- * so much of it waits.
+ * While disks are offline, a new blob has too few shards. Small data then stays in the index, of which every voter has a copy, until the
+ * disks return or this much has accumulated.
  */
 export const PACK_LACKING_BYTES_MIN = 256 * MiB;
-/** Content of small files that are remembered from their commit until they are packed, so that they need not be looked for. */
+/** The content of small files that stays in memory between commit and packing, so that the packer need not read it from the index. */
 export const FRESH_BYTES_MAX = 4 * MiB;
-/** Packs of which less than this is referred to are packed anew. */
+/** A pack is repacked when less than this share of it is referenced. */
 export const REPACK_LIVE_SHARE = 0.5;
-/** Packs that are counted at one time, about 200 bytes each; more than lie between two neighbours of one pack. */
+/** The packs that are counted at one time, at about 200 bytes each. It exceeds the number of packs between two files of one pack. */
 export const REPACK_BLOBS_MAX = 4096;
-/** A look over all extents for such packs is worth it when so many extents, or one in a hundred files, went from blobs that others still refer to. */
+/** A scan for sparse packs is worthwhile after this many references, or this share of all files, were dropped from blobs in use. */
 export const REPACK_DROPS_MIN = 256;
 export const REPACK_DROPS_SHARE = 0.01;
-/** … and not more often than this; nor sooner after a start, where nobody knows what went before. */
+/** The least time between two such scans, and before the first one after a start, when earlier deletions are unknown. */
 export const REPACK_INTERVAL_MS = 300_000;
-/** … and while small writes come in all the time, a database's say. */
+/** The same interval while small writes never pause, as with a database. */
 export const REPACK_BUSY_INTERVAL_MS = 1_800_000;
-/** A stretch of a file in so many extents or more, small ones on average, is put together; it must come to so many times fewer pieces by that. */
+/** A window is defragmented if it has this many extents, small ones on average, and the result has FRAGMENTS_PER_RUN_MIN times fewer. */
 export const FRAGMENTS_MIN = 16;
 export const FRAGMENTS_PER_RUN_MIN = 4;
-/** Bytes that one such look puts together, at most; and of the free space, since what was there before goes only when nothing refers to it any more. */
+/** The most that one scan defragments, in bytes and as a share of the free space. The old blobs are freed only later. */
 export const DEFRAGMENTED_BYTES_MAX = 1024 * MiB;
 export const DEFRAGMENTED_FREE_SHARE = 0.25;
-/** Blobs of one file that are counted at a time, about 150 bytes each. */
+/** The blobs of one file that are counted at a time, at about 150 bytes each. */
 export const FRAGMENTED_BLOBS_MAX = 32_768;
-/** What shares more than this with copies of the file is left alone. */
+/** Data that shares more than this fraction with copies of the file is not defragmented. */
 export const SHARED_BYTES_SHARE = 0.25;
-/** Extents that are read at a time. */
+/** The extents that the repacker reads concurrently. */
 export const REPACK_READS_MAX = 16;
-/** Pause between two steps of that look: a few milliseconds of work each. */
+/** The pause between two steps of a scan. A step takes a few milliseconds. */
 export const REPACK_PAUSE_MS = 5;
+/** The inodes for which the total size of the extended attributes is cached. */
+export const XATTR_TOTALS_MAX = 1024;
+/** Unused cache entries are evicted after this time. With the read-ahead of the kernel, a reader of 1 MiB/s asks every four seconds. */
+export const READ_CACHE_REST_MS = 10_000;

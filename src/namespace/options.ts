@@ -1,4 +1,4 @@
-/** What a namespace is made of and with. */
+/** The dependencies and options of a namespace. */
 import type { Clock, Random } from '../base/async/clock.js';
 import type { SlotTable } from '../base/data/slot-table.js';
 import type { Log } from '../base/log.js';
@@ -15,15 +15,15 @@ export interface NamespaceOptions {
   readonly random: Random;
   readonly log: Log;
   readonly settings: NamespaceSettings;
-  /** Of this leadership: sessions of earlier ones are dead. */
+  /** The epoch of this leadership. Write-backs and orphans of earlier epochs belong to dead daemons. */
   readonly epoch: number;
-  /** Refuses every change with EROFS, and cleans nothing up. */
+  /** If true, every change fails with EROFS and nothing is cleaned up. */
   readonly readOnly: boolean;
-  /** What the kernel caches of this inode's content and attributes is not true any more. */
+  /** Called when the kernel's cached content and attributes of an inode are no longer valid. */
   readonly onInvalidate?: (ino: Ino) => void;
-  /** Notes in it which files have changes that only this process knows. */
+  /** The table in which the namespace records the files with unsaved changes, for a takeover. */
   readonly unsaved?: SlotTable;
-  /** … and what was written to them, where the kernel may be asked for it again (`NamespaceTakeover`). */
+  /** The table of their written ranges, if the kernel can be asked for the pages again (`NamespaceTakeover`). */
   readonly written?: SlotTable;
   readonly inherited?: TakenOverState;
 }

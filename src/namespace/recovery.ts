@@ -1,6 +1,6 @@
 /**
- * What a start finds: a new pool gets its root; an old one what its last daemon left in the middle of something. Cuts are finished before anything
- * may grow again; dead uploads and orphans fall in the background, a bounded step at a time (I10).
+ * Start-up work of the namespace. A new pool gets its root directory. In an existing pool, interrupted truncations are finished before any
+ * file can grow. The write-backs and orphans of dead daemons are removed in the background, in bounded steps (I10).
  */
 import { DecodeError } from '../base/data/bytes.js';
 import type { Clock } from '../base/async/clock.js';
@@ -21,7 +21,7 @@ import type { Ino } from './api/namespace.js';
 import type { ActiveInodes } from './inodes/active-inodes.js';
 import { abortWriteBack } from './content/staged-blobs.js';
 
-/** Makes the root if there is none. */
+/** Creates the root directory if it does not exist. */
 export async function initialiseNamespace(metadataStore: MetadataStore, clock: Clock): Promise<void> {
   if ((await metadataStore.index.get(inodeKey(ROOT_INO))) !== undefined) return;
   const now = clock.now();
@@ -50,7 +50,7 @@ export async function initialiseNamespace(metadataStore: MetadataStore, clock: C
   });
 }
 
-/** Rows of a table, some at a time; rows may be deleted while it goes. */
+/** Yields the rows of a table, which may be deleted meanwhile. */
 async function* rowsOf(
   metadataStore: MetadataStore,
   table: (typeof TABLES)[keyof typeof TABLES],
@@ -59,7 +59,7 @@ async function* rowsOf(
   for await (const rows of pages(metadataStore.index, tableRange(table, CHANGE_STEP_ROWS), clock)) yield* rows;
 }
 
-/** Finishes cuts that were interrupted: nothing may lie behind the end of a file when it is served. */
+/** Finishes interrupted truncations, and returns their number. No extent may lie past the end of a file once it is served. */
 export async function finishCuts(metadataStore: MetadataStore, clock: Pick<Clock, 'yield'>): Promise<number> {
   let count = 0;
   for await (const { key, value } of rowsOf(metadataStore, TABLES.garbage, clock)) {
@@ -80,28 +80,28 @@ export async function finishCuts(metadataStore: MetadataStore, clock: Pick<Clock
 async function removeOrphan(metadataStore: MetadataStore, activeInodes: ActiveInodes, ino: Ino): Promise<void> {
   await metadataStore.change(async (change) => {
     const row = await change.inode(ino);
-    if (row === undefined) change.tx.delete(orphanKey(ino));
+    if (row === undefined) change.delete(orphanKey(ino));
     else if (row.links === 0) await activeInodes.removeOrphan(change, row);
   });
 }
 
-/** Ends uploads and removes unlinked files whose daemon died. Resolves with how many there were. */
+/** Removes the write-backs and unlinked files of dead daemons, and returns their numbers. */
 export async function clearDeadSessions(
   metadataStore: MetadataStore,
   activeInodes: ActiveInodes,
   { epoch, clock, log, stopped }: { readonly epoch: number; readonly clock: Clock; readonly log: Log; readonly stopped: () => boolean },
-): Promise<{ writeBack: number; orphans: number }> {
-  /** False: it cannot be read, and is left to a check. */
+): Promise<{ writeBacks: number; orphans: number }> {
+  /** Returns false for a damaged row, which is left for `check`. */
   const isDead = (session: () => number): boolean => {
     try {
       return session() !== epoch;
     } catch (error) {
       if (!(error instanceof DecodeError)) throw error;
-      log('warn', `a row that the last session left cannot be read: ${error.message}`);
+      log('warn', `a row left by the previous daemon cannot be read: ${error.message}`);
       return false;
     }
   };
-  /** False: damage keeps it from being ended. That is for a check, and must not keep the space of all others. */
+  /** Returns false if a damaged row prevents the removal. That is left for `check`, and must not keep other space from being freed. */
   const end = async (what: string, ending: Promise<unknown>): Promise<boolean> => {
     try {
       await ending;
@@ -109,16 +109,16 @@ export async function clearDeadSessions(
     } catch (error) {
       const { code, message } = asOperatingError(error);
       if (code !== 'EIO') throw error;
-      log('warn', `${what} of the last session stays: ${message}`);
+      log('warn', `${what} of the previous daemon cannot be removed: ${message}`);
       return false;
     }
   };
-  let writeBack = 0;
+  let writeBacks = 0;
   for await (const { key, value } of rowsOf(metadataStore, TABLES.writeBack, clock)) {
     if (stopped()) break;
     if (!isDead(() => decodeWriteBack(value).session)) continue;
     const writeBackId = parseNumberKey(key);
-    if (await end(`upload ${writeBackId}`, abortWriteBack(metadataStore, writeBackId, clock))) writeBack++;
+    if (await end(`write-back ${writeBackId}`, abortWriteBack(metadataStore, writeBackId, clock))) writeBacks++;
     await clock.yield();
   }
   let orphans = 0;
@@ -126,10 +126,10 @@ export async function clearDeadSessions(
     if (stopped()) break;
     if (!isDead(() => decodeNumber(value))) continue;
     const ino = parseNumberKey(key);
-    // Somebody still has it open, by the mount that was taken over.
+    // The file is still open through the mount that was taken over.
     if (activeInodes.get(ino) !== undefined) continue;
     if (await end(`unlinked inode ${ino}`, removeOrphan(metadataStore, activeInodes, ino))) orphans++;
     await clock.yield();
   }
-  return { writeBack, orphans };
+  return { writeBacks, orphans };
 }

@@ -5,14 +5,7 @@ import { assert } from '../base/assert.js';
 import { withFinally } from '../base/async/awaitable.js';
 import type { OperatingError } from '../base/errors.js';
 import { makeBlobId, type BlobId, type DiskNumber, type SegmentId } from '../base/data/ids.js';
-import {
-  BLOB_BYTES_MAX,
-  BLOB_SHARDS_MAX,
-  COMMIT_INLINE_BYTES_MAX,
-  FRAME_BYTES,
-  REBUILD_BYTES_MAX,
-  STORES_IN_FLIGHT_MAX,
-} from '../base/limits.js';
+import { BLOB_BYTES_MAX, BLOB_SHARDS_MAX, COMMIT_INLINE_BYTES_MAX, FRAME_BYTES, STORES_IN_FLIGHT_MAX } from '../base/limits.js';
 import type { Location } from '../base/data/location.js';
 import { Semaphore } from '../base/async/semaphore.js';
 import type { DigestRequest } from '../disk/device/stripe.js';
@@ -40,7 +33,7 @@ import type {
 } from './api/storage.js';
 import { Syncer } from './operations/sync.js';
 import { VoterSpace } from './disks/voter-space.js';
-import { RECORD_FRAMES_MAX, UNSYNCED_BYTES_MAX } from './limits.js';
+import { RECORD_FRAMES_MAX, UNSYNCED_BYTES_MAX, REBUILD_BYTES_MAX } from './limits.js';
 import { Writer, type Fill } from './operations/writer.js';
 
 export type { StorageOptions } from './disks/pool.js';

@@ -58,3 +58,5 @@ export const DAMAGE_REPORTS_MAX = 16_384;
 export const MOVED_BLOBS_MAX = 16_384;
 /** Blobs that are rebuilt at one time after a failed sync, each with its content in memory. */
 export const MOVES_IN_FLIGHT_MAX = 2;
+/** The native memory of concurrent rebuilds: four 8 MiB blobs of a 4+2 code, so that some are read while others are written. */
+export const REBUILD_BYTES_MAX = 48 * MiB;

@@ -8,7 +8,7 @@ import { must } from '../../src/base/assert.js';
 import { seededRandom, type Random } from '../../src/base/async/clock.js';
 import { COLUMNS, SlotTable } from '../../src/base/data/slot-table.js';
 import type { AllocateMode } from '../../src/namespace/api/namespace.js';
-import { unsavedIn } from '../../src/namespace/inodes/unsaved.js';
+import { unsavedIn } from '../../src/namespace/inodes/unsaved-records.js';
 import { codeOf, contentOf, O_RDWR, openPool, pattern, readAll, root, ROOT, type Pool } from './fixture.js';
 
 const SEEDS = Number(process.env.OSTRAKA_SEEDS ?? 15);

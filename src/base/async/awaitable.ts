@@ -1,25 +1,24 @@
 /**
- * What comes at once or later. A promise costs as much as what most of our calls do, and the garbage that it becomes costs it again: where the answer lies
- * in memory it is given as it is, and where it has to be fetched, as a promise. `await` takes both. A function that returns one may throw, too, instead of
- * returning a promise that rejects.
+ * A value or a promise of one. A promise costs about as much as most of our operations, and as much again to collect, so hot paths return a
+ * value directly when they need not wait. `await` accepts both. A function that returns an `Awaitable` may throw instead of rejecting.
  */
 export type Awaitable<T> = T | Promise<T>;
 
-/** Goes on with `use`: at once where the value is there. */
+/** Calls `use` with the value, synchronously unless it is a promise. */
 export function when<T, U>(value: Awaitable<T>, use: (value: T) => Awaitable<U>): Awaitable<U> {
   return value instanceof Promise ? value.then(use) : use(value);
 }
 
-/** Does `step` again and again, as long as it says true. */
+/** Runs `step` until it returns false. */
 export function repeat(step: () => Awaitable<boolean>): Awaitable<void> {
   for (;;) {
     const more = step();
-    if (more instanceof Promise) return more.then((goesOn) => (goesOn ? repeat(step) : undefined));
+    if (more instanceof Promise) return more.then((again) => (again ? repeat(step) : undefined));
     if (!more) return;
   }
 }
 
-/** Does `act` for one item after the other. */
+/** Runs `act` for each item in sequence. */
 export function each<T>(items: Iterable<T>, act: (item: T) => Awaitable<void>): Awaitable<void> {
   const iterator = items[Symbol.iterator]();
   return repeat(() => {
@@ -28,7 +27,7 @@ export function each<T>(items: Iterable<T>, act: (item: T) => Awaitable<void>): 
   });
 }
 
-/** As try and finally: does `action`, and behind it `end`, whatever becomes of it. */
+/** Works like try/finally: it runs `end` after `action`, whether that succeeds or fails. */
 export function withFinally<T>(action: () => Promise<T>, end: () => void): Promise<T>;
 export function withFinally<T>(action: () => Awaitable<T>, end: () => void): Awaitable<T>;
 export function withFinally<T>(action: () => Awaitable<T>, end: () => void): Awaitable<T> {
@@ -54,7 +53,7 @@ export function withFinally<T>(action: () => Awaitable<T>, end: () => void): Awa
   return result;
 }
 
-/** As try and catch: does `action`, and where that fails, `undo`; the error goes on. */
+/** Runs `undo` if `action` fails, and passes the error on. */
 export function withRollback<T>(action: () => Awaitable<T>, undo: () => void): Awaitable<T> {
   let done = false;
   return withFinally(

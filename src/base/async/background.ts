@@ -1,4 +1,4 @@
-/** Work that nobody waits for, except `close`. Its failures are logged here, never lost. */
+/** Tracks work that no caller awaits, so that its failures are logged and a shutdown can wait for it. */
 import { reportIfBug } from '../bugs.js';
 import { allSettled, asOperatingError } from '../errors.js';
 import type { Log } from '../log.js';

@@ -1,25 +1,23 @@
-/**
- * Clock, timers and randomness. Everything above takes them from here, so that a pool can run in simulation from one seed.
- */
+/** The clock, timers and randomness. All higher layers get them from here, so that a pool can run in simulation from one seed. */
 import { performance } from 'node:perf_hooks';
 import { randomBytes, randomInt } from 'node:crypto';
 import { nativeIo } from '../native/native-io.js';
 
 const NANOSECONDS = 1_000_000_000n;
 
-/** Cancels a timer; calling it twice, or after the timer fired, does nothing. */
+/** Cancels a timer. A second call, or a call after the timer has fired, does nothing. */
 export type Cancel = () => void;
 
 export interface Clock {
-  /** Milliseconds that only grow; for intervals. */
+  /** Returns a monotonic time for measuring intervals. */
   monotonicMs(): number;
-  /** Time since 1970, by the tick (1–10 ms) with which the kernel dates files, so that its dates and ours are in order; for file times. */
+  /** Returns the time for file timestamps. It has the kernel's coarse tick (1–10 ms), so that our timestamps and its own stay in order. */
   now(): Time;
   /** Runs `action` once after `delayMs`. The timer alone does not keep the process alive. */
   after(delayMs: number, action: () => void): Cancel;
   /** Resolves after `delayMs`. */
   sleep(delayMs: number): Promise<void>;
-  /** Gives the event loop a turn: other I/O and timers run before the promise resolves. */
+  /** Lets the event loop run other I/O and timers before the promise resolves. */
   yield(): Promise<void>;
 }
 
@@ -30,9 +28,9 @@ export interface Time {
 }
 
 export interface Random {
-  /** `count` random bytes. */
+  /** Returns `count` random bytes. */
   bytes(count: number): Uint8Array;
-  /** A whole number from 0 to `below` - 1. */
+  /** Returns an integer from 0 to `below` - 1. */
   below(below: number): number;
 }
 
@@ -54,12 +52,12 @@ export const systemClock: Clock = {
   yield: () => new Promise((resolve) => setImmediate(resolve)),
 };
 
-/** A timer that is later by this was not late alone: nothing in this process ran. */
+/** A timer that fires this much too late shows that the whole process was stopped. */
 const STOPPED_MS = 1000;
 
 /**
- * Runs `action` when something has not come for `limitMs`. Where this process was stopped meanwhile (SIGSTOP, a container that is paused), what it waits for may have been, or came
- * unseen: then all that time begins anew.
+ * Runs `action` after a timeout of `limitMs`. If the process was stopped meanwhile (SIGSTOP, a paused container), the timeout starts again,
+ * because the awaited work may have been stopped too, or may have finished unnoticed.
  */
 export function limitWait(clock: Clock, limitMs: number, action: () => void): Cancel {
   const dueMs = clock.monotonicMs() + limitMs;

@@ -1,18 +1,17 @@
 /**
- * How long things take, in powers of two of microseconds: counting costs next to nothing, ten million take as little room as ten, and a quantile is right
- * to a factor of two.
+ * A histogram of durations in buckets of powers of two microseconds. It has a fixed size, and its quantiles are right to a factor of two.
  */
 
-/** The last one takes all from 2^35 µs (nine hours) on. */
+/** The last bucket also takes everything above 2^35 µs (nine hours). */
 export const BUCKETS = 36;
 
 export interface Durations {
   readonly count: number;
-  /** Microseconds within which so many percent ended. */
+  /** The quantiles and the maximum, in microseconds. */
   readonly p50: number;
   readonly p99: number;
   readonly max: number;
-  /** How many took less than 2^i µs, and not less than half of it; without the zeros at the end. */
+  /** Element i counts the durations from 2^(i-1) to below 2^i µs. Trailing zeros are omitted. */
   readonly buckets: readonly number[];
 }
 
@@ -32,7 +31,10 @@ export class Histogram {
   }
 }
 
-/** What the buckets of a histogram say. @param max the longest of them, in microseconds */
+/**
+ * Summarises the buckets of a histogram.
+ * @param max the longest duration, in microseconds
+ */
 export function durationsOf(all: Iterable<number>, max: number): Durations {
   const buckets = [...all];
   buckets.length = buckets.findLastIndex((each) => each > 0) + 1;

@@ -1,6 +1,6 @@
 /**
- * So much at one time, the others wait in line, first come first served. Each takes one unit, or as many as it weighs (bytes, say). The number of waiters is
- * bounded by the callers' memory for what they wait with.
+ * A weighted semaphore that serves callers in order of arrival. Each caller takes one unit or a given weight, such as a number of bytes.
+ * The callers themselves must bound how many of them wait.
  */
 export class Semaphore {
   readonly #waiting: { readonly weight: number; readonly go: () => void }[] = [];
@@ -12,10 +12,10 @@ export class Semaphore {
     this.#free = count;
   }
 
-  /** Runs `work` once there is room. What weighs more than all there is runs alone. */
+  /** Runs `work` once enough units are free. Work that weighs more than the total runs alone. */
   async run<T>(work: () => Promise<T>, weight = 1): Promise<T> {
     const taken = Math.min(weight, this.#count);
-    // Nobody overtakes who waits, not even with less weight.
+    // A new caller never overtakes a waiting one, even with a smaller weight.
     if (this.#waiting.length === 0 && this.#free >= taken) this.#free -= taken;
     else await new Promise<void>((go) => this.#waiting.push({ weight: taken, go }));
     try {

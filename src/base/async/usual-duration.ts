@@ -1,11 +1,11 @@
-/** How long calls of one kind usually take, and from that how long it is worth waiting for one. */
+/** Derives a timeout for one kind of call from the durations of recent calls. */
 
-/** Durations that the usual one is taken from. */
+/** The number of recent durations that are kept. */
 const DURATIONS = 128;
-/** It is worked out anew after so many, and after so many once they are enough. */
+/** The timeout is recomputed after this many calls: at first, and once DURATIONS are known. */
 const REVIEW_FIRST = 16;
 const REVIEW = 64;
-/** Patience is so many times what 95 of 100 stay below. */
+/** The timeout is this multiple of the 95th percentile. */
 const FACTOR = 4;
 
 export class UsualDuration {
@@ -23,7 +23,7 @@ export class UsualDuration {
     return this.#timeoutMs;
   }
 
-  /** A call took so long. */
+  /** Records the duration of a call. */
   note(ms: number): void {
     this.#durations[this.#count++ % DURATIONS] = ms;
     if (this.#count % (this.#count < DURATIONS ? REVIEW_FIRST : REVIEW) !== 0) return;

@@ -1,7 +1,6 @@
 /**
- * Memory for buffers of some KiB that come in quick succession and go in about the same order, such as the entries of a log: cut from larger pieces, each of
- * which goes when all that was cut from it has gone. V8 makes, counts and frees one object outside of its heap for each piece, not for each buffer, and those are dear.
- * Not for what stays: it would keep its neighbours.
+ * Allocates short-lived buffers of a few KiB, such as log entries, by cutting them from larger blocks. Off-heap objects are expensive for
+ * V8, and this needs only one for each block. A block is freed when all its buffers are, so long-lived data must not come from here.
  */
 import { Buffer } from 'node:buffer';
 import { ARENA_PIECE_BYTES } from '../limits.js';
@@ -10,7 +9,7 @@ export class Arena {
   #piece: ArrayBufferLike | undefined;
   #used = 0;
 
-  /** A buffer of so many bytes, with anything in it. It begins where the last one ends, if both are of one piece. */
+  /** Returns an uninitialised buffer. It directly follows the previous one if both come from the same block. */
   take(bytes: number): Buffer {
     if (bytes > ARENA_PIECE_BYTES / 4) return Buffer.allocUnsafeSlow(bytes);
     if (this.#piece === undefined || this.#used + bytes > ARENA_PIECE_BYTES) {
@@ -19,12 +18,12 @@ export class Arena {
     }
     const start = this.#used;
     this.#used += bytes;
-    // In a third of the time of `subarray`.
+    // This takes a third of the time of `subarray`.
     return Buffer.from(this.#piece, start, bytes);
   }
 }
 
-/** Buffers one after the other: what lies side by side in memory is one of them then. */
+/** Merges the buffers of a list that are adjacent in memory. */
 export function joined(buffers: readonly Buffer[]): Buffer[] {
   const runs: Buffer[] = [];
   for (let at = 0; at < buffers.length;) {

@@ -1,6 +1,6 @@
 /**
- * Buffers of one size that are used again and again, so that megabytes do not wait for the garbage collector: V8 marks its whole heap each time that so many have come
- * and gone. Memory from here never reaches anybody outside without a copy or a release.
+ * A pool of reusable buffers of one size. Leaving large buffers to the garbage collector would make V8 mark its whole heap again and again.
+ * A pooled buffer leaves a service only as a copy, or with a function that releases it.
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../assert.js';
@@ -8,24 +8,24 @@ import type { Cancel, Clock } from '../async/clock.js';
 import { BUFFERS_REST_MS, KiB, MiB, SHARD_ALIGN_BYTES } from '../limits.js';
 import { nativeIo } from '../native/native-io.js';
 
-/** Smaller ones lie in the C heap, between others. */
+/** Smaller buffers lie in the C heap among other allocations. */
 const LARGE_BYTES_MIN = 256 * KiB;
 const HUGE_PAGE_BYTES = 2 * MiB;
 
-/** A large one begins with a page: disks take it as it lies (direct I/O), and the kernel copies whole pages. */
+/** A large buffer is page-aligned, so that direct I/O can use it and the kernel copies whole pages. */
 function allocate(bytes: number): Buffer {
   if (bytes < LARGE_BYTES_MIN) return Buffer.allocUnsafeSlow(bytes);
   const pageBytes = bytes < HUGE_PAGE_BYTES ? SHARD_ALIGN_BYTES : HUGE_PAGE_BYTES;
-  // What is left over at the ends is never touched, and takes no memory.
+  // The spare bytes at the ends are never touched, and take no memory.
   const memory = Buffer.allocUnsafeSlow(bytes + pageBytes);
   const start = nativeIo().alignPages(memory, pageBytes);
   return memory.subarray(start, start + bytes);
 }
 
 export interface BufferPoolOptions {
-  /** Free buffers that are kept for the next taker. */
+  /** The free buffers that are kept for reuse. */
   readonly keepMax: number;
-  /** Those of them that are kept for good; others go when nobody has taken them for a while, by `clock`. Default: all. */
+  /** The free buffers that are kept indefinitely. The others are dropped after BUFFERS_REST_MS without use. By default all are kept. */
   readonly resting?: { readonly keepMax: number; readonly clock: Clock };
 }
 
@@ -34,7 +34,7 @@ export class BufferPool {
   readonly #options: BufferPoolOptions;
   readonly #free: Buffer[] = [];
   #taken = 0;
-  /** Free buffers of which nobody took one since the last look. */
+  /** The free buffers that were not used since the timer was armed. */
   #unused = 0;
   #cancel: Cancel | undefined;
   #closed = false;
@@ -44,17 +44,17 @@ export class BufferPool {
     this.#options = options;
   }
 
-  /** Buffers that are out. */
+  /** The number of buffers in use. */
   get taken(): number {
     return this.#taken;
   }
 
-  /** Buffers that are kept. */
+  /** The number of free buffers. */
   get kept(): number {
     return this.#free.length;
   }
 
-  /** A buffer with whatever it held before. */
+  /** Returns a buffer that may hold old data. */
   take(): Buffer {
     this.#taken++;
     const buffer = this.#free.pop() ?? allocate(this.bytes);
@@ -70,27 +70,27 @@ export class BufferPool {
       return;
     }
     this.#free.push(buffer);
-    this.#look();
+    this.#armTrim();
   }
 
-  #look(): void {
+  #armTrim(): void {
     const { resting } = this.#options;
     if (resting === undefined || this.#cancel !== undefined || this.#free.length <= resting.keepMax) return;
     this.#unused = this.#free.length;
     this.#cancel = resting.clock.after(BUFFERS_REST_MS, () => {
       this.#cancel = undefined;
-      // Never more than there are: those that are out come back.
+      // Buffers in use are not affected, and return later.
       this.#discard(this.#free.splice(Math.max(resting.keepMax, this.#free.length - this.#unused)));
-      this.#look();
+      this.#armTrim();
     });
   }
 
-  /** It may take V8 many seconds to see that they are garbage. */
+  /** Releases the pages at once, because V8 may need many seconds to collect the buffers. */
   #discard(buffers: readonly Buffer[]): void {
     if (this.bytes >= LARGE_BYTES_MIN) for (const buffer of buffers) nativeIo().discardPages(buffer);
   }
 
-  /** Keeps nothing any more. */
+  /** Drops the free buffers, and all that are returned later. */
   close(): void {
     this.#closed = true;
     this.#cancel?.();

@@ -1,39 +1,37 @@
 /**
- * Reading and writing binary records. Integers are little endian unless the name says otherwise; whole numbers go up to 2^53. The reader
- * never trusts its input: past the end, or on an impossible value, it throws `DecodeError`.
+ * Reads and writes binary records. Integers are little-endian and at most 2^53. The reader never trusts its input: it throws `DecodeError`
+ * at an early end or an impossible value.
  */
 
 import { Buffer } from 'node:buffer';
 import { Arena } from './arena.js';
 import { assert } from '../assert.js';
 
-/** The bytes are not what they should be. */
+/** The bytes are not a valid record. */
 export class DecodeError extends Error {
   override readonly name = 'DecodeError';
 }
 
-/** Of a whole number up to 2^53 as LEB128. */
+/** The length of 2^53 in LEB128. */
 const VARINT_BYTES_MAX = 8;
-/** Up to so many bytes are copied quicker one by one than by a call. */
+/** Up to this many bytes, a loop copies faster than a call. */
 const SHORT_BYTES = 64;
 
-/**
- * As `readUInt32LE`, for what runs with each request: V8 compiles no method of a typed array into its caller, but looks it up each time. The caller sees to the bounds.
- */
+/** Works like `readUInt32LE` without a bounds check. It suits hot paths, because V8 does not inline the methods of a typed array. */
 export function getU32(bytes: Uint8Array, at: number): number {
   return (
     ((bytes[at] as number) | ((bytes[at + 1] as number) << 8) | ((bytes[at + 2] as number) << 16) | ((bytes[at + 3] as number) << 24)) >>> 0
   );
 }
 
-/** The same of eight bytes; beyond 2^53 it is not exact. */
+/** Works like `getU32` for eight bytes. Values above 2^53 are inexact. */
 export function getU64(bytes: Uint8Array, at: number): number {
   const high = getU32(bytes, at + 4);
-  // Small ones stay integers to V8, which keeps any other number in an object of its own.
+  // A small value stays an integer for V8, which allocates an object for any other number.
   return high === 0 ? getU32(bytes, at) : getU32(bytes, at) + high * 2 ** 32;
 }
 
-/** The low 32 bits of a whole number, signed or not; as `getU32`. */
+/** Writes the low 32 bits of a signed or unsigned integer, without a bounds check. */
 export function putU32(bytes: Uint8Array, at: number, value: number): void {
   bytes[at] = value;
   bytes[at + 1] = value >>> 8;
@@ -41,7 +39,7 @@ export function putU32(bytes: Uint8Array, at: number, value: number): void {
   bytes[at + 3] = value >>> 24;
 }
 
-/** A whole number, signed or not, in eight bytes; as `getU32`. */
+/** Writes a signed or unsigned integer as eight bytes, without a bounds check. */
 export function putU64(bytes: Uint8Array, at: number, value: number): void {
   putU32(bytes, at, value);
   putU32(bytes, at + 4, Math.floor(value / 2 ** 32));
@@ -53,22 +51,22 @@ export function put(bytes: Uint8Array, target: Uint8Array, at: number): void {
   else for (let i = 0; i < bytes.length; i++) target[at + i] = bytes[i] as number;
 }
 
-/** The bytes from `start` to `end`, which lie within, not copied. */
+/** Returns a view of the bytes from `start` to `end`, which must be in range. */
 export function viewOf(bytes: Uint8Array, start: number, end: number): Buffer {
   return Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start);
 }
 
-/** Bytes in all of them. */
+/** Returns the total length of the pieces. */
 export function lengthOf(pieces: readonly Uint8Array[]): number {
   let bytes = 0;
   for (const piece of pieces) bytes += piece.length;
   return bytes;
 }
 
-/** Of keys and rows, a dozen for a new file: they are gone with their transaction. */
+/** Holds keys and rows, which live only as long as their transaction. */
 const arena = new Arena();
 
-/** The first `length` bytes, copied. Not for what stays (see `Arena`). */
+/** Copies the first `length` bytes. The copy must be short-lived (see `Arena`). */
 export function copyOf(bytes: Uint8Array, length: number): Buffer {
   const copy = arena.take(length);
   if (length > SHORT_BYTES) copy.set(bytes.subarray(0, length));
@@ -121,7 +119,7 @@ export class ByteWriter {
     return this;
   }
 
-  /** Whole number up to 2^53 in eight bytes. */
+  /** Writes an integer up to 2^53 as eight bytes. */
   u64(value: number): this {
     const at = this.#room(8);
     this.#buffer.writeUInt32LE(value >>> 0, at);
@@ -129,12 +127,12 @@ export class ByteWriter {
     return this;
   }
 
-  /** Whole number up to 2^53 as LEB128, 1 … 8 bytes. */
+  /** Writes an integer up to 2^53 as LEB128, in one to eight bytes. */
   varint(value: number): this {
     assert(value >= 0, 'not a whole number');
     let at = this.#room(VARINT_BYTES_MAX);
     let rest = value;
-    // Bits beyond the 31st are lost to quicker ways.
+    // The faster bit operations would lose the bits above the 31st.
     for (; rest >= 0x8000_0000; rest = Math.floor(rest / 0x80)) this.#buffer[at++] = (rest % 0x80) | 0x80;
     for (; rest >= 0x80; rest >>>= 7) this.#buffer[at++] = (rest & 0x7f) | 0x80;
     this.#buffer[at] = rest;
@@ -148,17 +146,17 @@ export class ByteWriter {
     return this;
   }
 
-  /** Length as varint, then the bytes. */
+  /** Writes the length as a varint, and then the bytes. */
   sized(value: Uint8Array): this {
     return this.varint(value.length).bytes(value);
   }
 
-  /** Length as varint, then UTF-8. */
+  /** Writes the length as a varint, and then the UTF-8 bytes. */
   text(value: string): this {
     return this.sized(Buffer.from(value, 'utf8'));
   }
 
-  /** Zeros up to a multiple of `alignment`. */
+  /** Pads with zeros to a multiple of `alignment`. */
   align(alignment: number): this {
     const pad = (alignment - (this.#length % alignment)) % alignment;
     const at = this.#room(pad);
@@ -166,12 +164,12 @@ export class ByteWriter {
     return this;
   }
 
-  /** What was written: a view, valid until the writer is used again. */
+  /** Returns a view of the written bytes, which is valid until the writer is used again. */
   view(): Buffer {
     return this.#buffer.subarray(0, this.#length);
   }
 
-  /** What was written, as a copy. */
+  /** Returns a copy of the written bytes. */
   copy(): Buffer {
     return copyOf(this.#buffer, this.#length);
   }
@@ -202,7 +200,7 @@ export class ByteReader {
   #take(bytes: number): number {
     const at = this.#at;
     if (bytes < 0 || bytes > this.#buffer.length - at)
-      throw new DecodeError(`record ends early: ${bytes} bytes wanted at ${at} of ${this.#buffer.length}`);
+      throw new DecodeError(`the record ends early: ${bytes} bytes are needed at offset ${at} of ${this.#buffer.length}`);
     this.#at = at + bytes;
     return at;
   }
@@ -238,7 +236,7 @@ export class ByteReader {
     return value;
   }
 
-  /** A view into the source. */
+  /** Returns a view into the source. */
   bytes(count: number): Buffer {
     const at = this.#take(count);
     return this.#buffer.subarray(at, at + count);
@@ -254,6 +252,6 @@ export class ByteReader {
 
   /** Throws unless everything was read. */
   end(): void {
-    if (this.remaining !== 0) throw new DecodeError(`${this.remaining} bytes too many`);
+    if (this.remaining !== 0) throw new DecodeError(`the record has ${this.remaining} bytes too many`);
   }
 }

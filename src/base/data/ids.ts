@@ -1,6 +1,6 @@
 /**
- * Identities. Pools and disks carry UUIDs (RFC 9562, version 4); blobs and segments carry numbers that are unique in the
- * pool for ever because each is made from the epoch that made it (no counter has to be stored anywhere).
+ * Identifiers. Pools and disks have UUIDs (RFC 9562, version 4). Blob and segment ids contain the epoch that created them, so they are
+ * unique for the life of the pool without a stored counter.
  */
 import { Buffer } from 'node:buffer';
 import type { Random } from '../async/clock.js';
@@ -9,7 +9,7 @@ import { assert } from '../assert.js';
 /** 32 lower-case hexadecimal digits. */
 export type Uuid = string & { readonly brand: 'uuid' };
 
-/** The number of a disk in its pool: 1 … 65,535, given when it joins, never given again. 0 means "no disk". */
+/** A disk's number in its pool, from 1 to 65,535. It is assigned when the disk joins and never reused. 0 means "no disk". */
 export type DiskNumber = number;
 
 /** epoch × 2^32 + counter: exact in a double up to epoch 2^20. */
@@ -18,9 +18,9 @@ export type BlobId = number;
 /** epoch × 2^20 + counter. */
 export type SegmentId = number;
 
-/** Epochs count leaderships; a pool may see this many. */
+/** The number of leaderships that a pool can have. */
 export const EPOCH_MAX = 2 ** 20 - 1;
-/** From here on the operator hears of it. */
+/** From this epoch on, the operator is warned. */
 export const EPOCH_WARNED = 0.9 * EPOCH_MAX;
 
 export function newUuid(random: Random): Uuid {
@@ -50,7 +50,7 @@ export function makeSegmentId(epoch: number, counter: number): SegmentId {
   return epoch * 2 ** 20 + counter;
 }
 
-/** The epoch that made a segment. */
+/** Returns the epoch that created a segment. */
 export function segmentEpoch(segment: SegmentId): number {
   return Math.floor(segment / 2 ** 20);
 }

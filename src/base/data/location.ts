@@ -1,10 +1,10 @@
 /**
- * Where a blob's shards are. Known to the data plane, which makes and reads it, and kept by the metadata store as opaque
- * bytes; it stands on the lowest floor because both need the word.
+ * Describes where a blob's shards are. The storage layer creates and interprets locations, and the index keeps them as opaque bytes. The
+ * type is in base/ because both need it.
  */
 import type { BlobId, DiskNumber, SegmentId } from './ids.js';
 
-/** One shard's place. `disk` 0: this shard is missing (the blob is endangered). */
+/** The place of one shard. Disk 0 means that the shard is missing, and so the blob is endangered. */
 export interface ShardPlace {
   readonly disk: DiskNumber;
   readonly segment: SegmentId;
@@ -12,10 +12,10 @@ export interface ShardPlace {
   readonly offset: number;
 }
 
-/** Where a blob is: index i of `shards` holds shard i; the first k are data, the rest parity. */
+/** Element i of `shards` is the place of shard i. The first k shards are data, and the rest are parity. */
 export interface Location {
   readonly blob: BlobId;
-  /** 0: plain. Room for compressed or encrypted blobs. */
+  /** Always 0, for plain data. Other values are reserved for compression and encryption. */
   readonly codec: number;
   readonly k: number;
   readonly m: number;

@@ -1,27 +1,27 @@
 /**
- * A map from whole numbers to values, for keys that come and go all the time, such as open files. V8's `Map` makes a new table whenever its last key goes, and that of
- * a map that has been there for a while lies where only the slow collection looks. This one makes a new one when it has outgrown the old. In the order in which the
- * keys came (a list of entries, and a table of where in it a key is, with linear probing: the layout of Python's `dict`).
+ * A map with integer keys, for keys that come and go constantly, such as open files. V8's `Map` allocates a new table whenever it becomes
+ * empty, and for a long-lived map only a major collection frees the old one. This map allocates only when it changes size. It keeps
+ * insertion order, with the layout of Python's `dict`: a list of entries and a linear-probing table of indexes into it.
  */
 const ENTRIES_MIN = 16;
-/** Places in the table for each entry: long searches cost more than memory. */
+/** The table slots for each entry. Long probes cost more than the memory. */
 const PLACES_PER_ENTRY = 2;
 
 export class NumberMap<V> {
-  /** Entries up to #used; one that was removed has no value. */
+  /** The entries up to `#used`. A removed entry has no value. */
   #keys: number[] = [];
   #values: (V | undefined)[] = [];
   #used = 0;
   #size = 0;
   #capacity = ENTRIES_MIN;
-  /** Where an entry is, and one more; 0: none. One that was removed stays until the table is made anew, so that searches go past it. */
+  /** Each slot holds an entry's index plus one, or 0. A removed entry keeps its slot until a rebuild, so that probes continue past it. */
   #places = new Int32Array(ENTRIES_MIN * PLACES_PER_ENTRY);
 
   get size(): number {
     return this.#size;
   }
 
-  /** Index of the entry, or -1. */
+  /** Returns the entry's index, or -1. */
   #find(key: number): number {
     const places = this.#places;
     const mask = places.length - 1;
@@ -40,7 +40,7 @@ export class NumberMap<V> {
     return this.#find(key) >= 0;
   }
 
-  /** @param value not undefined */
+  /** @param value must not be undefined */
   set(key: number, value: V): void {
     const entry = this.#find(key);
     if (entry >= 0) {
@@ -62,7 +62,7 @@ export class NumberMap<V> {
     places[at] = mark;
   }
 
-  /** False: it was not there. */
+  /** Returns false if the key was absent. */
   delete(key: number): boolean {
     const entry = this.#find(key);
     if (entry < 0) return false;
@@ -79,7 +79,7 @@ export class NumberMap<V> {
     this.#places = new Int32Array(ENTRIES_MIN * PLACES_PER_ENTRY);
   }
 
-  /** Drops what was removed; the table is between a quarter and half full then, and never small. */
+  /** Rebuilds the map without removed entries, so that it is a quarter to half full. */
   #makeRoom(): void {
     let capacity = ENTRIES_MIN;
     while (capacity < this.#size * 2) capacity *= 2;
@@ -104,7 +104,7 @@ export class NumberMap<V> {
     this.#used = to;
   }
 
-  /** Values in the order in which their keys came. What is removed meanwhile is left out; nothing may be set. */
+  /** Yields the values in insertion order. The caller may delete entries meanwhile, but must not add any. */
   *values(): Generator<V> {
     for (let entry = 0; entry < this.#used; entry++) {
       const value = this.#values[entry];
@@ -112,7 +112,7 @@ export class NumberMap<V> {
     }
   }
 
-  /** The same, with their keys. */
+  /** Works like `values`, with the keys. */
   *entries(): Generator<[key: number, value: V]> {
     for (let entry = 0; entry < this.#used; entry++) {
       const value = this.#values[entry];

@@ -1,6 +1,6 @@
 /**
- * Ranges of a file, each with a value; later ones cover earlier ones. Sorted, never overlapping; neighbours with the same value are one. The unit of
- * everything that is dirty, and of a read's plan.
+ * A sorted map from disjoint ranges of a file to values. A new range replaces what it overlaps, and adjacent ranges with the same value are
+ * merged. Write buffers and read plans are built on it.
  */
 export interface Range<T> {
   readonly start: number;
@@ -13,7 +13,7 @@ export class RangeMap<T> {
   #ranges: Range<T>[] = [];
   readonly #displaced: ((value: T, bytes: number) => void) | undefined;
 
-  /** @param displaced is told of every stretch that a value loses to a later one or to a cut. */
+  /** @param displaced called with the bytes that a value loses to a new range or a cut */
   constructor(displaced?: (value: T, bytes: number) => void) {
     this.#displaced = displaced;
   }
@@ -23,12 +23,12 @@ export class RangeMap<T> {
     return this.#ranges.length;
   }
 
-  /** All ranges, in order. Not to be kept across changes. */
+  /** All ranges in order. The array is valid until the next change. */
   get ranges(): readonly Range<T>[] {
     return this.#ranges;
   }
 
-  /** Index of the first range that ends behind `offset`. */
+  /** Returns the index of the first range that ends after `offset`. */
   #first(offset: number): number {
     let low = 0;
     let high = this.#ranges.length;
@@ -41,12 +41,12 @@ export class RangeMap<T> {
     return low;
   }
 
-  /** Gives `start` … `end` the value; what was there before is displaced. */
+  /** Sets the value of `start` … `end`. */
   set(start: number, end: number, value: T): void {
     this.#replace(start, end, { start, end, value });
   }
 
-  /** Removes what lies at or behind `offset`. */
+  /** Removes everything from `offset` on. */
   cut(offset: number): void {
     this.#replace(offset, Infinity, undefined);
   }
@@ -85,7 +85,7 @@ export class RangeMap<T> {
     ranges.splice(from, to - from, ...joined(replacement));
   }
 
-  /** The parts of ranges that lie in `start` … `end`, in order. */
+  /** Yields the ranges clipped to `start` … `end`, in order. */
   *within(start: number, end: number): Generator<Range<T>> {
     for (let at = this.#first(start); at < this.#ranges.length; at++) {
       const range = this.#ranges[at];
@@ -96,7 +96,7 @@ export class RangeMap<T> {
     }
   }
 
-  /** Has all of `start` … `end` this one value? */
+  /** Returns true if all of `start` … `end` has this value. */
   covered(start: number, end: number, value: T): boolean {
     const range = this.#ranges[this.#first(start)];
     return range !== undefined && range.value === value && range.start <= start && range.end >= end;

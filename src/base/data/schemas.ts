@@ -1,8 +1,8 @@
-/** What several descriptions of outside data (valibot) have in common. */
+/** Valibot schemas that several parsers of external data share. */
 import * as v from 'valibot';
 import { isUuid, type Uuid } from './ids.js';
 
-/** A whole number, both bounds included. */
+/** An integer from `min` to `max`, inclusive. */
 export const integer = (min: number, max = Number.MAX_SAFE_INTEGER): v.GenericSchema<unknown, number> =>
   v.pipe(v.number(), v.integer(), v.minValue(min), v.maxValue(max));
 

@@ -1,28 +1,32 @@
 /**
- * Rows of a few numbers in memory that outlives this process: whoever maps it next finds those that were there. A row counts once its first number, which is never 0, is
- * there: it is written last and goes first, so a process that ends at any moment leaves whole rows. Places are given out again, so that few pages are touched.
+ * A table of rows of three numbers, in shared memory that outlives this process. A row exists if its first number is not 0. That number is
+ * written last and cleared first, so a process that dies at any moment leaves only whole rows. Places are reused, so that few pages are
+ * touched.
  */
 import { assert } from '../assert.js';
 
 /** The place of a row that was not added. */
 export const NO_PLACE = -1;
 
-/** What `add` gives when all places are taken: who reads the table later does not see that row. It is missing until it is removed, or `put` finds a place for it. */
+/**
+ * The result of `add` when the table is full. The next process will not see that row. It counts as missing until it is removed or `put`
+ * finds a place for it.
+ */
 export const MISSING = -2;
 
-/** Numbers in a row. */
+/** The numbers in a row. */
 export const COLUMNS = 3;
 
 export class SlotTable {
   readonly #words: Float64Array;
   readonly #free: number[] = [];
-  /** Places from here on were never given out. */
+  /** The places from here on have never been used. */
   #used = 0;
   readonly #onMissing: (more: number) => void;
 
   /**
-   * @param isNew there is nothing in this memory but zeros: it is not looked at
-   * @param onMissing told of a row that found no place (1), and that it is missing no more (-1)
+   * @param isNew true if the memory is all zeros, which saves reading it
+   * @param onMissing called with 1 when a row finds no place, and with -1 when it is no longer missing
    */
   constructor(words: Float64Array, isNew: boolean, onMissing: (more: number) => void = () => undefined) {
     assert(words.length % COLUMNS === 0, 'a table of whole rows');
@@ -33,7 +37,7 @@ export class SlotTable {
     for (let place = this.#used - 1; place >= 0; place--) if (words[place * COLUMNS] === 0) this.#free.push(place);
   }
 
-  /** Adds a row and gives its place, or MISSING. @param first not 0 */
+  /** Adds a row, and returns its place or MISSING. `first` must not be 0. */
   add(first: number, second: number, third: number): number {
     const words = this.#words;
     const place = this.#free.pop() ?? (this.#used * COLUMNS < words.length ? this.#used++ : MISSING);
@@ -48,36 +52,36 @@ export class SlotTable {
     return place;
   }
 
-  /** Changes the row at `place`, or adds it if it has none. Gives its place, or MISSING. @param first not 0; as it was, where the row is there */
+  /** Updates the row at `place`, or adds it if it has no place. Returns its place or MISSING. `first` must be the same as before. */
   put(place: number, first: number, second: number, third: number): number {
     if (place >= 0) {
       this.change(place, second, third);
       return place;
     }
-    // In this order, so that who reads the table never believes that nothing is missing.
+    // In this order, the count of missing rows never falls to zero while the row is still missing.
     const next = this.add(first, second, third);
     this.remove(place);
     return next;
   }
 
-  /** Other numbers for a row that is there. */
+  /** Changes the second and third number of an existing row. */
   change(place: number, second: number, third: number): void {
     const at = place * COLUMNS;
     this.#words[at + 1] = second;
     this.#words[at + 2] = third;
   }
 
-  /** Another first number for a row that is there. @param first not 0 */
+  /** Changes the first number of an existing row. It must not be 0. */
   rename(place: number, first: number): void {
     this.#words[place * COLUMNS] = first;
   }
 
-  /** A number of a row that is there. */
+  /** Returns one number of an existing row. */
   get(place: number, column: 0 | 1 | 2): number {
     return this.#words[place * COLUMNS + column] as number;
   }
 
-  /** @param place as `add` gave it; NO_PLACE: there is nothing to remove */
+  /** Removes a row. `place` may be NO_PLACE or MISSING. */
   remove(place: number): void {
     if (place === MISSING) this.#onMissing(-1);
     if (place < 0) return;
@@ -85,7 +89,7 @@ export class SlotTable {
     this.#free.push(place);
   }
 
-  /** Places of all rows. */
+  /** Returns the places of all rows. */
   places(): number[] {
     const places: number[] = [];
     for (let place = 0; place < this.#used; place++) if (this.#words[place * COLUMNS] !== 0) places.push(place);

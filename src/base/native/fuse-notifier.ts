@@ -1,6 +1,6 @@
 /**
- * Notifications to the kernel, which may wait there for this very process to answer other requests. So a process of its own sends them (native/fuse/waiter.cc), several at a time; it is
- * started for the first one. Made and closed by the channel (native-fuse.ts).
+ * Sends notifications to the kernel. The kernel may block a notification until this process has answered other requests, so a helper
+ * process sends them, several at a time (native/fuse/waiter.cc). It is started for the first one. `FuseChannel` owns the notifier.
  */
 import { Buffer } from 'node:buffer';
 import { Socket } from 'node:net';
@@ -13,21 +13,21 @@ const NUMBER_AT = 8;
 
 export class FuseNotifier {
   readonly #start: () => Promise<number>;
-  /** By the number of the notification; as many as the requests and invalidations that send them. */
+  /** Keyed by notification number, and bounded by the requests and invalidations that send them. */
   readonly #waiting = new Map<number, (errno: number) => void>();
   #socket: Promise<Socket | undefined> | undefined;
   #last = 0;
   #closed = false;
 
-  /** @param start starts the process: a socket to it, or a negative number */
+  /** @param start starts the helper, and returns a socket to it or a negative number */
   constructor(start: () => Promise<number>) {
     this.#start = start;
   }
 
-  /** Resolves to an errno or 0 when the kernel has taken it; to ENODEV when the channel was closed before. */
+  /** Resolves to 0 or an errno when the kernel has handled the message, and to ENODEV if the channel was closed first. */
   async notify(message: Buffer): Promise<number> {
     const socket = this.#closed ? undefined : await (this.#socket ??= this.#connect());
-    // A destroyed one takes no more, and may have said so already.
+    // A destroyed socket accepts nothing, and may already have emitted its close event.
     if (socket === undefined || socket.destroyed || this.#closed) return errnoNumber(this.#closed ? 'ENODEV' : 'EAGAIN');
     const number = (this.#last = (this.#last + 1) % 2 ** 32);
     const numbered = Buffer.from(message);
@@ -38,7 +38,7 @@ export class FuseNotifier {
     });
   }
 
-  /** Nobody waits any more. */
+  /** Ends the helper, which fails all pending notifications. */
   close(): void {
     this.#closed = true;
     void this.#socket?.then((socket) => socket?.destroy());
@@ -56,7 +56,7 @@ export class FuseNotifier {
       for (let answer; (answer = socket.read(HEADER_BYTES) as Buffer | null) !== null;) this.#answered(answer);
     });
     socket.on('error', () => undefined);
-    // It was killed, and another one is started when there is need.
+    // If the helper was killed, the next notification starts a new one.
     socket.on('close', () => {
       this.#socket = undefined;
       for (const number of [...this.#waiting.keys()]) this.#settle(number, errnoNumber('ENODEV'));

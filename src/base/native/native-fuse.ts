@@ -1,6 +1,6 @@
 /**
- * The typed door to `native/fuse`: the channel to the kernel's FUSE device, and mounting. Only `frontend/fuse` calls it. What may
- * wait runs on native threads and comes back as a promise; nothing here blocks.
+ * The typed bindings of native/fuse: the channel to the kernel's FUSE device, and mounting. Only frontend/fuse calls them. Calls that may
+ * wait run on native threads and return a promise, so nothing here blocks.
  */
 import { Buffer } from 'node:buffer';
 import { createRequire } from 'node:module';
@@ -60,7 +60,7 @@ interface NativeModule {
 }
 
 const BUILT = join(packageRoot, 'native/fuse/build/Release');
-/** Makes the calls that may wait for this very process. */
+/** A helper program that makes the system calls which may wait for this process. */
 const WAITER = join(BUILT, 'ostraka-waiter');
 
 let loaded: NativeModule | undefined;
@@ -78,29 +78,29 @@ const BRIEF_WORD = 3;
 const BATCH_WORD = 16;
 
 export interface FuseChannelOptions {
-  /** Connection to the kernel, or anything else that keeps message boundaries. The channel owns it from here on. */
+  /** The connection to the kernel, or any descriptor that keeps message boundaries. The channel takes ownership of it. */
   readonly fd: number;
-  /** Number of the mount: the minor one of its device. By it others can tell that nobody serves it any more. */
+  /** The minor device number of the mount. Other processes use it to find out that the mount is no longer served. */
   readonly mount?: number | undefined;
-  /** Bytes of the longest request, headers included. */
+  /** The size of the longest request, including headers. */
   readonly requestBytesMax: number;
-  /** Requests in one batch at most, 1 … 64. */
+  /** The most requests in one batch, from 1 to 64. */
   readonly batchRequests: number;
   /** A batch ends with the request that reaches this many bytes. */
   readonly batchBytes: number;
-  /** Bytes of small replies that may wait to be written. */
+  /** The bytes of small replies that may wait to be written. */
   readonly outboxBytes: number;
-  /** How long to look for the next request before sleeping; 0: not at all. */
+  /** How long the channel polls for the next request before it sleeps; 0 disables polling. */
   readonly spinMicroseconds: number;
-  /** Bound of one turn of the event loop. */
+  /** The longest time that the channel may use in one event-loop tick. */
   readonly tickMicroseconds: number;
-  /** How long the event loop stays awake for the next reply while `awaitsBrief`; 0: not at all. */
+  /** How long the event loop stays awake for the next reply while `awaitsBrief` is set; 0 disables this. */
   readonly lingerMicroseconds: number;
-  /** While word 0 is not 0, others want the core and the channel does not spin. */
+  /** While word 0 is not 0, other threads need the processor and the channel does not poll. */
   readonly busyWord: Int32Array | undefined;
   /**
-   * A batch of requests; `start(i)` and `length(i)` for i < count say where they lie in `memory`, which they own until the callback returns.
-   * Promise jobs and nextTicks that follow from it run before the batch's replies are written.
+   * Receives a batch of requests. `start(i)` and `length(i)` locate request i in `memory`, where it is valid until the callback returns.
+   * Promise jobs and nextTicks that the callback queues run before the batch's replies are written.
    */
   readonly onBatch: (count: number) => void;
   /** The connection ended (ENODEV: unmounted; ECONNABORTED: aborted). No batch follows. */
@@ -113,7 +113,7 @@ export interface FuseChannelCounters {
   readonly replies: number;
   /** Replies that came after the kernel had given the request up. */
   readonly interrupted: number;
-  /** Replies that the kernel refused and that were answered EIO in their place. A bug of ours. */
+  /** The replies that the kernel refused, so that EIO was sent instead. Each one is a bug in this program. */
   readonly replyErrors: number;
 }
 
@@ -121,7 +121,7 @@ export interface FuseChannelCounters {
 export class FuseChannel {
   /** Control words, outbox and requests. */
   readonly memory: Buffer;
-  /** Where small replies go: a part of `memory`. */
+  /** The part of `memory` for small replies. */
   readonly outbox: Buffer;
   readonly #handle: object;
   readonly #control: Uint32Array;
@@ -150,17 +150,17 @@ export class FuseChannel {
     this.#notifier = new FuseNotifier(async () => (await native().notifier(opened.handle, WAITER, options.mount ?? 0)).fd);
   }
 
-  /** Offset in `memory` of request `i` of the batch. */
+  /** Returns the offset in `memory` of request `i` of the batch. */
   start(i: number): number {
     return this.#control[BATCH_WORD + 2 * i] ?? 0;
   }
 
-  /** Bytes of request `i` of the batch. */
+  /** Returns the length of request `i` of the batch. */
   length(i: number): number {
     return this.#control[BATCH_WORD + 2 * i + 1] ?? 0;
   }
 
-  /** True while a batch is delivered: the outbox is flushed behind it without being asked. */
+  /** True while a batch is being delivered. The outbox is flushed automatically after it. */
   get delivering(): boolean {
     return this.#control[DELIVERING_WORD] === 1;
   }
@@ -173,7 +173,7 @@ export class FuseChannel {
     this.#control[OUTBOX_WORD] = bytes;
   }
 
-  /** Replies are expected in a moment, and nothing else is under way: the event loop is not to sleep meanwhile. */
+  /** Keeps the event loop awake, because replies are expected very soon and nothing else is in progress. */
   set awaitsBrief(awaits: boolean) {
     this.#control[BRIEF_WORD] = Number(awaits);
   }
@@ -188,7 +188,7 @@ export class FuseChannel {
     native().reply(this.#handle, uniqueLow, uniqueHigh, pieces);
   }
 
-  /** Takes no more requests until `resume`. */
+  /** Stops taking requests until `resume`. */
   pause(): void {
     native().pause(this.#handle);
   }
@@ -197,7 +197,7 @@ export class FuseChannel {
     native().resume(this.#handle);
   }
 
-  /** Ends the connection; what the kernel still waits for fails with ENOTCONN or ECONNABORTED there. */
+  /** Ends the connection. Pending requests fail with ENOTCONN or ECONNABORTED. */
   close(): void {
     this.#notifier.close();
     native().close(this.#handle);
@@ -223,7 +223,7 @@ export interface FuseMountRequest {
   readonly readOnly: boolean;
   readonly noExec: boolean;
   readonly noAtime: boolean;
-  /** Through fusermount3 instead of mount(2). */
+  /** Mounts through fusermount3 instead of mount(2). */
   readonly byHelper: boolean;
 }
 
@@ -249,20 +249,20 @@ export async function fuseMount(request: FuseMountRequest, hint?: string): Promi
   return check(outcome, r.mountpoint, hint).fd;
 }
 
-/** @throws OperatingError: EBUSY while the mount is in use and `lazy` is not asked for, EINVAL when nothing is mounted there. */
+/** @throws OperatingError EBUSY if the mount is in use and `lazy` is false; EINVAL if nothing is mounted there */
 export async function fuseUnmount(mountpoint: string, lazy: boolean, byHelper: boolean): Promise<void> {
   check(await native().unmount(WAITER, mountpoint, lazy, byHelper), mountpoint);
 }
 
 /**
- * Ends the connection of a mount that hangs, if it is certain that nobody can serve it any more (native/fuse/waiter.cc): who waits there gets errors, and the mount stays, dead.
- * False: nothing was done.
+ * Aborts the connection of a hung mount if it is certain that no process can serve it any more (native/fuse/waiter.cc). Waiting programs
+ * get errors, and the dead mount stays. Returns false if nothing was done.
  */
 export async function cutAbandoned(mountpoint: string): Promise<boolean> {
   return (await native().cut(WAITER, mountpoint)).error === 0;
 }
 
-/** statfs(2), which no cache answers, from a process of its own: 0 or an errno. A mount whose server hangs never answers. */
+/** Calls statfs(2), which no cache answers, from a helper process. Resolves to 0 or an errno, or never if the mount's server hangs. */
 export async function probePath(path: string): Promise<number> {
   return (await native().probe(WAITER, path)).error;
 }

@@ -1,60 +1,60 @@
 /**
- * The typed door to native/io: erasure code, CRC32C, I/O off the main thread, fused stripe calls, shared memory. Only disk/ uses the
- * I/O part; codec, checksums and shared memory are for everyone. It loads on first use, so that a program that needs none of it runs without
- * the native build.
+ * The typed bindings of native/io: the erasure code, checksums, threaded I/O, stripe operations and shared memory. Only disk/ uses the I/O
+ * calls. The module is loaded on first use, so a program that needs none of it runs without the native build.
  *
- * Conventions of the asynchronous calls: they never reject. They resolve with their result, or with a negative errno(3) number. Arguments that
- * no correct program passes (bad handles, ranges, paths with `..`) throw TypeError or RangeError at once.
+ * Asynchronous calls never reject: they resolve with their result or with a negative errno(3) number. Arguments that no correct program
+ * passes, such as bad handles or ranges and paths with `..`, throw a TypeError or RangeError synchronously.
  */
 import { constants } from 'node:os';
 import { join } from 'node:path';
 import { crashOnBug, OperatingError } from '../errors.js';
 import { packageRoot } from '../package-root.js';
 
-/** A disk's queue and threads, made by `createDisk`. Never given again. */
+/** Identifies a disk's queues and threads. A handle is never reused. */
 export type DiskHandle = number & { readonly brand: 'disk handle' };
-/** An open file on a disk. Never given again. */
+/** Identifies an open file on a disk. A handle is never reused. */
 export type FileHandle = number & { readonly brand: 'file handle' };
 /** Zero, or a negative errno. */
 export type Status = number;
 
-/** The columns of a record table: one row of RECORD_COLUMNS numbers for each shard record. */
+/** A record table has one row of this many numbers for each shard record. */
 export const RECORD_COLUMNS = 5;
 
 export interface NativeIo {
   // ── Erasure code and checksums: synchronous, pure ──────────────────────────────────────────────────────────────────────────────
 
   /**
-   * Computes shards of a k+m code. Both arrays have k+m places; all shards given have one length. Every target is computed from the first k
-   * sources that are there (so encoding is: data shards as sources, parity shards as targets).
-   * @throws TypeError on fewer than k sources, lengths that differ, k outside 1…32 or k+m over 32.
+   * Computes shards of a k+m code. Both arrays have k+m elements, and all given shards have the same length. Every target is computed from
+   * the first k sources present. To encode, pass the data shards as sources and the parity shards as targets.
+   * @throws TypeError on fewer than k sources, lengths that differ, k outside 1…32 or k+m over 32
    */
   rebuild(k: number, m: number, sources: readonly (Uint8Array | undefined)[], targets: readonly (Uint8Array | undefined)[]): void;
   /** Runs the known-answer test of CRC32C and of the k+m code. Returns a description of the first wrong result, or '' if all are right. */
   checkCodec(k: number, m: number): string;
   /** CRC32C without pre- or post-inversion (ISA-L's crc32_iscsi), chainable: crc(ab, s) = crc(b, crc(a, s)). */
   crc32c(bytes: Uint8Array, seed: number): number;
-  /** Writes the XXH3-128 (16 bytes, canonical order) of up to six parts one after the other into `target` at `at`. */
+  /** Writes the XXH3-128 (16 bytes, canonical order) of a few concatenated parts into `target` at `at`. */
   putXxh128(target: Uint8Array, at: number, ...parts: readonly Uint8Array[]): void;
-  /** The CRCs of the frames of a shard, the first of which is frame number `firstFrame`; each seeded by `frameSeed`. */
+  /** Returns the CRCs of a shard's frames from number `firstFrame` on. Each is seeded by `frameSeed`. */
   frameCrcs(bytes: Uint8Array, seed: number, firstFrame: number): Uint32Array;
-  /** `frameSeed` as native code computes it; for tests. */
+  /** Returns the seed of one frame's CRC. Tests compare it with their own. */
   frameSeed(seed: number, frame: number): number;
-  /** Milliseconds that `rounds` calls of ISA-L's own ec_encode_data take, alone; for the benchmark. */
+  /** Returns the time that `rounds` bare calls of ISA-L's ec_encode_data take. It is the benchmark's baseline. */
   encodeBaselineMs(k: number, m: number, data: readonly Uint8Array[], parity: readonly Uint8Array[], rounds: number): number;
 
   // ── Disks: each has a queue and a thread for fetches, one for syncs, and one for all else ──────────────────────────────────────────
 
   createDisk(): DiskHandle;
-  /** Opens the directory; everything else on this disk is resolved below it. Resolves with "FILE-SYSTEM:INODE": see `Capacity.fileSystem`. */
+  /** Opens the directory below which all the disk's paths are resolved. Resolves with "FILE-SYSTEM:INODE"; see `Capacity.fileSystem`. */
   openDirectory(disk: DiskHandle, path: string): Promise<string | Status>;
-  /** 0: `path` leads to the directory that was opened; -ESTALE: to something else; or why not. */
+  /** Resolves with 0 if `path` still leads to the opened directory, -ESTALE if it leads elsewhere, or another errno. */
   identityStillAt(disk: DiskHandle, path: string): Promise<Status>;
-  /** 0: `root`/`path` is, or would be made, in the same directory as `path` below the opened directory; -ESTALE: elsewhere. */
+  /** Resolves with 0 if `root`/`path` has the same parent as `path` below the opened directory, and with -ESTALE if not. */
   samePath(disk: DiskHandle, root: string, path: string): Promise<Status>;
   /**
-   * Locks (flock) a file below the directory until the disk is closed and writes our pid into it. 0; a positive number is the pid of the owner.
-   * @param forReading also where the file system is read-only: the file must be there then
+   * Locks a file below the directory (flock) until the disk is closed, and writes our pid into it. Resolves with 0 on success, or with the
+   * owner's pid if it is locked.
+   * @param forReading also works on a read-only file system, where the file must exist
    */
   lock(disk: DiskHandle, path: string, forReading: boolean): Promise<number>;
   list(disk: DiskHandle, path: string): Promise<string[] | Status>;
@@ -63,15 +63,15 @@ export interface NativeIo {
   rename(disk: DiskHandle, from: string, to: string): Promise<Status>;
   syncDirectory(disk: DiskHandle, path: string): Promise<Status>;
   syncAll(disk: DiskHandle): Promise<Status>;
-  /** [total, available] bytes. */
+  /** Resolves with the total and the available bytes. */
   capacity(disk: DiskHandle): Promise<readonly [number, number] | Status>;
-  /** Ms for which the call that the disk's threads are in now has been running; 0 when idle. Reads a few words, does not wait. */
+  /** Returns for how long the disk's oldest running call has been running, or 0 if it is idle. It does not wait. */
   oldestAgeMs(disk: DiskHandle): number;
-  /** Fails everything queued and running with ETIMEDOUT, leaves threads that hang behind, closes what can be closed in the background. */
+  /** Fails all queued and running calls with ETIMEDOUT, abandons hung threads, and closes what it can in the background. */
   abandon(disk: DiskHandle): void;
-  /** Closes all files, the lock and the directory after what is queued. The handle is invalid at once. */
+  /** Closes all files, the lock and the directory after the queued calls. The handle is invalid at once. */
   closeDisk(disk: DiskHandle): Promise<Status>;
-  /** Threads left behind in calls that have not come back, in this process. */
+  /** Returns the number of abandoned threads in this process whose calls have not returned. */
   hungThreads(): number;
   /** Holds up the disk's thread for all else than fetches and syncs by reading a FIFO at an absolute path until a writer has come and gone. Only for tests of stalls. */
   hangForTest(disk: DiskHandle, path: string): Promise<Status>;
@@ -81,33 +81,33 @@ export interface NativeIo {
   // ── Files ────────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   openFile(disk: DiskHandle, path: string, create: boolean, write: boolean): Promise<FileHandle | Status>;
-  /** Buffers must not change until it resolves. At most 512 buffers and 64 MiB. */
+  /** The buffers must not change until the call resolves. It takes at most 512 buffers and 64 MiB. */
   write(file: FileHandle, offset: number, buffers: readonly Uint8Array[]): Promise<Status>;
   /**
-   * `write`, then `sync`, then the names in a directory of the file's disk (none where that is ''), each with a slash behind it: all on the thread for syncs. A
-   * negative errno is that of the first step that failed; the file must not be trusted any more then.
+   * Writes, syncs and then lists `directory` (unless it is ''), all on the sync thread. Each name in the result is followed by a slash. A
+   * negative errno is that of the first step that failed, and the file must not be trusted afterwards.
    */
   writeSynced(file: FileHandle, offset: number, buffers: readonly Uint8Array[], directory: string): Promise<string | Status>;
-  /** At most 64 MiB; shorter only at the end of the file. */
+  /** Reads at most 64 MiB. The result is shorter than `bytes` only at the end of the file. */
   read(file: FileHandle, offset: number, bytes: number): Promise<Buffer | Status>;
   /**
-   * Reads up to so many bytes and walks over good records and zeros, see `StripeIo.scan`. Resolves with 8 bytes, how many bytes were walked over (little endian), and
-   * behind them RECORD_PREFIX_BYTES of each record, and then 4 bytes of each: its digest.
-   * @param identity 32 bytes, 16 … 47 of the prefix of each record of this segment
+   * Reads up to `bytes` and skips over good records and zeros; see `StripeIo.scan`. The result holds the number of bytes skipped (8 bytes,
+   * little-endian), then the prefix of each record (RECORD_PREFIX_BYTES), and then the digest of each (4 bytes).
+   * @param identity bytes 16 … 47 of the prefix, which all records of this segment share
    */
   scan(file: FileHandle, offset: number, bytes: number, identity: Uint8Array): Promise<Buffer | Status>;
-  /** fdatasync of what was written before the call was made and has resolved. */
+  /** Runs fdatasync, which covers the writes that had resolved before this call. */
   sync(file: FileHandle): Promise<Status>;
   size(file: FileHandle): Promise<number>;
-  /** lseek(2) with SEEK_DATA, but the file's size where no data follows, and `offset` where the file system cannot tell. */
+  /** Works like lseek(2) with SEEK_DATA, but returns the file's size if no data follows, and `offset` if the file system cannot tell. */
   nextData(file: FileHandle, offset: number): Promise<number>;
-  /** posix_fadvise(2) with POSIX_FADV_WILLNEED; resolves when the range's last byte is there. */
+  /** Runs posix_fadvise(2) with POSIX_FADV_WILLNEED, and resolves when the range's last byte is cached. */
   prefetch(file: FileHandle, offset: number, bytes: number): Promise<Status>;
   /** posix_fadvise(2) with POSIX_FADV_DONTNEED on the whole file. */
   dropCache(file: FileHandle): Promise<Status>;
-  /** 1: the file system cannot do that. */
+  /** Resolves with 1 if the file system does not support it. */
   preallocate(file: FileHandle, offset: number, bytes: number, mayGrow: boolean): Promise<Status>;
-  /** The same. */
+  /** Resolves with 1 if the file system does not support it. */
   punch(file: FileHandle, offset: number, bytes: number): Promise<Status>;
   /** The handle is invalid at once; calls in flight finish. */
   close(file: FileHandle): Promise<Status>;
@@ -115,8 +115,10 @@ export interface NativeIo {
   // ── Stripes: see disk/device/stripe.ts. `table` has RECORD_COLUMNS numbers a record (shard, file, offset, seed, digest or -1), `prefixes` 256 bytes ──
 
   /**
-   * Resolves with one status for each record, 0 or a positive errno. `token` is for `lateShards` and `giveUp`; 0: none. `direct`: past the page cache, where that can be.
-   * @param seeds empty, or those of all k+m shards: then the digests of all shards follow the statuses, unless the parity could not be computed
+   * Encodes and writes a stripe. Resolves with one status for each record: 0 or a positive errno.
+   * @param token identifies the call for `lateShards` and `giveUp`, or is 0
+   * @param direct bypasses the page cache where possible
+   * @param seeds empty, or the seeds of all k+m shards; their digests then follow the statuses, unless the parity could not be computed
    */
   store(
     k: number,
@@ -129,14 +131,17 @@ export interface NativeIo {
     direct: boolean,
     seeds: Float64Array,
   ): Promise<Int32Array>;
-  /** Shards of the store of this token that their disks were given and have not written yet, a bit each; 0 when it has ended. */
+  /** Returns a bit mask of the shards that this store has issued and their disks have not written yet, or 0 if the store has ended. */
   lateShards(token: number): number;
   /**
-   * The store of this token waits no longer for these shards (a bit each): they end with ETIME. A write that is under way goes on, and may by then write what
-   * has come into `data`: what it leaves on the disk is of no use.
+   * Makes a store stop waiting for the shards in this bit mask, which end with ETIME. A write in progress continues and may write whatever
+   * `data` holds by then, so its record is useless.
    */
   giveUp(token: number, shards: number): void;
-  /** Resolves with one status for each record, and behind them the status of the whole: 0, or EIO where fewer than k were usable. `token` is for `hurry`, `direct` as in `store`. */
+  /**
+   * Reads and verifies a range of a blob. Resolves with one status for each record and then the overall status: 0, or EIO if fewer than k
+   * records were usable. `token` identifies the call for `hurry`, and `direct` is as in `store`.
+   */
   fetch(
     k: number,
     m: number,
@@ -149,8 +154,8 @@ export interface NativeIo {
     direct: boolean,
   ): Promise<Int32Array>;
   /**
-   * Two tables: records to read and records to write. Resolves with one status for each record, those to write behind those to read, and behind them the
-   * status of the whole: 0, or EIO where fewer than k could be read (then nothing was written). No content comes to JavaScript.
+   * Reads the source records and writes the targets, without passing content to JavaScript. Resolves with the statuses of the sources, then
+   * those of the targets, and then the overall status: 0, or EIO if fewer than k could be read and nothing was written.
    */
   remake(
     k: number,
@@ -162,93 +167,96 @@ export interface NativeIo {
     targetPrefixes: Uint8Array,
   ): Promise<Int32Array>;
   /**
-   * The fetch of this token (above 0) goes on without the records that have not answered yet, if enough others are left: they end with ETIME, and what
-   * their disks say later is ignored. Does nothing when it has ended, or cannot.
+   * Makes a fetch continue without the records that have not answered, if enough others remain. Those records end with ETIME, and their
+   * late results are ignored. It does nothing if the fetch has ended or needs them.
    */
   hurry(token: number): void;
-  /** As `store`: one status for each record. */
+  /** Verifies records, and resolves with one status for each, as `store` does. */
   verify(k: number, m: number, shardBytes: number, table: Float64Array, prefixes: Uint8Array): Promise<Int32Array>;
-  /** Resolves with one status for each record, the status of the whole, and what the comparison found. See `CompareJob` in native/io/stripe.h. */
+  /** Resolves with one status for each record, the overall status and the result of the comparison. See `CompareJob` in native/io. */
   compare(k: number, m: number, shardBytes: number, table: Float64Array, prefixes: Uint8Array, seeds: Float64Array): Promise<Int32Array>;
 
-  /** One word in memory of the process: more than 0 while any I/O is queued, running, or not yet delivered. */
+  /** One word that is above 0 while any I/O is queued, running or not yet delivered. */
   readonly busyWord: Int32Array;
 
   // ── Shared memory and the process ─────────────────────────────────────────────────────────────────────────────────────────────────
 
   /**
-   * Maps a file into memory, shared: stores into the array are in the file for the next process at once. Creates it (0600) with `bytes` zeros if
-   * it is not there. A negative errno: EPERM it belongs to another user, EINVAL it has another size, ELOOP it is a link… Blocks briefly;
-   * meant for tmpfs.
+   * Maps a file as shared memory, so that the next process sees every store. A missing file is created with mode 0600 and `bytes` zeros. It
+   * fails with EPERM if the file belongs to another user, EINVAL if it has another size, and ELOOP if it is a symbolic link. It blocks
+   * briefly and is meant for tmpfs.
    */
   mapShared(path: string, bytes: number): ArrayBuffer | Status;
   /** Unmaps; the array is detached (length 0). */
   unmapShared(memory: ArrayBuffer): void;
   /**
-   * Has V8 look for garbage from now on, in steps beside what else runs: tells it of so many bytes outside of its heap, and that they are gone again. It looks when
-   * 64 MiB have come since it did last; past half of its heap's limit it would stop everything for it.
+   * Starts an incremental garbage collection, by reporting `bytes` of external memory to V8 and withdrawing them. V8 starts one after 64
+   * MiB of growth; above half of its heap limit it would collect in one pause instead.
    */
   beginCollection(bytes: number): void;
-  /** Gives free pages within the C heap back to the system (malloc_trim(3)), and the memory that is kept for shards on their way. Takes some milliseconds. */
+  /** Returns free C heap pages (malloc_trim(3)) and cached shard buffers to the system. It takes a few milliseconds. */
   trimMemory(): void;
-  /** Begins anew to measure the turns of this thread's event loop. @param stallUs those that take more microseconds are counted apart */
+  /**
+   * Restarts the measurement of this thread's event-loop ticks.
+   * @param stallUs longer ticks are counted separately
+   */
   measureLoop(stallUs: number): void;
-  /** Copies `LoopMeter::Figures` (native/io/loop-meter.h) to `out`, which has their size. Nothing before `measureLoop`. */
+  /** Copies the `LoopMeter::Figures` of native/io into `out`, which must have their size. It does nothing before `measureLoop`. */
   loopFigures(out: Uint8Array): void;
   /**
-   * Gives the pages that lie wholly within an array back to the system at once (madvise(2), MADV_DONTNEED); it does not wait for V8 to see that the array is garbage. The
-   * array may be used again: those bytes are zeros then. Private memory of this process only, not mapShared's.
+   * Returns the pages that lie wholly within an array to the system at once (madvise(2), MADV_DONTNEED). The array stays usable, and those
+   * bytes read as zeros. It must be private memory, not that of `mapShared`.
    */
   discardPages(memory: Uint8Array): void;
   /**
-   * For an array that is `unitBytes` longer than is needed: where in it an address is a multiple of these. What is needed from there on gets huge pages, as far as whole ones
-   * lie in it and the kernel has some (madvise(2), MADV_HUGEPAGE).
+   * Returns the first offset at which the array's address is a multiple of `unitBytes`. The array must be `unitBytes` longer than needed.
+   * The rest of it gets huge pages where the kernel can provide them (madvise(2), MADV_HUGEPAGE).
    */
   alignPages(memory: Uint8Array, unitBytes: number): number;
-  /** Has this process, as /proc shows it, that group beside the one that it acts with? False where it cannot be seen. */
+  /** Returns true if /proc shows `gid` among the process's supplementary groups, and false if not or if it cannot be read. */
   inGroupOf(pid: number, gid: number): boolean;
   /**
-   * Puts the calling thread `steps` (1 … 39) of nice(2) before the program's other threads; those that it starts from now on go with it, but for native ones that move
-   * much. 0, or -EACCES where that is not permitted: then nothing changes.
+   * Raises the calling thread's priority by `steps` (1 … 39) of nice(2). Threads that it starts later inherit this, except the native ones
+   * that move bulk data. Returns 0, or -EACCES if that is not permitted; nothing changes then.
    */
   goBefore(steps: number): Status;
-  /** Puts the calling thread, started by one that went before, back among the others. */
+  /** Restores the normal priority of a thread that inherited the raised one. */
   stayBehind(): void;
   /** _exit(2). Unlike `process.exit` it does not wait for worker threads, one of which may hang in a disk. */
   exitAtOnce(code: number): never;
-  /** CLOCK_REALTIME_COARSE: nanoseconds since 1970, by the tick with which the kernel dates files. */
+  /** Returns CLOCK_REALTIME_COARSE in nanoseconds. The kernel uses this clock for file timestamps. */
   kernelTime(): bigint;
-  /** Does the directory lie in memory (tmpfs, ramfs)? False where it cannot be asked. */
+  /** Returns true if the directory is on tmpfs or ramfs, and false if not or if that cannot be determined. */
   isTmpfs(directory: string): boolean;
-  /** PR_SET_IO_FLUSHER for the calling thread and those it starts. False where not permitted. */
+  /** Sets PR_SET_IO_FLUSHER for the calling thread and those that it starts. Returns false if that is not permitted. */
   setIoFlusher(): boolean;
   /**
-   * Sends one datagram to a Unix socket; a path that begins with "@" is in the abstract name space. Does not wait: -EAGAIN when the receiver's
-   * queue is full.
-   * @param descriptor goes along (SCM_RIGHTS); -1: none
+   * Sends one datagram to a Unix socket. A path that begins with "@" is in the abstract namespace. It returns -EAGAIN rather than wait for
+   * a full queue.
+   * @param descriptor a descriptor to pass along (SCM_RIGHTS), or -1
    */
   sendDatagram(path: string, text: string, descriptor: number): Status;
   /**
-   * execve(2): this process becomes another program, with nothing but its standard streams. Comes back only with a negative errno.
-   * @param args the first one is the program's own name
-   * @param environment NAME=VALUE each
-   * @param kept a descriptor that stays open as well; -1: none
+   * Replaces this process with another program (execve(2)), keeping only the standard streams. It returns only on failure.
+   * @param args begins with the program's own name
+   * @param environment NAME=VALUE strings
+   * @param kept one more descriptor that stays open, or -1
    */
   become(program: string, args: readonly string[], environment: readonly string[], kept: number): Status;
 }
 
-/** Where a module of native/io is built. */
+/** Returns the path of a built module of native/io. */
 export function nativePath(name: 'io' | 'rows'): string {
   return join(packageRoot, 'native', 'io', 'build', 'Release', `ostraka_${name}.node`);
 }
 
 /**
- * Its exports.
- * @throws OperatingError ENOENT when it was not built.
+ * Loads a native module and returns its exports.
+ * @throws OperatingError ENOENT if it was not built
  */
 export function loadNative(path: string): unknown {
   try {
-    // DEEPBIND: node exports OpenSSL's `gf_mul`, which ISA-L's own calls of its function of that name would reach otherwise, and crash.
+    // Node exports OpenSSL's `gf_mul`. Without DEEPBIND, ISA-L would call that instead of its own function of the same name, and crash.
     const module: { exports: unknown } = { exports: {} };
     process.dlopen(module, path, constants.dlopen.RTLD_LAZY | constants.dlopen.RTLD_DEEPBIND);
     return module.exports;
@@ -265,8 +273,8 @@ export function loadNative(path: string): unknown {
 let loaded: NativeIo | undefined;
 
 /**
- * The native module.
- * @throws OperatingError ENOENT when it was not built.
+ * Returns the native module.
+ * @throws OperatingError ENOENT if it was not built
  */
 export function nativeIo(): NativeIo {
   return (loaded ??= loadNative(nativePath('io')) as NativeIo);

@@ -1,12 +1,13 @@
-/** The typed door to the native module that writes and verifies rows of the index (native/io/rows.h). For `index/` alone. */
+/** The typed bindings of the native module that writes and verifies index rows. Only index/ uses them. */
 import { loadNative, nativePath } from './native-io.js';
 
 export interface NativeRows {
-  /** For SQLite, which loads it as an extension. */
+  /** The path from which SQLite loads the module as an extension. */
   readonly path: string;
   /**
-   * Finds the net effect of log entries (native/io/batch.h), for `write_rows` on this thread, in place of the one before. They must not change while it is used.
-   * @returns how many rows it has, or -EBADMSG
+   * Computes the net effect of log entries for the next `write_rows` on this thread, replacing the previous batch. The entries must not
+   * change while the batch is in use.
+   * @returns the number of rows, or -EBADMSG
    */
   readonly stageBatch: (entries: Uint8Array) => number;
 }
@@ -14,8 +15,8 @@ export interface NativeRows {
 let loaded: NativeRows | undefined;
 
 /**
- * The native module.
- * @throws OperatingError ENOENT when it was not built.
+ * Returns the native module.
+ * @throws OperatingError ENOENT if it was not built
  */
 export function nativeRows(): NativeRows {
   const path = nativePath('rows');

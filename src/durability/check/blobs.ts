@@ -148,7 +148,7 @@ async function checkReferences(
   if (counted === 0) {
     if (doubtful) return;
     const message = `nothing refers to blob ${blob}, and its space is not given back`;
-    findings.add('blob-unreferenced', { blob }, message, 'it is given to the collector', async ({ tx }) => {
+    findings.add('blob-unreferenced', { blob }, message, 'it is given to the collector', async (tx) => {
       const location = await tx.get(blobKey(blob));
       if (location === undefined) return false;
       for (const key of [blobKey(blob), referencesKey(blob), endangeredKey(blob)]) tx.delete(key);
@@ -159,7 +159,7 @@ async function checkReferences(
   }
   if (said === counted) return;
   const message = `blob ${blob} says that ${said ?? '?'} refer to it, ${counted} do`;
-  findings.add('references', { blob }, message, 'the number is set right', async ({ tx }) => {
+  findings.add('references', { blob }, message, 'the number is set right', async (tx) => {
     if ((await tx.get(blobKey(blob))) === undefined) return false;
     if (counted > 1) tx.put(referencesKey(blob), encodeReferences(counted));
     else tx.delete(referencesKey(blob));
@@ -223,7 +223,7 @@ export function inconsistentMessage(blob: BlobId): string {
 
 /** Adds shards to those that heal is to make anew. */
 export function recordMissing(blob: BlobId, shards: readonly number[]): ReturnType<typeof dropRow> {
-  return async ({ tx }) => {
+  return async (tx) => {
     if ((await tx.get(blobKey(blob))) === undefined) return false;
     const value = await tx.get(endangeredKey(blob));
     const before = value === undefined ? [] : (attempt(() => decodeEndangered(value)) ?? []);

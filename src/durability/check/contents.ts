@@ -86,14 +86,14 @@ function nobodys(findings: Findings, row: InodeRow | undefined, { ino, generatio
     findings.add('content-stray', { ino }, message, 'they are given to the collector', async (change) => {
       const now = await change.inode(ino);
       if (now === undefined || now.generation === generation) return false;
-      change.tx.put(garbageKey(ino, generation), encodeNumber(0));
+      change.put(garbageKey(ino, generation), encodeNumber(0));
       return true;
     });
     return;
   }
   const message = `${bytes} bytes of file ${ino} are there, and the file is not`;
   findings.add('content-lost', { ino }, message, `the file is made again as /lost+found/#${ino}, for root alone`, async (change) => {
-    if ((await change.tx.get(inodeKey(ino))) !== undefined) return false;
+    if ((await change.get(inodeKey(ino))) !== undefined) return false;
     const root = await change.inode(1);
     if (root === undefined) return false;
     const made: InodeRow = {

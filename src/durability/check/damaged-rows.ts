@@ -51,7 +51,7 @@ export function remedyOf(table: number, key: Buffer): Remedy | undefined {
 }
 
 /** Is it still there, and still damaged? */
-async function isDamaged({ tx }: MetadataTransaction, key: Buffer): Promise<boolean> {
+async function isDamaged(tx: MetadataTransaction, key: Buffer): Promise<boolean> {
   const value = await tx.get(key);
   return value !== undefined && attempt(() => ({ decoded: DECODERS.get(key[0] ?? 0)?.({ key, value }) })) === undefined;
 }
@@ -61,7 +61,7 @@ function dropped(key: Buffer, repair: string, also: readonly Buffer[] = []): Rem
     repair,
     mend: async (change) => {
       if (!(await isDamaged(change, key))) return false;
-      for (const each of [key, ...also]) change.tx.delete(each);
+      for (const each of [key, ...also]) change.delete(each);
       return true;
     },
   };
@@ -74,8 +74,8 @@ function rewritten(key: Buffer, repair: string, value: (change: MetadataTransact
     mend: async (change) => {
       if (!(await isDamaged(change, key))) return false;
       const now = await value(change);
-      if (now === undefined) change.tx.delete(key);
-      else change.tx.put(key, now);
+      if (now === undefined) change.delete(key);
+      else change.put(key, now);
       return true;
     },
   };
@@ -86,7 +86,7 @@ function garbage(key: Buffer): Remedy {
   const content = attempt(() => parseGarbageKey(key));
   if (content === undefined) return dropped(key, 'the row is dropped; what it was about is looked at next');
   const repair = 'it is made again: a file that was cut ends where its inode says, an earlier content is given to the collector';
-  return rewritten(key, repair, async ({ tx }) => {
+  return rewritten(key, repair, async (tx) => {
     const value = await tx.get(inodeKey(content.ino));
     const row = value === undefined ? undefined : attempt(() => decodeInode(content.ino, value));
     if (row === undefined) return undefined;

@@ -79,14 +79,13 @@ function rewritten(location: Location): Repair {
   const { blob } = location;
   const missing = missingShards(location);
   return async (mending) => {
-    const { tx } = mending;
-    const row = await tx.get(blobKey(blob));
+    const row = await mending.get(blobKey(blob));
     if (row === undefined || locationIn(row)?.blob === blob) return false;
-    tx.put(blobKey(blob), encodeLocationRow(encodeLocation(location)));
+    mending.put(blobKey(blob), encodeLocationRow(encodeLocation(location)));
     // Beside those that were known to be bad: their headers alone look well.
     if (missing.length > 0) await recordMissing(blob, missing)(mending);
     // What else there is of it is looked for by the next mount.
-    tx.delete(cleanStopKey());
+    mending.delete(cleanStopKey());
     return true;
   };
 }

@@ -135,7 +135,7 @@ async function checkOrders(reading: Reading, findings: Findings): Promise<void> 
 
 function restoreName({ parent, name, ino, type, cookie }: Order): ReturnType<typeof dropRow> {
   return async (change) => {
-    const value = await change.tx.get(direntKey(parent, name));
+    const value = await change.get(direntKey(parent, name));
     if (value !== undefined && attempt(() => decodeDirent(value)) !== undefined) return false;
     change.putDirent(parent, name, { ino, type, cookie });
     return true;
@@ -304,7 +304,7 @@ async function checkBelongings(reading: Reading, findings: Findings): Promise<vo
 
 function strayXattr(findings: Findings, ino: number): void {
   const message = `an extended attribute of inode ${ino}, which is not there`;
-  findings.add('xattr-stray', { ino }, message, 'it is dropped', async ({ tx }) => {
+  findings.add('xattr-stray', { ino }, message, 'it is dropped', async (tx) => {
     if ((await tx.get(inodeKey(ino))) !== undefined) return false;
     const rows = await tx.scan(xattrRange(ino, 256));
     for (const { key } of rows) tx.delete(key);

@@ -63,7 +63,7 @@ async function checkParity({ index, storage, findings }: RecordsOptions, blob: B
   const judged = await judgeBlob(index, storage, blob);
   if (judged === undefined) return false;
   const { verdict } = judged;
-  const mend: Repair = ({ tx }) => recordVerdict(tx, judged);
+  const mend: Repair = (tx) => recordVerdict(tx, judged);
   const repair = (text: string): string | undefined => (verdict.kind !== 'unreadable' && verdict.complete ? text : undefined);
   if (verdict.kind === 'inconsistent') {
     findings.add('blob-inconsistent', { blob }, inconsistentMessage(blob), repair('the blob is recorded as inconsistent'), mend);

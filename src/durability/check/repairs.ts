@@ -13,13 +13,13 @@ const LOST_AND_FOUND = 'lost+found';
 
 /** Is this name still what it was? */
 async function sameDirent(change: MetadataTransaction, { parent, name, ino, cookie }: Dirent): Promise<boolean> {
-  const value = await change.tx.get(direntKey(parent, name));
+  const value = await change.get(direntKey(parent, name));
   const now = value === undefined ? undefined : attempt(() => decodeDirent(value));
   return now?.ino === ino && now.cookie === cookie;
 }
 
 /** The names of an inode in one directory. */
-export async function namesIn({ tx }: MetadataTransaction, parent: number, ino: number): Promise<Dirent[]> {
+export async function namesIn(tx: MetadataTransaction, parent: number, ino: number): Promise<Dirent[]> {
   const found: Dirent[] = [];
   for await (const dirent of dirents({ view: tx, pause: async () => undefined }, direntRange(parent, 1000)))
     if (dirent.ino === ino) found.push(dirent);
@@ -31,11 +31,11 @@ export function removeName(dirent: Dirent): Repair {
   return async (change) => {
     if (!(await sameDirent(change, dirent))) return false;
     const { parent, name, cookie } = dirent;
-    const value = await change.tx.get(orderKey(parent, cookie));
+    const value = await change.get(orderKey(parent, cookie));
     const order = value === undefined ? undefined : attempt(() => decodeOrder(value));
     change.deleteDirent(parent, name, dirent);
     // It was another name's.
-    if (value !== undefined && order !== undefined && order.name !== name) change.tx.put(orderKey(parent, cookie), value);
+    if (value !== undefined && order !== undefined && order.name !== name) change.put(orderKey(parent, cookie), value);
     return true;
   };
 }
@@ -45,7 +45,7 @@ export function rewriteName(dirent: Dirent, type: number): Repair {
   return async (change) => {
     if (!(await sameDirent(change, dirent))) return false;
     const { parent, name, ino } = dirent;
-    const value = await change.tx.get(orderKey(parent, dirent.cookie));
+    const value = await change.get(orderKey(parent, dirent.cookie));
     const order = value === undefined ? undefined : attempt(() => decodeOrder(value));
     const taken = order !== undefined && order.name !== name;
     const cookie = taken ? await newCookie(change, parent) : dirent.cookie;
@@ -76,7 +76,7 @@ export function changeInode(seen: InodeRow, next: Partial<InodeRow>): Repair {
 
 /** Drops a row whose key alone was wrong. */
 export function dropRow(key: Buffer): Repair {
-  return async ({ tx }) => {
+  return async (tx) => {
     if ((await tx.get(key)) === undefined) return false;
     tx.delete(key);
     return true;
@@ -89,7 +89,7 @@ export function adopt(ino: number, resurrected?: InodeRow): Repair {
     const row = resurrected ?? (await change.inode(ino));
     if (row === undefined) return false;
     if (resurrected !== undefined) {
-      if ((await change.tx.get(inodeKey(ino))) !== undefined) return false;
+      if ((await change.get(inodeKey(ino))) !== undefined) return false;
       change.count(1, row.allocatedBytes);
     }
     const folder = await lostAndFound(change);

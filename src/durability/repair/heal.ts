@@ -202,7 +202,7 @@ export class Heal implements JobKind {
 
   async #task({ blob, bad }: EndangeredRow): Promise<Task | undefined> {
     const { metadataStore } = this.#options.namespace;
-    const location = await metadataStore.locations.find(blob).catch((error: unknown) => metadataStore.passOver(`blob ${blob}`, error));
+    const location = await metadataStore.locations.find(blob).catch((error: unknown) => metadataStore.skipDamaged(`blob ${blob}`, error));
     // Nothing says which shards of an inconsistent blob are right, so none is rewritten.
     if (location === undefined || location.inconsistent) return undefined;
     const view = new DiskView(this.#options.disks);

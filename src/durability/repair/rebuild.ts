@@ -5,14 +5,13 @@
 import type { Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { allSettled, asOperatingError, crashOnBug } from '../../base/errors.js';
-import { REBUILDS_IN_FLIGHT_MAX } from '../../base/limits.js';
 import type { Location } from '../../base/data/location.js';
 import type { PoolNamespace } from '../../namespace/pool-namespace.js';
 import { replacedShards, samePlaces } from '../../storage/format/location-codec.js';
 import { recordBytesOf } from '../../storage/format/record.js';
 import type { RebuildOptions, Storage, StoredBlob } from '../../storage/api/storage.js';
 import type { Pace } from '../jobs/pace.js';
-import { PACE_SLEEP_MS, REBUILT_UNSYNCED_BYTES_MAX } from '../limits.js';
+import { PACE_SLEEP_MS, REBUILT_UNSYNCED_BYTES_MAX, REBUILDS_IN_FLIGHT_MAX } from '../limits.js';
 
 export interface RebuilderOptions {
   readonly namespace: Pick<PoolNamespace, 'metadataStore' | 'moved' | 'pins'>;

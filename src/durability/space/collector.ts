@@ -219,7 +219,7 @@ export class Collector {
     await Promise.all(rows.map((row) => this.#frees.run(() => free(row))));
     for (let at = 0; at < done.length; at += CHANGE_STEP_ROWS)
       await metadataStore.change(async (change) => {
-        for (const key of done.slice(at, at + CHANGE_STEP_ROWS)) change.tx.delete(key);
+        for (const key of done.slice(at, at + CHANGE_STEP_ROWS)) change.delete(key);
       });
     if (tooMany !== undefined) throw tooMany;
   }

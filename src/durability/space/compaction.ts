@@ -138,7 +138,7 @@ export class Compactor {
   async #move(found: ScannedShard): Promise<number> {
     const { blob, shard, disk, segment, offset } = found;
     const { metadataStore } = this.#options.namespace;
-    const location = await metadataStore.locations.find(blob).catch((error: unknown) => metadataStore.passOver(`blob ${blob}`, error));
+    const location = await metadataStore.locations.find(blob).catch((error: unknown) => metadataStore.skipDamaged(`blob ${blob}`, error));
     const place = location?.shards[shard];
     if (location === undefined || place?.disk !== disk || place.segment !== segment || place.offset !== offset) return 0;
     // Where something else was quicker with another shard of the blob, this one is still here.

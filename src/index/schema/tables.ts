@@ -3,9 +3,9 @@
  * dump can be read by eye; a tag is never given another meaning.
  */
 import type { BlobId } from '../../base/data/ids.js';
-import { XATTR_PAGE_ROWS } from '../../base/limits.js';
 import type { Range } from '../api/index-store.js';
 import { KeyReader, keyOf } from '../kv/keys.js';
+import { XATTR_PAGE_ROWS } from '../limits.js';
 
 const tag = (letter: string): number => letter.charCodeAt(0);
 

@@ -1,6 +1,6 @@
 /**
- * POSIX ACLs as acl(5) and linux/posix_acl_xattr.h have them. The kernel enforces them; what the file system owes it is here: the bytes of the two
- * attributes, a file's mode in step with its ACL, and what is made in a directory with a default ACL.
+ * POSIX ACLs, as described in acl(5) and linux/posix_acl_xattr.h. The kernel enforces them. This file does the file system's share: it
+ * encodes the two attributes, keeps a file's mode consistent with its ACL, and applies a directory's default ACL to new inodes.
  */
 import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
 import { refuse } from '../../base/errors.js';
@@ -11,7 +11,7 @@ export const DEFAULT_ACL = 'system.posix_acl_default';
 
 const VERSION = 2;
 const NO_ID = 0xffffffff;
-/** In the order in which they stand. */
+/** The entry tags, in the order in which entries are stored. */
 const Tag = { USER_OBJ: 0x01, USER: 0x02, GROUP_OBJ: 0x04, GROUP: 0x08, MASK: 0x10, OTHER: 0x20 } as const;
 const KNOWN_TAGS: ReadonlySet<number> = new Set(Object.values(Tag));
 
@@ -19,7 +19,7 @@ interface AclEntry {
   readonly tag: number;
   /** rwx as 4, 2, 1. */
   readonly permissions: number;
-  /** User or group; NO_ID for the other kinds. */
+  /** The user or group id, or NO_ID for the other tags. */
   readonly id: number;
 }
 
@@ -29,15 +29,15 @@ export function isAcl(name: string): boolean {
   return name === ACCESS_ACL || name === DEFAULT_ACL;
 }
 
-/** @throws OperatingError EINVAL: these bytes are no ACL. EOPNOTSUPP: of another version. */
+/** @throws OperatingError EINVAL if the bytes are not a valid ACL, EOPNOTSUPP if its version is unknown */
 export function decodeAcl(value: Uint8Array): Acl {
   const entries: AclEntry[] = [];
   try {
     const reader = new ByteReader(value);
-    if (reader.u32() !== VERSION) refuse('EOPNOTSUPP', 'an ACL of another version');
+    if (reader.u32() !== VERSION) refuse('EOPNOTSUPP', 'the ACL has an unknown version');
     while (reader.remaining > 0) entries.push({ tag: reader.u16(), permissions: reader.u16(), id: reader.u32() });
   } catch (error) {
-    if (error instanceof DecodeError) refuse('EINVAL', 'not an ACL');
+    if (error instanceof DecodeError) refuse('EINVAL', 'the value is not an ACL');
     throw error;
   }
   const count = (tag: number): number => entries.filter((entry) => entry.tag === tag).length;
@@ -45,7 +45,7 @@ export function decodeAcl(value: Uint8Array): Acl {
   const known = entries.every(({ tag, permissions }) => KNOWN_TAGS.has(tag) && permissions <= 7);
   const once = count(Tag.USER_OBJ) === 1 && count(Tag.GROUP_OBJ) === 1 && count(Tag.OTHER) === 1 && count(Tag.MASK) <= 1;
   const masked = count(Tag.USER) + count(Tag.GROUP) === 0 || count(Tag.MASK) === 1;
-  if (!inOrder || !known || !once || !masked) refuse('EINVAL', 'not a valid ACL');
+  if (!inOrder || !known || !once || !masked) refuse('EINVAL', 'the ACL is not valid');
   return entries;
 }
 
@@ -63,12 +63,12 @@ function find(acl: Acl, tag: number): number | undefined {
   return acl.find((entry) => entry.tag === tag)?.permissions;
 }
 
-/** Says no more than nine permission bits. */
+/** Returns true if the nine permission bits of a mode can express the ACL. */
 export function isPlain(acl: Acl): boolean {
   return acl.length === 3;
 }
 
-/** `mode` with the permissions that the ACL gives: the group's bits are the mask, where there is one. */
+/** Returns `mode` with the permissions of the ACL. The group bits show the mask, if the ACL has one. */
 export function modeWithAcl(mode: number, acl: Acl): number {
   const group = find(acl, Tag.MASK) ?? find(acl, Tag.GROUP_OBJ) ?? 0;
   return (mode & ~0o777) | ((find(acl, Tag.USER_OBJ) ?? 0) << 6) | (group << 3) | (find(acl, Tag.OTHER) ?? 0);
@@ -79,14 +79,14 @@ function changed(acl: Acl, change: (entry: AclEntry, groupTag: number) => number
   return acl.map((entry) => ({ ...entry, permissions: change(entry, groupTag) }));
 }
 
-/** Which bits of a mode an entry stands for; undefined: none. */
+/** Returns the position of the mode bits that an entry corresponds to, or undefined if there are none. */
 function modeShift(tag: number, groupTag: number): number | undefined {
   if (tag === Tag.USER_OBJ) return 6;
   if (tag === groupTag) return 3;
   return tag === Tag.OTHER ? 0 : undefined;
 }
 
-/** The ACL after chmod. */
+/** Returns the ACL as it is after a chmod to `mode`. */
 export function aclWithMode(acl: Acl, mode: number): Acl {
   return changed(acl, ({ tag, permissions }, groupTag) => {
     const shift = modeShift(tag, groupTag);
@@ -94,7 +94,7 @@ export function aclWithMode(acl: Acl, mode: number): Acl {
   });
 }
 
-/** What is made with `mode` in a directory with this default ACL: its access ACL, and its mode. The umask has no say then. */
+/** Returns the access ACL and the mode of an inode created with `mode` under this default ACL. The umask does not apply then. */
 export function inheritedAcl(defaultAcl: Acl, mode: number): { readonly acl: Acl; readonly mode: number } {
   const acl = changed(defaultAcl, ({ tag, permissions }, groupTag) => {
     const shift = modeShift(tag, groupTag);

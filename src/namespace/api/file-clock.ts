@@ -1,45 +1,46 @@
 /**
- * The clock that dates files. The kernel dates what it caches, by its own coarse clock, which may be a tick ahead of what it tells programs; so what it told us last
- * counts here, too, and a file that is changed later never looks older than one that was changed before.
+ * The clock for file timestamps. The kernel timestamps cached writes with its own coarse clock, which can be one tick ahead of the time
+ * that programs read. This clock therefore never runs behind the last timestamp from the kernel, so a file that changed later never looks
+ * older than one that changed earlier.
  */
 import type { Cancel, Clock, Time } from '../../base/async/clock.js';
 import { FILE_CLOCK_AHEAD_SECONDS } from '../limits.js';
 
-/** The later one. */
+/** Returns the later of two times. */
 export function later(a: Time, b: Time): Time {
   return b.seconds > a.seconds || (b.seconds === a.seconds && b.nanoseconds > a.nanoseconds) ? b : a;
 }
 
-/** To the nanosecond. */
+/** Compares two times to the nanosecond. */
 export function sameTime(a: Time, b: Time): boolean {
   return a.seconds === b.seconds && a.nanoseconds === b.nanoseconds;
 }
 
-/** The longest tick of a kernel, twice. */
+/** Twice the longest kernel tick. */
 const TICKS_NANOSECONDS = 20_000_000;
 
 export class FileClock implements Clock {
   readonly #clock: Clock;
-  #told: Time = { seconds: 0, nanoseconds: 0 };
+  #kernelTime: Time = { seconds: 0, nanoseconds: 0 };
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  /** The time to date a change with. */
+  /** Returns the timestamp for a change that happens now. */
   now(): Time {
     const now = this.#clock.now();
-    // Somebody set the machine's clock back: it counts.
-    if (this.#told.seconds > now.seconds + FILE_CLOCK_AHEAD_SECONDS) this.#told = now;
-    return later(now, this.#told);
+    // If the system clock was set back, the new time applies.
+    if (this.#kernelTime.seconds > now.seconds + FILE_CLOCK_AHEAD_SECONDS) this.#kernelTime = now;
+    return later(now, this.#kernelTime);
   }
 
-  /** A change that was dated elsewhere, by the clock: a ctime, which nobody can choose. */
-  told(time: Time): void {
-    this.#told = later(this.#told, time);
+  /** Records a ctime from the kernel. Unlike other timestamps, a ctime cannot be chosen by a program. */
+  observe(time: Time): void {
+    this.#kernelTime = later(this.#kernelTime, time);
   }
 
-  /** Was the machine's clock set back since the kernel dated something with this time? */
+  /** Returns true if the system clock was set back after the kernel issued this timestamp. */
   wasSetBackSince({ seconds, nanoseconds }: Time): boolean {
     const now = this.#clock.now();
     return (seconds - now.seconds) * 1e9 + nanoseconds - now.nanoseconds > TICKS_NANOSECONDS;

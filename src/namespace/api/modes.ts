@@ -1,4 +1,4 @@
-/** Numbers of the POSIX interface on Linux, and what they say. */
+/** File mode bits and open flags with their Linux values, and tests on them. */
 import type { Caller } from './namespace.js';
 
 export const S_IFMT = 0o170000;
@@ -24,24 +24,24 @@ export const fileType = (mode: number): number => mode & S_IFMT;
 export const isDirectory = (mode: number): boolean => fileType(mode) === S_IFDIR;
 export const isRegular = (mode: number): boolean => fileType(mode) === S_IFREG;
 
-/** May a file opened with these flags be written? */
+/** Returns true if these open flags allow writing. */
 export const opensForWrite = (flags: number): boolean => (flags & O_ACCMODE) !== O_RDONLY;
 export const opensWriteOnly = (flags: number): boolean => (flags & O_ACCMODE) === O_WRONLY;
-/** With O_TMPFILE: it never gets a name. */
+/** Returns true if a file created with O_TMPFILE and these flags may never be given a name. */
 export const staysUnnamed = (flags: number): boolean => (flags & O_EXCL) !== 0;
 
 export const truncatesOnOpen = (flags: number): boolean => (flags & O_TRUNC) !== 0;
 
 /**
- * The bits of a mode that go when somebody without privileges writes to the file, or its owner changes (setattr_should_drop_suidgid in the kernel's fs/attr.c).
- * Directories keep theirs.
+ * Returns the mode bits to clear when an unprivileged caller writes to the file, or when its owner changes (setattr_should_drop_suidgid in
+ * the kernel's fs/attr.c). Directories keep their bits.
  */
 export function privilegesLost(
   { mode, gid }: { readonly mode: number; readonly gid: number },
   caller: Pick<Caller, 'uid' | 'gid' | 'inGroup'>,
 ): number {
   if (isDirectory(mode) || (mode & (S_ISUID | S_ISGID)) === 0) return 0;
-  // A set-group-id bit without group execution means mandatory locking, not a privilege; one who is not of the group takes it away all the same.
+  // Set-group-id without group execute permission marks mandatory locking and grants nothing. A caller outside the group still clears it.
   const belongs = (): boolean => caller.uid === 0 || caller.gid === gid || caller.inGroup?.(gid) === true;
   const keepsGroup = (mode & S_ISGID) === 0 || ((mode & S_IXGRP) === 0 && belongs());
   return mode & (keepsGroup ? S_ISUID : S_ISUID | S_ISGID);

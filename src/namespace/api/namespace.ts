@@ -1,41 +1,43 @@
 /**
- * The control plane's public face: a POSIX namespace by inode. A front end is a thin adapter over it. Methods answer at once where they can, and throw or reject with
- * OperatingError, whose code is the errno that POSIX gives for the operation. Names are byte strings: one character a byte (latin1), 1 … NAME_BYTES_MAX, without / and NUL.
+ * The interface that front ends use: a POSIX namespace addressed by inode number. A method returns its result directly when it does not
+ * have to wait, and a promise otherwise. It fails with an `OperatingError` whose code is the errno that POSIX specifies.
+ *
+ * Names are byte strings with one character for each byte (latin1). They have 1 to NAME_BYTES_MAX bytes and contain neither / nor NUL.
  */
 import type { Awaitable } from '../../base/async/awaitable.js';
 import type { Time } from '../../base/async/clock.js';
 
-/** Inode number; 1 is the root; never given twice in a pool's life. */
+/** An inode number. The root is 1, and a pool never reuses a number. */
 export type Ino = number;
 
-/** A number that stands for one open file or directory. */
+/** Identifies one open file or directory. */
 export type Handle = number;
 
-/** Who asks. */
+/** The process that makes a request. */
 export interface Caller {
   readonly uid: number;
   readonly gid: number;
   readonly pid: number;
-  /** Of the process, for what it makes; 0 where it was applied already. */
+  /** The umask for new inodes, or 0 if the kernel has already applied it. */
   readonly umask?: number;
-  /** Is this one of its other groups? Asked where it decides whether a set-group-id bit stays. */
+  /** Tests for a supplementary group. The namespace calls it only to decide whether a set-group-id bit stays. */
   inGroup?(gid: number): boolean;
   /**
-   * The caller dates changes of content itself and tells the times by setattr, before it flushes, as the kernel does with its write-back cache: writes, `allocate` and
-   * `copyRange` leave them as they are.
+   * True if the caller timestamps content changes itself and sends the times by setattr before it flushes, as the kernel does with its
+   * write-back cache. `write`, `allocate` and `copyRange` then leave the times alone.
    */
   readonly datesContent?: boolean;
-  /** Labels of security modules for what is made; they come with it, in one step. */
+  /** Labels of security modules for a new inode. They are stored in the transaction that creates it. */
   readonly contexts?: readonly SecurityContext[];
 }
 
-/** An extended attribute `security.…`. */
+/** An extended attribute in the `security.` class. */
 export interface SecurityContext {
   readonly name: string;
   readonly value: Uint8Array;
 }
 
-/** As stat(2) has it. */
+/** The fields of stat(2). */
 export interface Attributes {
   readonly ino: Ino;
   /** Type and permission bits. */
@@ -45,18 +47,18 @@ export interface Attributes {
   readonly gid: number;
   readonly rdev: number;
   readonly size: number;
-  /** Of 512 bytes. */
+  /** The number of 512-byte blocks. */
   readonly blocks: number;
   readonly atime: Time;
   readonly mtime: Time;
   readonly ctime: Time;
-  /** When the inode was made; undefined where nobody wrote it down. */
+  /** The creation time, or undefined if none was recorded. */
   readonly btime: Time | undefined;
-  /** Not to be remembered: who writes next is to ask again, and is told that something is lost. */
+  /** If true, the caller must not cache these attributes: a writer's next `getattr` has to arrive here to receive a write error. */
   readonly fleeting?: boolean;
 }
 
-/** What setattr may change. 'now': the time of the call. */
+/** The attributes that `setattr` can change. 'now' stands for the time of the call. */
 export interface AttributeChange {
   readonly mode?: number;
   readonly uid?: number;
@@ -72,9 +74,9 @@ export interface DirectoryEntry {
   readonly name: string;
   /** File type bits of the mode (S_IFMT). */
   readonly type: number;
-  /** Pass it as `offset` to go on behind this entry; stays valid while the directory changes. */
+  /** The `offset` that continues the listing after this entry. It stays valid while the directory changes. */
   readonly nextOffset: number;
-  /** Only with `plus`. */
+  /** Present only if the listing was requested with `plus`. */
   readonly attributes: Attributes | undefined;
 }
 
@@ -82,29 +84,29 @@ export interface FileSystemStatus {
   readonly blockBytes: number;
   readonly blocks: number;
   readonly blocksFree: number;
-  /** Of those that are free, for whom asks: no more than the pool has, whatever a quota would allow. */
+  /** The free blocks that the caller can use. This never exceeds the pool's free space, whatever a quota allows. */
   readonly blocksAvailable: number;
   readonly files: number;
   readonly filesFree: number;
 }
 
-/** renameat2(2). */
+/** The flags of renameat2(2). */
 export interface RenameFlags {
   readonly noReplace: boolean;
   readonly exchange: boolean;
 }
 
-/** fallocate(2). Neither `punch` nor `zero`: reserve. */
+/** The mode of fallocate(2). Without `punch` and `zero` the call asks for space. */
 export interface AllocateMode {
-  /** The file's length stays. */
+  /** The file's size does not change. */
   readonly keepSize: boolean;
   /** The range becomes a hole. */
   readonly punch: boolean;
-  /** The range reads as zeros from then on. */
+  /** The range reads as zeros afterwards. */
   readonly zero: boolean;
 }
 
-/** A place in an open file. */
+/** An offset in an open file. */
 export interface OpenPlace {
   readonly ino: Ino;
   readonly handle: Handle;
@@ -112,88 +114,90 @@ export interface OpenPlace {
 }
 
 export interface Namespace {
-  /** Undefined: there is no such name. A value, since half of all lookups find nothing, and to throw takes longer than to look. */
+  /** Returns undefined if the name does not exist. Half of all lookups find nothing, and an exception would cost more than the lookup. */
   lookup(parent: Ino, name: string, caller: Caller): Awaitable<Attributes | undefined>;
   /**
-   * @param handle the kernel asks for who is about to write by it: that an upload is lost is told now already
-   * @throws OperatingError ESTALE; what an upload was lost by, once
+   * @param handle the kernel passes it just before a write through that handle, which lets this call report an earlier write error
+   * @throws OperatingError ESTALE; once, the error of a failed write-back
    */
   getattr(ino: Ino, handle?: Handle): Awaitable<Attributes>;
   setattr(ino: Ino, change: AttributeChange, caller: Caller, handle?: Handle): Awaitable<Attributes>;
   /**
-   * The kernel dropped `count` lookups of this inode; an unlinked one nobody knows is collected. Counted as one lookup each: every result of lookup, symlink,
-   * mknod, mkdir, link and create, and every entry with attributes (but . and ..) that readdir's `room` accepted.
-   * @param told false: it never heard of these lookups, and may know the inode from an earlier process all the same
+   * Subtracts `count` lookups that the kernel has dropped. An unlinked inode is forgotten when its count reaches zero. Each result of
+   * lookup, symlink, mknod, mkdir, link and create counts as one lookup, and so does each entry with attributes (except . and ..) that the
+   * `room` callback of readdir accepted.
+   * @param delivered false if the kernel never received these lookups; it may still know the inode from an earlier daemon
    */
-  forget(ino: Ino, count: number, told?: boolean): void;
+  forget(ino: Ino, count: number, delivered?: boolean): void;
   /**
-   * Keeps an inode, which is no directory, as if it were open, until what this resolves to is called.
+   * Keeps an inode other than a directory alive as if it were open. The result is the function that releases it.
    * @throws OperatingError ESTALE
    */
   hold(ino: Ino): Promise<() => Promise<void>>;
   readlink(ino: Ino): Awaitable<Buffer>;
   symlink(parent: Ino, name: string, target: Uint8Array, caller: Caller): Awaitable<Attributes>;
-  /** Regular files, fifos, sockets and devices. `mode` has type and permissions; the caller's umask counts unless the directory has a default ACL. */
+  /** Creates a regular file, FIFO, socket or device. The caller's umask applies to `mode` unless the directory has a default ACL. */
   mknod(parent: Ino, name: string, mode: number, rdev: number, caller: Caller): Awaitable<Attributes>;
   mkdir(parent: Ino, name: string, mode: number, caller: Caller): Awaitable<Attributes>;
   unlink(parent: Ino, name: string, caller: Caller): Awaitable<void>;
   rmdir(parent: Ino, name: string, caller: Caller): Awaitable<void>;
-  /** Resolves with the directories, two of them at most, that are in another directory now: their `..` is another one. */
+  /** Returns the directories, at most two, whose `..` has changed. */
   rename(parent: Ino, name: string, newParent: Ino, newName: string, flags: RenameFlags, caller: Caller): Awaitable<readonly Ino[]>;
   link(ino: Ino, newParent: Ino, newName: string, caller: Caller): Awaitable<Attributes>;
 
-  /** `flags` as open(2). */
+  /** `flags` are those of open(2). */
   open(ino: Ino, flags: number, caller: Caller): Awaitable<Handle>;
   create(parent: Ino, name: string, mode: number, flags: number, caller: Caller): Awaitable<{ attributes: Attributes; handle: Handle }>;
-  /** O_TMPFILE: a file without a name, which `link` can give it; it goes with its last handle otherwise. */
+  /** Creates a file without a name (O_TMPFILE). Unless `link` gives it one, it is removed when its last handle is released. */
   createUnnamed(parent: Ino, mode: number, flags: number, caller: Caller): Awaitable<{ attributes: Attributes; handle: Handle }>;
   /**
-   * Pieces of the content, in order, verified; shorter in sum than `bytes` only at the end of the file. They are the namespace's memory: valid until `release` is
-   * called, and not to be written to.
+   * Returns verified content as pieces in order. They add up to less than `bytes` only at the end of the file. The pieces belong to the
+   * namespace: the caller must not change them, and must not use them after calling `release`.
    */
   read(ino: Ino, handle: Handle, offset: number, bytes: number): Awaitable<{ pieces: readonly Uint8Array[]; release(): void }>;
   /**
-   * All that a file holds, verified, where that is 1 … `bytesMax` bytes and no blob has to be read for it. Undefined also where the caller's own cache may know better: the file is open by another
-   * handle, or changes of it are under way or lost. What is wrong with it, `read` says. The pieces are valid until the next call or `await`.
+   * Returns the whole verified content of a file of 1 to `bytesMax` bytes, if that needs no disk read. Returns undefined otherwise, and
+   * also if the caller's own cache may be newer: another handle is open, or the file has uncommitted or lost changes. Errors are left for
+   * `read` to report. The pieces are valid until the next call or `await`.
    */
   contentAtHand(ino: Ino, handle: Handle, bytesMax: number): readonly Uint8Array[] | undefined;
-  /** Takes a copy of `data` before it returns. A promise waits for memory or disks. */
+  /** Copies `data` before it returns. It returns a promise if it has to wait for memory or disks. */
   write(ino: Ino, handle: Handle, offset: number, data: Uint8Array, caller: Caller): Awaitable<number>;
-  /** A descriptor was closed: commits; reports a poisoned upload once for each handle. */
+  /** Handles the close of a descriptor: commits the file's changes, and reports a failed write-back once for each handle. */
   flush(ino: Ino, handle: Handle): Awaitable<void>;
-  /** Commits and waits until durable. */
+  /** Commits the file's changes and waits until they are durable. */
   fsync(ino: Ino, handle: Handle, dataOnly: boolean): Awaitable<void>;
   release(ino: Ino, handle: Handle): Awaitable<void>;
 
-  /** Somebody has it open for writing: there may be content that has not come here yet. */
+  /** Returns true if the file is open for writing, so that the kernel may hold content that it has not sent yet. */
   openForWriting(ino: Ino): boolean;
   /** True if a write would probably be refused now for lack of space. */
   readonly full: boolean;
-  /** lseek(2) with SEEK_DATA or SEEK_HOLE. */
+  /** Implements lseek(2) with SEEK_DATA or SEEK_HOLE. */
   seek(ino: Ino, handle: Handle, offset: number, whence: 'data' | 'hole'): Awaitable<number>;
-  /** fallocate(2): makes room, holes or zeros. */
+  /** Implements fallocate(2). */
   allocate(ino: Ino, handle: Handle, offset: number, bytes: number, mode: AllocateMode, caller: Caller): Awaitable<void>;
-  /** copy_file_range(2) as a matter of metadata. Resolves with the bytes copied, which may be fewer. */
+  /** Implements copy_file_range(2) by sharing blobs. Returns the number of bytes copied, which may be less than `bytes`. */
   copyRange(source: OpenPlace, target: OpenPlace, bytes: number, caller: Caller): Awaitable<number>;
 
   /**
-   * Entries behind `offset` (0: from the start, with . and ..), as long as `room(entry)` says that there is room. Nothing is opened for it: an offset is
-   * enough to go on from.
+   * Passes the entries after `offset` to `room` until that returns false. Offset 0 starts with . and .. The directory need not be open: the
+   * offset is all the state that a listing has.
    */
   readdir(ino: Ino, offset: number, plus: boolean, room: (entry: DirectoryEntry) => boolean): Awaitable<void>;
   fsyncdir(ino: Ino): Awaitable<void>;
 
-  /** `flags`: XATTR_CREATE (1), XATTR_REPLACE (2). */
+  /** `flags` may contain XATTR_CREATE (1) or XATTR_REPLACE (2). */
   setxattr(ino: Ino, name: string, value: Uint8Array, flags: number, caller: Caller): Awaitable<void>;
-  /** Undefined: there is no such attribute. The kernel asks before each first write. */
+  /** Returns undefined if the attribute does not exist. That case is frequent, because the kernel asks before the first write to a file. */
   getxattr(ino: Ino, name: string): Awaitable<Buffer | undefined>;
   listxattr(ino: Ino): Awaitable<string[]>;
   removexattr(ino: Ino, name: string, caller: Caller): Awaitable<void>;
 
-  /** Of the quota that an inode is below, if there is one; else of the pool. */
+  /** Describes the quota that contains the inode, or the pool if there is none. */
   statfs(ino?: Ino): Awaitable<FileSystemStatus>;
-  /** Commits every upload and waits until all is durable. */
+  /** Commits the changes of all files and waits until everything is durable. */
   syncAll(): Promise<void>;
-  /** Commits every upload, stops the background work. */
+  /** Commits the changes of all files and stops the background work. */
   close(): Promise<void>;
 }

@@ -1,13 +1,13 @@
 /** The settings that a namespace reads while it is open. */
 
-/** Looked at each time; all but `writeBackBytesMax` may change while the namespace is open. */
+/** The namespace reads a value each time it needs it. All but `writeBackBytesMax` may change while the namespace is open. */
 export interface NamespaceSettings {
-  /** ms after which what was written to an open file is committed. */
+  /** Data written to a file that stays open is committed after this time. */
   readonly commitIntervalMs: number;
-  /** close: closing a file and changing names wait until durable. */
+  /** With 'close', closing a file and changing a name wait until the change is durable. */
   readonly durability: 'interval' | 'close';
-  /** Dirty bytes in memory before writers wait. */
+  /** Writers wait when this much dirty data is in memory. */
   readonly writeBackBytesMax: number;
-  /** Blob contents kept for readers. */
+  /** The size of the cache of blob contents. */
   readonly readCacheBytesMax: number;
 }

@@ -1,4 +1,4 @@
-/** The way of dirty data into the data plane: so many blobs at one time, each known to `locations` from the moment in which it is stored. */
+/** Stores dirty data as blobs, a bounded number at a time, and records each one in `Locations` as pending. */
 import { asOperatingError, isErrno } from '../../base/errors.js';
 import { STORES_IN_FLIGHT_MAX } from '../../base/limits.js';
 import { Semaphore } from '../../base/async/semaphore.js';
@@ -15,7 +15,7 @@ export class BlobWriter {
   readonly #buffers: BufferPool;
   readonly #slots = new Semaphore(STORES_IN_FLIGHT_MAX);
 
-  /** @param buffers of blobBytesMax, for gathering. */
+  /** @param buffers buffers of `blobBytesMax` bytes, for `gather` */
   constructor(storage: Storage, metadataStore: MetadataStore, space: Space, buffers: BufferPool) {
     this.#storage = storage;
     this.#metadataStore = metadataStore;
@@ -23,12 +23,16 @@ export class BlobWriter {
     this.#buffers = buffers;
   }
 
-  /** Stores `data`, which must not change until then. @param streamed as in `Storage.store` @throws OperatingError ENOSPC, EIO, EROFS. */
+  /**
+   * Stores `data`, which must not change meanwhile.
+   * @param streamed see `Storage.store`
+   * @throws OperatingError ENOSPC, EIO, EROFS
+   */
   store(data: Uint8Array, streamed = false): Promise<StoredBlob> {
     return this.#slots.run(() => this.#store(data, streamed));
   }
 
-  /** Stores what lies in several places as one blob; it is put together only when its turn has come. */
+  /** Stores several pieces as one blob. They are copied together only when the store can begin, which bounds the buffers in use. */
   gather(parts: readonly Uint8Array[]): Promise<StoredBlob> {
     return this.#slots.run(async () => {
       const buffer = this.#buffers.take();
@@ -46,7 +50,7 @@ export class BlobWriter {
   }
 
   async #store(data: Uint8Array, streamed: boolean): Promise<StoredBlob> {
-    // No row could name it, and the packer would leave one behind with each try.
+    // No row could be committed for the blob, and the packer would strand one with each attempt.
     if (this.#storage.syncBlocked) throw readOnlyError('EROFS');
     const stored = await this.#stored(data, streamed);
     this.#metadataStore.locations.expect(stored);
@@ -63,7 +67,7 @@ export class BlobWriter {
       }
   }
 
-  /** Nobody wants this blob after all: queued for the collector. Where that fails, the next start's search finds it (I10). */
+  /** Queues an unwanted blob for the collector. If that fails, the orphan search of the next start finds it (I10). */
   async abandon(stored: StoredBlob): Promise<void> {
     const { blob } = stored.location;
     try {

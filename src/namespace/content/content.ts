@@ -1,6 +1,7 @@
 /**
- * A content is the extents of one generation of an inode. Here are the steps that change one inside a transaction, each bounded. In every committed
- * state extents do not overlap and none reaches beyond the inode's size (except behind a cut in progress, which a garbage row records).
+ * Bounded steps that change a file's content inside a transaction. A content is the set of extents of one generation of an inode. In every
+ * committed state the extents do not overlap and none extends past the inode's size, except during a truncation in several steps, which a
+ * garbage row records.
  */
 import { when, type Awaitable } from '../../base/async/awaitable.js';
 import { CHANGE_STEP_ROWS, KiB } from '../../base/limits.js';
@@ -12,20 +13,20 @@ import { encodeNumber } from '../../index/schema/work-rows.js';
 import type { IndexStore, Row } from '../../index/api/index-store.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 
-/** A content by its inode and generation. */
+/** Identifies a content. */
 export interface ContentId {
   readonly ino: number;
   readonly generation: number;
 }
 
-/** How far a step came. */
+/** The result of one step. */
 export interface Step {
-  /** Bytes whose extents went. */
+  /** The bytes that the dropped extents covered. */
   readonly droppedBytes: number;
-  /** Everything before this offset is done. */
+  /** The work is complete up to this offset. */
   readonly reached: number;
-  /** One extent was written anew as it is: so will the next ones be. */
-  readonly anew: boolean;
+  /** True if the range replaced a single extent that began at the same offset. The next write probably does the same. */
+  readonly inPlace: boolean;
 }
 
 export function extentOfRow(row: Row): Extent {
@@ -34,33 +35,34 @@ export function extentOfRow(row: Row): Extent {
 
 export function putExtent(change: MetadataTransaction, { ino, generation }: ContentId, extent: Extent): void {
   change.touch(ino);
-  change.tx.put(extentKey(ino, generation, extent.offset), encodeExtent(extent));
+  change.put(extentKey(ino, generation, extent.offset), encodeExtent(extent));
   if (extent.kind === 'blob') change.addReferences(extent.blob, 1);
 }
 
 function dropExtent(change: MetadataTransaction, { ino, generation }: ContentId, extent: Extent): void {
   change.touch(ino);
-  change.tx.delete(extentKey(ino, generation, extent.offset));
+  change.delete(extentKey(ino, generation, extent.offset));
   if (extent.kind === 'blob') change.addReferences(extent.blob, -1);
 }
 
-/** The extent that begins before `offset` and reaches beyond it. */
+/** Returns the extent that begins before `offset` and extends past it. */
 function straddling(change: MetadataTransaction, { ino, generation }: ContentId, offset: number): Awaitable<Extent | undefined> {
   if (offset === 0) return undefined;
-  return when(change.tx.scan(extentRange(ino, generation, 0, offset, 1, true)), ([row]) => {
+  return when(change.scan(extentRange(ino, generation, 0, offset, 1, true)), ([row]) => {
     const extent = row === undefined ? undefined : extentOfRow(row);
     return extent !== undefined && extent.offset + extent.bytes > offset ? extent : undefined;
   });
 }
 
-/** Extents that one scan backwards is made for first: what a write of a page replaces, and one of two or three. */
+/** The row limits of the first backward scan: for a write of one page, and for a larger one. */
 const PAGE_ROWS = 1;
 const NEAR_ROWS = 3;
 const PAGE_BYTES = 4 * KiB;
 
 /**
- * Extents that overlap `start` … `end` in order, and perhaps some before, by one scan backwards; undefined when there may be more than `limit`.
- * @param end undefined: all behind `start`
+ * Returns the extents that overlap `start` … `end` in order, perhaps with some earlier ones, using one backward scan. Returns undefined if
+ * there may be more than `limit`.
+ * @param end undefined means the end of the file
  */
 export function extentsBackFrom(
   from: Pick<IndexStore, 'scan'>,
@@ -75,14 +77,14 @@ export function extentsBackFrom(
   });
 }
 
-/** The extent that begins at `start` and reaches to `end` or beyond. */
+/** Returns the extent that begins at `start` and covers the range up to `end`, if there is one. */
 function beginningAt(
   change: MetadataTransaction,
   { ino, generation }: ContentId,
   start: number,
   end: number,
 ): Awaitable<Extent | undefined> {
-  return when(change.tx.get(extentKey(ino, generation, start)), (value) => {
+  return when(change.get(extentKey(ino, generation, start)), (value) => {
     const extent = value === undefined ? undefined : decodeExtent(start, value);
     return extent !== undefined && start + extent.bytes >= end ? extent : undefined;
   });
@@ -91,14 +93,14 @@ function beginningAt(
 /** Extents in order. */
 interface Overlapping {
   readonly extents: readonly Extent[];
-  /** There are no more. */
+  /** True if no further extent overlaps the range. */
   readonly all: boolean;
 }
 
-/** Extents that overlap `start` … `end`; all of them, or CHANGE_STEP_ROWS and the one that begins before. */
+/** Returns the extents that overlap `start` … `end`, at most CHANGE_STEP_ROWS and the one that begins before `start`. */
 export function overlapping(change: MetadataTransaction, content: ContentId, start: number, end: number): Awaitable<Overlapping> {
   const to = end === Infinity ? undefined : end;
-  return when(extentsBackFrom(change.tx, content, start, to, end - start <= PAGE_BYTES ? PAGE_ROWS : NEAR_ROWS), (near) =>
+  return when(extentsBackFrom(change, content, start, to, end - start <= PAGE_BYTES ? PAGE_ROWS : NEAR_ROWS), (near) =>
     near === undefined
       ? manyOverlapping(change, content, start, to)
       : { extents: near.filter(({ offset, bytes }) => offset + bytes > start), all: true },
@@ -107,7 +109,7 @@ export function overlapping(change: MetadataTransaction, content: ContentId, sta
 
 function manyOverlapping(change: MetadataTransaction, content: ContentId, start: number, to: number | undefined): Awaitable<Overlapping> {
   return when(straddling(change, content, start), (over) =>
-    when(change.tx.scan(extentRange(content.ino, content.generation, start, to, CHANGE_STEP_ROWS)), (rows) => ({
+    when(change.scan(extentRange(content.ino, content.generation, start, to, CHANGE_STEP_ROWS)), (rows) => ({
       extents: [...(over === undefined ? [] : [over]), ...rows.map(extentOfRow)],
       all: rows.length < CHANGE_STEP_ROWS,
     })),
@@ -115,11 +117,11 @@ function manyOverlapping(change: MetadataTransaction, content: ContentId, start:
 }
 
 /**
- * Drops what lies in `start` … `end`, keeping the rest of extents that reach beyond; at most CHANGE_STEP_ROWS of them.
- * @param anew one that begins just there is expected, as where a database writes its pages anew: it is got more quickly than looked for
+ * Drops the range `start` … `end` from at most CHANGE_STEP_ROWS extents, keeping their parts outside the range.
+ * @param inPlace an extent probably begins at `start`, as when a database overwrites a page; a point read is then cheaper than a scan
  */
-export function clearRange(change: MetadataTransaction, content: ContentId, start: number, end: number, anew = false): Awaitable<Step> {
-  const one = anew ? beginningAt(change, content, start, end) : undefined;
+export function clearRange(change: MetadataTransaction, content: ContentId, start: number, end: number, inPlace = false): Awaitable<Step> {
+  const one = inPlace ? beginningAt(change, content, start, end) : undefined;
   const found = when(one, (extent) => (extent === undefined ? overlapping(change, content, start, end) : { extents: [extent], all: true }));
   return when(found, (old) => dropOverlapping(change, content, start, end, old));
 }
@@ -137,15 +139,15 @@ function dropOverlapping(change: MetadataTransaction, content: ContentId, start:
     if (extent.kind === 'blob' && bytes < extent.bytes) change.cutBlob(bytes);
     droppedBytes += bytes;
   }
-  return { droppedBytes, reached: all ? end : reached, anew: extents.length === 1 && extents[0]?.offset === start };
+  return { droppedBytes, reached: all ? end : reached, inPlace: extents.length === 1 && extents[0]?.offset === start };
 }
 
-/** Drops what lies at or behind `from`; at most CHANGE_STEP_ROWS extents. `reached` is Infinity when nothing is left. */
+/** Drops up to CHANGE_STEP_ROWS extents from offset `from` on. `reached` is Infinity when none is left. */
 export function cutContent(change: MetadataTransaction, content: ContentId, from: number): Awaitable<Step> {
   return clearRange(change, content, from, Infinity);
 }
 
-/** The one extent that is all of a content, got by its key: most files have one, and to look for one is cheaper than for all. Undefined: there are more, or none. */
+/** Returns the extent that makes up a whole content, or undefined. Most files have one extent, and a point read is cheaper than a scan. */
 export function onlyExtent(from: Pick<IndexStore, 'get'>, { ino, generation, allocatedBytes }: InodeRow): Awaitable<Extent | undefined> {
   return when(from.get(extentKey(ino, generation, 0)), (value) => {
     const first = value === undefined ? undefined : decodeExtent(0, value);
@@ -154,46 +156,46 @@ export function onlyExtent(from: Pick<IndexStore, 'get'>, { ino, generation, all
 }
 
 /**
- * Drops a whole content: at once when it is small, else by a garbage row, which the collector works off (`dropGarbage`). The inode must be pointed to
- * another generation, or go, in the same transaction.
+ * Drops a whole content. A small one goes at once; a large one gets a garbage row, which the collector processes with `dropGarbage`. The
+ * same transaction must delete the inode or give it a new generation.
  */
 export function dropContent(change: MetadataTransaction, row: InodeRow): Awaitable<void> {
   if (row.allocatedBytes === 0) return;
   change.touch(row.ino);
   change.count(0, -row.allocatedBytes);
-  return when(onlyExtent(change.tx, row), (only) => {
+  return when(onlyExtent(change, row), (only) => {
     if (only === undefined) return dropExtents(change, row);
     dropExtent(change, row, only);
   });
 }
 
 function dropExtents(change: MetadataTransaction, row: InodeRow): Awaitable<void> {
-  return when(change.tx.scan(extentRange(row.ino, row.generation, 0, undefined, CHANGE_STEP_ROWS)), (rows) => {
+  return when(change.scan(extentRange(row.ino, row.generation, 0, undefined, CHANGE_STEP_ROWS)), (rows) => {
     if (rows.length < CHANGE_STEP_ROWS) for (const extent of rows) dropExtent(change, row, extentOfRow(extent));
-    else change.tx.put(garbageKey(row.ino, row.generation), encodeNumber(0));
+    else change.put(garbageKey(row.ino, row.generation), encodeNumber(0));
   });
 }
 
-/** One step of working off a garbage row of a whole content. True when the content and the row are gone. */
+/** Drops one batch of a content that has a garbage row. Returns true when the content and the row are gone. */
 export function dropGarbage(change: MetadataTransaction, content: ContentId): Awaitable<boolean> {
   return when(cutContent(change, content, 0), ({ reached }) => {
     const done = reached === Infinity;
-    if (done) change.tx.delete(garbageKey(content.ino, content.generation));
+    if (done) change.delete(garbageKey(content.ino, content.generation));
     return done;
   });
 }
 
 /**
- * One step of cutting a content at `offset`. The inode is shorter after the first one; a garbage row says that extents behind its end are still
- * there, which must go before it may grow again. Resolves true when they are gone.
+ * Runs one step of truncating a content at `offset`. The first step shortens the inode. A garbage row records that extents remain past its
+ * end; they must be dropped before the file may grow again. Returns true when none is left.
  */
 export async function cutStep(change: MetadataTransaction, ino: number, offset: number): Promise<boolean> {
   const row = await change.inode(ino);
   if (row === undefined) return true;
   const { droppedBytes, reached } = await cutContent(change, row, offset);
   const done = reached === Infinity;
-  if (done) change.tx.delete(garbageKey(ino, row.generation));
-  else change.tx.put(garbageKey(ino, row.generation), encodeNumber(offset));
+  if (done) change.delete(garbageKey(ino, row.generation));
+  else change.put(garbageKey(ino, row.generation), encodeNumber(offset));
   change.count(0, -droppedBytes);
   change.putInode(changedInode(row, { size: Math.min(row.size, offset), allocatedBytes: row.allocatedBytes - droppedBytes }));
   return done;

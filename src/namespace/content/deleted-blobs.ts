@@ -1,4 +1,4 @@
-/** Tells the data plane whether a blob whose unsynced records are lost still belongs to a file (`Storage.onLostBlob`). */
+/** Tells the storage layer whether a blob whose unsynced records are lost still belongs to a file (`Storage.onLostBlob`). */
 import type { Clock } from '../../base/async/clock.js';
 import type { BlobId } from '../../base/data/ids.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';

@@ -12,7 +12,7 @@ import type { Storage } from '../../storage/api/storage.js';
 const GROWTH_FACTOR = 3;
 const POLL_MS = 50;
 
-export class IndexRoom {
+export class IndexSpace {
   readonly #index: IndexStore;
   readonly #storage: Storage;
   readonly #clock: Clock;

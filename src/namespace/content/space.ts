@@ -1,20 +1,23 @@
 /**
- * How much more the pool can take. Storage is asked once in a while; in between, what was stored since is subtracted. Asking is cheap and never
- * waits, so every write can. The pool is also full when its index may not grow.
+ * Tracks how much more data the pool can take. It asks the storage layer periodically and subtracts what was stored since, so reading the
+ * figure never waits and every write can afford it. The pool also counts as full when its index may not grow.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { ignoreFailure, type OperatingError } from '../../base/errors.js';
 import { CAPACITY_AGE_MS } from '../../base/limits.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import type { PoolCapacity, Storage } from '../../storage/api/storage.js';
-import { IndexRoom } from './index-space.js';
+import { IndexSpace } from './index-space.js';
 import type { FileSystemStatus } from '../api/namespace.js';
 
 const BLOCK_BYTES = 4096;
-/** What statfs calls free: inode numbers do not run out, but some programs want a number. */
+/** The free inodes that statfs reports. Inode numbers do not run out, but some programs need a figure. */
 const FILES_FREE = 2 ** 32;
 
-/** A pool as statfs(2) shows it. @param dirtyBytes written and not stored yet */
+/**
+ * Returns the statfs(2) figures of a pool.
+ * @param dirtyBytes the bytes that are written but not stored yet
+ */
 export function statusOf({ usableBytes, usableFreeBytes }: PoolCapacity, dirtyBytes: number, inodes: number): FileSystemStatus {
   const blocksFree = Math.max(0, Math.floor((usableFreeBytes - dirtyBytes) / BLOCK_BYTES));
   return {
@@ -28,11 +31,11 @@ export function statusOf({ usableBytes, usableFreeBytes }: PoolCapacity, dirtyBy
 }
 
 export class Space {
-  /** Gives back what was deleted and still takes space; says whether that was anything. The collector's, while one runs. */
+  /** Frees the space of deleted data, and returns true if there was any. The collector sets it while it runs. */
   reclaimer: () => Promise<boolean> = async () => false;
   readonly #storage: Storage;
   readonly #clock: Clock;
-  readonly #indexRoom: IndexRoom;
+  readonly #indexSpace: IndexSpace;
   #capacity: PoolCapacity = { rawFreeBytes: 0, rawTotalBytes: 0, usableBytes: 0, usableFreeBytes: 0, refusal: undefined };
   #storedBytes = 0;
   #askedMs = -Infinity;
@@ -40,31 +43,34 @@ export class Space {
   #reclaiming: Promise<boolean> | undefined;
 
   constructor(index: IndexStore, storage: Storage, clock: Clock) {
-    this.#indexRoom = new IndexRoom(index, storage, clock);
+    this.#indexSpace = new IndexSpace(index, storage, clock);
     this.#storage = storage;
     this.#clock = clock;
   }
 
-  /** A blob took so much. */
+  /** Records the size of a stored blob. */
   stored(bytes: number): void {
     this.#storedBytes += bytes;
   }
 
-  /** The capacity, as of now. */
+  /** Measures and returns the capacity. */
   async capacity(): Promise<PoolCapacity> {
     await (this.#asking ?? this.refresh());
-    return this.#indexRoom.exhausted ? { ...this.#capacity, usableFreeBytes: 0 } : this.#capacity;
+    return this.#indexSpace.exhausted ? { ...this.#capacity, usableFreeBytes: 0 } : this.#capacity;
   }
 
-  /** Asks, or waits for whoever is asking. @param anew see `Storage.capacity`; not while somebody is asking */
-  refresh(anew = false): Promise<void> {
-    this.#asking ??= this.#ask(anew).finally(() => {
+  /**
+   * Starts a measurement, or joins the one in progress.
+   * @param uncached see `Storage.capacity`; ignored when joining
+   */
+  refresh(uncached = false): Promise<void> {
+    this.#asking ??= this.#ask(uncached).finally(() => {
       this.#asking = undefined;
     });
     return this.#asking;
   }
 
-  /** For who finds no room: waits for the space of what was deleted. False: there is no more than before. */
+  /** Waits until the space of deleted data is free. A caller that found no room uses it. Returns false if no space was gained. */
   reclaim(): Promise<boolean> {
     this.#reclaiming ??= this.#reclaim().finally(() => {
       this.#reclaiming = undefined;
@@ -74,34 +80,35 @@ export class Space {
 
   async #reclaim(): Promise<boolean> {
     const freed = await this.reclaimer();
-    const caughtUp = await this.#indexRoom.awaitBacklog();
-    // One at a time, as each takes off what was stored before it; and one that is under way may not know of what was given back.
+    const caughtUp = await this.#indexSpace.awaitBacklog();
+    // Measurements must not overlap, because each subtracts what was stored before it. One in progress may also have missed the freed
+    // space.
     while (this.#asking !== undefined) await this.#asking;
     const before = this.#knownFreeBytes;
     await this.refresh(true);
-    return freed || this.#knownFreeBytes > before || (caughtUp && !this.#indexRoom.exhausted);
+    return freed || this.#knownFreeBytes > before || (caughtUp && !this.#indexSpace.exhausted);
   }
 
-  async #ask(anew: boolean): Promise<void> {
+  async #ask(uncached: boolean): Promise<void> {
     this.#askedMs = this.#clock.monotonicMs();
     const before = this.#storedBytes;
-    [this.#capacity] = await Promise.all([this.#storage.capacity(anew), this.#indexRoom.measure()]);
+    [this.#capacity] = await Promise.all([this.#storage.capacity(uncached), this.#indexSpace.measure()]);
     this.#storedBytes -= before;
   }
 
-  /** User data for which there is room, as known; less than nothing when more was stored. */
+  /** The user data that still fits, by the last measurement. It is negative if more than that was stored. */
   get freeBytes(): number {
     if (this.#clock.monotonicMs() - this.#askedMs > CAPACITY_AGE_MS) this.refresh().catch(ignoreFailure);
     return this.#knownFreeBytes;
   }
 
-  /** Why there is none at all, where it is not that the pool is full. */
+  /** The reason why nothing can be stored, if that is not a lack of space. */
   get refusal(): OperatingError | undefined {
     return this.#capacity.refusal;
   }
 
-  /** What was stored since storage was asked counts as taken, though some of it may be gone again. */
+  /** Everything stored since the measurement counts as used, although some of it may have been freed. */
   get #knownFreeBytes(): number {
-    return this.#indexRoom.available ? this.#capacity.usableFreeBytes - this.#storedBytes : 0;
+    return this.#indexSpace.available ? this.#capacity.usableFreeBytes - this.#storedBytes : 0;
   }
 }

@@ -1,4 +1,7 @@
-/** Upload and part rows: what a daemon's death in the middle of an upload leaves for the next one to clean up (I10). A part is one reference. */
+/**
+ * Staged blobs are blobs of a write-back that is not committed yet. Their rows let the next daemon free them if this one dies (I10). Each
+ * such row holds one reference.
+ */
 import type { Clock } from '../../base/async/clock.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { parseStagedBlobKey, stagedBlobKey, stagedBlobRange, writeBackKey } from '../../index/schema/tables.js';
@@ -6,27 +9,27 @@ import { encodeNumber, encodeWriteBack } from '../../index/schema/work-rows.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 
-/** Records a stored blob as a part of an upload. */
+/** Records a stored blob as a staged blob of a write-back. */
 export function stageBlob(change: MetadataTransaction, writeBackId: number, session: number, ino: number, blob: number): void {
   change.registerBlob(blob);
   change.addReferences(blob, 1);
-  change.tx.put(writeBackKey(writeBackId), encodeWriteBack({ session, ino }));
-  change.tx.put(stagedBlobKey(writeBackId, blob), encodeNumber(0));
+  change.put(writeBackKey(writeBackId), encodeWriteBack({ session, ino }));
+  change.put(stagedBlobKey(writeBackId, blob), encodeNumber(0));
 }
 
-/** Ends an upload's hold on its parts, CHANGE_STEP_ROWS at most. Resolves true when it is gone. */
+/** Drops up to CHANGE_STEP_ROWS references of a write-back to its staged blobs. Returns true when the write-back's row is gone too. */
 export async function dropStagedBlobs(change: MetadataTransaction, writeBackId: number): Promise<boolean> {
-  const rows = await change.tx.scan(stagedBlobRange(writeBackId, CHANGE_STEP_ROWS));
+  const rows = await change.scan(stagedBlobRange(writeBackId, CHANGE_STEP_ROWS));
   for (const { key } of rows) {
-    change.tx.delete(key);
+    change.delete(key);
     change.addReferences(parseStagedBlobKey(key).blob, -1);
   }
   const done = rows.length < CHANGE_STEP_ROWS;
-  if (done) change.tx.delete(writeBackKey(writeBackId));
+  if (done) change.delete(writeBackKey(writeBackId));
   return done;
 }
 
-/** Abort, owner died: the upload goes, what only it referred to is queued for the collector. A large one has thousands of parts: others have their turn in between. */
+/** Removes a write-back, and queues the blobs that only it referred to for the collector. It yields between steps. */
 export async function abortWriteBack(metadataStore: MetadataStore, writeBackId: number, clock: Pick<Clock, 'yield'>): Promise<void> {
   while (!(await metadataStore.cleanUp((change) => dropStagedBlobs(change, writeBackId))).value) await clock.yield();
 }

@@ -1,6 +1,6 @@
 /**
- * Open files: handles, and what is done with them. Writes come late and with any handle's number (the kernel merges them), so what is written
- * belongs to the inode; a handle knows only whether it may write, which error it still has to report, and how its reader moves.
+ * Open files and the operations on their handles. The kernel merges writes and sends them late, with any handle of the file, so written
+ * data belongs to the inode. A handle knows only whether it may write, which error it still has to report, and its read pattern.
  */
 import { must } from '../../base/assert.js';
 import { withFinally, withRollback, when, type Awaitable } from '../../base/async/awaitable.js';
@@ -23,7 +23,7 @@ export interface TakenOverFile {
   readonly ino: Ino;
   readonly handle: Handle;
   readonly writes: boolean;
-  /** Made by O_TMPFILE, and may be given a name. */
+  /** True if it was created with O_TMPFILE and may be given a name. */
   readonly linkable: boolean;
 }
 
@@ -46,7 +46,7 @@ export class Files {
     this.#options = options;
   }
 
-  /** Files that are open. */
+  /** The number of open files. */
   get size(): number {
     return this.#files.size;
   }
@@ -57,18 +57,24 @@ export class Files {
     return file;
   }
 
-  /** The inode behind an open handle. @throws OperatingError EBADF */
+  /**
+   * Returns the inode of an open handle.
+   * @throws OperatingError EBADF
+   */
   active(ino: Ino, handle: Handle): ActiveInode {
     return this.#file(ino, handle).active;
   }
 
-  /** Before a file is opened, or made so as to be open. @throws OperatingError ENFILE */
+  /**
+   * Checks the limit of open files before one is opened or created.
+   * @throws OperatingError ENFILE
+   */
   checkCount(): void {
     if (this.#files.size >= OPEN_FILES_MAX) refuse('ENFILE', `${OPEN_FILES_MAX} files are open on this mount`);
   }
 
   #add(active: ActiveInode, flags: number): OpenFile {
-    // O_TRUNC is a write, by whatever descriptor: the kernel has asked for the right to it.
+    // O_TRUNC counts as a write in any access mode, because the kernel has checked write permission for it.
     return this.#put(active, ++this.#lastHandle, opensForWrite(flags) || truncatesOnOpen(flags));
   }
 
@@ -80,8 +86,8 @@ export class Files {
       writes,
       openerPid: undefined,
       error: undefined,
-      told: 'nobody',
-      untoldMs: 0,
+      reportedTo: 'none',
+      unreportedSinceMs: 0,
       lost: undefined,
       expectedOffset: 0,
       nearReads: 0,
@@ -91,7 +97,7 @@ export class Files {
     return file;
   }
 
-  /** @throws OperatingError ESTALE, EISDIR, EINVAL, ENFILE; for writing, EIO or EROFS with too few disks */
+  /** @throws OperatingError ESTALE, EISDIR, EINVAL, ENFILE; when opening for writing with too few disks, EIO or EROFS */
   open(ino: Ino, flags: number, caller: Caller): Awaitable<Handle> {
     this.checkCount();
     const room = opensForWrite(flags) ? this.#options.writeBack.room() : undefined;
@@ -108,13 +114,13 @@ export class Files {
       if (!isRegular(active.row.mode)) refuse('EINVAL', `inode ${ino} is not a regular file`);
       const file = this.#add(active, flags);
       file.openerPid = caller.pid;
-      // Belongs to the upload that begins here: until it commits, the index keeps the whole old file.
+      // The truncation belongs to the write-back that begins here. Until that commits, the index keeps the whole old file.
       if (truncatesOnOpen(flags)) this.#truncate(active, 0, caller, 'now');
       return file.handle;
     });
   }
 
-  /** Opens an inode that was made in the transaction whose effects are running. */
+  /** Opens a new inode. The caller must be an `onCommit` effect of the transaction that created it. */
   created(row: InodeRow, flags: number): Handle {
     const active = this.#options.activeInodes.adopt(row);
     active.linkable = row.links === 0 && !staysUnnamed(flags);
@@ -122,8 +128,8 @@ export class Files {
   }
 
   /**
-   * Files that an earlier process had open, with the handles that it gave for them. One whose inode is gone is left out.
-   * @param lastHandle of its handles; new ones come after it
+   * Reopens the files of an earlier daemon with the same handles. It skips a file whose inode no longer exists.
+   * @param lastHandle the highest handle that daemon issued
    */
   async inherit(files: readonly TakenOverFile[], lastHandle: Handle): Promise<void> {
     this.#lastHandle = lastHandle;
@@ -138,7 +144,7 @@ export class Files {
       }
   }
 
-  /** Forgets a handle that its caller never got. */
+  /** Drops a handle that never reached its caller. */
   abandon(handle: Handle): void {
     const file = this.#files.get(handle);
     if (file === undefined) return;
@@ -173,10 +179,10 @@ export class Files {
   }
 
   /**
-   * Sets a file's length. While the file is open for writing, the change is committed with the writes that follow it. Otherwise it is committed
-   * at once. So is a cut by another program on a full pool, because the writer's next refused write would undo it.
-   * @param times what it is dated with, in the same commit; undefined: now, if the length changes
-   * @throws OperatingError ESTALE, EISDIR, EINVAL; what kept it from being committed.
+   * Sets a file's size. While the file is open for writing, the change is committed with the writes that follow it. Otherwise it is
+   * committed at once. So is a truncation by another program on a full pool, because the writer's next refused write would undo it.
+   * @param times the times to commit with it; undefined means now, if the size changes
+   * @throws OperatingError ESTALE, EISDIR, EINVAL; the error of a failed commit
    */
   truncate(ino: Ino, size: number, caller: Caller, times: GivenTimes | undefined, handle?: Handle): Awaitable<void> {
     let refused = (): void => undefined;
@@ -188,43 +194,43 @@ export class Files {
       // The kernel sends O_TRUNC without a handle, from the thread that has just opened the file.
       const byWriter = handle !== undefined || found.handles.some(({ writes, openerPid }) => writes && openerPid === caller.pid);
       urgent = !byWriter && size < found.size && this.#options.writeBack.full;
-      // To the length that it has, the kernel moves no times.
+      // If the size stays the same, the kernel does not update the times.
       this.#truncate(found, size, caller, times ?? (size === found.size ? undefined : 'now'));
       return found;
     });
     return when(attached, (active) => (active.openForWriting && !urgent ? undefined : withRollback(() => this.#commit(active), refused)));
   }
 
-  /** Reports what poisoned an upload to who saves the file, once. */
+  /** Reports a write error to fsync, once. */
   #report(file: OpenFile): void {
     const error = file.error ?? file.lost;
     file.error = undefined;
     if (error === undefined) return;
-    this.#options.writeBack.told(file);
+    this.#options.writeBack.reported(file);
     throw error;
   }
 
-  /** To who writes on and on, who is to hear of it before the file is closed. fsync says it all the same: other writes are lost than the one that fails now. */
+  /** Reports a write error to a writer before it closes the file. fsync reports it again, because earlier writes were lost too. */
   #reportToWriter(ino: Ino, handle: Handle): void {
     const file = this.#files.get(handle);
-    if (file?.error === undefined || file.active.ino !== ino || !file.writes || file.told !== 'nobody') return;
-    file.told = 'writer';
-    this.#options.writeBack.told(file);
+    if (file?.error === undefined || file.active.ino !== ino || !file.writes || file.reportedTo !== 'none') return;
+    file.reportedTo = 'writer';
+    this.#options.writeBack.reported(file);
     throw file.error;
   }
 
-  /** To who closes, which takes nothing from fsync either. */
+  /** Reports a write error to close. fsync reports it again. */
   #reportToCloser(file: OpenFile): void {
     const error = errorOfClose(file);
     if (error === undefined) return;
-    if (file.told === 'writer' || !file.writes) {
-      file.told = 'closer';
-      this.#options.writeBack.told(file);
+    if (file.reportedTo === 'writer' || !file.writes) {
+      file.reportedTo = 'closer';
+      this.#options.writeBack.reported(file);
     }
     throw error;
   }
 
-  /** A descriptor was closed. One that could not write has nothing to commit. */
+  /** Handles the close of a descriptor. A read-only handle has nothing to commit. */
   flush(ino: Ino, handle: Handle): Awaitable<void> {
     const file = this.#file(ino, handle);
     const commits = file.writes && lasts(file.active);
@@ -246,28 +252,28 @@ export class Files {
   async fsync(ino: Ino, handle: Handle): Promise<void> {
     const file = this.#file(ino, handle);
     const { active } = file;
-    // One without a name outlives the daemon at most, by whoever has it open.
+    // An unlinked file need not be durable: it can outlive the daemon, but not the programs that have it open.
     await this.#options.committer.commit(active);
     this.#report(file);
     if (active.row.links > 0) await this.#options.index.durable();
     this.#report(file);
   }
 
-  /** The last descriptor of an open file is gone; the last one of an inode ends its upload. */
+  /** Handles the release of an open file. The last handle of an inode ends its write-back. */
   release(ino: Ino, handle: Handle): Awaitable<void> {
     const file = this.#file(ino, handle);
     const { active } = file;
     this.#files.delete(handle);
     active.closed(file);
     if (active.handles.length > 0) {
-      // What it had yet to hear is no business of the others.
-      if (file.error !== undefined || file.lost !== undefined) this.#options.writeBack.told(file);
+      // The error that this handle never received must not block the others.
+      if (file.error !== undefined || file.lost !== undefined) this.#options.writeBack.reported(file);
       return;
     }
     return when(this.#ended(active), () => this.#options.activeInodes.settle(active));
   }
 
-  /** Nobody has the inode open any more: what was written is committed, or nobody will see it. */
+  /** Commits the changes of an inode that is no longer open, or drops them if it has no name. */
   #ended(active: ActiveInode): Awaitable<void> {
     const { committer, writeBack } = this.#options;
     if (lasts(active)) return active.settledSequence < active.sequence ? committer.commit(active) : undefined;
@@ -276,22 +282,29 @@ export class Files {
     return active.commitDone;
   }
 
-  /** Attributes of a node or, without one, of a row. @throws OperatingError ESTALE; to who writes on and on, why something is lost */
+  /**
+   * Returns an inode's attributes, including uncommitted changes.
+   * @throws OperatingError ESTALE; a writer's unreported write error
+   */
   attributes(ino: Ino, handle?: Handle): Awaitable<Attributes> {
     if (handle !== undefined) this.#reportToWriter(ino, handle);
     const { activeInodes } = this.#options;
     return when(activeInodes.row(ino), (row) => attributesOf(row, activeInodes.get(ino)));
   }
 
-  /** Commits what was written to an inode, before it gets a name that others look for. @throws what kept it from being committed. */
+  /**
+   * Commits an inode's changes before it gets a new name.
+   * @throws the error of a failed commit
+   */
   commitInode(ino: Ino): Awaitable<void> {
     const active = this.#options.activeInodes.get(ino);
     return active?.top === undefined ? undefined : this.#commit(active);
   }
 
   /**
-   * Commits what was written to an inode, and gives it a name by `link`. Where that is its first (O_TMPFILE), others may close it meanwhile: it is kept, and what they wrote too.
-   * @throws what kept it from being committed; what `link` throws
+   * Commits an inode's changes, and then calls `link` to name it. An O_TMPFILE inode is held meanwhile, so that it and its data survive a
+   * concurrent close.
+   * @throws the error of a failed commit; whatever `link` throws
    */
   named<T>(ino: Ino, link: () => Awaitable<T>): Awaitable<T> {
     const { activeInodes } = this.#options;
@@ -305,21 +318,21 @@ export class Files {
     });
   }
 
-  /** @throws what kept it from being committed */
+  /** @throws the error of a failed commit */
   #commit(active: ActiveInode): Awaitable<void> {
     const { poisons } = active;
     return when(this.#options.committer.commit(active), () => {
-      if (active.poisons !== poisons) throw must(active.lastError, 'a poisoned upload has its reason');
+      if (active.poisons !== poisons) throw must(active.lastError, 'a failed write-back has an error');
     });
   }
 }
 
-/** What a close has yet to say. */
-function errorOfClose({ error, told, lost }: OpenFile): OperatingError | undefined {
-  return (told === 'closer' ? undefined : error) ?? lost;
+/** Returns the error that a close still has to report. */
+function errorOfClose({ error, reportedTo, lost }: OpenFile): OperatingError | undefined {
+  return (reportedTo === 'closer' ? undefined : error) ?? lost;
 }
 
-/** Will anybody find the content once nobody has the file open? It has a name, or is just being given one. */
+/** Returns true if the content outlives the last handle: the file has a name, or is being given one. */
 function lasts({ row, linkable, holds }: ActiveInode): boolean {
   return row.links > 0 || (linkable && holds > 0);
 }

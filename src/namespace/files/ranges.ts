@@ -1,9 +1,9 @@
 /**
- * Operations on ranges of open files: holes and where they are, and copies that share extents instead of moving bytes. They work on committed
- * content: what a file's upload holds is committed first, so that only rows are left to change. Called by pool-namespace.ts.
+ * Operations on ranges of open files: finding and punching holes, and copies that share extents instead of moving bytes. They commit the
+ * file's write buffer first, so that they only have to change rows.
  *
- * Keeps I3 for each step: one transaction changes extents, length, times and references together. A hole in a file of very many extents takes
- * several, each of which leaves a smaller hole.
+ * Each step is one transaction that changes extents, size, times and references together (I3). Punching a hole through very many extents
+ * takes several steps, each of which leaves a shorter hole.
  */
 import { must } from '../../base/assert.js';
 import { withRollback } from '../../base/async/awaitable.js';
@@ -30,20 +30,20 @@ export interface RangesOptions {
   readonly writeBack: WriteBack;
   readonly committer: Committer;
   readonly clock: Clock;
-  /** Inline bytes were committed that a pack could hold. */
+  /** Called after a commit of inline bytes that could be packed. */
   readonly onPackable: (ino: number, bytes: number) => void;
 }
 
-/** A place in an open file. */
+/** An offset in an open file. */
 export interface FilePlace {
   readonly active: ActiveInode;
   readonly offset: number;
 }
 
-interface Stretch {
-  /** In order; the first and the last one may reach beyond. */
+interface ExtentRun {
+  /** The extents in order. The first and the last may extend past the range. */
   readonly extents: readonly Extent[];
-  /** Everything before this offset is in `extents`. */
+  /** `extents` is complete up to this offset. */
   readonly end: number;
 }
 
@@ -55,23 +55,23 @@ export class Ranges {
   }
 
   /**
-   * lseek(2) with SEEK_DATA or SEEK_HOLE. While somebody may write, everything counts as data: the kernel may hold pages that we have not seen, and
-   * who skips a hole must not lose them. Where the file ends it must have told before.
-   * @throws OperatingError ENXIO: `offset` is at or behind the end, or nothing but a hole follows; what kept written data from being committed.
+   * Implements lseek(2) with SEEK_DATA or SEEK_HOLE. While the file is open for writing, all of it counts as data, because the kernel may
+   * hold pages that it has not sent and a program that skips holes would miss them. The front end must bring the size up to date first.
+   * @throws OperatingError ENXIO if `offset` is at or past the end, or only a hole follows; the error of a failed commit
    */
   async seek(active: ActiveInode, offset: number, whence: 'data' | 'hole'): Promise<number> {
     if (active.openForWriting) {
-      if (offset >= active.size) refuse('ENXIO', `offset ${offset} is behind the end`);
+      if (offset >= active.size) refuse('ENXIO', `offset ${offset} is past the end of the file`);
       return whence === 'data' ? offset : active.size;
     }
     await this.#settle(active);
     const { metadataStore, clock } = this.#options;
-    // Mostly the first or the second one answers, and who copies a file asks for each.
+    // The first or second extent usually answers, and a copying program asks once for each extent.
     let limit = SEEK_ROWS;
     for (let at = offset; ;) {
       const { size, generation, ino } = active.row;
-      if (offset >= size) refuse('ENXIO', `offset ${offset} is behind the end`);
-      // Both in one turn: the packer may put the extents together in between.
+      if (offset >= size) refuse('ENXIO', `offset ${offset} is past the end of the file`);
+      // Both scans start synchronously, because the packer could merge the extents between them.
       const [before, rows] = await Promise.all([
         at === 0 ? [] : metadataStore.index.scan(extentRange(ino, generation, 0, at, 1, true)),
         metadataStore.index.scan(extentRange(ino, generation, at, size, limit)),
@@ -91,8 +91,8 @@ export class Ranges {
   }
 
   /**
-   * fallocate(2). Without `punch` or `zero` nothing is set aside: it says ENOSPC when there is no room now, and makes the file longer.
-   * @throws OperatingError EFBIG, ENOSPC, EDQUOT; what kept written data from being committed.
+   * Implements fallocate(2). Without `punch` or `zero` it reserves nothing: it checks that there is room now, and extends the file.
+   * @throws OperatingError EFBIG, ENOSPC, EDQUOT; the error of a failed commit
    */
   async allocate(active: ActiveInode, offset: number, bytes: number, mode: AllocateMode, caller: Caller): Promise<void> {
     const end = offset + bytes;
@@ -103,7 +103,7 @@ export class Ranges {
       await writeBack.room(Math.max(more, 1));
       if (more > 0) writeBack.checkQuota(active, more);
     }
-    // By itself, so that it is known what is lost if the new length is refused.
+    // Earlier writes are committed separately, so that a refusal of the new size loses nothing else.
     await this.#settle(active);
     const refused = writeBack.staleSizes.asking(active);
     this.#changed(active, caller);
@@ -139,9 +139,9 @@ export class Ranges {
   }
 
   /**
-   * copy_file_range(2): the target refers to the source's blobs from then on; no byte of them moves. One transaction, so it may copy less than asked.
-   * @returns bytes copied; 0 at the end of the source
-   * @throws OperatingError EFBIG, EDQUOT; what kept written data of either file from being committed.
+   * Implements copy_file_range(2): the target shares the source's blobs. It uses one transaction, so it may copy less than `bytes`.
+   * @returns the bytes copied, which is 0 at the end of the source
+   * @throws OperatingError EFBIG, EDQUOT; the error of a failed commit of either file
    */
   async copy(source: FilePlace, target: FilePlace, bytes: number, caller: Caller): Promise<number> {
     if (target.offset + bytes > FILE_BYTES_MAX) refuse('EFBIG', `a file has at most ${FILE_BYTES_MAX} bytes`);
@@ -154,7 +154,7 @@ export class Ranges {
     const { value, position } = await metadataStore.change(async (change) => {
       const from = await this.#row(change, source.active);
       const to = await this.#row(change, target.active);
-      const { extents, end } = await stretchOf(change, from, source.offset, Math.min(source.offset + bytes, from.size));
+      const { extents, end } = await extentsToCopy(change, from, source.offset, Math.min(source.offset + bytes, from.size));
       const wanted = target.offset + end - source.offset;
       if (wanted <= target.offset) return 0;
       const { droppedBytes, reached } =
@@ -174,10 +174,10 @@ export class Ranges {
       const size = Math.max(to.size, reached);
       change.count(0, copiedBytes - droppedBytes);
       change.putInode({ ...to, size, allocatedBytes: to.allocatedBytes + copiedBytes - droppedBytes });
-      if (packableBytes > 0) change.tx.put(packableKey(to.ino), encodeNumber(0));
+      if (packableBytes > 0) change.put(packableKey(to.ino), encodeNumber(0));
       change.onCommit(() => {
         target.active.contentVersion++;
-        // Pages of other ranges may have been written back meanwhile: that upload must not make the file shorter again.
+        // Other pages may have been written meanwhile, and their write buffer must not shorten the file again.
         for (const writeBuffer of [target.active.committing, target.active.current])
           if (writeBuffer !== undefined && writeBuffer.cutOffset === Infinity) writeBuffer.size = Math.max(writeBuffer.size, size);
       });
@@ -189,27 +189,30 @@ export class Ranges {
   }
 
   async #row(change: MetadataTransaction, active: ActiveInode): Promise<InodeRow> {
-    return (await change.inode(active.ino)) ?? refuse('ESTALE', `inode ${active.ino} is gone`);
+    return (await change.inode(active.ino)) ?? refuse('ESTALE', `inode ${active.ino} does not exist any more`);
   }
 
-  /** The content is about to change: times, unless the caller tells them, and set-id bits for all but root. */
+  /** Prepares a content change: it sets the times unless the caller does, and clears set-id bits unless the caller is root. */
   #changed(active: ActiveInode, caller: Caller): void {
     const writeBuffer = this.#options.writeBack.open(active);
     if (caller.datesContent !== true) writeBuffer.times.mtime = writeBuffer.times.ctime = this.#options.clock.now();
     if (caller.uid !== 0) writeBuffer.modeLost |= privilegesLost(active.row, caller);
   }
 
-  /** Commits what was written so far. @throws why it is lost. */
+  /**
+   * Commits the file's changes.
+   * @throws the error of a failed commit
+   */
   async #settle(active: ActiveInode): Promise<void> {
     if (active.top === undefined) return;
     const { poisons } = active;
     await this.#options.committer.commit(active);
-    if (active.poisons !== poisons) throw must(active.lastError, 'a poisoned upload has its reason');
+    if (active.poisons !== poisons) throw must(active.lastError, 'a failed write-back has an error');
   }
 }
 
-/** Extents that overlap `start` … `end`, as many as one transaction may copy. */
-async function stretchOf(change: MetadataTransaction, row: InodeRow, start: number, end: number): Promise<Stretch> {
+/** Returns the extents that overlap `start` … `end`, as many as one transaction may copy. */
+async function extentsToCopy(change: MetadataTransaction, row: InodeRow, start: number, end: number): Promise<ExtentRun> {
   if (start >= end) return { extents: [], end: start };
   const { extents: found, all } = await overlapping(change, row, start, end);
   const extents: Extent[] = [];

@@ -1,8 +1,10 @@
 /**
- * What the kernel goes on with that an earlier process served: open files by their handles, inodes that are gone and held on to, and changes that the kernel believes to be saved.
+ * Restores the namespace's state when this daemon takes over the mount of an earlier one: open files with their handles, ghosts, and
+ * changes that the kernel believes to be saved.
  *
- * These were in that process's memory alone. But the kernel mostly has the pages still cached from which it wrote them, so they are asked for and written once more, before anybody is served.
- * A file of which a page is gone (memory was short, or it was written past the cache) loses all that was not committed, and who has it open is told so.
+ * Those changes were only in the earlier daemon's memory. The kernel usually still caches the pages, so they are fetched from it and
+ * written again before any request is served. If a page is gone, through memory pressure or direct I/O, the file loses all its uncommitted
+ * changes and its handles get an error.
  */
 import type { SlotTable } from '../../base/data/slot-table.js';
 import { crashOnBug, OperatingError } from '../../base/errors.js';
@@ -12,20 +14,20 @@ import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { Caller, Ino, Handle } from '../api/namespace.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
-import { noteRestoring, type UnsavedFile } from '../inodes/unsaved.js';
+import { setState, type UnsavedFile } from '../inodes/unsaved-records.js';
 import type { WriteBack } from '../write/write-back.js';
 
-/** Bytes of a file as the kernel has them cached, in order; ends early where one is not. */
+/** Yields a range of a file from the kernel's cache, in order. It ends early at the first page that is not cached. */
 export type CachedContent = (ino: Ino, start: number, end: number) => AsyncIterable<Uint8Array>;
 
-/** What the kernel goes on with that an earlier process served: its mount is taken over. */
+/** The state that an earlier daemon left for the same mount. */
 export interface TakenOverState {
   readonly files: readonly TakenOverFile[];
-  /** The last handle that it was given. */
+  /** The highest handle that it issued. */
   readonly lastHandle: Handle;
-  /** What that process had not saved. */
+  /** The files with changes that it had not saved. */
   readonly unsaved: readonly UnsavedFile[];
-  /** Inodes that are gone, and that somebody still holds on to without having them open (a working directory, a pipe). */
+  /** Removed inodes that the kernel still uses without an open handle, such as a working directory or a FIFO. */
   readonly ghosts: readonly InodeRow[];
 }
 
@@ -42,7 +44,7 @@ interface Parts {
   readonly writeBack: WriteBack;
 }
 
-/** Dates what it writes, where nobody had: the kernel does not tell the times again. */
+/** This caller makes the namespace set the times of restored data, because the kernel does not send them again. */
 const OURSELVES: Caller = { uid: 0, gid: 0, pid: 0 };
 
 export class NamespaceTakeover {
@@ -50,7 +52,7 @@ export class NamespaceTakeover {
   readonly #parts: Parts;
   readonly #restorable: { readonly file: UnsavedFile; readonly active: ActiveInode }[] = [];
 
-  /** @param notes where the earlier process noted what it had not saved */
+  /** @param notes the tables in which the earlier daemon recorded its unsaved changes */
   constructor(notes: Notes, parts: Parts) {
     this.#notes = notes;
     this.#parts = parts;
@@ -59,14 +61,14 @@ export class NamespaceTakeover {
   async take({ ghosts, files, lastHandle, unsaved }: TakenOverState): Promise<void> {
     this.#parts.activeInodes.inherit(ghosts);
     await this.#parts.files.inherit(files, lastHandle);
-    const restoring = new Set(unsaved.filter((file) => file.restoring).map(({ ino }) => ino));
+    const restoring = new Set(unsaved.filter(({ state }) => state === 'restoring').map(({ ino }) => ino));
     for (const file of unsaved) {
       const active = this.#parts.activeInodes.get(file.ino);
-      if (file.owed) {
-        if (active !== undefined) this.#parts.writeBack.owe(active, file.end > 0);
+      if (file.state === 'fsync-error') {
+        if (active !== undefined) this.#parts.writeBack.restoreFsyncError(active, file.end > 0);
         this.#notes.unsaved?.remove(file.place);
-      } else if (!file.told && !file.restoring && restoring.has(file.ino)) this.#notes.unsaved?.remove(file.place);
-      else if (!file.told && file.known && active !== undefined) this.#restorable.push({ file, active });
+      } else if (file.state === 'dirty' && restoring.has(file.ino)) this.#notes.unsaved?.remove(file.place);
+      else if (file.state !== 'stale-size' && file.known && active !== undefined) this.#restorable.push({ file, active });
       else await this.#lose(file, active);
     }
   }
@@ -77,20 +79,22 @@ export class NamespaceTakeover {
     this.#forget(file);
   }
 
-  /** A write that the earlier process had taken is not done again, up to `end`: what else is not saved of that file is lost with it. */
+  /**
+   * Drops a write up to `end` that the earlier daemon accepted and that cannot be repeated. The file's other unsaved changes go with it.
+   */
   loseWrite(ino: Ino, end: number): void {
     const active = this.#parts.activeInodes.get(ino);
-    if (active !== undefined) this.#parts.writeBack.lose({ cutOffset: Infinity, end, told: false }, active.row, active);
+    if (active !== undefined) this.#parts.writeBack.lose({ cutOffset: Infinity, end, state: 'dirty' }, active.row, active);
   }
 
-  /** It is noted anew by now, where it still matters. */
+  /** Removes the earlier daemon's records. This daemon has made its own where they still matter. */
   #forget({ place, written, dates }: UnsavedFile): void {
     this.#notes.unsaved?.remove(place);
     for (const range of written) this.#notes.written?.remove(range.place);
     for (const date of dates) this.#notes.written?.remove(date.place);
   }
 
-  /** To be called before anybody is served. Resolves with the files that are as if nothing had happened. */
+  /** Writes the unsaved data again. It must be called before any request is served. Returns the files that were restored completely. */
   async restore(cached: CachedContent): Promise<Ino[]> {
     const restored: Ino[] = [];
     for (const { file, active } of this.#restorable.splice(0))
@@ -108,11 +112,11 @@ export class NamespaceTakeover {
     return restored;
   }
 
-  /** @throws OperatingError it is not all there, or cannot be written */
+  /** @throws OperatingError if a page is missing or cannot be written */
   async #write(file: UnsavedFile, active: ActiveInode, cached: CachedContent): Promise<void> {
     const { ino, cutOffset, end, written, dates } = file;
     const { files, writeBack } = this.#parts;
-    if (this.#notes.unsaved !== undefined) noteRestoring(this.#notes.unsaved, file);
+    if (this.#notes.unsaved !== undefined) setState(this.#notes.unsaved, file, 'restoring');
     if (cutOffset < active.size) await files.truncate(ino, cutOffset, OURSELVES, undefined);
     for (const range of written) {
       const to = Math.min(range.end, end);
@@ -121,7 +125,7 @@ export class NamespaceTakeover {
         await writeBack.write(active, at, data, OURSELVES);
         at += data.length;
       }
-      if (at < to) throw new OperatingError('EIO', 'the kernel has not kept it');
+      if (at < to) throw new OperatingError('EIO', 'the kernel no longer caches the data');
     }
     if (active.size < end) await files.truncate(ino, end, OURSELVES, undefined);
     const [date] = dates;

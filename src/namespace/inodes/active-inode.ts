@@ -1,6 +1,6 @@
 /**
- * What the namespace knows of an inode beyond its row while somebody uses it: open files, changes that are not committed, how often its content
- * changed. A node exists while it has a handle or a layer.
+ * The state of an inode in use, beyond its row: open files, uncommitted changes and write errors. An `ActiveInode` exists while the inode
+ * has a handle, a hold or a write buffer.
  */
 import { must } from '../../base/assert.js';
 import type { Time } from '../../base/async/clock.js';
@@ -12,29 +12,34 @@ import type { WriteBuffer } from './write-buffer.js';
 import { isRegular } from '../api/modes.js';
 import type { Attributes, Handle } from '../api/namespace.js';
 
-/** Nobody heard it for so long that others went on without it: what they write from then on is not in doubt, in the next process either. */
+/** Marks a handle that left its write error unread for too long. It no longer blocks other writers, even after a daemon takeover. */
 export const PASSED_OVER = -Infinity;
 
 /** One open file. */
 export interface OpenFile {
   readonly handle: Handle;
   readonly active: ActiveInode;
-  /** Its place among the node's. */
+  /** Its index in `ActiveInode.handles`. */
   at: number;
   readonly writes: boolean;
   /** The thread that opened an existing file, if that is known. */
   openerPid: number | undefined;
-  /** An upload was poisoned while this was open: the next fsync says so, whoever heard it before. */
+  /** The error of a write-back that failed while this handle was open. The next fsync reports it, even if another call already has. */
   error: OperatingError | undefined;
-  /** Who heard it. Until a write has said it each close does, as the first may be that of a child that ends, and one more after that. */
-  told: 'nobody' | 'writer' | 'closer';
-  /** Since when nobody heard it, monotonic ms; or PASSED_OVER. */
-  untoldMs: number;
-  /** It wrote what an earlier daemon had not saved when it ended: who has this open would read something else than it has written, so it gets this instead, until it opens the file anew. */
+  /**
+   * The last call that reported `error`. Each close reports it until a write has, because the first close may be that of an exiting child
+   * process. One more close reports it after that.
+   */
+  reportedTo: 'none' | 'writer' | 'closer';
+  /** The monotonic time since which `error` has been unreported, or PASSED_OVER. */
+  unreportedSinceMs: number;
+  /**
+   * Set if an earlier daemon ended with unsaved data of this writer. Reads fail with it, rather than return other bytes than were written.
+   */
   lost: OperatingError | undefined;
-  /** Where a sequential reader goes on. */
+  /** The offset at which a sequential read would continue. */
   expectedOffset: number;
-  /** How many of its last reads were each near where the one before ended; after many, a few elsewhere only count it down. */
+  /** Counts recent reads that began near the end of the previous one. After many, a read elsewhere only decrements it. */
   nearReads: number;
 }
 
@@ -43,37 +48,37 @@ export class ActiveInode {
   /** The committed row. */
   row: InodeRow;
   handles: readonly OpenFile[] = [];
-  /** Those who keep it without having it open. */
+  /** The number of callers that keep the inode without having it open. */
   holds = 0;
-  /** What an earlier process had not saved is being written again: until it is all there, the last committed version stands. */
+  /** True while the unsaved data of an earlier daemon is written again. Nothing is committed until all of it is there. */
   restoring = false;
-  /** Made without a name, and has had none yet: it may be given one. */
+  /** True for an O_TMPFILE inode that has not had a name yet and may be given one. */
   linkable = false;
-  /** Takes new writes. */
+  /** The write buffer that takes new writes. */
   current: WriteBuffer | undefined;
-  /** Is becoming visible. */
+  /** The write buffer that is being committed. */
   committing: WriteBuffer | undefined;
-  /** The commit in flight; never rejects. */
+  /** Resolves when the commit in flight has ended. It never rejects. */
   commitDone: Promise<void> | undefined;
-  /** Layers begun. */
+  /** The number of write buffers begun. */
   sequence = 0;
-  /** Layers up to this one are committed or dead. */
+  /** The write buffers up to this number are committed or dropped. */
   settledSequence = 0;
-  /** Log position of the last commit of content or of times. */
+  /** The log position of the last commit of content or times. */
   position = 0;
-  /** Grows when the committed extents change. */
+  /** Incremented when the committed extents change. */
   contentVersion = 0;
-  /** The last extent that was committed took the place of one that began there: a guess at the next one. */
-  writesAnew = false;
-  /** Uploads that failed. */
+  /** True if the last committed extent replaced one that began at the same offset. It predicts the next one. */
+  writesInPlace = false;
+  /** The number of failed write-backs. */
   poisons = 0;
   lastError: OperatingError | undefined;
-  /** Where `Unsaved` has noted it. */
+  /** The place of this inode's record in `Unsaved`. */
   unsaved = NO_PLACE;
-  /** … and the modification time that somebody gave it. */
+  /** The place of the record of an explicitly set modification time. */
   dateNote = NO_PLACE;
-  /** … and that fsync has yet to say that something is lost. */
-  owedNote = NO_PLACE;
+  /** The place of the record that fsync still has to report an error. */
+  fsyncErrorNote = NO_PLACE;
 
   constructor(row: InodeRow) {
     this.ino = row.ino;
@@ -83,7 +88,7 @@ export class ActiveInode {
   opened(file: OpenFile): void {
     const handles = this.handles as OpenFile[];
     file.at = handles.length;
-    // Most files have one: a list that grows by a push has room for sixteen more.
+    // Most files have one handle, and an array that grows by a push reserves room for sixteen more.
     if (file.at === 0) this.handles = [file];
     else handles.push(file);
   }
@@ -100,7 +105,7 @@ export class ActiveInode {
     return this.current ?? this.committing;
   }
 
-  /** Length of the file as everybody sees it. */
+  /** The file's size, including uncommitted changes. */
   get size(): number {
     return this.top?.size ?? this.row.size;
   }
@@ -110,9 +115,9 @@ export class ActiveInode {
     return false;
   }
 
-  /** Somebody who may write it has yet to hear that changes are lost. */
-  get hasUntoldWriter(): boolean {
-    return this.poisons > 0 && this.handles.some(isUntoldWriter);
+  /** True if a handle that may write has not yet been given a write error. */
+  get hasUninformedWriter(): boolean {
+    return this.poisons > 0 && this.handles.some(hasUnreportedError);
   }
 
   get idle(): boolean {
@@ -122,44 +127,44 @@ export class ActiveInode {
   }
 }
 
-/** Does it write, and has yet to hear that changes are lost? Its next write is refused for that. */
-export function isUntoldWriter({ writes, error, told }: OpenFile): boolean {
-  return writes && error !== undefined && told === 'nobody';
+/** Returns true if the handle may write and has not been given its write error yet. Its next write fails with that error. */
+export function hasUnreportedError({ writes, error, reportedTo }: OpenFile): boolean {
+  return writes && error !== undefined && reportedTo === 'none';
 }
 
-/** A row with what a layer over it says about it, and with this size. */
+/** Returns the row with the times and mode changes of a write buffer, and with the given sizes. */
 export function withWriteBuffer(
   row: InodeRow,
   writeBuffer: WriteBuffer,
   { size, allocatedBytes }: Pick<InodeRow, 'size' | 'allocatedBytes'>,
 ): InodeRow {
-  const { times, toldOver } = writeBuffer;
-  const replaced = toldOver !== undefined && sameTime(toldOver, row.ctime);
+  const { times, replacedCtime } = writeBuffer;
+  const replaced = replacedCtime !== undefined && sameTime(replacedCtime, row.ctime);
   const draft = draftOf(row);
   draft.mode &= ~writeBuffer.modeLost;
   draft.size = size;
   draft.allocatedBytes = allocatedBytes;
   draft.atime = times.atime ?? row.atime;
   draft.mtime = times.mtime ?? row.mtime;
-  // A change of the row that came after the layer's last one must not be dated back.
+  // If the row changed after the buffer's last change, its ctime must not go back.
   if (times.ctime !== undefined) draft.ctime = replaced ? times.ctime : later(row.ctime, times.ctime);
   return draft;
 }
 
-/** Times for a layer; what is undefined stays. */
+/** Times for a write buffer. An undefined time stays as it is. */
 export interface GivenTimes {
   readonly atime?: Time | undefined;
   readonly mtime?: Time | undefined;
   readonly ctime: Time;
-  /** By who dates changes: this ctime counts, even if the file has a later one. */
-  readonly told: boolean;
+  /** True if the ctime comes from the kernel. It then applies even if the file has a later one. */
+  readonly fromKernel: boolean;
 }
 
-/** Dates a node's current layer. */
+/** Sets the times of an inode's current write buffer. */
 export function dateWriteBuffer(
   { row, committing }: ActiveInode,
   writeBuffer: WriteBuffer,
-  { atime, mtime, ctime, told }: GivenTimes,
+  { atime, mtime, ctime, fromKernel }: GivenTimes,
 ): void {
   if (atime !== undefined) writeBuffer.times.atime = atime;
   if (mtime !== undefined) {
@@ -167,11 +172,11 @@ export function dateWriteBuffer(
     writeBuffer.mtimeGiven = true;
   }
   writeBuffer.times.ctime = ctime;
-  // When this layer is committed, the row has what the one before it brings.
-  writeBuffer.toldOver = told ? (committing === undefined ? row : withWriteBuffer(row, committing, row)).ctime : undefined;
+  // By the time this buffer is committed, the row has the ctime of the buffer before it.
+  writeBuffer.replacedCtime = fromKernel ? (committing === undefined ? row : withWriteBuffer(row, committing, row)).ctime : undefined;
 }
 
-/** Attributes as stat(2) gives them: the committed row, and what the node's layers change. */
+/** Returns the stat(2) attributes: the committed row, with the changes in the inode's write buffers. */
 export function attributesOf(row: InodeRow, active?: ActiveInode): Attributes {
   let seen = row;
   let allocatedBytes = row.allocatedBytes;
@@ -189,13 +194,13 @@ export function attributesOf(row: InodeRow, active?: ActiveInode): Attributes {
     gid: row.gid,
     rdev: row.rdev,
     size: seen.size,
-    // A file's own row takes room, too. And the kernel goes on showing the number that it was told last while a file is open and written: programs such as tar -S
-    // take 0 for a file that is all hole.
+    // A regular file has at least one block. While a file is open and written, the kernel keeps showing the last figure that it received,
+    // and programs such as tar -S take 0 to mean that the file is one hole.
     blocks: Math.max(Math.ceil(allocatedBytes / 512), isRegular(row.mode) ? 1 : 0),
     atime: seen.atime,
     mtime: seen.mtime,
     ctime: seen.ctime,
     btime: row.btime,
-    fleeting: active?.hasUntoldWriter === true,
+    fleeting: active?.hasUninformedWriter === true,
   };
 }

@@ -1,6 +1,7 @@
 /**
- * Which inodes are in use, and what becomes of those that lost their last name. The content of an unlinked file lives as long as somebody has it open (or holds it);
- * an orphan row remembers it over a crash. What the kernel merely still knows (a lookup, a working directory) keeps its attributes: a ghost.
+ * Tracks the inodes in use, and removes those that have lost their last name. An unlinked file keeps its content while it is open or held;
+ * an orphan row lets the next daemon remove it after a crash. A removed inode that the kernel still knows, for example as a working
+ * directory, keeps only its attributes, in memory, and is called a ghost.
  *
  *   linked ──last name gone, open──▶ orphan ──last close──▶ removed (ghost while looked up) ──forgotten──▶ nothing
  *      └──────last name gone, not open─────────────────────────▲
@@ -30,9 +31,9 @@ export class ActiveInodes {
   readonly #ghosts = new Map<Ino, InodeRow>();
   readonly #unsaved: Unsaved;
   readonly #background: Background;
-  /** Without a name, and used by nobody, but the index did not take that they go: each waits for the next removal that it takes. */
+  /** Unlinked, unused inodes whose removal the index refused. Each successful removal retries the next of them. */
   readonly #left = new Set<ActiveInode>();
-  /** Inodes below this one the kernel may know from an earlier process, which counted their lookups. */
+  /** The kernel may know inodes below this number from an earlier daemon, whose lookup counts are gone. */
   #inheritedEnd = 0;
 
   constructor(metadataStore: MetadataStore, epoch: number, unsaved: Unsaved, background: Background) {
@@ -54,35 +55,38 @@ export class ActiveInodes {
     return [...this.#activeInodes.values()];
   }
 
-  /** Inodes in use, of whatever kind: nothing may be left when the kernel has let go of everything. */
+  /** The number of active inodes and ghosts. It must be zero when the kernel has released everything. */
   get size(): number {
     return this.#activeInodes.size + this.#ghosts.size;
   }
 
-  /** The kernel knows inodes that an earlier process told it of. @param ghosts those that are gone */
+  /**
+   * Accounts for the inodes that the kernel knows from an earlier daemon.
+   * @param ghosts those that have been removed
+   */
   inherit(ghosts: readonly InodeRow[]): void {
     this.#inheritedEnd = this.#metadataStore.counters.nextIno;
     for (const row of ghosts) this.#ghosts.set(row.ino, row);
   }
 
-  /** For another process that takes the mount over. */
+  /** Returns the ghosts, for a daemon that takes the mount over. */
   ghosts(): InodeRow[] {
     return [...this.#ghosts.values()];
   }
 
-  /** The kernel got attributes of this inode, and will tell when it forgets them. */
+  /** Counts one lookup by the kernel, which reports later when it forgets the inode. */
   remember(ino: Ino): void {
     this.#lookups.add(ino, 1);
   }
 
-  /** True: the kernel knows this inode no more. */
-  forget(ino: Ino, count: number, told: boolean): boolean {
-    if (this.#lookups.add(ino, -count) > 0 || (!told && ino < this.#inheritedEnd)) return false;
+  /** Subtracts lookups, and returns true if the kernel no longer knows the inode. */
+  forget(ino: Ino, count: number, delivered: boolean): boolean {
+    if (this.#lookups.add(ino, -count) > 0 || (!delivered && ino < this.#inheritedEnd)) return false;
     this.#ghosts.delete(ino);
     return true;
   }
 
-  /** What is left of an inode that is gone, where the kernel still knows it. */
+  /** Returns the last row of a removed inode that the kernel still knows. */
   ghost(ino: Ino): InodeRow | undefined {
     return this.#ghosts.get(ino);
   }
@@ -91,7 +95,10 @@ export class ActiveInodes {
     if (this.#ghosts.has(row.ino)) this.#ghosts.set(row.ino, row);
   }
 
-  /** The row of an inode, or what is left of it. @throws OperatingError ESTALE */
+  /**
+   * Returns the row of an inode or a ghost.
+   * @throws OperatingError ESTALE
+   */
   row(ino: Ino): Awaitable<InodeRow> {
     return this.#activeInodes.get(ino)?.row ?? this.#metadataStore.cachedInode(ino) ?? this.#ghosts.get(ino) ?? this.#readRow(ino);
   }
@@ -99,13 +106,14 @@ export class ActiveInodes {
   #readRow(ino: Ino): Awaitable<InodeRow> {
     return when(this.#metadataStore.inode(ino), (found) => {
       const row = found ?? this.#ghosts.get(ino);
-      if (row === undefined) throw new OperatingError('ESTALE', `inode ${ino} is gone`);
+      if (row === undefined) throw new OperatingError('ESTALE', `inode ${ino} does not exist any more`);
       return row;
     });
   }
 
   /**
-   * Runs `use` with the inode's node in the same turn in which it was found, made if need be; no commit can remove it before `use` took hold of it.
+   * Calls `use` with the inode's `ActiveInode`, creating that if needed. The lock of the `MetadataStore` is held throughout, so no commit
+   * can remove the inode before `use` has taken hold of it.
    * @throws OperatingError ESTALE
    */
   attach<T>(ino: Ino, use: (active: ActiveInode) => T): Awaitable<T> {
@@ -122,12 +130,15 @@ export class ActiveInodes {
 
   #make(ino: Ino): Awaitable<ActiveInode> {
     return when(this.#metadataStore.inode(ino), (row) => {
-      if (row === undefined) throw new OperatingError('ESTALE', `inode ${ino} is gone`);
+      if (row === undefined) throw new OperatingError('ESTALE', `inode ${ino} does not exist any more`);
       return this.adopt(row);
     });
   }
 
-  /** Keeps an inode as if it were open, until what this resolves to is called. @throws OperatingError ESTALE */
+  /**
+   * Keeps an inode alive as if it were open. The result is the function that releases it.
+   * @throws OperatingError ESTALE
+   */
   async hold(ino: Ino): Promise<() => Promise<void>> {
     const active = await this.attach(ino, (found) => {
       found.holds++;
@@ -144,35 +155,35 @@ export class ActiveInodes {
     this.#unsaved.dropped(active);
   }
 
-  /** The node of an inode that has none. Of one that is made: call it among the effects of its transaction. */
+  /** Creates the `ActiveInode` of an inode that has none. For a new inode, the caller must be an `onCommit` effect of its transaction. */
   adopt(row: InodeRow): ActiveInode {
     const active = new ActiveInode(row);
     this.#activeInodes.set(row.ino, active);
     return active;
   }
 
-  /** The last name of an inode goes in this transaction. `row`: with no links left. */
+  /** Handles an inode that loses its last name in this transaction. `row` must have no links. */
   unlinked(change: MetadataTransaction, row: InodeRow): Awaitable<void> {
     if (!this.#activeInodes.has(row.ino)) return this.remove(change, row);
     change.putInode(row);
-    change.tx.put(orphanKey(row.ino), encodeNumber(this.#epoch));
+    change.put(orphanKey(row.ino), encodeNumber(this.#epoch));
     change.onCommit(() => {
-      // Whoever had it in use may have let go of it while this was on its way, and it had a name then.
+      // The last user may have released the inode during this commit, while it still had a name.
       this.settleLater(this.#activeInodes.get(row.ino) ?? this.adopt(row));
     });
   }
 
-  /** Takes out an orphan, with all that belongs to it. */
+  /** Removes an orphan and everything that belongs to it. */
   removeOrphan(change: MetadataTransaction, row: InodeRow): Awaitable<void> {
-    change.tx.delete(orphanKey(row.ino));
+    change.delete(orphanKey(row.ino));
     return this.remove(change, row);
   }
 
-  /** Takes an inode out, with all that belongs to it, that had a name up to now. */
+  /** Removes an inode and everything that belongs to it, except an orphan row. */
   remove(change: MetadataTransaction, row: InodeRow): Awaitable<void> {
     const { ino } = row;
-    if (row.allocatedBytes > 0) change.tx.delete(packableKey(ino));
-    if (fileType(row.mode) === S_IFLNK) change.tx.delete(symlinkKey(ino));
+    if (row.allocatedBytes > 0) change.delete(packableKey(ino));
+    if (fileType(row.mode) === S_IFLNK) change.delete(symlinkKey(ino));
     change.deleteInode(ino);
     change.count(-1, 0);
     change.onCommit(() => {
@@ -182,7 +193,7 @@ export class ActiveInodes {
     return when(dropContent(change, row), () => ((row.flags & INODE_HAS_XATTRS) === 0 ? undefined : removeXattrs(change, ino)));
   }
 
-  /** Lets go of a node that nobody uses. An unlinked file goes for good. */
+  /** Drops an `ActiveInode` if it is unused. An unlinked file is then removed from the index. */
   settle(active: ActiveInode): Promise<void> | undefined {
     if (!active.idle || this.#activeInodes.get(active.ino) !== active) return undefined;
     if (active.row.links === 0) return this.#removeUnlinked(active);
@@ -190,10 +201,10 @@ export class ActiveInodes {
     return undefined;
   }
 
-  /** The same, for those who do not wait for it. */
+  /** Works like `settle`, in the background. */
   settleLater(active: ActiveInode): void {
     const settled = this.settle(active);
-    if (settled !== undefined) this.#background.run(`end of inode ${active.ino}`, settled);
+    if (settled !== undefined) this.#background.run(`removal of inode ${active.ino}`, settled);
   }
 
   async #removeUnlinked(active: ActiveInode): Promise<void> {
@@ -207,13 +218,13 @@ export class ActiveInodes {
         });
       });
     } catch (error) {
-      // Damage stays: that is for a check.
+      // A damaged row is not retried; `check` repairs it.
       if (asOperatingError(error).code !== 'EIO') this.#left.add(active);
       throw error;
     }
   }
 
-  /** One at a time: its removal brings the next. */
+  /** Retries one removal. If it succeeds, it triggers the next. */
   #removeNextLeft(): void {
     const [active] = this.#left;
     if (active === undefined) return;
@@ -222,6 +233,6 @@ export class ActiveInodes {
   }
 }
 
-async function removeXattrs({ tx }: MetadataTransaction, ino: Ino): Promise<void> {
-  for await (const rows of pages(tx, xattrRange(ino))) for (const { key } of rows) tx.delete(key);
+async function removeXattrs(change: MetadataTransaction, ino: Ino): Promise<void> {
+  for await (const rows of pages(change, xattrRange(ino))) for (const { key } of rows) change.delete(key);
 }

@@ -1,9 +1,10 @@
 /**
- * The memory that dirty data may take, over all uploads. Data is always taken (the kernel has let go of it already); whoever brings some while the
- * budget is overdrawn waits until it is not, first come first served. That is bounded by the requests in flight. What waits holds nothing, and
- * `relieve` commits the oldest uploads, so there is always somebody who gives back.
+ * The memory budget for the dirty data of all files. Data is always accepted, because the kernel has already released it. A writer that
+ * overdraws the budget then waits, in order of arrival, until usage is back within it. The excess is bounded by the requests in flight.
+ * Waiters hold no lock, and `relieve` commits the oldest write buffers, so memory is always released eventually.
  *
- * Whoever brings little does not wait behind those who bring much: what these brought and wait for does not count for him, and a little more is allowed.
+ * Small writes do not wait behind large ones: the bytes of waiting large writes are not counted against them, and they may overdraw a
+ * little.
  */
 import { BUDGET_SMALL_BYTES_MAX, BUDGET_SMALL_OVERDRAFT_BYTES_MAX } from '../limits.js';
 
@@ -14,14 +15,14 @@ interface Waiting {
 
 export class Budget {
   readonly bytesMax: number;
-  /** Called when much is used that nobody is writing out. */
+  /** Called when much memory is used by data that is not being stored yet. */
   relieve: () => void = () => undefined;
   #usedBytes = 0;
   #leavingBytes = 0;
-  /** Who brought much. */
+  /** The waiting large writes. */
   readonly #waiting: Waiting[] = [];
   #waitingBytes = 0;
-  /** Who brought little. */
+  /** The waiting small writes. */
   readonly #smallWaiting: (() => void)[] = [];
 
   constructor(bytesMax: number) {
@@ -32,12 +33,14 @@ export class Budget {
     return this.#usedBytes;
   }
 
-  /** More than three quarters are used by data that nobody is writing out. At half, a big file's windows would be stored before they are full. */
+  /**
+   * True if data that is not being stored uses over three quarters. At half, a large file's windows would be stored before they are full.
+   */
   get tight(): boolean {
     return this.#usedBytes - this.#leavingBytes > (this.bytesMax * 3) / 4;
   }
 
-  /** Whoever brings more waits. */
+  /** True if writers have to wait. */
   get overdrawn(): boolean {
     return this.#usedBytes > this.bytesMax;
   }
@@ -58,7 +61,7 @@ export class Budget {
     }
   }
 
-  /** So many of the used bytes are being written out, and will be given back. */
+  /** Records that this many of the used bytes are being stored, and will be released. */
   leaving(bytes: number): void {
     this.#leavingBytes += bytes;
   }
@@ -73,8 +76,8 @@ export class Budget {
   }
 
   /**
-   * For whoever brought so many bytes.
-   * @returns undefined: there is room now. Otherwise resolves when there is.
+   * Throttles a writer that has just added `bytes`.
+   * @returns undefined if it may continue now, or else a promise that resolves when it may
    */
   room(bytes: number): Promise<void> | undefined {
     if (bytes <= BUDGET_SMALL_BYTES_MAX) {

@@ -1,18 +1,18 @@
 /**
- * How many lookups of each inode the kernel has not forgotten yet. It keeps inodes for as long as it has memory for them, which may be millions: a Map of so many stops the
- * event loop for a tenth of a second or more whenever it grows, and with two million no longer fits into V8's heap. Here each takes a byte outside of that heap, in pages of
- * neighbours: inodes that are known in such numbers were mostly made one after the other.
+ * The kernel's outstanding lookups of each inode. The kernel caches inodes as long as it has memory, which can mean millions. A Map of that
+ * size blocks the event loop for 100 ms or more whenever it grows, and at two million entries no longer fits in the V8 heap. Here each
+ * count takes one byte outside the heap, in pages of consecutive inode numbers, since so many inodes were usually created in sequence.
  */
 import { must } from '../../base/assert.js';
 import type { Ino } from '../api/namespace.js';
 
 const PAGE_INODES = 64;
 const SLAB_PAGES = 1024;
-/** The count is this or more, and stands in a map. */
+/** This value marks a count that is too large for a byte and is kept in a map. */
 const MANY = 255;
 
 export class LookupCounts {
-  /** Where the counts of each page of inodes are: a number of pages, over all slabs. */
+  /** Maps each page of inode numbers to the position of its counts, in pages across all slabs. */
   readonly #places = new Map<number, number>();
   #slabs: Uint8Array[] = [];
   #free: number[] = [];
@@ -23,7 +23,7 @@ export class LookupCounts {
     return place !== undefined && this.#slabOf(place)[indexOf(place, ino)] !== 0;
   }
 
-  /** Adds to an inode's count, or takes from it; never below 0. Returns what it is then. */
+  /** Adds `more`, which may be negative, to an inode's count. Returns the new count, which is never below 0. */
   add(ino: Ino, more: number): number {
     const place = this.#places.get(pageOf(ino)) ?? (more > 0 ? this.#take(ino) : undefined);
     if (place === undefined) return 0;
@@ -35,7 +35,7 @@ export class LookupCounts {
     if (count >= MANY) this.#many.set(ino, count);
     else if (kept === MANY) this.#many.delete(ino);
     slab[index] = Math.min(count, MANY);
-    if (count === 0) this.#giveBack(ino, place);
+    if (count === 0) this.#releasePage(ino, place);
     return count;
   }
 
@@ -54,8 +54,8 @@ export class LookupCounts {
     return place;
   }
 
-  /** Lets go of a page with nothing in it, and of all memory with the last one. */
-  #giveBack(ino: Ino, place: number): void {
+  /** Releases a page if all its counts are zero, and all memory with the last page. */
+  #releasePage(ino: Ino, place: number): void {
     const slab = this.#slabOf(place);
     const start = (place % SLAB_PAGES) * PAGE_INODES;
     for (let index = start; index < start + PAGE_INODES; index++) if (slab[index] !== 0) return;

@@ -1,4 +1,4 @@
-/** The memory of dirty data and its accounts: window buffers from a pool, small pieces from the heap. */
+/** Allocates the memory for dirty data from buffer pools, and charges it to the budget. */
 import { assert, must } from '../../base/assert.js';
 import { KiB } from '../../base/limits.js';
 import type { StoredBlob } from '../../storage/api/storage.js';
@@ -7,28 +7,28 @@ import { BufferPool } from '../../base/data/buffers.js';
 import { WINDOW_PIECES_BYTES_MAX } from '../limits.js';
 
 /**
- * Bytes of a file that were written and not committed yet. `dirty`: in memory, may change; `storing`: in memory, must not change; `stored`: a blob,
- * a part of its upload; `gone`: of no use any more.
+ * Uncommitted bytes of a file. A `dirty` chunk is in memory and may change. A `storing` chunk is in memory and must not change. A `stored`
+ * chunk is a staged blob. A `gone` chunk is no longer used.
  */
 export interface Chunk {
   /** File offset of the chunk's first byte. */
   readonly base: number;
-  /** Of memory, which a piece may not fill. */
+  /** The size of its memory, which a piece may not fill. */
   readonly bytes: number;
   state: 'dirty' | 'storing' | 'stored' | 'gone';
   /** Undefined once stored or gone. */
   buffer: Buffer | undefined;
   readonly pool: BufferPool;
-  /** Holds a whole window. */
+  /** True if it holds a whole window. */
   readonly window: boolean;
-  /** Bytes of the file for which this chunk is the latest. */
+  /** The bytes of the file for which this chunk has the newest data. */
   liveBytes: number;
   stored: StoredBlob | undefined;
-  /** While storing: settles when it is stored, or was given up; never rejects. */
+  /** Resolves when the store has succeeded or failed. It never rejects. */
   settled: Promise<void> | undefined;
 }
 
-/** Sizes of piece buffers, and how many free ones are kept: 10 MiB together. What small files bring must not wait for the garbage collector. */
+/** The sizes of piece buffers and how many free ones are kept, 10 MiB in all. Small files must not depend on the garbage collector. */
 const PIECE_POOLS: readonly [bytes: number, keepMax: number][] = [
   [4 * KiB, 128],
   [16 * KiB, 64],
@@ -42,7 +42,7 @@ export class ChunkMemory {
   readonly #windows: BufferPool;
   readonly #pieces = PIECE_POOLS.map(([bytes, keepMax]) => new BufferPool(bytes, { keepMax }));
 
-  /** @param windows pool of buffers of a window's size. */
+  /** @param windows a pool of buffers of a window's size */
   constructor(budget: Budget, windows: BufferPool) {
     this.budget = budget;
     this.#windows = windows;
@@ -52,7 +52,7 @@ export class ChunkMemory {
     return this.#windows.bytes;
   }
 
-  /** A copy of `data`, at most WINDOW_PIECES_BYTES_MAX, at file offset `base`. */
+  /** Copies `data`, at most WINDOW_PIECES_BYTES_MAX bytes, into a chunk for file offset `base`. */
   piece(base: number, data: Uint8Array): Chunk {
     const pool = must(
       this.#pieces.find(({ bytes }) => data.length <= bytes),
@@ -63,7 +63,7 @@ export class ChunkMemory {
     return chunk;
   }
 
-  /** A buffer for a whole window, with nothing in it yet. */
+  /** Returns an empty chunk for a whole window. */
   window(base: number): Chunk {
     return this.#chunk(base, this.#windows);
   }
@@ -84,7 +84,7 @@ export class ChunkMemory {
     };
   }
 
-  /** Gives the chunk's memory back. Nobody may be using it. */
+  /** Releases the chunk's memory, which must not be in use. */
   release(chunk: Chunk): void {
     const { buffer } = chunk;
     if (buffer === undefined) return;

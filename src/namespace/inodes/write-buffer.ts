@@ -1,12 +1,12 @@
 /**
- * A layer: what changed in one file since its last commit, or what the commit in flight is making visible. It lies over the committed content; a file
- * has at most two, the one that is being committed below the one that takes new writes.
+ * A write buffer holds the changes to one file since its last commit, and overlays the committed content. A file has at most two: the one
+ * being committed, and above it the one that takes new writes.
+ *
+ * Data is kept in windows, which are aligned ranges of the file of one blob's size. A window starts as a few small pieces and then gets one
+ * buffer, so that a full window can be stored without another copy.
  *
  *   open ──freeze──▶ frozen ──committed──▶ (dropped)
  *     └──────────poison──────┴──────────▶ dead
- *
- * Bytes are kept by windows of a blob's size, aligned in the file: a few pieces first, then one buffer for the whole window, so that a full window can
- * be stored as it is, without another copy.
  */
 import { assert } from '../../base/assert.js';
 import type { Time } from '../../base/async/clock.js';
@@ -15,7 +15,7 @@ import type { Chunk, ChunkMemory } from './memory.js';
 import { RangeMap } from '../../base/data/range-map.js';
 import { WINDOW_PIECES_BYTES_MAX, WINDOW_PIECES_MAX } from '../limits.js';
 
-/** Times that a layer brings along; undefined: unchanged. */
+/** The times that a write buffer sets. An undefined time stays as it is. */
 export interface WriteBufferTimes {
   atime?: Time;
   mtime?: Time;
@@ -30,43 +30,43 @@ interface Pieces {
 const NONE: readonly Chunk[] = [];
 
 export class WriteBuffer {
-  /** When it began, monotonic ms. */
+  /** The monotonic time at which it was created. */
   readonly sinceMs: number;
   readonly ranges: RangeMap<Chunk>;
   readonly times: WriteBufferTimes = {};
-  /** The modification time was set by the caller: later writes of this layer do not touch it. */
+  /** True if the caller set the modification time. Later writes to this buffer leave it alone. */
   mtimeGiven = false;
-  /** The change time was told by who dates changes: it replaces this one of the row, even if that is later. */
-  toldOver: Time | undefined;
-  /** Length of the file with this layer. */
+  /** If the ctime came from the kernel, this is the row's ctime that it replaces, even if that one is later. */
+  replacedCtime: Time | undefined;
+  /** The file's size with this buffer's changes. */
   size: number;
-  /** What lies below is hidden from here on. */
+  /** The content below this buffer is hidden from this offset on. */
   cutOffset = Infinity;
-  /** Bits of the mode that go with it. */
+  /** The mode bits that its commit clears. */
   modeLost = 0;
   frozen = false;
   dead = false;
-  /** Where `Unsaved` has noted what was written last, and before that. */
+  /** The places in `Unsaved` of the last written range, and of the earlier ones. */
   lastNote = NO_PLACE;
   notes: number[] | undefined;
-  /** Some of it was not: there was no place. */
+  /** True if some range could not be recorded there because the table was full. */
   unnoted = false;
-  /** While it is reserved in quotas: what was written behind all that is stored, and what of that is surely added to what the file takes. */
+  /** The quota reservation: `written` counts the bytes written past the stored content, and `bytes` the certain growth in usage. */
   reserved: { readonly quotas: readonly number[] | undefined; written: number; bytes: number } = {
     quotas: undefined,
     written: 0,
     bytes: 0,
   };
-  /** Parts in the index; undefined: none yet. */
+  /** The key of its staged blobs in the index, or undefined if it has none yet. */
   writeBackId: number | undefined;
-  /** Chunks that are or were being stored as parts. */
-  parts: readonly Chunk[] = NONE;
+  /** The chunks that are being stored, or were stored, as staged blobs. */
+  staged: readonly Chunk[] = NONE;
   readonly #memory: ChunkMemory;
-  /** Made with the first: a small file has none. */
+  /** Created on first use, because a small file has no window buffer. */
   #windows: Map<number, Chunk> | undefined;
   readonly #pieces = new Map<number, Pieces>();
 
-  /** @param size length of the file below. */
+  /** @param size the file's size below this buffer */
   constructor(memory: ChunkMemory, size: number, sinceMs: number) {
     this.#memory = memory;
     this.size = size;
@@ -92,26 +92,26 @@ export class WriteBuffer {
     return Math.floor(offset / this.#memory.windowBytes);
   }
 
-  /** Bytes of the file that are in this layer. */
+  /** Returns how many bytes of the file this buffer holds. */
   liveBytes(): number {
     let bytes = 0;
     for (const range of this.ranges.ranges) bytes += range.end - range.start;
     return bytes;
   }
 
-  /** Of the bytes from `start` to `end`, how many are in this layer. */
+  /** Returns how many of the bytes from `start` to `end` this buffer holds. */
   coveredBytes(start: number, end: number): number {
     let bytes = 0;
     for (const range of this.ranges.within(start, end)) bytes += range.end - range.start;
     return bytes;
   }
 
-  /** Was a part written over as a whole? Its blob takes space until the layer is committed. */
-  get hasDeadParts(): boolean {
-    return this.parts.some(({ liveBytes }) => liveBytes === 0);
+  /** True if a staged blob was completely overwritten. It takes space until the buffer is committed. */
+  get hasDeadBlobs(): boolean {
+    return this.staged.some(({ liveBytes }) => liveBytes === 0);
   }
 
-  /** Memory of this layer that is not being stored yet. */
+  /** Returns the memory of the chunks that are not being stored yet. */
   dirtyMemoryBytes(): number {
     let bytes = 0;
     for (const chunk of this.#chunks()) if (chunk.state === 'dirty') bytes += chunk.bytes;
@@ -121,19 +121,16 @@ export class WriteBuffer {
   #chunks(): Iterable<Chunk> {
     const { ranges } = this.ranges;
     const [first] = ranges;
-    if (first !== undefined && ranges.length === 1 && this.parts.length === 0 && this.#windows === undefined) return [first.value];
-    const chunks = new Set<Chunk>(this.parts);
+    if (first !== undefined && ranges.length === 1 && this.staged.length === 0 && this.#windows === undefined) return [first.value];
+    const chunks = new Set<Chunk>(this.staged);
     for (const { value } of ranges) chunks.add(value);
     for (const chunk of this.#windows?.values() ?? []) chunks.add(chunk);
     return chunks;
   }
 
-  /**
-   * Takes a copy of `data`. Returns the windows that are full now.
-   * @param offset where in the file.
-   */
+  /** Copies `data` to file offset `offset`, and returns the windows that are now full. */
   write(offset: number, data: Uint8Array): Chunk[] {
-    assert(!this.frozen && !this.dead, 'write to a layer that is closed');
+    assert(!this.frozen && !this.dead, 'write to a closed write buffer');
     const full: Chunk[] = [];
     for (let at = 0; at < data.length;) {
       const start = offset + at;
@@ -167,7 +164,7 @@ export class WriteBuffer {
     this.ranges.set(start, end, chunk);
   }
 
-  /** A buffer for the whole window, when `more` bytes are too many for pieces. Pieces move into it. */
+  /** Returns a buffer for the whole window if `more` bytes exceed the limits for pieces. Existing pieces are copied into it. */
   #dense(window: number, more: number): Chunk | undefined {
     const pieces = this.#pieces.get(window) ?? { count: 0, bytes: 0 };
     pieces.count++;
@@ -191,17 +188,17 @@ export class WriteBuffer {
     return chunk;
   }
 
-  /** The window is being stored as a part from now on: later writes to it go elsewhere. */
+  /** Marks a window as being stored. Later writes to its range go to a new chunk. */
   detach(chunk: Chunk): void {
     const window = this.#windowOf(chunk.base);
     if (this.#windows?.get(window) === chunk) this.#windows.delete(window);
-    if (this.parts.length === 0) this.parts = [chunk];
-    else (this.parts as Chunk[]).push(chunk);
+    if (this.staged.length === 0) this.staged = [chunk];
+    else (this.staged as Chunk[]).push(chunk);
   }
 
-  /** The file ends at `size` now; what was behind is gone, also below this layer. */
+  /** Sets the file's size. Data past it is dropped, and hidden in the content below. */
   truncate(size: number): void {
-    assert(!this.frozen && !this.dead, 'truncation of a layer that is closed');
+    assert(!this.frozen && !this.dead, 'truncation of a closed write buffer');
     if (size < this.size) {
       this.cutOffset = Math.min(this.cutOffset, size);
       this.ranges.cut(size);
@@ -215,7 +212,7 @@ export class WriteBuffer {
     this.size = size;
   }
 
-  /** Gives back all memory that is not being stored right now (that follows when its store settles). */
+  /** Releases the buffer's memory. A chunk that is being stored is released when its store ends. */
   close(): void {
     const chunks = this.#chunks();
     this.ranges.clear();

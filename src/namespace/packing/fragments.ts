@@ -1,6 +1,6 @@
 /**
- * Finds files in many small pieces: the image of a machine or a database whose pages were written one by one, here and there, is read in order at a fraction
- * of the rate that the disks have. Counted in a pass over all extents, in their order (`repacker.ts`), window by window of a blob's size.
+ * Finds fragmented files. A database or virtual machine image that was written page by page reads sequentially at a fraction of the disks'
+ * rate. The repacker passes in all extents in key order, and they are counted in windows of one blob's size.
  */
 import type { BlobId } from '../../base/data/ids.js';
 import type { Extent } from '../../index/schema/extent-row.js';
@@ -8,7 +8,7 @@ import { parseExtentKey } from '../../index/schema/tables.js';
 import type { ContentId } from '../content/content.js';
 import { FRAGMENTED_BLOBS_MAX, FRAGMENTS_MIN } from '../limits.js';
 
-/** What one content uses of a blob. */
+/** The share of a blob that one content uses. */
 export interface BlobUse {
   extents: number;
   bytes: number;
@@ -16,9 +16,9 @@ export interface BlobUse {
 
 export interface FragmentedFile {
   readonly content: ContentId;
-  /** Where its fragmented windows begin, bytes. */
+  /** The offsets of its fragmented windows. */
   readonly windows: readonly number[];
-  /** Of all that was seen of it. */
+  /** The blobs of all its extents that were seen. */
   readonly uses: ReadonlyMap<BlobId, BlobUse>;
 }
 
@@ -36,13 +36,13 @@ export class Fragments {
   #extents = 0;
   #bytes = 0;
 
-  /** @param smallBytesMax extents of less than this on average are fragments */
+  /** @param smallBytesMax a window is fragmented if its mean extent size is below this */
   constructor(windowBytes: number, smallBytesMax: number) {
     this.#windowBytes = windowBytes;
     this.#smallBytesMax = smallBytesMax;
   }
 
-  /** The next extent of the pass. Returns the file that was before it, when it has fragmented windows and nothing more of it is to come. */
+  /** Counts the next extent. If it starts a new file, the previous file is returned, provided that it has fragmented windows. */
   add(key: Buffer, extent: Extent): FragmentedFile | undefined {
     const { ino, generation, offset } = parseExtentKey(key);
     let ended: FragmentedFile | undefined;
@@ -60,7 +60,7 @@ export class Fragments {
     return ended;
   }
 
-  /** The last file of the pass. */
+  /** Ends the current file, and returns it if it has fragmented windows. */
   end(): FragmentedFile | undefined {
     this.#endWindow();
     const file = this.#file;
@@ -69,7 +69,7 @@ export class Fragments {
   }
 
   #endWindow(): void {
-    // What is less than that altogether, the packer sees to.
+    // A window with less data than one small extent is left to the packer.
     const fragmented =
       this.#extents >= FRAGMENTS_MIN && this.#bytes < this.#extents * this.#smallBytesMax && this.#bytes >= this.#smallBytesMax;
     if (fragmented) this.#file?.windows.push(this.#window);

@@ -1,6 +1,7 @@
 /**
- * Small files that were committed a moment ago, so that they are packed without being looked for, while the index still has their rows in memory. Kept by the packer;
- * the ledger says whose content changed since. Of a bounded number of bytes: what finds no room here is found by the packer's queue in the index.
+ * Remembers small files that were just committed, so that the packer can pack them without a search while the index still has their rows in
+ * memory. `MetadataStore` reports content that has changed since. The list is bounded; the packer finds the remaining files through its
+ * queue in the index.
  *
  *   waiting ──take──▶ taken ──done──▶ (forgotten)
  *      └──content changed──┴──▶ (forgotten)
@@ -8,7 +9,7 @@
 import { NumberMap } from '../../base/data/number-map.js';
 import { FRESH_BYTES_MAX } from '../limits.js';
 
-/** An inline extent: where it is in the file, and how long. Not its content: kept from here, a second copy would grow old in V8's heap, and have all of that marked twice as often. */
+/** The position of an inline extent. A second copy of its data would be promoted in the V8 heap, and double the major collections. */
 export interface FreshExtent {
   readonly offset: number;
   readonly bytes: number;
@@ -23,17 +24,17 @@ export interface FreshFile {
 }
 
 export class FreshFiles {
-  /** In the order of their commits, which for new files is that of their numbers. */
+  /** In commit order, which for new files is the order of their inode numbers. */
   readonly #waiting = new NumberMap<FreshFile>();
   readonly #taken = new NumberMap<FreshFile>();
   #bytes = 0;
 
-  /** Bytes that wait. */
+  /** The bytes that wait to be packed. */
   get bytes(): number {
     return this.#bytes;
   }
 
-  /** False: there is no room. */
+  /** Returns false if the list is full. */
   add(file: FreshFile): boolean {
     if (this.#bytes + file.bytes > FRESH_BYTES_MAX) return false;
     this.#waiting.set(file.ino, file);
@@ -41,7 +42,7 @@ export class FreshFiles {
     return true;
   }
 
-  /** The content of this inode is another one now. Returns the bytes that will not be packed from here. */
+  /** Drops an inode whose content has changed. Returns the bytes that will no longer be packed from this list. */
   forget(ino: number): number {
     const taken = this.#taken.get(ino);
     this.#taken.delete(ino);
@@ -52,7 +53,7 @@ export class FreshFiles {
     return file.bytes + (taken?.bytes ?? 0);
   }
 
-  /** None will be packed from here. Returns their bytes. */
+  /** Drops all waiting files, and returns their bytes. */
   clear(): number {
     const bytes = this.#bytes;
     this.#waiting.clear();
@@ -60,7 +61,7 @@ export class FreshFiles {
     return bytes;
   }
 
-  /** The oldest ones, at least one, as long as they fit. */
+  /** Takes the oldest files that fit the limits, and at least one. */
   take(bytesMax: number, extentsMax: number): FreshFile[] {
     const files: FreshFile[] = [];
     let bytes = 0;
@@ -79,12 +80,12 @@ export class FreshFiles {
     return files;
   }
 
-  /** Was this file taken, and is its content still the same? */
+  /** Returns true if this file was taken and its content has not changed. */
   holds(file: FreshFile): boolean {
     return this.#taken.get(file.ino) === file;
   }
 
-  /** They are packed, or cannot be. */
+  /** Drops taken files, whether they were packed or not. */
   done(files: readonly FreshFile[]): void {
     for (const file of files) if (this.holds(file)) this.#taken.delete(file.ino);
   }

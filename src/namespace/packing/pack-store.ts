@@ -1,8 +1,10 @@
 /**
- * Extents put together into one blob. The blob is stored and held by a part row; then, in bounded steps, each extent that is still the same row is replaced
- * by its range of the blob; then the part goes, and with it the blob if nothing was the same any more. Neighbours in one file become one extent: what was
- * written in many small pieces is one piece from then on. What is moved is never protected less than before: a blob that lacks shards goes again. A crash at any point loses nothing and strands nothing: content and length of files never
- * change here.
+ * Combines extents into one blob. The blob is stored and staged first. Bounded steps then replace each extent whose row has not changed
+ * with its range of the blob; adjacent extents of a file become one. Finally the staging reference is dropped, which frees the blob if no
+ * extent was replaced.
+ *
+ * Unless the caller allows it, a blob that lacks shards is dropped, so moved data is never less protected than before. File contents and
+ * sizes never change, and a crash at any point loses and strands nothing.
  */
 import type { Awaitable } from '../../base/async/awaitable.js';
 import type { Clock } from '../../base/async/clock.js';
@@ -22,17 +24,17 @@ export interface Packed {
   readonly key: Buffer;
   readonly data: Buffer;
   readonly blobOffset: number;
-  /** Is it still what it was? */
+  /** Returns true if the extent has not changed since it was read. */
   readonly same: (change: MetadataTransaction) => Awaitable<boolean>;
-  /** The blob that it is a range of until now; undefined: it is inline. */
+  /** The blob that holds it now, or undefined if it is inline. */
   readonly from?: BlobId;
-  /** With it the file leaves the queue of the packer. */
+  /** If true, packing it removes the file from the packer's queue. */
   readonly last?: boolean;
 }
 
-/** An extent as it was read from the index: to be packed as long as its row is the same. */
+/** Describes an extent that was read from the index, to be packed if its row stays the same. */
 export function packedRow({ key, value }: Row, data: Buffer, blobOffset: number, from?: BlobId): Packed {
-  const same = async (change: MetadataTransaction): Promise<boolean> => (await change.tx.get(key))?.equals(value) === true;
+  const same = async (change: MetadataTransaction): Promise<boolean> => (await change.get(key))?.equals(value) === true;
   return { key, data, blobOffset, same, ...(from !== undefined && { from }) };
 }
 
@@ -41,7 +43,7 @@ export interface PackOptions {
   readonly mayLack?: boolean;
 }
 
-/** An extent of the blob, which grows while what follows in the blob follows in the file, too. */
+/** An extent of the new blob. It grows while the next data in the blob is also next in the file. */
 interface Piece {
   readonly ino: number;
   readonly generation: number;
@@ -57,7 +59,7 @@ export interface PackStoreOptions {
   readonly clock: Clock;
   readonly epoch: number;
   readonly newWriteBackId: () => number;
-  /** An extent of this inode that was found in the index is in a pack now. */
+  /** Called when an extent of this inode that was found in the index has been packed. */
   readonly onPacked: (ino: number) => void;
 }
 
@@ -69,10 +71,10 @@ export class PackStore {
   }
 
   /**
-   * @param extents in order; their data lies in the blob as `blobOffset` says, without gaps
-   * @param settled called when all are replaced, before the blob is let go that nothing refers to
-   * @param mayLack even if the blob lacks shards
-   * @returns false: it lacks shards, and all is as it was
+   * @param extents in order; their `blobOffset` values must cover the blob without gaps
+   * @param settled called when all extents are replaced, before the staging reference is dropped
+   * @param mayLack accepts a blob that lacks shards
+   * @returns false if the blob lacked shards; nothing has changed then
    */
   async store(extents: readonly Packed[], { settled, mayLack = false }: PackOptions = {}): Promise<boolean> {
     const { metadataStore, writer, epoch, clock } = this.#options;
@@ -103,7 +105,7 @@ export class PackStore {
     return true;
   }
 
-  /** One step. @param before the piece that the step before ended with @returns the one that this step ends with */
+  /** Runs one step. `before` is the last piece of the previous step, and the result is the last piece of this one. */
   async #replace(
     change: MetadataTransaction,
     blob: BlobId,
@@ -111,23 +113,23 @@ export class PackStore {
     before: Piece | undefined,
   ): Promise<Piece | undefined> {
     let piece: Piece | undefined;
-    // Somebody may have written over a part of it since.
-    if (before !== undefined && goesOn(before, step[0]) && (await change.tx.get(keyOf(before)))?.equals(valueOf(before, blob)) === true)
+    // A write may have replaced part of that piece since the previous step.
+    if (before !== undefined && continues(before, step[0]) && (await change.get(keyOf(before)))?.equals(valueOf(before, blob)) === true)
       piece = before;
     for (const { key, data, blobOffset, same, from, last } of step) {
       const still = same(change);
-      // At once for files that are packed from memory, of which there are many.
+      // The many files that are packed from memory need no await.
       if (!(typeof still === 'boolean' ? still : await still)) continue;
       const { ino, generation, offset } = parseExtentKey(key);
       if (piece !== undefined && follows(piece, { ino, generation, offset, blobOffset })) {
-        change.tx.delete(key);
+        change.delete(key);
         piece = { ...piece, bytes: piece.bytes + data.length };
       } else {
-        if (piece !== undefined) change.tx.put(keyOf(piece), valueOf(piece, blob));
+        if (piece !== undefined) change.put(keyOf(piece), valueOf(piece, blob));
         change.addReferences(blob, 1);
         piece = { ino, generation, offset, bytes: data.length, blobOffset };
       }
-      if (last === true) change.tx.delete(packableKey(ino));
+      if (last === true) change.delete(packableKey(ino));
       if (from !== undefined) change.addReferences(from, -1);
       change.onCommit(() => {
         const active = this.#options.activeInodes.get(ino);
@@ -135,7 +137,7 @@ export class PackStore {
         if (last === undefined) this.#options.onPacked(ino);
       });
     }
-    if (piece !== undefined) change.tx.put(keyOf(piece), valueOf(piece, blob));
+    if (piece !== undefined) change.put(keyOf(piece), valueOf(piece, blob));
     return piece;
   }
 }
@@ -152,7 +154,7 @@ function follows({ ino, generation, offset, bytes, blobOffset }: Piece, next: Om
   return next.ino === ino && next.generation === generation && next.offset === offset + bytes && next.blobOffset === blobOffset + bytes;
 }
 
-/** Where the step before ended with another file nobody needs to look. */
-function goesOn(before: Piece, next: Packed | undefined): boolean {
+/** Returns true if the next extent continues the previous step's last piece. */
+function continues(before: Piece, next: Packed | undefined): boolean {
   return next !== undefined && follows(before, { ...parseExtentKey(next.key), blobOffset: next.blobOffset });
 }

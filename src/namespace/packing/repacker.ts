@@ -1,7 +1,7 @@
 /**
- * Puts in order what deleting and writing here and there leaves behind: blobs of which little is live, and files in many small pieces. One pass over all
- * extents finds both, slowly; what is found is read and becomes a new blob (`pack-store.ts`). The last reference that goes takes the old blob with it,
- * as ever (I5). No file's content changes here, and what changes meanwhile is left as it is.
+ * Cleans up after deletions and random writes. One slow scan of all extents finds sparse packs and fragmented files, and their live data is
+ * rewritten into new blobs (pack-store.ts). An old blob is freed when its last reference goes, as usual (I5). File contents never change,
+ * and an extent that changes meanwhile is left alone.
  */
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
@@ -46,27 +46,27 @@ export interface RepackerOptions {
   readonly between: () => Promise<void>;
 }
 
-/** What a pass did. */
+/** The result of a scan. */
 export interface Repacked {
-  /** Blobs with little in them that were packed anew. */
+  /** The sparse packs that were rewritten. */
   sparsePacks: number;
-  /** Stretches of files that are in one piece now, and their bytes. */
+  /** The windows of files that were defragmented, and their bytes. */
   windows: number;
   windowBytes: number;
 }
 
-/** What a pass puts together: from this key on, so much. */
+/** Bounds the defragmentation of one scan: it starts at key `from` and rewrites at most `bytesMax`. */
 interface Limits {
   readonly from: Buffer | undefined;
   readonly bytesMax: number;
 }
 
-/** Extents of sparse blobs that are looked for at one time, with one pass over the files that they are in: some 400 bytes each. */
+/** The extents of sparse packs that one pass over their files collects, at about 400 bytes each. */
 const ROWS_MAX = 16_384;
 
 export class Repacker {
   readonly #options: RepackerOptions;
-  /** Where the last pass had done enough: the next one goes on there, or what is written to all the time would have all of it. */
+  /** The key at which the last scan reached its limit. The next one starts there, so that busy files do not use up every scan. */
   #from: Buffer | undefined;
 
   constructor(options: RepackerOptions) {
@@ -93,10 +93,10 @@ export class Repacker {
         if (extent === undefined) continue;
         sparse.add(row.key, extent);
         const file = fragments.add(row.key, extent);
-        if (file !== undefined) await this.#putInOrder(file, limits, done);
+        if (file !== undefined) await this.#tryDefragment(file, limits, done);
       }
       const file = ended ? fragments.end() : undefined;
-      if (file !== undefined) await this.#putInOrder(file, limits, done);
+      if (file !== undefined) await this.#tryDefragment(file, limits, done);
       for await (const pack of sparse.found(ended)) {
         packs.push(pack);
         extents += pack.extents;
@@ -112,7 +112,7 @@ export class Repacker {
     return done;
   }
 
-  /** What is live in several packs becomes one. */
+  /** Combines the live data of several packs. */
   async #repack(packs: readonly SparsePack[], done: Repacked): Promise<void> {
     const { storage, stopped, between } = this.#options;
     const rows = await this.#extentsOf(packs);
@@ -126,13 +126,13 @@ export class Repacker {
   }
 
   /**
-   * The rows of these packs' extents, as they are now. Packs of a file that is written here and there lie all over it: one pass over it finds the extents of
-   * all of them.
+   * Returns the current extent rows of these packs. The packs of a randomly written file are spread all over it, so one pass finds them
+   * all.
    */
   async #extentsOf(packs: readonly SparsePack[]): Promise<Map<BlobId, Row[]>> {
     const { metadataStore, clock, stopped, between } = this.#options;
     const found = new Map<BlobId, Row[]>(packs.map(({ blob }) => [blob, []]));
-    for (const { firstKey, lastKey } of stretchesOf(packs)) {
+    for (const { firstKey, lastKey } of keyRangesOf(packs)) {
       const range = { ...tableRange(TABLES.extent, CHANGE_STEP_ROWS), start: firstKey, end: keyAfter(lastKey) };
       for await (const rows of pages(metadataStore.index, range, clock)) {
         if (stopped()) return found;
@@ -147,33 +147,33 @@ export class Repacker {
     return found;
   }
 
-  /** Undefined: it is damaged. Of its blob fewer extents are seen than refer to it then, so that it is left alone, too. */
+  /** Returns undefined for a damaged row. Its blob then shows fewer extents than references, and is left alone too. */
   #readable(row: Row): Extent | undefined {
     try {
       return extentOfRow(row);
     } catch (error) {
-      return this.#options.metadataStore.passOver('an extent', error);
+      return this.#options.metadataStore.skipDamaged('an extent', error);
     }
   }
 
-  async #putInOrder(file: FragmentedFile, limits: Limits, done: Repacked): Promise<void> {
+  async #tryDefragment(file: FragmentedFile, limits: Limits, done: Repacked): Promise<void> {
     try {
       await this.#defragment(file, limits, done);
     } catch (error) {
-      this.#options.metadataStore.passOver(`inode ${file.content.ino}`, error);
+      this.#options.metadataStore.skipDamaged(`inode ${file.content.ino}`, error);
     }
   }
 
   async #defragment(file: FragmentedFile, { from: firstKey, bytesMax }: Limits, done: Repacked): Promise<void> {
     const { metadataStore, clock, stopped, between, storage } = this.#options;
     const { ino, generation } = file.content;
-    // What was deleted or replaced as a whole goes in steps.
+    // A deleted or replaced content is already being dropped in steps.
     if ((await metadataStore.inode(ino))?.generation !== generation) return;
     for (const start of file.windows) {
       const key = extentKey(ino, generation, start);
       if (firstKey !== undefined && compareKeys(key, firstKey) < 0) continue;
       const end = start + storage.blobBytesMax;
-      // A window of very many pieces is done in several; of one that was counted a moment ago nothing may be left.
+      // A window with very many extents takes several rounds, and its extents may be gone since they were counted.
       for (let from = start; from < end;) {
         const fromMs = clock.monotonicMs();
         if (stopped()) return;
@@ -189,14 +189,14 @@ export class Repacker {
         await this.#store(packed);
         done.windows++;
         done.windowBytes += packed.reduce((sum, { data }) => sum + data.length, 0);
-        // Half of the time is for the others.
+        // This leaves half of the time to other work.
         await clock.sleep(Math.max(REPACK_PAUSE_MS, clock.monotonicMs() - fromMs));
         await between();
       }
     }
   }
 
-  /** The extents that begin there, as they are now; PACK_EXTENTS_MAX at most. */
+  /** Returns the current extents that begin in the range, at most PACK_EXTENTS_MAX. */
   async #extents({ content: { ino, generation } }: FragmentedFile, start: number, end: number): Promise<Row[]> {
     const { metadataStore, clock } = this.#options;
     const found: Row[] = [];
@@ -213,8 +213,8 @@ export class Repacker {
   }
 
   /**
-   * Do copies have a good part of this, too (they share blobs)? Then it would take space of its own. A pack belongs to many files without being shared: one
-   * of which this file has most is taken for shared when others refer to it as often.
+   * Returns true if copies of the file share much of this data, which would take extra space once rewritten. A pack belongs to many files
+   * without being shared, so it counts as shared only if this file uses most of it and others refer to it as often.
    */
   async #isShared(extents: readonly Extent[], { uses }: FragmentedFile): Promise<boolean> {
     const { metadataStore, clock } = this.#options;
@@ -239,7 +239,7 @@ export class Repacker {
     return sharedBytes > bytes * SHARED_BYTES_SHARE;
   }
 
-  /** Extents with their content, as many as fit into one blob; without those that cannot be read now, which is for heal to see to. */
+  /** Reads as many extents as fit in one blob. It skips unreadable ones, which are for heal to repair. */
   async #read(rows: readonly Row[]): Promise<Packed[]> {
     const { storage } = this.#options;
     const packed: Packed[] = [];
@@ -280,18 +280,18 @@ export class Repacker {
   }
 }
 
-/** Where the extents of these packs are: stretches of keys, in order, that do not overlap. */
-function stretchesOf(packs: readonly SparsePack[]): Pick<SparsePack, 'firstKey' | 'lastKey'>[] {
-  const stretches: { firstKey: Buffer; lastKey: Buffer }[] = [];
+/** Returns the key ranges that hold the extents of these packs, in order and without overlaps. */
+function keyRangesOf(packs: readonly SparsePack[]): Pick<SparsePack, 'firstKey' | 'lastKey'>[] {
+  const ranges: { firstKey: Buffer; lastKey: Buffer }[] = [];
   for (const { firstKey, lastKey } of [...packs].sort((a, b) => compareKeys(a.firstKey, b.firstKey))) {
-    const last = stretches.at(-1);
-    if (last === undefined || compareKeys(firstKey, last.lastKey) > 0) stretches.push({ firstKey, lastKey });
+    const last = ranges.at(-1);
+    if (last === undefined || compareKeys(firstKey, last.lastKey) > 0) ranges.push({ firstKey, lastKey });
     else if (compareKeys(lastKey, last.lastKey) > 0) last.lastKey = lastKey;
   }
-  return stretches;
+  return ranges;
 }
 
-/** Neighbours that fit into one blob. */
+/** Groups neighbouring packs whose live data fits in one blob. */
 function groupsOf(packs: readonly SparsePack[], blobBytesMax: number): SparsePack[][] {
   const groups: SparsePack[][] = [];
   for (const pack of packs) {
@@ -309,13 +309,13 @@ function fits(group: readonly SparsePack[], pack: SparsePack, blobBytesMax: numb
   );
 }
 
-/** Where the next one may begin. */
+/** Returns the offset at which an extent ends. */
 function endOf(row: Row): number {
   const { offset, bytes } = extentOfRow(row);
   return offset + bytes;
 }
 
-/** How many pieces remain if neighbours become one: holes stay holes. */
+/** Returns how many extents remain if adjacent ones are merged. Holes stay holes. */
 function runsOf(extents: readonly Extent[]): number {
   let end: number | undefined;
   let runs = 0;

@@ -1,24 +1,24 @@
 /**
- * Where large files have inline extents that wait for the packer. A file of many extents (a database, the image of a machine) that gets a few small ones again
- * and again is looked through once; from then on commits say where to look. What they do not say (a hole that was punched into one) is a hint that
- * finds nothing, or an extent that stays a row until the file is looked through again, after a start.
+ * Remembers where large files have inline extents that wait for the packer. A file with many extents that keeps gaining small ones, such as
+ * a database, is scanned once; after that, commits report the offsets. An unreported change, such as a punched hole, leaves either a
+ * harmless stale offset or an extent that stays inline until the first scan after the next start.
  *
- * Of a file with very many small extents the first ones are known, and from where on it has to be looked through for the others.
+ * For a file with very many small extents, only the first ones are remembered, with the offset at which the scan has to continue.
  */
 import { SMALL_EXTENTS_MAX, SMALL_EXTENTS_PER_FILE_MAX } from '../limits.js';
 
 interface Known {
   offsets: Set<number>;
-  /** From here on there may be others. */
+  /** Further small extents may exist from this offset on. */
   end: number;
 }
 
 export class SmallExtents {
-  /** By inode. The file that was written to least recently stands first. */
+  /** Keyed by inode, with the least recently written file first. */
   readonly #files = new Map<number, Known>();
   #count = 0;
 
-  /** Small extents may begin there. Does nothing for files that were not looked through. */
+  /** Records offsets at which small extents may begin. It does nothing for a file that was not scanned. */
   note(ino: number, offsets: Iterable<number>): void {
     const known = this.#files.get(ino);
     if (known === undefined) return;
@@ -34,7 +34,7 @@ export class SmallExtents {
     }
   }
 
-  /** The file was looked through up to `end`, on from where it had been, and these were found. */
+  /** Records the offsets that a scan found, and that the file is now scanned up to `end`. */
   found(ino: number, offsets: Iterable<number>, end: number): void {
     const known = this.#files.get(ino);
     if (known === undefined) this.#files.set(ino, { offsets: new Set(), end });
@@ -42,17 +42,17 @@ export class SmallExtents {
     this.note(ino, offsets);
   }
 
-  /** Undefined: the file has to be looked through. */
+  /** Returns the number of known offsets, or undefined if the file has to be scanned. */
   count(ino: number): number | undefined {
     return this.#files.get(ino)?.offsets.size;
   }
 
-  /** From where on the file has to be looked through: Infinity when all of it was. */
+  /** Returns the offset at which the scan has to continue, or Infinity if it is complete. */
   end(ino: number): number {
     return this.#files.get(ino)?.end ?? 0;
   }
 
-  /** The first ones in the order of the file, which are not known any more. */
+  /** Removes and returns the lowest offsets. */
   take(ino: number, max: number): number[] {
     const known = this.#files.get(ino)?.offsets ?? new Set();
     const taken = [...inOrder(known).subarray(0, max)];
@@ -67,7 +67,7 @@ export class SmallExtents {
   }
 }
 
-/** As numbers, which takes a tenth of the time that it does with a function that compares. */
+/** Sorting a typed array takes a tenth of the time of a sort with a comparison function. */
 function inOrder(offsets: ReadonlySet<number>): Float64Array {
   return Float64Array.from(offsets).sort();
 }

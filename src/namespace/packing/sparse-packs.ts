@@ -1,8 +1,7 @@
 /**
- * Finds blobs of which little is still referred to: what is left of them keeps all of their space, the files around a deleted one in a pack as well as the
- * pages around those that were written anew. Counted in a pass over all extents, in their order (`repacker.ts`): files that were packed together have
- * neighbouring numbers, so all extents of a blob come close to each other, and a bounded number of blobs is counted at a time. How many refer to a
- * blob stands in its references row: only where all of them were seen is it known how much of it is live.
+ * Finds blobs of which little is still referenced. A blob keeps all its space as long as any extent refers to it. The repacker passes in
+ * all extents in key order. Files that were packed together have neighbouring inode numbers, so a blob's extents arrive close together and
+ * only a bounded number of blobs is counted at a time. A blob's live bytes are known only if the extents seen match its reference count.
  */
 import type { Clock } from '../../base/async/clock.js';
 import type { BlobId } from '../../base/data/ids.js';
@@ -13,13 +12,13 @@ import { referencesKey } from '../../index/schema/tables.js';
 import { PACK_EXTENTS_MAX, REPACK_BLOBS_MAX, REPACK_LIVE_SHARE } from '../limits.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 
-/** A blob with little in it. */
+/** A blob with little live data. */
 export interface SparsePack {
   readonly blob: BlobId;
-  /** Bytes of it that extents refer to. */
+  /** The bytes that extents refer to. */
   readonly liveBytes: number;
   readonly extents: number;
-  /** Keys of the first and the last of these. */
+  /** The keys of its first and last extent. */
   readonly firstKey: Buffer;
   readonly lastKey: Buffer;
 }
@@ -29,7 +28,7 @@ type Counted = { -readonly [K in keyof SparsePack]: SparsePack[K] };
 export class SparsePacks {
   readonly #metadataStore: MetadataStore;
   readonly #clock: Clock;
-  /** The least recently seen stands first. */
+  /** The least recently seen blob comes first. */
   readonly #counted = new Map<BlobId, Counted>();
 
   constructor(metadataStore: MetadataStore, clock: Clock) {
@@ -37,7 +36,7 @@ export class SparsePacks {
     this.#clock = clock;
   }
 
-  /** The next extent of the pass. */
+  /** Counts the next extent. */
   add(key: Buffer, extent: Extent): void {
     if (extent.kind !== 'blob') return;
     const { blob, bytes } = extent;
@@ -49,15 +48,15 @@ export class SparsePacks {
     this.#counted.set(blob, seen);
   }
 
-  /** Those that are sparse among the ones that nothing more is expected of: at the end of the pass, all. In about the order of their files. */
+  /** Yields the sparse blobs among those that expect no more extents, roughly in file order. At the end of the scan that is all of them. */
   async *found(ended: boolean): AsyncGenerator<SparsePack, void, undefined> {
     for (const [blob, seen] of this.#counted) {
       if (!ended && this.#counted.size <= REPACK_BLOBS_MAX) return;
-      // At the end there are thousands.
+      // Thousands of blobs may remain at the end.
       if (this.#counted.size % CHANGE_STEP_ROWS === 0) await this.#clock.yield();
       this.#counted.delete(blob);
-      // Who cannot tell how many refer to it leaves it alone.
-      if (await this.#isSparse(seen).catch((error: unknown) => this.#metadataStore.passOver(`blob ${blob}`, error))) yield seen;
+      // A blob whose reference count is unreadable is left alone.
+      if (await this.#isSparse(seen).catch((error: unknown) => this.#metadataStore.skipDamaged(`blob ${blob}`, error))) yield seen;
     }
   }
 

@@ -1,8 +1,9 @@
 /**
- * Ranges of blobs into memory, the shortest way: out of the cache; in units of the cache for a sequential reader, with some of them ahead of it; a piece of a
- * pack into the cache when several of its files are wanted; else just the range.
+ * Fetches ranges of blobs into memory by the cheapest route: from the cache; in whole cache units for a sequential reader, with read-ahead;
+ * as a cached granule of a pack when several of its files are read; or else as just the range.
  *
- * A unit is a whole extent, and so mostly a whole blob: what a missing shard is rebuilt from is then wanted anyway, and disks read no more than with all of them there.
+ * A unit is a whole extent, and so usually a whole blob. The shards needed to rebuild a missing one are then wanted anyway, so a degraded
+ * read costs the disks no more than a healthy one.
  */
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
@@ -19,7 +20,7 @@ import { READ_GRANULE_BYTES } from '../limits.js';
 import type { Locations } from '../transactions/locations.js';
 import { ReadCache, type CachedRange } from './read-cache.js';
 
-/** No row says where the blob is: the plan that led here is out of date. */
+/** The blob has no row any more, so the read plan is out of date. */
 export class BlobGone extends Error {
   override readonly name = 'BlobGone';
 }
@@ -35,22 +36,22 @@ interface BlobRange {
   readonly bytes: number;
 }
 
-/** sequential: all of the extent will be wanted; stray: of a sequential reader, out of its order. */
+/** `sequential`: the whole extent will be read. `stray`: an out-of-order read of a sequential reader. */
 export type Access = 'sequential' | 'stray' | 'random';
 
-/** What a reader knows of its next wishes. */
+/** What a reader knows about its next reads. */
 export interface FetchHint {
-  /** The extent that it reads in, which may be one of many in its blob. */
+  /** The extent being read, which may be one of many in its blob. */
   readonly extent: BlobRange | undefined;
   readonly access: Access;
 }
 
-/** Replies kept for reuse; more than ever are under way at one time would be waste. */
+/** The reply buffers kept for reuse, about as many as are ever in flight. */
 const REPLY_BUFFERS_KEPT = 8;
-/** Small replies have memory of this size, of which the kernel gives pages only as far as they reach. */
+/** The buffer size for small replies. The kernel backs only the pages that are touched. */
 const SMALL_REPLY_BYTES = 64 * KiB;
 const SMALL_REPLY_BUFFERS_KEPT = 32;
-/** Blobs of which a small extent was read a moment ago. */
+/** The number of packs remembered as recently read. */
 const RECENT_PACKS = 64;
 
 export class Fetcher {
@@ -76,13 +77,13 @@ export class Fetcher {
     this.#granules = new BufferPool(Math.min(READ_GRANULE_BYTES, storage.blobBytesMax), { keepMax: 4, resting });
   }
 
-  /** Keeps nothing for later any more. */
+  /** Stops the timers that trim the cache and the buffer pools. */
   close(): void {
     this.#cache.close();
     for (const pool of [this.#replies, this.#smallReplies, this.#units, this.#granules]) pool.close();
   }
 
-  /** At once where the cache has it. Rejects, and does not throw, with BlobGone and OperatingError EIO. */
+  /** Returns the range without a promise if it is cached. Failures (BlobGone, OperatingError EIO) are always rejections. */
   fetch(blob: BlobId, offset: number, bytes: number, hint: FetchHint): Awaitable<Fetched> {
     const { extent, access } = hint;
     const byUnit = extent !== undefined && this.#takesUnit(blob, extent, access);
@@ -99,7 +100,7 @@ export class Fetcher {
     return this.#range(blob, offset, bytes);
   }
 
-  /** A range of a pack where the cache has all of it. Nothing is fetched, and nothing is pinned. */
+  /** Returns a range of a pack if all of it is cached. It fetches and pins nothing. */
   peek(blob: BlobId, offset: number, bytes: number): Uint8Array[] | undefined {
     const location = this.#locations.known(blob);
     if (location === undefined || offset + bytes > location.bytes) return undefined;
@@ -115,7 +116,7 @@ export class Fetcher {
     return pieces;
   }
 
-  /** Begins to fetch an extent that a sequential reader will want, unless it is small. False: there is no room. */
+  /** Starts to fetch an extent for a sequential reader, unless it is small. Returns false if the cache has no room. */
   fetchAhead({ blob, blobOffset, bytes }: Extent & { kind: 'blob' }): boolean {
     const unit = pieceAt(blobOffset, { offset: blobOffset, bytes }, this.#units.bytes);
     if (!this.#worthUnits(bytes) || this.#cache.refresh(keyOf(blob, unit)) !== undefined) return true;
@@ -124,7 +125,7 @@ export class Fetcher {
     return entry !== undefined;
   }
 
-  /** Never who jumps about: that would keep units from going which their readers have given up. */
+  /** A random reader never uses units, because it would keep alive those that their sequential readers have abandoned. */
   #takesUnit(blob: BlobId, extent: BlobRange, access: Access): boolean {
     if (access === 'random' || !this.#worthUnits(extent.bytes)) return false;
     return access === 'sequential' || this.#cache.has(keyOf(blob, extent));
@@ -157,7 +158,7 @@ export class Fetcher {
     await this.#storage.read(location, offset, out);
   }
 
-  /** Out of the one or two granules of the pack that hold the range. */
+  /** Reads the range from the one or two granules of the pack that hold it. */
   #fromPack(blob: BlobId, offset: number, bytes: number): Awaitable<Fetched | undefined> {
     return when(this.#locations.known(blob) ?? this.#locations.find(blob), (location) => {
       if (location === undefined) throw new BlobGone(`blob ${blob}`);
@@ -166,9 +167,9 @@ export class Fetcher {
   }
 
   /**
-   * A range out of pieces that are or come into the cache.
-   * @param within what may be read along with it
-   * @returns undefined: there is no room, it is not worth it, or something of the pieces is lost, which need not be what is asked for
+   * Reads a range through the cache.
+   * @param within the range that may be fetched along with it
+   * @returns undefined if the cache has no room, caching is not worthwhile, or a cached piece is unreadable, perhaps outside the range
    */
   #cached(blob: BlobId, range: BlobRange, within: BlobRange, pool: BufferPool): Awaitable<Fetched | undefined> {
     const entries: CachedRange[] = [];
@@ -180,7 +181,7 @@ export class Fetcher {
       const piece = pieceAt(at, within, pool.bytes);
       const wanted = Math.min(piece.offset + piece.bytes, range.offset + range.bytes) - at;
       const skip = at - piece.offset;
-      // The beginning of a unit that is not there has been read without it.
+      // The start of this unit was read without the cache, so fetching it now would waste that part.
       const past = pool === this.#units && skip > 0 && !this.#cache.has(keyOf(blob, piece));
       const entry = past ? undefined : this.#acquire(blob, piece, pool);
       if (entry === undefined) {
@@ -224,7 +225,7 @@ function keyOf(blob: BlobId, { offset, bytes }: BlobRange): string {
   return `${blob}/${offset}/${bytes}`;
 }
 
-/** The piece of `within` that holds the byte at `at`: pieces begin where multiples of their size are in the blob, so that shards are not cut more than needed. */
+/** Returns the piece of `within` that holds byte `at`. Pieces are aligned in the blob, so that they span as few shards as possible. */
 function pieceAt(at: number, within: BlobRange, pieceBytes: number): BlobRange {
   const from = at - (at % pieceBytes);
   const offset = Math.max(from, within.offset);

@@ -1,7 +1,7 @@
 /**
- * Committed extents for readers. The index is asked for a stretch of the manifest at a time, and what it said of a file is kept until that changes: a
- * sequential reader asks once in many reads, and one that jumps about in a file of few or large extents soon no more. Who jumps about in a file of many
- * small ones asks for what it reads and no more: its next read is somewhere else.
+ * Finds committed extents for readers. A file's list of extents is its manifest. It is read from the index one range at a time and cached
+ * until the content changes. A sequential reader thus reads the index once in many reads, and a random reader of a file with few or large
+ * extents soon not at all. A random reader of a file with many small extents reads only the rows that it needs.
  */
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
@@ -22,32 +22,32 @@ interface Found {
   readonly extents: readonly Extent[];
 }
 
-/** What V8 keeps, by a look at its heap: of a file with its inode, of a range, of an extent, and beside the bytes of an inline one. */
+/** Measured V8 heap sizes: of a file with its inode, a range, an extent, and an inline extent without its data. */
 const FILE_OBJECT_BYTES = 800;
 const RANGE_OBJECT_BYTES = 64;
 const EXTENT_OBJECT_BYTES = 128;
 const INLINE_OBJECT_BYTES = 200;
-/** Of one file, before what is known of it is forgotten. */
+/** The cached manifest of one file is dropped when it exceeds this. */
 const FILE_BYTES_MAX = EXTENT_CACHE_BYTES_MAX / 2;
-/** Who jumps about in a file of extents as large as this asks for many of them, once nothing has changed the file during so many questions. */
+/** If extents are this large and the file has not changed during CALM_SCANS scans, a random reader fetches many extents at once. */
 const LARGE_EXTENT_BYTES = MiB;
 const CALM_SCANS = 4;
 
-/** With memory of its own: the row of a file that was written a moment ago is a view of a piece of the log, which would stay with it. */
+/** Copies inline data that is a view into a large log buffer, which the cache would otherwise keep alive. */
 function kept(extent: Extent): Extent {
   if (extent.kind === 'blob' || extent.data.buffer.byteLength <= 2 * Math.max(extent.bytes, Buffer.poolSize)) return extent;
   return { ...extent, data: Buffer.from(extent.data) };
 }
 
-/** What is known of one version of a file's content. */
+/** The cached extents of one version of a file's content. */
 class Known {
-  /** Undefined: a hole. */
+  /** Undefined marks a hole. */
   readonly #ranges = new RangeMap<Extent | undefined>();
-  /** Taken up in memory, about. */
+  /** The estimated memory use. */
   bytes = FILE_OBJECT_BYTES;
   scans = 0;
 
-  /** @param extentBytes mean size of the extents that were seen last; Infinity where none were */
+  /** @param extentBytes the mean size of the extents read last, or Infinity if there were none */
   constructor(
     readonly active: ActiveInode,
     readonly version: number,
@@ -58,7 +58,7 @@ class Known {
     return this.version === this.active.contentVersion;
   }
 
-  /** What is known from `at` to `end`, up to the first place of which nothing is. */
+  /** Yields the cached ranges from `at` to `end`, up to the first gap. */
   *#onwards(at: number, end: number): Generator<Range<Extent | undefined>> {
     for (const range of this.#ranges.within(at, end)) {
       if (range.start > at) return;
@@ -67,7 +67,7 @@ class Known {
     }
   }
 
-  /** Gives extents from `at` to `end` to `found`, as far as they are known. Returns where they are not any more. */
+  /** Appends the cached extents from `at` to `end` to `found`, and returns the offset at which the cache ends. */
   gather(at: number, end: number, found: Extent[]): number {
     let reached = at;
     for (const range of this.#onwards(at, end)) {
@@ -77,12 +77,12 @@ class Known {
     return reached;
   }
 
-  /** Extents from `at` on, in order, as far as they are known. */
+  /** Yields the cached extents from `at` on, up to the first gap. */
   *from(at: number): Generator<Extent> {
     for (const { value } of this.#onwards(at, Infinity)) if (value !== undefined) yield value;
   }
 
-  /** Is everything known that lies just before `at`? */
+  /** Returns true if the byte before `at` is cached. */
   reaches(at: number): boolean {
     return at > 0 && this.gather(at - 1, at, []) === at;
   }
@@ -117,12 +117,13 @@ export class Manifests {
   }
 
   /**
-   * Extents that overlap `start` … `end`, in order; undefined when the content changed meanwhile: ask again.
-   * @param onwards the reader goes on from where it was: it will want what follows
+   * Returns the extents that overlap `start` … `end`, in order. If the content changed meanwhile it returns undefined, and the caller
+   * retries.
+   * @param onwards true if the reader is sequential and will want what follows
    */
   find(active: ActiveInode, start: number, end: number, onwards: boolean): Awaitable<Extent[] | undefined> {
     if (start > 0 || end < active.row.size || this.#known.has(active.ino)) return this.#findOn(this.#of(active), start, end, onwards, []);
-    // All of a small file at once: the kernel has it from then on, and nothing need be kept here.
+    // A small file that is read whole stays in the kernel's cache, so nothing is cached here.
     const version = active.contentVersion;
     return when(onlyExtent(this.#index, active.row), (only) => {
       if (active.contentVersion !== version) return undefined;
@@ -130,21 +131,21 @@ export class Manifests {
     });
   }
 
-  /** @param found before `from` */
+  /** @param found the extents before `from` */
   #findOn(known: Known, from: number, end: number, onwards: boolean, found: Extent[]): Awaitable<Extent[] | undefined> {
     const at = known.gather(from, end, found);
     if (at >= end) return found;
-    return when(this.#scan(known, at, end, onwards), (stretch) => {
+    return when(this.#scan(known, at, end, onwards), (scanned) => {
       if (!known.current) return undefined;
-      known.add(stretch);
-      // The cache looks at the size of what is new to it only. It may be too large to be kept.
+      known.add(scanned);
+      // The cache measures only new entries, and this one may have grown too large to keep.
       this.#known.delete(known.active.ino);
       this.#known.set(known.active.ino, known);
       return this.#findOn(known, at, end, onwards, found);
     });
   }
 
-  /** What is known without asking: extents that reach beyond `start`, in order. */
+  /** Returns the cached extents that extend past `start`, in order. */
   known(active: ActiveInode, start: number): Iterable<Extent> {
     const known = this.#known.get(active.ino);
     return known?.active === active && known.current ? known.from(start) : [];
@@ -156,7 +157,7 @@ export class Manifests {
     return known.current && known.bytes <= FILE_BYTES_MAX ? known : new Known(active, active.contentVersion, known.extentBytes);
   }
 
-  /** From `at` on; as far as `end` at least, unless there are very many extents. */
+  /** Reads extents from `at` up to at least `end`, unless there are very many. */
   #scan(known: Known, at: number, end: number, onwards: boolean): Awaitable<Found> {
     const { active, extentBytes } = known;
     const few = active.row.allocatedBytes <= extentBytes * EXTENT_RANGE_ROWS;
@@ -182,7 +183,7 @@ export class Manifests {
     return when(onlyExtent(this.#index, row), (only) => only && { start: 0, end: Infinity, extents: [only] });
   }
 
-  /** From `at` on, and what lies before unless that is known: the last extent that begins there may reach so far. */
+  /** Reads the extents from `at` on, and those before it unless they are cached, because the last of those may extend past `at`. */
   #widely(known: Known, at: number): Awaitable<Found> {
     const { ino, row } = known.active;
     const reached = at === 0 || known.reaches(at);

@@ -1,4 +1,4 @@
-/** Where an inode's committed content is, for people who ask: extents, the blobs behind them, and where those are. A page at a time. */
+/** Reports where an inode's committed content is stored, one page of extents at a time. `ostraka where` shows it. */
 import type { Location } from '../../base/data/location.js';
 import { extentRange } from '../../index/schema/tables.js';
 import { extentOfRow } from '../content/content.js';
@@ -9,25 +9,28 @@ import { EXTENT_RANGE_ROWS } from '../limits.js';
 
 export interface BlobUse {
   readonly location: Location;
-  /** Bytes of the file that are in it, as far as this page goes. */
+  /** The bytes of the file that the blob holds, within this page. */
   readonly bytes: number;
 }
 
 export interface Placement {
-  /** Length of the file, with what is not committed yet. */
+  /** The file's size, including uncommitted changes. */
   readonly size: number;
-  /** Written, and not committed yet: nowhere on the disks that a reader would look at. */
+  /** The bytes that are written but not committed. */
   readonly pendingBytes: number;
   readonly extents: number;
-  /** Content that is in the index itself. */
+  /** The bytes that are stored in the index itself. */
   readonly inlineBytes: number;
-  /** In the order of the file, each once. */
+  /** Each blob once, in file order. */
   readonly blobs: readonly BlobUse[];
-  /** Where the next page begins; undefined: this was the last one. */
+  /** The offset of the next page, or undefined after the last one. */
   readonly next: number | undefined;
 }
 
-/** A page from the offset `from` on. @throws OperatingError ESTALE */
+/**
+ * Returns the page that starts at offset `from`.
+ * @throws OperatingError ESTALE
+ */
 export async function placementOf(metadataStore: MetadataStore, activeInodes: ActiveInodes, ino: Ino, from: number): Promise<Placement> {
   const row = await activeInodes.row(ino);
   const rows = await metadataStore.index.scan(extentRange(ino, row.generation, from, undefined, EXTENT_RANGE_ROWS));
@@ -39,7 +42,7 @@ export async function placementOf(metadataStore: MetadataStore, activeInodes: Ac
     else used.set(extent.blob, (used.get(extent.blob) ?? 0) + extent.bytes);
   const blobs: BlobUse[] = [];
   for (const [blob, bytes] of used) {
-    // One that went meanwhile is no part of the file any more.
+    // A blob that was deleted meanwhile is no longer part of the file.
     const location = await metadataStore.locations.find(blob);
     if (location !== undefined) blobs.push({ location, bytes });
   }

@@ -1,44 +1,45 @@
 /**
- * Contents of blobs that readers will want next: units of sequential readers, pieces of packs. Blobs never change, so nothing here is ever
- * wrong; it only has a bound. An entry that somebody reads from, or that is being filled, is pinned; the others go, least recently used first, but those that
- * a sequential reader has not come to the end of: several readers would throw out what was fetched for each other, and disks read everything many times. Where
- * there is no room for that reason, a reader does without. What its reader has given up goes when many others were served meanwhile, or by the clock.
+ * A bounded cache of blob contents: units for sequential readers, and granules of packs. Blobs never change, so entries never go stale.
+ *
+ * An entry is pinned while it is filled or read. Other entries are evicted in LRU order, except those that a sequential reader has not
+ * finished: otherwise several readers would evict each other's read-ahead, and the disks would read everything many times. If that leaves
+ * no room, a reader bypasses the cache. An abandoned entry is evicted after many other requests, or after a timeout.
  */
 import { assert } from '../../base/assert.js';
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { ignoreFailure } from '../../base/errors.js';
-import { READ_CACHE_REST_MS } from '../../base/limits.js';
 import type { BufferPool } from '../../base/data/buffers.js';
+import { READ_CACHE_REST_MS } from '../limits.js';
 
 export interface CachedRange {
   readonly key: string;
   readonly pool: BufferPool;
   readonly buffer: Buffer;
-  /** Bytes of the buffer that are filled. */
+  /** The bytes of the buffer that are filled. */
   readonly bytes: number;
   pins: number;
-  /** A reader will come to what is in it, or is in the middle of it. */
+  /** True if a sequential reader has not reached its end yet. */
   wanted: boolean;
-  /** When it was last asked for, in requests to the cache. */
+  /** The value of the request counter when it was last used. */
   usedAt: number;
-  /** Resolves when filled, and is undefined from then on; rejects when that failed. */
+  /** Resolves when the entry is filled, and is undefined from then on. It rejects if the read failed. */
   ready: Promise<void> | undefined;
   dropped: boolean;
 }
 
-/** How an entry comes to be that is not there. */
+/** Describes how to create a missing entry. */
 export interface CacheRequest {
-  /** Where its memory comes from. */
+  /** The source of its memory. */
   readonly pool: BufferPool;
   /** At most the size of the pool's buffers. */
   readonly bytes: number;
-  /** Fills it, if it is new. */
+  /** Fills a new entry. */
   readonly load: (out: Buffer) => Promise<void>;
-  /** A reader will come to its end. */
+  /** True if a reader will read it to its end. */
   readonly wanted: boolean;
 }
 
-/** What is wanted and was not asked for during so many requests has been given up: a reader asks for all of its units with each read. */
+/** An entry unused for this many requests counts as abandoned, because a reader touches all its units with each read. */
 const GIVEN_UP_REQUESTS = 128;
 
 export class ReadCache {
@@ -49,7 +50,7 @@ export class ReadCache {
   #requests = 0;
   #cancel: Cancel | undefined;
 
-  /** @param bytesMax asked each time; when it falls, what is too much goes as more comes */
+  /** @param bytesMax called each time; after the limit is lowered, the excess is evicted as new entries arrive */
   constructor(bytesMax: () => number, clock: Clock) {
     this.#bytesMax = bytesMax;
     this.#clock = clock;
@@ -63,7 +64,7 @@ export class ReadCache {
     return this.#entries.has(key);
   }
 
-  /** Its reader is still on the way to it. undefined: it is not there. */
+  /** Marks an entry as used and returns it, or returns undefined if it is not cached. */
   refresh(key: string): CachedRange | undefined {
     const entry = this.#entries.get(key);
     if (entry === undefined) return undefined;
@@ -73,7 +74,7 @@ export class ReadCache {
     return entry;
   }
 
-  /** The entry of this key, pinned until `release`. undefined: there is no room. */
+  /** Returns the entry for this key, pinned until `release`, or undefined if there is no room. */
   acquire(key: string, { pool, bytes, load, wanted }: CacheRequest): CachedRange | undefined {
     this.#requests++;
     const known = this.refresh(key);
@@ -84,7 +85,7 @@ export class ReadCache {
     if (!this.#makeRoom(pool.bytes)) return undefined;
     assert(bytes <= pool.bytes, 'range too long for its buffers');
     const buffer = pool.take();
-    // One pin for the caller, one until it is filled.
+    // The caller holds one pin, and the fill holds the other.
     const entry: CachedRange = {
       key,
       pool,
@@ -98,7 +99,7 @@ export class ReadCache {
     };
     this.#usedBytes += pool.bytes;
     this.#entries.set(key, entry);
-    this.#look();
+    this.#armEviction();
     entry.ready = load(buffer.subarray(0, bytes)).then(
       () => {
         entry.ready = undefined;
@@ -110,7 +111,7 @@ export class ReadCache {
         throw error;
       },
     );
-    // Whoever awaits it gets the error; a read-ahead that nobody awaits has nobody to tell.
+    // A reader that awaits the entry gets the error. A failed read-ahead is ignored.
     entry.ready.catch(ignoreFailure);
     return entry;
   }
@@ -118,7 +119,7 @@ export class ReadCache {
   release(entry: CachedRange): void {
     assert(entry.pins > 0, 'released too often');
     entry.pins--;
-    if (entry.dropped && entry.pins === 0) this.#giveBack(entry);
+    if (entry.dropped && entry.pins === 0) this.#freeBuffer(entry);
   }
 
   #makeRoom(bytes: number): boolean {
@@ -128,13 +129,13 @@ export class ReadCache {
       if (this.#usedBytes + bytes <= bytesMax) return true;
       if (entry.pins > 0 || (entry.wanted && this.#requests - entry.usedAt <= GIVEN_UP_REQUESTS)) continue;
       this.#drop(entry);
-      this.#giveBack(entry);
+      this.#freeBuffer(entry);
     }
     return this.#usedBytes + bytes <= bytesMax;
   }
 
-  /** What nobody asked for since the last look goes at the next one. */
-  #look(): void {
+  /** Arms a timer that evicts the entries not used before it fires. */
+  #armEviction(): void {
     if (this.#cancel !== undefined || this.#entries.size === 0) return;
     const before = this.#requests;
     this.#cancel = this.#clock.after(READ_CACHE_REST_MS, () => {
@@ -142,13 +143,13 @@ export class ReadCache {
       for (const entry of this.#entries.values()) {
         if (entry.pins > 0 || entry.usedAt > before) continue;
         this.#drop(entry);
-        this.#giveBack(entry);
+        this.#freeBuffer(entry);
       }
-      this.#look();
+      this.#armEviction();
     });
   }
 
-  /** Looks no more. What is there stays. */
+  /** Stops the eviction timer. The entries stay. */
   close(): void {
     this.#cancel?.();
   }
@@ -158,7 +159,7 @@ export class ReadCache {
     if (this.#entries.get(entry.key) === entry) this.#entries.delete(entry.key);
   }
 
-  #giveBack(entry: CachedRange): void {
+  #freeBuffer(entry: CachedRange): void {
     this.#usedBytes -= entry.pool.bytes;
     entry.pool.give(entry.buffer);
   }

@@ -1,6 +1,7 @@
 /**
- * Reads: the committed extents, with what the file's layers change over them; holes are zeros. Every blob of a plan is pinned in the same turn in
- * which the plan was found valid, so the collector cannot free it before the bytes are here (I5). Bytes from blobs arrive verified (I6).
+ * Serves reads: the committed extents, overlaid with the file's write buffers, and zeros for holes. The blobs of a read plan are pinned
+ * synchronously with the check that the plan is valid, so the collector cannot free them before the bytes arrive (I5). Bytes from blobs are
+ * verified (I6).
  */
 import { Buffer } from 'node:buffer';
 import { withFinally, when, type Awaitable } from '../../base/async/awaitable.js';
@@ -35,28 +36,28 @@ interface BlobPiece {
 
 type Piece = Uint8Array | BlobPiece;
 
-/** What is to be read. */
-interface Wish {
+/** One read request. */
+interface ReadRequest {
   readonly active: ActiveInode;
   readonly offset: number;
   readonly bytes: number;
   readonly access: Access;
-  /** The reader goes on from where it was. */
+  /** True if the read continues the previous one. */
   readonly onwards: boolean;
-  /** It has done so for a while: it is not one who only looks at the head of a file. */
+  /** True if the reader has been sequential for a while, and is not merely reading the head of a file. */
   readonly steady: boolean;
 }
 
 const EMPTY: ReadResult = { pieces: [], release: () => undefined };
 const ZEROS = Buffer.alloc(FUSE_IO_BYTES_MAX);
-/** Changes that a read may run into before it asks them to wait. */
+/** After losing this many races with commits, a read takes the lock. */
 const OPTIMISTIC_TRIES = 4;
 const TRIES_MAX = 64;
-/** The first read of a file is the start of a sequential one if it asks for this much. */
+/** A first read of at least this size starts a sequential read. */
 const SEQUENTIAL_START_BYTES = 64 * KiB;
-/** After so many near each other a reader is taken to want what follows; in a small file, one that jumps about is near by chance. */
+/** A reader counts as sequential after this many adjacent reads. In a small file, a few random reads are adjacent by chance. */
 const ONWARDS_READS = 4;
-/** So many reads elsewhere do not end that: what the kernel left out of its read-ahead while it was congested, it asks for megabytes later. */
+/** This many reads elsewhere do not end a sequence. A congested kernel skips read-ahead pages and requests them megabytes later. */
 const STRAY_READS = 4;
 
 export class Reader {
@@ -72,7 +73,7 @@ export class Reader {
     this.#pins = pins;
   }
 
-  /** @throws OperatingError EIO when fewer than k shards of something are good. */
+  /** @throws OperatingError EIO if a needed blob has fewer than k good shards */
   read(file: OpenFile, offset: number, bytes: number): Awaitable<ReadResult> {
     const { active } = file;
     const access = this.#noteAccess(file, offset, bytes);
@@ -82,7 +83,7 @@ export class Reader {
     return this.#try({ active, offset, bytes, access, onwards, steady }, 0);
   }
 
-  /** A committed content that is one extent, where it is a row or its pack is cached. Nothing is pinned. */
+  /** Returns a committed content of one extent if it is inline or in a cached pack. It pins nothing. */
   atHand(row: InodeRow): readonly Uint8Array[] | undefined {
     const extent = this.#onlyExtentAtHand(row);
     if (extent?.bytes !== row.size) return undefined;
@@ -100,24 +101,24 @@ export class Reader {
     return undefined;
   }
 
-  #try(wish: Wish, tries: number): Awaitable<ReadResult> {
+  #try(request: ReadRequest, tries: number): Awaitable<ReadResult> {
     if (tries === TRIES_MAX)
-      throw new OperatingError('EIO', `inode ${wish.active.ino} points to data that the index does not know`, {
-        hint: 'run a check of the pool',
+      throw new OperatingError('EIO', `inode ${request.active.ino} refers to a blob that is missing from the index`, {
+        hint: 'Run "ostraka check" on the pool.',
       });
-    const planned = tries < OPTIMISTIC_TRIES ? this.#plan(wish) : this.#metadataStore.exclusively(() => this.#plan(wish));
+    const planned = tries < OPTIMISTIC_TRIES ? this.#plan(request) : this.#metadataStore.exclusively(() => this.#plan(request));
     return when(planned, (pieces) => {
-      if (pieces === undefined) return this.#try(wish, tries + 1);
-      const fetched = wish.steady ? this.#fetchOnwards(pieces, wish) : this.#fetch(pieces, wish.access);
+      if (pieces === undefined) return this.#try(request, tries + 1);
+      const fetched = request.steady ? this.#fetchOnwards(pieces, request) : this.#fetch(pieces, request.access);
       if (!(fetched instanceof Promise)) return fetched;
       return fetched.catch((error: unknown) => {
         if (!(error instanceof BlobGone)) throw error;
-        return this.#try(wish, tries + 1);
+        return this.#try(request, tries + 1);
       });
     });
   }
 
-  #fetchOnwards(pieces: readonly Piece[], { active, offset, bytes }: Wish): Awaitable<ReadResult> {
+  #fetchOnwards(pieces: readonly Piece[], { active, offset, bytes }: ReadRequest): Awaitable<ReadResult> {
     return withFinally(
       () => this.#fetch(pieces, 'sequential'),
       () => {
@@ -138,19 +139,19 @@ export class Reader {
     return sequential ? 'sequential' : 'random';
   }
 
-  /** Pieces of the range, blobs pinned; undefined when a commit came in between. */
-  #plan(wish: Wish): Awaitable<Piece[] | undefined> {
-    const { active, offset, bytes, onwards } = wish;
+  /** Returns the pieces of the range with their blobs pinned, or undefined if a commit intervened. */
+  #plan(request: ReadRequest): Awaitable<Piece[] | undefined> {
+    const { active, offset, bytes, onwards } = request;
     const scannedEnd = baseEnd(active, offset + bytes);
     const version = active.contentVersion;
     const found = scannedEnd > offset ? this.#manifests.find(active, offset, scannedEnd, onwards) : [];
     return when(found, (base) =>
-      base === undefined || active.contentVersion !== version ? undefined : this.#planOver(base, scannedEnd, wish),
+      base === undefined || active.contentVersion !== version ? undefined : this.#planOver(base, scannedEnd, request),
     );
   }
 
-  /** The same over these extents, which are those of the content up to `scannedEnd`. */
-  #planOver(base: readonly Extent[], scannedEnd: number, { active, offset, bytes }: Wish): Piece[] | undefined {
+  /** Builds the plan from `base`, the committed extents up to `scannedEnd`. */
+  #planOver(base: readonly Extent[], scannedEnd: number, { active, offset, bytes }: ReadRequest): Piece[] | undefined {
     const end = Math.min(offset + bytes, active.size);
     if (baseEnd(active, end) > Math.max(scannedEnd, offset)) return undefined;
     if (end <= offset) return [];
@@ -182,7 +183,7 @@ export class Reader {
     return pieces;
   }
 
-  /** Fetches what is in blobs and unpins them. */
+  /** Fetches the pieces that are in blobs, and unpins them. */
   #fetch(pieces: readonly Piece[], access: Access): Awaitable<ReadResult> {
     const [first] = pieces;
     if (first === undefined) return EMPTY;
@@ -217,7 +218,7 @@ export class Reader {
     );
   }
 
-  /** Begins to fetch what a sequential reader wants next. */
+  /** Starts to fetch the next extents of a sequential reader. */
   #readAhead(active: ActiveInode, offset: number): void {
     if (offset >= baseEnd(active, Infinity)) return;
     let extents = 0;
@@ -228,7 +229,7 @@ export class Reader {
   }
 }
 
-/** Where the committed content ends as far as it shows, `end` at most. */
+/** Returns the end of the committed content that write buffers do not hide, or `end` if that is less. */
 function baseEnd(active: ActiveInode, end: number): number {
   return Math.min(end, active.row.size, active.committing?.cutOffset ?? Infinity, active.current?.cutOffset ?? Infinity);
 }
@@ -246,9 +247,9 @@ function extentPiece(extent: Extent, start: number, stop: number): Piece {
 
 function chunkPiece(chunk: Chunk, start: number, stop: number): Piece {
   const skip = start - chunk.base;
-  // A copy: the memory may be written to, or given to another file, before the reply is out.
+  // The data is copied, because the buffer may be overwritten or reused before the reply is sent.
   if (chunk.buffer !== undefined) return Buffer.from(chunk.buffer.subarray(skip, skip + stop - start));
-  if (chunk.stored === undefined) throw new OperatingError('EIO', 'what was written here is lost');
+  if (chunk.stored === undefined) throw new OperatingError('EIO', 'the data written to this range is lost');
   return { blob: chunk.stored.location.blob, blobOffset: skip, bytes: stop - start, extent: undefined };
 }
 
@@ -256,7 +257,7 @@ function hintOf(extent: Extent | undefined, access: Access): FetchHint {
   return { extent: extent?.kind === 'blob' ? { offset: extent.blobOffset, bytes: extent.bytes } : undefined, access };
 }
 
-/** What is wrong with the index, who reads finds out. Anything else is a fault of ours, and goes on. */
+/** Leaves index errors for the real read to report, and rethrows programmer errors. */
 function leaveToRead(thrown: unknown): void {
   if (!(thrown instanceof OperatingError || thrown instanceof DecodeError)) throw thrown;
 }

@@ -1,7 +1,10 @@
 /**
- * All names that directories made since the start ever had, as hashes: what is not among them is not there, and nobody has to look for it in the index. Programs
- * that make files in new directories (tar, rsync, git) have the kernel look up each name before it is made. Names are only added, so that one which went or
- * has the hash of another costs a look, as without this. A bounded number of bytes: directories to which nothing was added for long are given up first.
+ * Hashes of every name that has existed in each directory created since the daemon started. A name whose hash is missing does not exist,
+ * which saves an index lookup. That helps programs that fill new directories (tar, rsync, git), because the kernel looks up each name
+ * before it creates it.
+ *
+ * Hashes are never removed, so a deleted name or a collision merely costs the usual lookup. Memory is bounded: the directories that have
+ * not gained a name for the longest time are dropped first.
  */
 import type { Ino } from '../api/namespace.js';
 import { KNOWN_DIRECTORIES_MAX, KNOWN_NAMES_SLOTS_MAX } from '../limits.js';
@@ -15,7 +18,7 @@ function hashOf(name: string): number {
   return hash === 0 ? 1 : hash;
 }
 
-/** Of all that are empty: one free slot. */
+/** All empty sets share this single free slot. */
 const NO_SLOTS = new Int32Array(1);
 
 /** A set of hashes: open addressing, at most half full. */
@@ -23,7 +26,7 @@ class Hashes {
   slots = NO_SLOTS;
   #count = 0;
 
-  /** Where the hash is, or the free slot where it would be. */
+  /** Returns the slot that holds the hash, or the free slot where it belongs. */
   #find(hash: number): number {
     const mask = this.slots.length - 1;
     // The low bits of FNV alone are weak.
@@ -48,20 +51,20 @@ class Hashes {
 }
 
 export class KnownNames {
-  /** Those that were made or got a name lately, and those before them: cheaper than to keep them in order. */
+  /** Two generations of directories, by when they last gained a name. This is cheaper than an exact LRU order. */
   #young = new Map<Ino, Hashes>();
   #old = new Map<Ino, Hashes>();
   #youngSlots = 0;
   readonly #slotsMax: number;
   readonly #directoriesMax: number;
 
-  /** @param slotsMax of all directories together, of 4 bytes each; one that needs a quarter of them is given up */
+  /** @param slotsMax the 4-byte slots of all directories together; a directory that needs more than a quarter of them is dropped */
   constructor(slotsMax = KNOWN_NAMES_SLOTS_MAX, directoriesMax = KNOWN_DIRECTORIES_MAX) {
     this.#slotsMax = slotsMax;
     this.#directoriesMax = directoriesMax;
   }
 
-  /** A directory without names came into being. */
+  /** Records a new, empty directory. */
   made(directory: Ino): void {
     const names = new Hashes();
     this.#keep(directory, names, names.slots.length);
@@ -80,7 +83,7 @@ export class KnownNames {
     }
   }
 
-  /** True: the directory has no such name. False: perhaps. */
+  /** Returns true if the name certainly does not exist, and false if it may. */
   lacks(directory: Ino, name: string): boolean {
     const names = this.#of(directory);
     return names !== undefined && !names.has(hashOf(name));

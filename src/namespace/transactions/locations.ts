@@ -1,8 +1,8 @@
 /**
- * Where blobs are, for readers: decoded location rows, cached. And the one way in which a location changes: a rebuild or a failed sync moved shards.
+ * Caches decoded blob locations for readers, and is the only place that changes a location, after a rebuild or a failed sync moved shards.
  *
- * `swap` commits past the ledger's turn, straight at the index: a flush may ask for it while the ledger's transaction waits for that flush. It touches
- * rows of blobs alone, which no cache of the ledger holds.
+ * `swap` and `move` commit directly to the index, without the lock of the `MetadataStore`. A flush may need them while a transaction that
+ * holds the lock waits for that flush. They change only blob rows, which the `MetadataStore` does not cache.
  */
 import { LRUCache } from 'lru-cache';
 import type { BlobId } from '../../base/data/ids.js';
@@ -24,21 +24,21 @@ import {
 import type { StoredBlob } from '../../storage/api/storage.js';
 import { LOCATION_CACHE_MAX } from '../limits.js';
 
-/** A blob that is stored while no row says so. */
+/** A blob that is stored but has no row in the index yet. */
 export interface PendingBlob extends StoredBlob {
-  /** Places that its shards had before they moved. They are given back when the row comes: until then it may still name them. */
+  /** Earlier places of shards that have moved. They are freed only when the row is committed, because the row may still name them. */
   readonly left?: readonly Location[];
 }
 
 export class Locations {
   readonly #index: IndexStore;
   readonly #cache = new LRUCache<BlobId, Location>({ max: LOCATION_CACHE_MAX });
-  /** Grows when a location changes or goes: what was read before may be old. */
+  /** Incremented when a location changes or is removed, so that a read in flight does not cache an outdated row. */
   #version = 0;
-  /** A move must find them too. */
+  /** A move must update these blobs too. */
   readonly #pendingBlobs = new Map<BlobId, PendingBlob>();
 
-  /** Where a location's shards are now, as the data plane knows. */
+  /** Asks the storage layer where the shards of a location are now. */
   readonly #current: (location: Location) => Location;
 
   constructor(index: IndexStore, current: (location: Location) => Location) {
@@ -46,12 +46,12 @@ export class Locations {
     this.#current = current;
   }
 
-  /** The blob's location, where it is known without asking the index. */
+  /** Returns the blob's location if it is known without an index read. */
   known(blob: BlobId): Location | undefined {
     return this.#cache.get(blob) ?? this.#pendingBlobs.get(blob)?.location;
   }
 
-  /** The blob's location; undefined: nothing refers to it (any more). */
+  /** Returns the blob's location, or undefined if nothing refers to the blob. */
   async find(blob: BlobId): Promise<Location | undefined> {
     const known = this.known(blob);
     if (known !== undefined) return known;
@@ -63,12 +63,12 @@ export class Locations {
     return location;
   }
 
-  /** A blob was stored; its row comes with a later commit. */
+  /** Records a stored blob whose row a later transaction will write. */
   expect(stored: StoredBlob): void {
     this.#pendingBlobs.set(stored.location.blob, stored);
   }
 
-  /** What to write into the blob's row now, and as free rows beside it. Call it in the body of the transaction. */
+  /** Returns what to write into a pending blob's row and free rows. The caller must be in the body of the transaction. */
   expected(blob: BlobId): PendingBlob | undefined {
     const stored = this.#pendingBlobs.get(blob);
     if (stored === undefined) return undefined;
@@ -83,31 +83,31 @@ export class Locations {
     return moved;
   }
 
-  /** The row was committed with what `expected` had said. Returns what it says now, if that is another location. */
+  /** Ends the pending state after the row from `expected` was committed. Returns the new location if shards have moved since. */
   registered(stored: StoredBlob): StoredBlob | undefined {
     const now = this.expected(stored.location.blob);
     this.#pendingBlobs.delete(stored.location.blob);
     return now === undefined || now.location === stored.location ? undefined : now;
   }
 
-  /** The blob's row went. Readers that know its location may still use it until the collector frees it. */
+  /** Records that the blob's row was deleted. Readers that know the location may use it until the collector frees the space. */
   forget(blob: BlobId): void {
     this.#version++;
     this.#cache.delete(blob);
     this.#pendingBlobs.delete(blob);
   }
 
-  /** The blob's row was changed by another service. Call it at the commit. */
+  /** Records that another service changed the blob's row. That service calls it when its transaction commits. */
   changed(blob: BlobId): void {
     this.#version++;
     this.#cache.delete(blob);
   }
 
   /**
-   * Somebody moved shards of a blob, and could have left it: `swap`, unless the blob changed since `old`. Two who move shards of one blob at a time know nothing of
-   * each other: they may have chosen the same disk, or too many disks of one zone. Nor where a failed sync has moved one of
-   * the new shards on: no row named it yet, so `swap` gave its next place to the collector.
-   * @returns false: nothing refers to the blob, or it changed; the new shards may go.
+   * Works like `swap` for an optional move, but refuses if the blob has changed since `old`. Two concurrent moves do not know of each
+   * other, and may have chosen the same disk or too many disks of one zone. It also refuses if a failed sync has already moved one of the
+   * new shards: no row named that shard yet, so `swap` has queued its next place for the collector.
+   * @returns false if the blob changed or has no references; the caller may then free the new shards
    */
   async move(old: Location, now: Location): Promise<boolean> {
     const haveStayed = (fresh: Location): boolean => samePlaces(this.#current(fresh), fresh);
@@ -117,16 +117,16 @@ export class Locations {
   }
 
   /**
-   * Shards of a blob could not stay where they were, and are elsewhere now: one transaction changes those of them in its row, queues the places that nobody uses
-   * any more, and records what heal has to do. A shard that something else moved since `old` stays where that put it.
-   * @param old what `now` was made from.
-   * @returns false: nothing refers to the blob.
+   * Records shards that had to leave their places. One transaction updates them in the blob's row, queues the unused places for the
+   * collector, and records what heal has to do. A shard that another caller has moved since `old` keeps its new place.
+   * @param old the location from which `now` was derived
+   * @returns false if nothing refers to the blob
    */
   async swap(old: Location, now: Location): Promise<boolean> {
     return this.#swap(old, now, () => true);
   }
 
-  /** @param takes may the change be made to what the blob's row says now? */
+  /** @param takes decides whether the change may be applied to the blob's current row */
   async #swap(old: Location, now: Location, takes: (row: Location) => boolean): Promise<boolean> {
     const { blob } = old;
     const fresh = replacedShards(now, old);
@@ -137,10 +137,10 @@ export class Locations {
       const gained = old.digests === undefined && row.digests === undefined ? now.digests : undefined;
       return this.#current({ ...(gained ? withDigests(row, gained) : row), shards });
     };
-    const pendingBlobs = this.#pendingBlobs.get(blob);
-    if (pendingBlobs !== undefined) {
-      if (!takes(pendingBlobs.location)) return false;
-      this.#movePending(pendingBlobs, merge(pendingBlobs.location), fresh);
+    const pending = this.#pendingBlobs.get(blob);
+    if (pending !== undefined) {
+      if (!takes(pending.location)) return false;
+      this.#movePending(pending, merge(pending.location), fresh);
     }
     let known: Location | undefined;
     const body = async (tx: Transaction): Promise<boolean | undefined> => {
@@ -148,13 +148,13 @@ export class Locations {
       const row = await tx.get(blobKey(blob));
       if (row === undefined) return undefined;
       const before = decodeLocation(decodeLocationRow(row));
-      // What is on its way into the row was asked above.
-      if (pendingBlobs === undefined && !takes(before)) {
+      // A pending blob was already tested above.
+      if (pending === undefined && !takes(before)) {
         known = before;
         return false;
       }
       const after = merge(before);
-      // What was recorded as bad stays so until it is somewhere else, whoever moved what meanwhile.
+      // A shard that was recorded as bad stays so until it is in another place, whatever else has moved.
       const endangered = await tx.get(endangeredKey(blob));
       const recorded = endangered === undefined ? [] : decodeEndangered(endangered);
       const still = recorded.filter((shard) => samePlace(before.shards[shard] ?? MISSING, after.shards[shard] ?? MISSING));
@@ -168,22 +168,22 @@ export class Locations {
       known = after;
       return true;
     };
-    // Not when it answers: the blob may be gone by then.
+    // The cache is updated at commit. By the time the promise resolves, the blob may have been deleted.
     const { value: taken } = await this.#index.transact(body, () => {
       this.#version++;
       if (known === undefined) this.#cache.delete(blob);
       else this.#cache.set(blob, known);
     });
-    return taken ?? pendingBlobs !== undefined;
+    return taken ?? pending !== undefined;
   }
 }
 
-/** What no row names once a blob went from `before` to `after`: where it was, and those of the `fresh` places whose shards something else had moved. */
+/** Returns the places that no row names after a move from `before` to `after`: the old ones, and the `fresh` ones that lost a race. */
 function leftPlaces(before: Location, after: Location, fresh: Location): Location[] {
   return [replacedShards(before, after), replacedShards(fresh, after)].filter(({ shards }) => shards.some(({ disk }) => disk !== 0));
 }
 
-/** Shards that protect nothing: they are nowhere, would be lost together with another one, or are parity that disagrees with the data. */
+/** Returns the shards that give no protection: missing ones, those that share a disk, and parity that disagrees with the data. */
 export function endangeredShards(location: Location): number[] {
   const disputed = disputedShards(location);
   return location.shards.flatMap(({ disk }, shard) =>

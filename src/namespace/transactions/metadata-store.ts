@@ -1,10 +1,10 @@
 /**
- * The namespace's transactions, one after the other, and the caches of rows that they keep coherent. Everything in this folder that changes a row of
- * the namespace goes through `change`, everything that reads an inode or a name through `inode` and `dirent`.
+ * Runs the namespace's transactions one at a time, and keeps the row caches consistent with them. Every change of a namespace row goes
+ * through `change`, and every read of an inode or a name through `inode` or `dirent`.
  *
- * A change has the ledger's turn from its first read until its effects are in the caches, so that within a body a cached row is the committed one, and
- * whatever runs in `exclusively` cannot slip between a decision and its commit. Readers outside of a turn see committed rows too, perhaps one commit
- * old when they get them, as with any call that overlaps another.
+ * A transaction holds the lock from its first read until its results are in the caches. Inside a transaction a cached row is therefore the
+ * committed one, and nothing that runs in `exclusively` can come between a decision and its commit. Readers without the lock also see
+ * committed rows, but a row may be one commit old by the time they use it.
  */
 import { LRUCache } from 'lru-cache';
 import { must } from '../../base/assert.js';
@@ -38,18 +38,18 @@ export class MetadataStore {
   readonly index: IndexStore;
   readonly locations: Locations;
   readonly quotas = new Quotas();
-  /** Told of every inode row that a commit wrote (undefined: deleted), before anybody else sees the commit. */
+  /** Called for each inode row that a commit wrote or deleted (undefined), before the commit is visible to other callers. */
   onInode: (ino: number, row: InodeRow | undefined) => void = () => undefined;
-  /** Told of every inode whose extents a commit changed, before its effects run. */
+  /** Called for each inode whose extents a commit changed, before the `onCommit` effects run. */
   onContent: (ino: number) => void = () => undefined;
-  /** References, and parts of them, that went from blobs that something still refers to: what packs may have lost. Whoever looks for sparse packs sets it back. */
+  /** Estimates the references dropped from blobs that are still in use, and so how sparse packs may be. The repacker resets it. */
   partialDrops = 0;
   readonly #inodes = new LRUCache<number, InodeRow>({ max: INODE_CACHE_MAX });
   readonly #dirents = new LRUCache<string, DirentRow | typeof ABSENT>({ max: INODE_CACHE_MAX });
   readonly #names = new KnownNames();
   readonly #mutex = new Mutex(INDEX_WAITERS_MAX);
   #counters: Counters = NO_COUNTERS;
-  /** Grows with each commit: what was read before may be old. */
+  /** Incremented by each commit, so that a read in flight does not cache an outdated row. */
   #version = 0;
 
   readonly #storage: Storage;
@@ -63,8 +63,8 @@ export class MetadataStore {
   }
 
   /**
-   * Before anything else.
-   * @returns why the counters or quotas cannot be believed: then nothing may be changed, or inode numbers would be given twice, and quotas count wrong
+   * Reads the counters and quotas. It must be called first.
+   * @returns why they cannot be trusted, if so; the caller must then allow no change, or inode numbers could repeat and quotas miscount
    */
   async load(): Promise<string | undefined> {
     const row = await this.index.get(countersKey());
@@ -94,15 +94,15 @@ export class MetadataStore {
     return this.#counters;
   }
 
-  /** Runs `action` while no change is under way. */
+  /** Runs `action` while no transaction is in progress. */
   exclusively<T>(action: () => Awaitable<T>): Awaitable<T> {
     return this.#mutex.run(action);
   }
 
   /**
-   * One transaction: all or nothing. `body` awaits nothing but its change, or a turn for others, and may run again; what it wants done after the commit it hands to
-   * `change.afterwards`. Has the turn as in `exclusively`. Without a promise where the turn is free, the body had to wait for nothing, and there is room.
-   * @throws OperatingError as `IndexStore.transact`; EROFS while nothing can become durable (`Storage.syncBlocked`)
+   * Runs one atomic transaction under the lock. `body` may run more than once, and may await only the transaction itself or `Clock.yield`.
+   * It passes its side effects to `onCommit`. The result is no promise if the lock was free, the body did not wait and the log had room.
+   * @throws OperatingError as `IndexStore.transact` does; EROFS while nothing can become durable (`Storage.syncBlocked`)
    */
   change<T>(body: (change: MetadataTransaction) => Awaitable<T>): Awaitable<Committed<T>> {
     return this.#mutex.run(() => this.#changeLocked(body, false));
@@ -122,7 +122,7 @@ export class MetadataStore {
         last = change;
         return when(body(change), (value) => when(change.finish(), () => value));
       },
-      // Not when it answers: who reads rows meanwhile would take them for those of the version that is over.
+      // The caches are updated at commit, not when the promise resolves. Otherwise a reader could see new rows under the old version.
       () => {
         this.#apply(must(last, 'the body ran'));
       },
@@ -149,7 +149,7 @@ export class MetadataStore {
     change.runEffects();
   }
 
-  /** A blob moved while its row was on the way: the row is put right. Where that is gone already, or refuses, the next start finds the new places. */
+  /** Corrects the row of a blob that moved while the row was being committed. If that fails, the next start finds the new places. */
   fix(old: Location, now: Location): void {
     this.locations.swap(old, now).then(
       (taken) => {
@@ -157,26 +157,26 @@ export class MetadataStore {
       },
       (error: unknown) => {
         this.#storage.leave();
-        this.#log('warn', `blob ${now.blob} keeps its old location`, { error: asOperatingError(error).message });
+        this.#log('warn', `blob ${now.blob} keeps its old location in the index`, { error: asOperatingError(error).message });
       },
     );
   }
 
   /**
-   * For work in the background that failed on one of many: damage is said, and is for a check; it must not keep the space of all others.
-   * @param what is left as it is
-   * @throws all that is no damage
+   * Lets background work skip a damaged row, so that one row does not keep all other space from being freed. `check` repairs the row.
+   * @param what names the skipped item in the log
+   * @throws `error`, unless it reports a damaged row
    */
-  passOver(what: string, error: unknown): undefined {
+  skipDamaged(what: string, error: unknown): undefined {
     if (!(error instanceof DecodeError)) throw error;
-    this.#log('warn', `${what} is passed over, a row of the index is damaged: ${error.message}`);
+    this.#log('warn', `skipped ${what} because a row of the index is damaged: ${error.message}`);
   }
 
   cachedInode(ino: number): InodeRow | undefined {
     return this.#inodes.get(ino);
   }
 
-  /** Undefined: the cache does not know. */
+  /** Returns undefined if the cache cannot tell. */
   cachedDirent(parent: number, name: string): DirentRow | typeof ABSENT | undefined {
     return this.#names.lacks(parent, name) ? ABSENT : this.#dirents.get(direntName(parent, name));
   }

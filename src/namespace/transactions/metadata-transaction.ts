@@ -1,9 +1,11 @@
 /**
- * One transaction of the namespace in the making: inodes, names, counters and references as objects, written as rows at its end. What it wrote it
- * reads back. Single use, by the body that the ledger runs.
+ * One transaction of the namespace, used once by the body that `MetadataStore` runs. Inodes, counters, quotas and blob references are
+ * collected as objects and written as rows at the end. Reads see the transaction's own writes.
  *
- * References to blobs are added up over the whole transaction and settled at its end, so that an overwritten blob whose pieces move around costs
- * one row: a count of none moves the location to the queue of the collector (I5), never frees by itself.
+ * Every row that the transaction writes passes through `put` or `delete`. The index's transaction is private, so there is no other way.
+ *
+ * Blob references are summed over the whole transaction, so a blob whose extents are split or moved costs at most one row. When the count
+ * reaches zero, the location goes to the collector's queue; the transaction itself frees nothing (I5).
  */
 import { assert, must } from '../../base/assert.js';
 import { each, when, type Awaitable } from '../../base/async/awaitable.js';
@@ -11,7 +13,7 @@ import { OperatingError } from '../../base/errors.js';
 import type { BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import { KiB } from '../../base/limits.js';
-import type { Transaction } from '../../index/api/index-store.js';
+import type { Transaction, Range, Row } from '../../index/api/index-store.js';
 import { encodeEndangered, encodeLocationRow, encodeReferences, referencesOf } from '../../index/schema/blob-rows.js';
 import type { DirentRow } from '../../index/schema/dirent-row.js';
 import { decodeDirent, encodeDirent, encodeOrder } from '../../index/schema/dirent-row.js';
@@ -35,13 +37,13 @@ import { encodeLocation } from '../../storage/format/location-codec.js';
 import type { PendingBlob, Locations } from './locations.js';
 import { QuotaChange, type Quotas } from './quotas.js';
 
-/** Bytes that one pending inode and one pending blob take in the entry, at most about. */
+/** Upper estimates of the bytes that one collected inode and one collected blob add to the log entry. */
 const INODE_ENTRY_BYTES = 96;
 const BLOB_ENTRY_BYTES = 256;
-/** As much as a small file mostly has: a cut of so much counts as one that went from a pack. */
+/** The size of a typical small file. Cutting this much from an extent counts as one reference dropped from a pack. */
 const CUT_BYTES = 64 * KiB;
 
-/** A name that a change gives to an inode, or (no row) takes. */
+/** A name that the transaction creates or, if it has no row, removes. */
 interface NameChange {
   readonly parent: number;
   readonly name: string;
@@ -69,17 +71,17 @@ export interface CommittedState {
   fix(old: Location, now: Location): void;
 }
 
-export class MetadataTransaction {
-  readonly tx: Transaction;
-  /** Rows written; undefined: deleted. */
+export class MetadataTransaction implements Transaction {
+  /** The inode rows written; undefined marks a deleted one. */
   readonly inodes = new Map<number, InodeRow | undefined>();
-  /** Inodes of which extents were written or dropped. */
+  /** The inodes whose extents were written or dropped. */
   readonly contents: number[] = [];
   counters: Counters;
-  /** Inodes that the change makes, moves, fills or removes are charged to them at its end. */
+  /** Inodes that the transaction creates, moves, grows or removes are charged to these quotas at its end. */
   readonly quotas: QuotaChange;
+  readonly #tx: Transaction;
   readonly #metadataStore: CommittedState;
-  /** Made with the first: a change is made for each call, and most have few parts. */
+  /** These maps are created on first use, because most transactions need few of them. */
   #references: Map<BlobId, number> | undefined;
   #names: Map<string, NameChange> | undefined;
   #registered: Map<BlobId, PendingBlob> | undefined;
@@ -87,14 +89,32 @@ export class MetadataTransaction {
 
   constructor(metadataStore: CommittedState, tx: Transaction) {
     this.#metadataStore = metadataStore;
-    this.tx = tx;
+    this.#tx = tx;
     this.counters = metadataStore.counters;
     this.quotas = new QuotaChange(metadataStore.quotas);
   }
 
-  /** What the log entry will take, about. */
+  /** The estimated size of the log entry. */
   get entryBytes(): number {
-    return this.tx.entryBytes + this.inodes.size * INODE_ENTRY_BYTES + (this.#references?.size ?? 0) * BLOB_ENTRY_BYTES;
+    return this.#tx.entryBytes + this.inodes.size * INODE_ENTRY_BYTES + (this.#references?.size ?? 0) * BLOB_ENTRY_BYTES;
+  }
+
+  get(key: Uint8Array): Awaitable<Buffer | undefined> {
+    return this.#tx.get(key);
+  }
+
+  scan(range: Range): Awaitable<Row[]> {
+    return this.#tx.scan(range);
+  }
+
+  /** Writes one row. Inodes, names, quotas and references are cached or counted, so callers change them with the methods below. */
+  put(key: Uint8Array, value: Uint8Array): void {
+    this.#tx.put(key, value);
+  }
+
+  /** Deletes one row; see `put`. */
+  delete(key: Uint8Array): void {
+    this.#tx.delete(key);
   }
 
   inode(ino: number): Awaitable<InodeRow | undefined> {
@@ -106,7 +126,7 @@ export class MetadataTransaction {
   }
 
   #readInode(ino: number): Awaitable<InodeRow | undefined> {
-    return when(this.tx.get(inodeKey(ino)), (value) => (value === undefined ? undefined : decodeInode(ino, value)));
+    return when(this.get(inodeKey(ino)), (value) => (value === undefined ? undefined : decodeInode(ino, value)));
   }
 
   putInode(row: InodeRow): void {
@@ -118,14 +138,14 @@ export class MetadataTransaction {
     this.inodes.set(ino, undefined);
   }
 
-  /** A number that no inode of this pool ever had. */
+  /** Returns an inode number that the pool has never used. */
   newIno(): number {
     const { inodes, usedBytes, nextIno } = this.counters;
     this.counters = { inodes, usedBytes, nextIno: nextIno + 1 };
     return nextIno;
   }
 
-  /** Keeps the counters exact: call it with every change of their parts. */
+  /** Adjusts the pool's counters. The caller must report every inode and byte that it adds or removes. */
   count(inodes: number, usedBytes: number): void {
     const { counters } = this;
     this.counters = { inodes: counters.inodes + inodes, usedBytes: counters.usedBytes + usedBytes, nextIno: counters.nextIno };
@@ -141,10 +161,10 @@ export class MetadataTransaction {
   }
 
   #readDirent(parent: number, name: string): Awaitable<DirentRow | undefined> {
-    return when(this.tx.get(direntKey(parent, name)), (value) => (value === undefined ? undefined : decodeDirent(value)));
+    return when(this.get(direntKey(parent, name)), (value) => (value === undefined ? undefined : decodeDirent(value)));
   }
 
-  /** By `direntName`. */
+  /** The changed names, keyed by `direntName`. */
   get names(): ReadonlyMap<string, NameChange> {
     return this.#names ?? NO_NAMES;
   }
@@ -156,17 +176,17 @@ export class MetadataTransaction {
 
   putDirent(parent: number, name: string, row: DirentRow): void {
     this.#name({ parent, name, row });
-    this.tx.put(direntKey(parent, name), encodeDirent(row));
-    this.tx.put(orderKey(parent, row.cookie), encodeOrder({ ino: row.ino, type: row.type, name }));
+    this.put(direntKey(parent, name), encodeDirent(row));
+    this.put(orderKey(parent, row.cookie), encodeOrder({ ino: row.ino, type: row.type, name }));
   }
 
   deleteDirent(parent: number, name: string, row: DirentRow): void {
     this.#name({ parent, name, row: undefined });
-    this.tx.delete(direntKey(parent, name));
-    this.tx.delete(orderKey(parent, row.cookie));
+    this.delete(direntKey(parent, name));
+    this.delete(orderKey(parent, row.cookie));
   }
 
-  /** A blob's row comes with this transaction, together with what endangers it (I2). It has no reference yet. */
+  /** Makes this transaction write the row of a pending blob, and its endangered row if shards are missing (I2). It adds no reference. */
   registerBlob(blob: BlobId): void {
     this.#registered ??= new Map();
     if (this.#registered.has(blob)) return;
@@ -177,12 +197,12 @@ export class MetadataTransaction {
     this.addReferences(blob, 0);
   }
 
-  /** Extents of this inode are written or dropped. */
+  /** Records that extents of this inode are written or dropped. */
   touch(ino: number): void {
     if (this.contents.at(-1) !== ino) this.contents.push(ino);
   }
 
-  /** So many bytes in the middle or at an end of an extent went; what is left of it keeps the blob, and all of its space. */
+  /** Records that `bytes` were cut from an extent. The rest of the extent keeps the blob and all of its space. */
   cutBlob(bytes: number): void {
     this.onCommit(() => {
       this.#metadataStore.partialDrops += bytes / CUT_BYTES;
@@ -194,12 +214,15 @@ export class MetadataTransaction {
     this.#references.set(blob, (this.#references.get(blob) ?? 0) + count);
   }
 
-  /** Runs `effect` once the transaction is committed, before anybody else has the turn. */
+  /** Runs `effect` after the commit, before the lock is released. */
   onCommit(effect: () => void): void {
     this.#effects.push(effect);
   }
 
-  /** Writes what was collected. @throws OperatingError EDQUOT */
+  /**
+   * Writes the collected rows.
+   * @throws OperatingError EDQUOT
+   */
   finish(): Awaitable<void> {
     const isCharged = this.#metadataStore.quotas.size > 0 || this.quotas.rows.size > 0;
     return when(isCharged ? this.#chargeQuotas() : undefined, () =>
@@ -211,10 +234,10 @@ export class MetadataTransaction {
 
   #putRows(): void {
     for (const [ino, row] of this.inodes) {
-      if (row === undefined) this.tx.delete(inodeKey(ino));
-      else this.tx.put(inodeKey(ino), encodeInode(row));
+      if (row === undefined) this.delete(inodeKey(ino));
+      else this.put(inodeKey(ino), encodeInode(row));
     }
-    if (this.counters !== this.#metadataStore.counters) this.tx.put(countersKey(), encodeCounters(this.counters));
+    if (this.counters !== this.#metadataStore.counters) this.put(countersKey(), encodeCounters(this.counters));
   }
 
   #chargeQuotas(): Awaitable<void> {
@@ -224,16 +247,16 @@ export class MetadataTransaction {
       }),
     );
     return when(charged, () => {
-      const { quotas, tx } = this;
+      const { quotas } = this;
       quotas.finish();
       for (const [quota, row] of quotas.rows) {
-        if (row === undefined) tx.delete(quotaKey(quota));
-        else tx.put(quotaKey(quota), encodeQuota(row));
+        if (row === undefined) this.delete(quotaKey(quota));
+        else this.put(quotaKey(quota), encodeQuota(row));
       }
     });
   }
 
-  /** Every change of an inode's row counts, whoever made it. */
+  /** Charges the difference between an inode's old and new row, whichever operation caused it. */
   #charge(ino: number, before: InodeRow | undefined, row: InodeRow | undefined): void {
     const { quotas } = this;
     if (before?.quota === row?.quota && before?.allocatedBytes === row?.allocatedBytes) return;
@@ -249,22 +272,21 @@ export class MetadataTransaction {
       return;
     }
     if (delta === 0) return;
-    return when(this.tx.get(referencesKey(blob)), (value) => this.#settleKnown(blob, referencesOf(value), delta));
+    return when(this.get(referencesKey(blob)), (value) => this.#settleKnown(blob, referencesOf(value), delta));
   }
 
   #settleRegistered(registered: PendingBlob, delta: number): void {
-    const { tx } = this;
     const { blob } = registered.location;
     const location = encodeLocationRow(encodeLocation(registered.location));
-    assert(delta >= 0, () => `blob ${blob} is born with ${delta} references`);
-    if (delta === 0) tx.put(freeKey(blob, 0), location);
+    assert(delta >= 0, () => `blob ${blob} is registered with ${delta} references`);
+    if (delta === 0) this.put(freeKey(blob, 0), location);
     else {
-      tx.put(blobKey(blob), location);
-      if (delta > 1) tx.put(referencesKey(blob), encodeReferences(delta));
-      if (registered.missing.length > 0) tx.put(endangeredKey(blob), encodeEndangered(registered.missing));
+      this.put(blobKey(blob), location);
+      if (delta > 1) this.put(referencesKey(blob), encodeReferences(delta));
+      if (registered.missing.length > 0) this.put(endangeredKey(blob), encodeEndangered(registered.missing));
     }
     registered.left?.forEach((left, index) => {
-      tx.put(freeKey(blob, index + 1), encodeLocationRow(encodeLocation(left)));
+      this.put(freeKey(blob, index + 1), encodeLocationRow(encodeLocation(left)));
     });
     this.onCommit(() => {
       this.#afterRegistration(registered);
@@ -272,29 +294,28 @@ export class MetadataTransaction {
   }
 
   #settleKnown(blob: BlobId, before: number, delta: number): Awaitable<void> {
-    const { tx } = this;
     const after = before + delta;
     assert(after >= 0, () => `blob ${blob} has ${after} references`);
-    if (after > 1) tx.put(referencesKey(blob), encodeReferences(after));
-    else if (before > 1) tx.delete(referencesKey(blob));
+    if (after > 1) this.put(referencesKey(blob), encodeReferences(after));
+    else if (before > 1) this.delete(referencesKey(blob));
     if (delta < 0 && after > 0) {
       this.onCommit(() => {
         this.#metadataStore.partialDrops -= delta;
       });
       return;
     }
-    return when(tx.get(blobKey(blob)), (value) => {
-      // Nothing can be given back of what is lost: whoever deletes the file is not to be kept from that.
+    return when(this.get(blobKey(blob)), (value) => {
+      // A lost blob has no space to free, and must not keep its file from being deleted.
       if (value === undefined && delta < 0) {
-        tx.delete(endangeredKey(blob));
+        this.delete(endangeredKey(blob));
         return;
       }
       if (value === undefined)
-        throw new OperatingError('EIO', `the index has no location of blob ${blob}`, { hint: 'run a check of the pool' });
+        throw new OperatingError('EIO', `the index has no location of blob ${blob}`, { hint: 'Run "ostraka check" on the pool.' });
       if (after > 0) return;
-      tx.delete(blobKey(blob));
-      tx.delete(endangeredKey(blob));
-      tx.put(freeKey(blob, 0), value);
+      this.delete(blobKey(blob));
+      this.delete(endangeredKey(blob));
+      this.put(freeKey(blob, 0), value);
       this.onCommit(() => {
         this.#metadataStore.locations.forget(blob);
       });
@@ -302,7 +323,7 @@ export class MetadataTransaction {
   }
 
   #afterRegistration(registered: PendingBlob): void {
-    // A move that came while this transaction was already encoded: the row follows at once.
+    // If shards moved after this transaction was encoded, a second transaction corrects the row at once.
     const moved = this.#metadataStore.locations.registered(registered);
     if (moved !== undefined) this.#metadataStore.fix(registered.location, moved.location);
   }

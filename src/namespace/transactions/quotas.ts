@@ -1,10 +1,10 @@
 /**
- * Quotas on directories: limits on how many inodes and bytes are below one, its whole tree counted. Each inode's row names the quota that it counts in (a new
- * one takes it from its directory), each quota the one that it is below; what counts in a quota counts in all of those, too. Bytes are those of content that is
- * stored: without holes, and before redundancy is added; copies that share blobs count in full.
+ * Directory quotas limit the inodes and bytes in a directory's whole tree. Each inode row names the quota that it counts in, which a new
+ * inode takes from its directory. Each quota names the enclosing one, and usage counts in all enclosing quotas too. Bytes are those of
+ * stored content, without holes and before redundancy; copies that share blobs count in full.
  *
- * All quotas of a pool are here in memory, as committed; `QuotaChange` is the same in a transaction that is being made. A pool without quotas pays for
- * one look at `size` in each.
+ * `Quotas` holds all committed quotas in memory, and `QuotaChange` is their state inside one transaction. A pool without quotas pays only
+ * for one test of `size` in each transaction.
  */
 import { OperatingError } from '../../base/errors.js';
 import type { QuotaRow } from '../../index/schema/quota-row.js';
@@ -15,10 +15,10 @@ const NO_ROWS: ReadonlyMap<number, QuotaRow | undefined> = new Map();
 
 type Lookup = (quota: number) => QuotaRow | undefined;
 
-/** A quota that counts something, and those around it, the innermost first. */
+/** Yields a quota and the enclosing ones, innermost first. */
 function* chain(get: Lookup, quota: number): Generator<[number, QuotaRow]> {
   let at = quota;
-  // Damaged rows may lead in a circle; a check finds them.
+  // Damaged rows may form a cycle, which `check` reports.
   for (let depth = 0; at !== 0 && depth < QUOTAS_MAX; depth++) {
     const row = get(at);
     if (row === undefined) return;
@@ -27,13 +27,13 @@ function* chain(get: Lookup, quota: number): Generator<[number, QuotaRow]> {
   }
 }
 
-/** The quota that something with this mark belongs to: one that is taken away stands for the one around it. 0: none. */
+/** Returns the quota in force for an inode that names `quota`, or 0 for none. A quota being cleared defers to the enclosing one. */
 function effective(get: Lookup, quota: number): number {
   for (const [at, { state }] of chain(get, quota)) if (state !== 'clearing') return at;
   return 0;
 }
 
-/** What is left below some limits; Infinity where there is none. */
+/** What the limits still allow; Infinity if there is no limit. */
 export interface Room {
   readonly bytes: number;
   readonly inodes: number;
@@ -41,7 +41,7 @@ export interface Room {
 
 export class Quotas {
   readonly #rows = new Map<number, QuotaRow>();
-  /** Bytes that were written, and will count once they are committed. */
+  /** Bytes that were written and will count once they are committed. */
   readonly #reservedBytes = new Map<number, number>();
   readonly #get: Lookup = (quota) => this.#rows.get(quota);
 
@@ -57,7 +57,7 @@ export class Quotas {
     return [...this.#rows];
   }
 
-  /** Takes over what was read or committed; undefined: it is gone. */
+  /** Stores a row that was read or committed; undefined removes it. */
   set(quota: number, row: QuotaRow | undefined): void {
     if (row === undefined) this.#rows.delete(quota);
     else this.#rows.set(quota, row);
@@ -71,7 +71,7 @@ export class Quotas {
     return [...chain(this.#get, quota)];
   }
 
-  /** What may still come below a quota, with what is on its way counted in. */
+  /** Returns what may still be added under a quota, less the reserved bytes. */
   room(quota: number): Room {
     let [bytes, inodes] = [Infinity, Infinity];
     for (const [at, row] of chain(this.#get, quota)) {
@@ -81,7 +81,7 @@ export class Quotas {
     return { bytes: Math.max(0, bytes), inodes: Math.max(0, inodes) };
   }
 
-  /** How the file system looks from below a quota: as large as the innermost limit, and with what is left of all of them. */
+  /** Returns the statfs result under a quota: the size is the innermost limit, and the available space is what all limits allow. */
   statusBelow(quota: number, pool: FileSystemStatus): FileSystemStatus {
     const limits = this.chain(quota);
     const bytes = limits.find(([, { bytesMax }]) => bytesMax !== undefined)?.[1];
@@ -101,7 +101,7 @@ export class Quotas {
     return status;
   }
 
-  /** Bytes (less than none: back again) that a commit will bring. Only for answering early: the commit itself is held to the limits in any case. */
+  /** Reserves bytes for a coming commit, or releases them if negative. This only allows an early error; the commit enforces the limits. */
   reserve(quotas: readonly number[], bytes: number): void {
     for (const at of quotas) {
       const reserved = (this.#reservedBytes.get(at) ?? 0) + bytes;
@@ -111,11 +111,11 @@ export class Quotas {
   }
 }
 
-/** Quotas in one transaction. What inodes do is charged at its end, all together, so that a file that replaces another needs no more room than the difference. */
+/** The quotas inside one transaction. Usage is charged at its end, so a file that replaces another needs only the difference. */
 export class QuotaChange {
-  /** Rows written; undefined: deleted. Made with the first: most changes write none. */
+  /** The rows written; undefined marks a deleted one. The map is created on first use. */
   #rows: Map<number, QuotaRow | undefined> | undefined;
-  /** Off where nothing is added that was not there before: counting, and repairs. */
+  /** Counting and repairs switch this off, because they add nothing that was not stored before. */
   enforced = true;
   readonly #quotas: Quotas;
   readonly #get: Lookup = (quota) => this.get(quota);
@@ -124,7 +124,7 @@ export class QuotaChange {
     this.#quotas = quotas;
   }
 
-  /** Has the pool any? */
+  /** True if the pool has a quota. */
   get any(): boolean {
     return this.#quotas.size > 0;
   }
@@ -146,20 +146,20 @@ export class QuotaChange {
     return quota === 0 ? 0 : effective(this.#get, quota);
   }
 
-  /** Is it a quota that an operator has set, and not taken away? */
+  /** Returns true if the quota is set and not being cleared. */
   isSet(quota: number): boolean {
     const row = this.get(quota);
     return row !== undefined && row.state !== 'clearing';
   }
 
-  /** Something came (or, less than none, went) in a quota. */
+  /** Adds usage to a quota and the enclosing ones. Negative numbers remove usage. */
   charge(quota: number, inodes: number, bytes: number): void {
     for (const [at, row] of [...chain(this.#get, quota)])
-      // Wrong numbers are a check's business, and must not stop anybody.
+      // Wrong totals are for `check` to repair, and must not block users.
       this.put(at, { ...row, usedInodes: Math.max(0, row.usedInodes + inodes), usedBytes: Math.max(0, row.usedBytes + bytes) });
   }
 
-  /** A quota, with all that counts in it, is below another one from now on. */
+  /** Moves a quota and its usage under another quota. */
   moveBelow(quota: number, parent: number): void {
     const row = this.get(quota);
     if (row === undefined || row.parent === parent) return;
@@ -168,7 +168,7 @@ export class QuotaChange {
     this.charge(parent, row.usedInodes, row.usedBytes);
   }
 
-  /** Takes a quota away: what counts in it counts in the one around it. The row stays until nothing is marked with it. */
+  /** Clears a quota, whose contents then count in the enclosing one. The row stays until no inode names it. */
   clear(quota: number): void {
     const row = this.get(quota);
     if (row === undefined) return;
@@ -177,7 +177,10 @@ export class QuotaChange {
       if (this.get(each)?.parent === quota) this.moveBelow(each, row.parent);
   }
 
-  /** At the end of a transaction. @throws OperatingError EDQUOT: more came than a limit allows */
+  /**
+   * Runs at the end of the transaction.
+   * @throws OperatingError EDQUOT if usage grew beyond a limit
+   */
   finish(): void {
     for (const [quota, row] of this.rows) {
       if (row === undefined) continue;
@@ -195,6 +198,6 @@ function checkLimits(quota: number, now: QuotaRow, before: QuotaRow | undefined)
 
 export function overQuota(quota: number, limit: string): OperatingError {
   return new OperatingError('EDQUOT', `the quota of directory ${quota} allows ${limit}`, {
-    hint: 'delete something there, or raise the limit: ostraka quota set DIR',
+    hint: 'Delete files in that directory, or raise the limit with "ostraka quota set DIR".',
   });
 }

@@ -1,6 +1,6 @@
 /**
- * Names: making, finding, removing and listing them. Each is one transaction (I3) in which the entry, the inode and its directory change together.
- * Permissions are the kernel's business (default_permissions); what the file system itself must refuse is refused here.
+ * Creates, looks up, removes and lists names. Each change is one transaction that updates the entry, the inode and the directory together
+ * (I3). The kernel checks permissions (default_permissions); this file checks only what the file system itself must refuse.
  */
 import { Buffer } from 'node:buffer';
 import { repeat, when, type Awaitable } from '../../base/async/awaitable.js';
@@ -23,27 +23,30 @@ import { attributesOf } from '../inodes/active-inode.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { LINKS_MAX } from '../limits.js';
 
-/** Entries fetched at once for a listing: at first what fills a page with their attributes, which is all that many kernels ask for; then more and more. */
+/** The entries fetched at once for a listing. The first batch fills one page, which is all that many kernels ask for; later ones grow. */
 const LIST_ROWS_MIN = 32;
 const LIST_ROWS_MAX = 128;
-/** Cookies of . and ..; those of entries come behind. */
+/** The cookies of . and ..; see also FIRST_COOKIE. */
 const COOKIE_SELF = 1;
 const COOKIE_PARENT = 2;
 const DAMAGED = 'damaged';
 
 /** @throws OperatingError ENAMETOOLONG, EINVAL */
 export function checkName(name: string): void {
-  if (name.length > NAME_BYTES_MAX) refuse('ENAMETOOLONG', `name of ${name.length} bytes`);
-  if (name === '' || name === '.' || name === '..' || name.includes('/') || name.includes('\0')) refuse('EINVAL', 'not a name');
+  if (name.length > NAME_BYTES_MAX) refuse('ENAMETOOLONG', `a name of ${name.length} bytes is too long`);
+  if (name === '' || name === '.' || name === '..' || name.includes('/') || name.includes('\0')) refuse('EINVAL', 'the name is not valid');
 }
 
-/** A directory's row. @throws OperatingError ENOENT, ENOTDIR */
+/**
+ * Returns the row of a directory.
+ * @throws OperatingError ENOENT, ENOTDIR
+ */
 export function directory(change: MetadataTransaction, ino: Ino): Awaitable<InodeRow> {
   return when(change.inode(ino), (row) => asDirectory(ino, row));
 }
 
 function asDirectory(ino: Ino, row: InodeRow | undefined): InodeRow {
-  if (row === undefined || row.links === 0) refuse('ENOENT', `directory ${ino} is gone`);
+  if (row === undefined || row.links === 0) refuse('ENOENT', `directory ${ino} does not exist any more`);
   return checkType(row);
 }
 
@@ -65,14 +68,14 @@ function checkFree(change: MetadataTransaction, parent: Ino, name: string): Awai
   });
 }
 
-/** An inode that an entry points to. */
+/** Returns the inode that an entry points to. */
 export function target(change: MetadataTransaction, { ino }: DirentRow): Awaitable<InodeRow> {
-  return when(change.inode(ino), (row) => row ?? refuse('EIO', `an entry points to inode ${ino}, which is not there`));
+  return when(change.inode(ino), (row) => row ?? refuse('EIO', `an entry points to inode ${ino}, which does not exist`));
 }
 
 /** @throws OperatingError ENOTEMPTY */
 export function checkEmpty(change: MetadataTransaction, ino: Ino): Awaitable<void> {
-  return when(change.tx.scan(direntRange(ino, 1)), (entries) => {
+  return when(change.scan(direntRange(ino, 1)), (entries) => {
     if (entries.length > 0) refuse('ENOTEMPTY', 'directory is not empty');
   });
 }
@@ -97,15 +100,21 @@ export class Directories {
     return attributesOf(row, this.#activeInodes.get(row.ino));
   }
 
-  /** One change of the directory `parent`, at the present time. @throws OperatingError ENOENT, ENOTDIR, what `make` throws */
+  /**
+   * Runs one transaction on the directory `parent`.
+   * @throws OperatingError ENOENT, ENOTDIR; whatever `make` throws
+   */
   #changeIn<T>(parent: Ino, make: (change: MetadataTransaction, above: InodeRow, now: Time) => Awaitable<T>): Awaitable<Committed<T>> {
     const now = this.#clock.now();
     return this.#metadataStore.change((change) => when(directory(change, parent), (above) => make(change, above, now)));
   }
 
-  /** The inode of a name, remembered for the kernel; undefined: there is no such name. @throws OperatingError ENAMETOOLONG, ENOTDIR, ESTALE */
+  /**
+   * Returns the attributes for a name, or undefined, and counts the lookup.
+   * @throws OperatingError ENAMETOOLONG, ENOTDIR, ESTALE
+   */
   lookup(parent: Ino, name: string): Awaitable<Attributes | undefined> {
-    if (name.length > NAME_BYTES_MAX) refuse('ENAMETOOLONG', `name of ${name.length} bytes`);
+    if (name.length > NAME_BYTES_MAX) refuse('ENAMETOOLONG', `a name of ${name.length} bytes is too long`);
     if (name === '.') return this.#found(parent);
     if (name === '..') return when(this.#activeInodes.row(parent), (row) => this.#found(row.parent));
     return when(this.#metadataStore.dirent(parent, name), (dirent) =>
@@ -119,7 +128,7 @@ export class Directories {
 
   #found(ino: Ino): Awaitable<Attributes | undefined> {
     return when(this.#metadataStore.inode(ino), (row) => {
-      // It went while it was looked up.
+      // The inode was removed during the lookup.
       if (row === undefined) return undefined;
       this.#activeInodes.remember(ino);
       return this.#attributes(row);
@@ -127,7 +136,7 @@ export class Directories {
   }
 
   /**
-   * Makes an inode and its name. `more` writes what else belongs to it, `made` runs among the effects.
+   * Creates an inode and its name. `more` writes further rows in the same transaction, and `made` runs as an `onCommit` effect.
    * @throws OperatingError EEXIST, ENOENT, ENOTDIR, …
    */
   make(
@@ -167,14 +176,17 @@ export class Directories {
     );
   }
 
-  /** Makes a file without a name: an orphan from the start, as long as it is open. `made` runs among the effects. @throws OperatingError ENOENT, ENOTDIR */
+  /**
+   * Creates a file without a name, which is an orphan from the start. `made` runs as an `onCommit` effect.
+   * @throws OperatingError ENOENT, ENOTDIR
+   */
   makeUnnamed(parent: Ino, mode: number, caller: Caller, session: number, made: (row: InodeRow) => void): Awaitable<Committed<InodeRow>> {
     return this.#changeIn(parent, (change, above, now) =>
       when(defaultAclOf(change, above, mode), (defaultAcl) => {
         const row = changedInode(fresh(change, above, defaultAcl, mode, caller, now), { links: 0 });
         change.putInode(row);
         change.count(1, 0);
-        change.tx.put(orphanKey(row.ino), encodeNumber(session));
+        change.put(orphanKey(row.ino), encodeNumber(session));
         change.onCommit(() => {
           this.#activeInodes.remember(row.ino);
           made(row);
@@ -185,20 +197,20 @@ export class Directories {
   }
 
   symlink(parent: Ino, name: string, target: Uint8Array, caller: Caller): Awaitable<Committed<InodeRow>> {
-    if (target.length === 0) refuse('ENOENT', 'empty target');
-    if (target.length > SYMLINK_BYTES_MAX) refuse('ENAMETOOLONG', `target of ${target.length} bytes`);
+    if (target.length === 0) refuse('ENOENT', 'the link target is empty');
+    if (target.length > SYMLINK_BYTES_MAX) refuse('ENAMETOOLONG', `a link target of ${target.length} bytes is too long`);
     return this.make(parent, name, S_IFLNK | 0o777, caller, {
       size: target.length,
       more: (change, row) => {
-        change.tx.put(symlinkKey(row.ino), encodeBytes(target));
+        change.put(symlinkKey(row.ino), encodeBytes(target));
       },
     });
   }
 
   readlink(ino: Ino): Awaitable<Buffer> {
     return when(this.#metadataStore.index.get(symlinkKey(ino)), (value) => {
-      // Replaced, perhaps, since it was looked up: then the kernel looks again.
-      if (this.#activeInodes.ghost(ino) !== undefined) refuse('ESTALE', `inode ${ino} is gone`);
+      // The link may have been replaced since the lookup. ESTALE makes the kernel look it up again.
+      if (this.#activeInodes.ghost(ino) !== undefined) refuse('ESTALE', `inode ${ino} does not exist any more`);
       if (value === undefined) refuse('EINVAL', `inode ${ino} is not a symbolic link`);
       return Buffer.from(decodeBytes(value, 'symlink'));
     });
@@ -208,11 +220,11 @@ export class Directories {
     checkName(name);
     return this.#changeIn(parent, (change, above, now) =>
       when(change.inode(ino), (row) => {
-        // One that lost its last name gets no other (linkat(2)).
+        // A file that has lost its last name cannot get a new one (linkat(2)).
         if (row === undefined || (row.links === 0 && this.#activeInodes.get(ino)?.linkable !== true))
-          refuse('ENOENT', `inode ${ino} is gone`);
-        if (isDirectory(row.mode)) refuse('EPERM', 'directories have one name only');
-        if (row.links >= LINKS_MAX) refuse('EMLINK', `${row.links} links`);
+          refuse('ENOENT', `inode ${ino} does not exist any more`);
+        if (isDirectory(row.mode)) refuse('EPERM', 'a directory cannot have hard links');
+        if (row.links >= LINKS_MAX) refuse('EMLINK', `the file already has ${row.links} links`);
         return when(checkFree(change, parent, name), () => this.#linked(change, row, above, name, now));
       }),
     );
@@ -221,12 +233,12 @@ export class Directories {
   #linked(change: MetadataTransaction, row: InodeRow, above: InodeRow, name: string, now: Time): InodeRow {
     const { ino } = row;
     const quota = change.quotas.effective(above.quota);
-    // In which of both would it count? Programs such as mv copy then. One that has no name yet goes where its first one is.
-    if (row.links > 0 && change.quotas.effective(row.quota) !== quota) refuse('EXDEV', 'a file has all its names in one quota');
+    // A file counts in only one quota, and EXDEV makes programs such as mv copy it. An unnamed file joins the quota of its first name.
+    if (row.links > 0 && change.quotas.effective(row.quota) !== quota) refuse('EXDEV', 'all names of a file must be in the same quota');
     const flags = row.links > 0 ? row.flags | INODE_HAD_NAMES : row.flags;
     const linked = changedInode(row, { links: row.links + 1, ctime: now, quota, flags });
     change.putInode(linked);
-    if (row.links === 0) change.tx.delete(orphanKey(ino));
+    if (row.links === 0) change.delete(orphanKey(ino));
     change.putDirent(above.ino, name, { ino, type: fileType(row.mode), cookie: above.nextCookie });
     change.putInode(grown(above, 1, 0, now, above.nextCookie + 1));
     change.onCommit(() => {
@@ -261,19 +273,22 @@ export class Directories {
     );
   }
 
-  /** One name of a file that is no directory goes. */
+  /** Removes one link from an inode other than a directory. */
   dropLink(change: MetadataTransaction, row: InodeRow, now: Time): Awaitable<void> {
     const left = changedInode(row, { links: row.links - 1, ctime: now });
     if (left.links === 0) return this.#activeInodes.unlinked(change, left);
     change.putInode(changedInode(left, { flags: left.flags | INODE_HAD_NAMES }));
   }
 
-  /** The row of an inode that is a directory. @throws OperatingError ESTALE, ENOTDIR */
+  /**
+   * Returns the row of an inode that must be a directory.
+   * @throws OperatingError ESTALE, ENOTDIR
+   */
   check(ino: Ino): Awaitable<InodeRow> {
     return when(this.#activeInodes.row(ino), checkType);
   }
 
-  /** Entries behind `offset` as long as there is room for them. */
+  /** Passes the entries after `offset` to `room` until that returns false. */
   list(ino: Ino, offset: number, plus: boolean, room: (entry: DirectoryEntry) => boolean): Awaitable<void> {
     return when(this.check(ino), ({ parent }) => {
       const dots: [number, string, Ino][] = [
@@ -284,12 +299,12 @@ export class Directories {
         if (offset >= cookie) continue;
         if (!room({ ino: dotIno, name, type: S_IFDIR, nextOffset: cookie, attributes: undefined })) return;
       }
-      // Anybody may go on anywhere (lseek): behind the last number that there is comes nothing.
+      // A program can seek to any offset, and nothing follows the largest one.
       return offset === Number.MAX_SAFE_INTEGER ? undefined : this.#listBehind(ino, Math.max(offset, COOKIE_PARENT), plus, room);
     });
   }
 
-  /** An inode whose row cannot be read must not hide all others of its directory: whoever asks for it alone hears of it. */
+  /** A damaged inode row must not hide the rest of its directory. A caller that asks for that inode alone gets the error. */
   #listed(ino: Ino): Awaitable<InodeRow | typeof DAMAGED | undefined> {
     try {
       const inode = this.#metadataStore.inode(ino);
@@ -333,7 +348,7 @@ export class Directories {
   }
 }
 
-/** A directory after it got (or lost) entries and subdirectories. */
+/** Returns a directory's row after it gained or lost entries and subdirectories. */
 export function grown(row: InodeRow, entries: number, subdirectories: number, now: Time, nextCookie = row.nextCookie): InodeRow {
   const draft = draftOf(row);
   draft.size += entries;
@@ -343,7 +358,7 @@ export function grown(row: InodeRow, entries: number, subdirectories: number, no
   return draft;
 }
 
-/** A new inode's row; owner, group, mode and ACLs as the caller and the directory `above` want them. */
+/** Returns the row of a new inode. Its owner, group, mode and ACLs follow from the caller and the directory `above`. */
 function fresh(
   change: MetadataTransaction,
   above: InodeRow,
@@ -357,7 +372,7 @@ function fresh(
   const ino = change.newIno();
   const made = fileType(mode) === S_IFLNK ? { mode, flags: 0 } : inherit(change, defaultAcl, ino, mode, caller);
   const contexts = caller.contexts ?? [];
-  for (const { name, value } of contexts) change.tx.put(xattrKey(ino, name), encodeBytes(value));
+  for (const { name, value } of contexts) change.put(xattrKey(ino, name), encodeBytes(value));
   return {
     ino,
     mode: isDir && inherits ? made.mode | S_ISGID : made.mode,
@@ -379,18 +394,18 @@ function fresh(
   };
 }
 
-/** What a directory gives to all that is made in it. Symbolic links have none. */
+/** Returns the default ACL that applies to a new inode in this directory. None applies to a symbolic link. */
 function defaultAclOf(change: MetadataTransaction, above: InodeRow, mode: number): Awaitable<Acl | undefined> {
   return (above.flags & INODE_HAS_XATTRS) === 0 || fileType(mode) === S_IFLNK ? undefined : readDefaultAcl(change, above.ino);
 }
 
 function readDefaultAcl(change: MetadataTransaction, ino: Ino): Awaitable<Acl | undefined> {
-  return when(change.tx.get(xattrKey(ino, DEFAULT_ACL)), (value) =>
+  return when(change.get(xattrKey(ino, DEFAULT_ACL)), (value) =>
     value === undefined ? undefined : decodeAcl(decodeBytes(value, 'xattr')),
   );
 }
 
-/** Without a default ACL above, the umask decides. */
+/** Writes the inherited ACLs and returns the mode. Without a default ACL, the umask applies. */
 function inherit(
   change: MetadataTransaction,
   defaultAcl: Acl | undefined,
@@ -404,6 +419,6 @@ function inherit(
     ...(isPlain(inherited.acl) ? [] : [[ACCESS_ACL, inherited.acl] as const]),
     ...(isDirectory(mode) ? [[DEFAULT_ACL, defaultAcl] as const] : []),
   ];
-  for (const [name, acl] of rows) change.tx.put(xattrKey(ino, name), encodeBytes(encodeAcl(acl)));
+  for (const [name, acl] of rows) change.put(xattrKey(ino, name), encodeBytes(encodeAcl(acl)));
   return { mode: inherited.mode, flags: rows.length > 0 ? INODE_HAS_XATTRS : 0 };
 }

@@ -1,12 +1,13 @@
 /**
- * Sets quotas and takes them away. Both are one transaction as far as anybody can see; what is below the directory already is then counted, or marked anew, in
- * bounded steps that go on after a crash.
+ * Sets and clears quotas. Each takes effect with one transaction. The existing contents of the directory are then counted or reassigned in
+ * bounded steps that continue after a crash. An inode is "marked" with a quota if its row names that quota.
+ *
+ * Counting walks down from the top and marks a directory before it reads the entries, so new entries inherit the mark. One row for each
+ * directory still to be read records the progress. No inode can gain the mark of a quota being cleared, so one pass over all inodes finds
+ * those that have it.
  *
  *   set ──▶ counting ──every directory below was walked──▶ active ──clear, or the directory goes──▶ clearing ──no inode is marked any more──▶ (gone)
  *               └──────────────────────────────clear───────────────────────────────────────────────────▲
- *
- * Counting walks from the top: a directory is marked before its entries are looked at, so that what comes into it from then on is marked by whoever brings it;
- * a row for each directory that is still to be read says where. Nothing can take a mark that is being cleared, so one pass over all inodes finds the rest.
  */
 import { DecodeError } from '../../base/data/bytes.js';
 import type { Clock } from '../../base/async/clock.js';
@@ -36,7 +37,7 @@ import { isDirectory } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import { QUOTAS_MAX } from '../limits.js';
 
-/** What an operator asks for; undefined: as it is, null: no limit. */
+/** The limits that an operator sets. Undefined keeps a limit as it is, and null removes it. */
 export interface QuotaLimits {
   readonly inodesMax?: number | null | undefined;
   readonly bytesMax?: number | null | undefined;
@@ -55,21 +56,21 @@ const limitOf = (asked: number | null | undefined, before: number | undefined): 
 export class QuotaKeeper {
   readonly #options: QuotaKeeperOptions;
   #working: Promise<void> | undefined;
-  /** Quotas whose marks are being looked for: none of them must be another one before that has ended. */
+  /** The quotas whose marks are being removed. None of them may be set again until that has ended. */
   #sweeping: ReadonlySet<number> = new Set();
-  /** Something was set or cleared since the work began. */
+  /** True if a quota was set or cleared since the work began. */
   #again = false;
 
   constructor(options: QuotaKeeperOptions) {
     this.#options = options;
   }
 
-  /** Goes on with what a set or clear left to be done. */
+  /** Continues any unfinished counting or clearing in the background. */
   resume(): void {
     this.#again = true;
     if (this.#working !== undefined) return;
     this.#working = this.#workAll();
-    this.#options.background.run('counting for quotas', this.#working);
+    this.#options.background.run('counting quota usage', this.#working);
   }
 
   /** Resolves when nothing is being counted or cleared. */
@@ -78,8 +79,8 @@ export class QuotaKeeper {
   }
 
   /**
-   * Limits what is below a directory; at first, or anew. Less than there is: nothing more may come.
-   * @throws OperatingError ENOENT, ENOTDIR, ENOSPC: there are as many quotas as there may be
+   * Sets or changes a directory's limits. A limit below the current usage allows no further growth.
+   * @throws OperatingError ENOENT, ENOTDIR; ENOSPC if the pool has QUOTAS_MAX quotas
    */
   async set(ino: Ino, limits: QuotaLimits): Promise<void> {
     const { metadataStore } = this.#options;
@@ -90,13 +91,16 @@ export class QuotaKeeper {
       });
       this.resume();
       if (done) return;
-      // Its last one is still being cleared away.
+      // The directory's previous quota is still being cleared.
       await this.settled();
       if (this.#options.stopped()) refuse('EBUSY', 'the pool is being closed');
     }
   }
 
-  /** Takes a directory's quota away. @throws OperatingError ENODATA: it has none */
+  /**
+   * Clears a directory's quota.
+   * @throws OperatingError ENODATA if it has none
+   */
   async clear(ino: Ino): Promise<void> {
     await this.#options.metadataStore.change((change) => clearStep(change, ino));
     this.resume();
@@ -126,7 +130,7 @@ export class QuotaKeeper {
     while (!stopped() && (await metadataStore.change((change) => dropStrayWalk(change))).value) await clock.yield();
   }
 
-  /** Marks everything anew that has the mark of a quota that was taken away: one pass over all inodes for as many as a transaction can let go. */
+  /** Reassigns the inodes of cleared quotas. One pass over all inodes serves as many quotas as one transaction can delete. */
   async #sweep(): Promise<void> {
     const { quotas } = this.#options.metadataStore;
     const clearing = quotas.all().filter(([, { state }]) => state === 'clearing');
@@ -149,7 +153,7 @@ export class QuotaKeeper {
   }
 }
 
-/** False: wait until the directory's last quota is gone. */
+/** Returns false if the caller must wait until the directory's previous quota is gone. */
 async function setStep(change: MetadataTransaction, count: number, ino: Ino, { inodesMax, bytesMax }: QuotaLimits): Promise<boolean> {
   const inode = await directory(change, ino);
   const before = change.quotas.get(ino);
@@ -171,7 +175,7 @@ async function setStep(change: MetadataTransaction, count: number, ino: Ino, { i
   };
   change.quotas.put(ino, row);
   change.putInode(changedInode(inode, { quota: ino }));
-  if (!empty) change.tx.put(quotaWalkKey(ino, ino), encodeNumber(0));
+  if (!empty) change.put(quotaWalkKey(ino, ino), encodeNumber(0));
   return true;
 }
 
@@ -185,29 +189,29 @@ async function clearStep(change: MetadataTransaction, ino: Ino): Promise<void> {
   if (inode !== undefined) change.putInode(changedInode(inode, { quota: row.parent }));
   const around = quotas.get(row.parent);
   if (row.state !== 'counting' || around === undefined) return;
-  // What was not counted yet is for the quota around it to count; it passed this directory by.
+  // The enclosing quota skipped this directory, so it must now count what was not counted yet.
   quotas.put(row.parent, { ...around, state: 'counting' });
-  change.tx.put(quotaWalkKey(row.parent, ino), encodeNumber(0));
+  change.put(quotaWalkKey(row.parent, ino), encodeNumber(0));
 }
 
-/** Some entries of one directory; without one that is left, the quota is active. */
+/** Counts one batch of one directory. When no directory is left, the quota becomes active. */
 async function countStep(change: MetadataTransaction, quota: number): Promise<void> {
   const row = change.quotas.get(quota);
   if (row?.state !== 'counting') return;
   change.quotas.enforced = false;
-  const [walk] = await change.tx.scan(quotaWalkRange(quota, 1));
+  const [walk] = await change.scan(quotaWalkRange(quota, 1));
   if (walk === undefined) {
     change.quotas.put(quota, { ...row, state: 'active' });
     return;
   }
   const { ino } = parseQuotaWalkKey(walk.key);
   const inode = await change.inode(ino);
-  // It was moved away since, and all that is in it was told.
-  const entries = inode?.quota === quota ? await change.tx.scan(orderRange(ino, decodeNumber(walk.value), CHANGE_STEP_ROWS)) : [];
+  // If the directory has left the quota since, its contents were reassigned by that move.
+  const entries = inode?.quota === quota ? await change.scan(orderRange(ino, decodeNumber(walk.value), CHANGE_STEP_ROWS)) : [];
   for (const { value } of entries) await takeIn(change, quota, decodeOrder(value).ino);
   const last = entries.at(-1);
-  if (last === undefined || entries.length < CHANGE_STEP_ROWS) change.tx.delete(walk.key);
-  else change.tx.put(walk.key, encodeNumber(parseOrderKey(last.key).cookie));
+  if (last === undefined || entries.length < CHANGE_STEP_ROWS) change.delete(walk.key);
+  else change.put(walk.key, encodeNumber(parseOrderKey(last.key).cookie));
 }
 
 async function takeIn(change: MetadataTransaction, quota: number, ino: Ino): Promise<void> {
@@ -218,11 +222,11 @@ async function takeIn(change: MetadataTransaction, quota: number, ino: Ino): Pro
     return;
   }
   if (row.quota !== quota) change.putInode(changedInode(row, { quota }));
-  // That a directory is marked does not say that what is in it is: it may have been in a quota that was cleared before it had counted everything.
-  if (isDirectory(row.mode) && row.size > 0) change.tx.put(quotaWalkKey(quota, ino), encodeNumber(0));
+  // A marked directory may have unmarked contents: it may have been in a quota that was cleared before counting had finished.
+  if (isDirectory(row.mode) && row.size > 0) change.put(quotaWalkKey(quota, ino), encodeNumber(0));
 }
 
-/** undefined: the row cannot be read. */
+/** Returns undefined if the row is damaged. */
 function markOf({ key, value }: Row): number | undefined {
   try {
     return decodeInode(parseNumberKey(key), value).quota;
@@ -241,17 +245,17 @@ async function sweepStep(change: MetadataTransaction, cleared: ReadonlySet<numbe
     if (row !== undefined && isClearing(row.quota)) change.putInode(changedInode(row, { quota: quotas.effective(row.quota) }));
   }
   if (!end) return;
-  // Nothing is marked any more, whatever their rows count: that lets them go.
+  // No inode is marked any more. A count of zero deletes the rows, whatever they said before.
   for (const quota of cleared) {
     const row = quotas.get(quota);
     if (row?.state === 'clearing') quotas.put(quota, { ...row, usedInodes: 0 });
   }
 }
 
-/** Directories to be read for a quota that counts no more. True: there may be others. */
+/** Drops walk rows of quotas that are no longer counting. Returns true if there may be more. */
 async function dropStrayWalk(change: MetadataTransaction): Promise<boolean> {
-  const rows = await change.tx.scan(tableRange(TABLES.quotaWalk, CHANGE_STEP_ROWS));
+  const rows = await change.scan(tableRange(TABLES.quotaWalk, CHANGE_STEP_ROWS));
   const stray = rows.filter(({ key }) => change.quotas.get(parseQuotaWalkKey(key).quota)?.state !== 'counting');
-  for (const { key } of stray) change.tx.delete(key);
+  for (const { key } of stray) change.delete(key);
   return stray.length > 0;
 }

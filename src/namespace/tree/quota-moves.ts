@@ -1,6 +1,6 @@
 /**
- * What a rename does to quotas. A file takes its account along; so does a directory, as long as its tree is small enough for one transaction; a directory with a
- * quota of its own takes along that quota as a whole, however large. A larger tree is EXDEV, so that programs such as mv copy it.
+ * Updates quotas for a rename. A file's usage moves with it, and so does a directory's if its tree fits in one transaction. A directory
+ * with its own quota moves that quota as a whole, at any size. Any other large tree gets EXDEV, which makes programs such as mv copy it.
  */
 import { refuse } from '../../base/errors.js';
 import { changedInode, type InodeRow } from '../../index/schema/inode-row.js';
@@ -11,7 +11,10 @@ import { isDirectory } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import { QUOTA_MOVE_INODES_MAX } from '../limits.js';
 
-/** `ino`, and what is below it, counts in `quota` from now on. @throws OperatingError EXDEV; EDQUOT comes at the end of the change, if it does not fit */
+/**
+ * Assigns `ino` and its tree to `quota`.
+ * @throws OperatingError EXDEV; EDQUOT is thrown later, at the end of the transaction
+ */
 export async function moveToQuota(change: MetadataTransaction, ino: Ino, quota: number): Promise<void> {
   const left: Ino[] = [ino];
   for (let moved = 0; ; moved++) {
@@ -28,7 +31,7 @@ export async function moveToQuota(change: MetadataTransaction, ino: Ino, quota: 
     const stays = change.quotas.effective(row.quota) === quota;
     if (stays && next === ino) return;
     const isDir = isDirectory(row.mode);
-    if (!isDir && !stays && row.links > 1) refuse('EXDEV', 'a file has all its names in one quota');
+    if (!isDir && !stays && row.links > 1) refuse('EXDEV', 'all names of a file must be in the same quota');
     change.putInode(changedInode(row, { quota }));
     if (isDir) left.push(...(await entriesOf(change, row)));
   }
@@ -36,6 +39,6 @@ export async function moveToQuota(change: MetadataTransaction, ino: Ino, quota: 
 
 async function entriesOf(change: MetadataTransaction, { ino, size }: InodeRow): Promise<Ino[]> {
   if (size === 0) return [];
-  const rows = await change.tx.scan(orderRange(ino, 0, QUOTA_MOVE_INODES_MAX + 1));
+  const rows = await change.scan(orderRange(ino, 0, QUOTA_MOVE_INODES_MAX + 1));
   return rows.map(({ value }) => decodeOrder(value).ino);
 }

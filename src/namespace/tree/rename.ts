@@ -1,4 +1,4 @@
-/** renameat2(2): one transaction in which two entries, their directories, and what was replaced change together (I3). */
+/** Implements renameat2(2) as one transaction that changes both entries, their directories and any replaced inode (I3). */
 import { when, type Awaitable } from '../../base/async/awaitable.js';
 import type { Clock, Time } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
@@ -20,16 +20,16 @@ interface Side {
   readonly name: string;
 }
 
-/** What a rename is about. */
+/** The rows that a rename affects. */
 interface Entries {
   readonly source: DirentRow;
-  /** What has the new name already. */
+  /** The entry that already has the new name. */
   readonly replaced: DirentRow | undefined;
   /** The inode of `source`. */
   readonly moved: InodeRow;
 }
 
-/** Directories deeper than this cannot have been made by path (PATH_MAX); the walk up is bounded all the same. */
+/** No path can create directories this deep (PATH_MAX). The limit bounds the walk to the root. */
 const DEPTH_MAX = 65_536;
 
 export class Renames {
@@ -45,7 +45,10 @@ export class Renames {
     this.#clock = clock;
   }
 
-  /** The directories that are in another directory now. @throws OperatingError ENOENT, EEXIST, EINVAL, ENOTDIR, EISDIR, ENOTEMPTY, EXDEV, EDQUOT. */
+  /**
+   * Returns the directories whose parent changed.
+   * @throws OperatingError ENOENT, EEXIST, EINVAL, ENOTDIR, EISDIR, ENOTEMPTY, EXDEV, EDQUOT
+   */
   rename(from: Side, to: Side, flags: RenameFlags): Awaitable<Committed<readonly Ino[]>> {
     checkName(from.name);
     checkName(to.name);
@@ -54,7 +57,7 @@ export class Renames {
     return this.#metadataStore.change((change) =>
       when(this.#entries(change, from, to, flags), (entries) => {
         const { source, replaced, moved } = entries;
-        // Two names of one file: nothing happens, and both stay.
+        // If both names belong to one file, POSIX requires that nothing happens.
         if (replaced?.ino === source.ino) return [];
         const outside = isDirectory(moved.mode) ? this.#checkOutside(change, source.ino, to.parent) : undefined;
         const other = flags.exchange ? replaced : undefined;
@@ -83,7 +86,10 @@ export class Renames {
     );
   }
 
-  /** A directory must not go below itself. @throws OperatingError EINVAL */
+  /**
+   * Refuses to move a directory into its own tree.
+   * @throws OperatingError EINVAL
+   */
   async #checkOutside(change: MetadataTransaction, ino: Ino, under: Ino): Promise<void> {
     let at = under;
     for (let depth = 0; depth < DEPTH_MAX; depth++) {
@@ -92,7 +98,7 @@ export class Renames {
       if (row.parent === at) return;
       at = row.parent;
     }
-    refuse('EINVAL', 'directories too deep');
+    refuse('EINVAL', 'the directories are nested too deeply');
   }
 
   #move(change: MetadataTransaction, from: Side, to: Side, { source, replaced, moved }: Entries, now: Time): Awaitable<void> {
@@ -107,7 +113,8 @@ export class Renames {
       });
       return when(left, (above) => {
         const entries = replaced === undefined ? 1 : 0;
-        // The entry keeps the place of the one that it replaces, or its own: who renames what he lists is not to meet it again.
+        // The entry keeps its own cookie or that of the replaced entry, so that a program that renames while it lists does not see it
+        // twice.
         const cookie = replaced?.cookie ?? (from.parent === to.parent ? source.cookie : above.nextCookie);
         const nextCookie = Math.max(above.nextCookie, cookie + 1);
         change.putInode(grown(above, entries, directories - replacedDirectories, now, nextCookie));
@@ -117,14 +124,17 @@ export class Renames {
     });
   }
 
-  /** What had the name goes. Returns how many directories that were. @throws OperatingError EISDIR, ENOTDIR, ENOTEMPTY */
+  /**
+   * Removes the replaced inode's link, and returns 1 if it was a directory.
+   * @throws OperatingError EISDIR, ENOTDIR, ENOTEMPTY
+   */
   #replace(change: MetadataTransaction, replaced: DirentRow, byDirectory: boolean, now: Time): Awaitable<number> {
     return when(target(change, replaced), (old) => {
       if (!isDirectory(old.mode)) {
-        if (byDirectory) refuse('ENOTDIR', 'a directory does not replace a file');
+        if (byDirectory) refuse('ENOTDIR', 'a directory cannot replace a file');
         return when(this.#directories.dropLink(change, old, now), () => 0);
       }
-      if (!byDirectory) refuse('EISDIR', 'a directory is replaced by directories only');
+      if (!byDirectory) refuse('EISDIR', 'only a directory can replace a directory');
       const empty = when(checkEmpty(change, old.ino), () => this.#activeInodes.remove(change, changedInode(old, { ctime: now })));
       return when(empty, () => 1);
     });
@@ -149,14 +159,17 @@ export class Renames {
     await this.#arrived(change, back.ino, to.parent, from.parent, now);
   }
 
-  /** An inode is in another directory now. Its row may be one of those directories itself. @throws OperatingError EXDEV */
+  /**
+   * Updates a moved inode, which may itself be one of the directories involved.
+   * @throws OperatingError EXDEV
+   */
   #arrived(change: MetadataTransaction, ino: Ino, before: Ino, parent: Ino, now: Time): Awaitable<void> {
     return when(change.inode(ino), (row) => {
       if (row === undefined) return;
       change.putInode(changedInode(row, { parent: isDirectory(row.mode) ? parent : 0, ctime: now }));
       if (!change.quotas.any) return;
       return when(quotaOf(change, parent), (quota) =>
-        // A file with several names counts where one of them is, perhaps not this one.
+        // A file with several names counts in the quota of one of them, which may be another name.
         when(row.links > 1 && !isDirectory(row.mode) ? quotaOf(change, before) : undefined, (left) =>
           left === quota ? undefined : moveToQuota(change, ino, quota),
         ),
@@ -165,7 +178,7 @@ export class Renames {
   }
 }
 
-/** The quota that counts what is in a directory; 0: none. */
+/** Returns the quota that applies to a directory's contents, or 0 for none. */
 function quotaOf(change: MetadataTransaction, parent: Ino): Awaitable<number> {
   return when(change.inode(parent), (row) => change.quotas.effective(row?.quota ?? 0));
 }

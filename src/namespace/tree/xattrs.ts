@@ -1,13 +1,13 @@
 /**
- * Extended attributes: one row each. Most inodes have none, and a bit in the inode says so, since the kernel asks for some before every first write. What those of an
- * inode take together has a bound, and is counted once while the inode is in use: or each new one would have all others read.
+ * Extended attributes, stored as one row each. A flag in the inode says whether it has any, because most have none and the kernel asks
+ * before every first write. Their total size for one inode is bounded. The total is cached, so that adding one does not read all others.
  */
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
 import { when, type Awaitable } from '../../base/async/awaitable.js';
 import type { Clock } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
-import { NAME_BYTES_MAX, XATTR_TOTALS_MAX, XATTR_VALUE_BYTES_MAX } from '../../base/limits.js';
+import { NAME_BYTES_MAX, XATTR_VALUE_BYTES_MAX } from '../../base/limits.js';
 import { decodeBytes, encodeBytes } from '../../index/schema/dirent-row.js';
 import { changedInode, INODE_HAS_XATTRS, type InodeRow } from '../../index/schema/inode-row.js';
 import { parseXattrKey, xattrKey, xattrRange } from '../../index/schema/tables.js';
@@ -18,26 +18,26 @@ import type { MetadataStore } from '../transactions/metadata-store.js';
 import { fileType, isDirectory, S_IFLNK, XATTR_CREATE, XATTR_REPLACE } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
-import { XATTR_LIST_BYTES_MAX, XATTR_ROW_BYTES, XATTRS_BYTES_MAX } from '../limits.js';
+import { XATTR_LIST_BYTES_MAX, XATTR_ROW_BYTES, XATTRS_BYTES_MAX, XATTR_TOTALS_MAX } from '../limits.js';
 
 const CLASSES = ['user.', 'trusted.', 'security.'];
 
 function checkXattr(name: string): void {
   if (isAcl(name)) return;
-  if (name.length > NAME_BYTES_MAX) refuse('ERANGE', `attribute name of ${name.length} bytes`);
+  if (name.length > NAME_BYTES_MAX) refuse('ERANGE', `an attribute name of ${name.length} bytes is too long`);
   const prefix = CLASSES.find((start) => name.startsWith(start));
-  if (prefix === undefined || name.includes('\0')) refuse('ENOTSUP', `attributes of this kind are not kept`);
-  if (name === prefix) refuse('EINVAL', 'a kind is not a name');
+  if (prefix === undefined || name.includes('\0')) refuse('ENOTSUP', 'attributes of this class are not supported');
+  if (name === prefix) refuse('EINVAL', 'the attribute has a class but no name');
 }
 
-/** What an inode's attributes take. */
+/** The total size of an inode's attributes. */
 interface Total {
-  /** As listxattr(2) returns their names: each with a NUL. */
+  /** The size of the names as listxattr(2) returns them, each with a NUL. */
   readonly listBytes: number;
   readonly bytes: number;
 }
 
-/** Of none. The names of both ACLs are counted, there or not: an ACL finds room whenever it comes. */
+/** The total without attributes. It always includes the names of both ACLs, so that there is always room to add an ACL. */
 const NONE: Total = { listBytes: ACCESS_ACL.length + DEFAULT_ACL.length + 2, bytes: 0 };
 
 function grown({ listBytes, bytes }: Total, name: string, valueBytes: number, oldBytes: number | undefined): Total {
@@ -45,9 +45,9 @@ function grown({ listBytes, bytes }: Total, name: string, valueBytes: number, ol
   return { listBytes: listBytes + name.length + 1, bytes: bytes + name.length + valueBytes + XATTR_ROW_BYTES };
 }
 
-async function count({ tx }: MetadataTransaction, ino: Ino): Promise<Total> {
+async function count(change: MetadataTransaction, ino: Ino): Promise<Total> {
   let total = NONE;
-  for await (const rows of pages(tx, xattrRange(ino)))
+  for await (const rows of pages(change, xattrRange(ino)))
     for (const { key, value } of rows) {
       const { name } = parseXattrKey(key);
       if (!isAcl(name)) total = grown(total, name, value.length, undefined);
@@ -93,19 +93,22 @@ export class Xattrs {
     return found;
   }
 
-  /** The attributes of an inode go with it, whoever still knows it. @throws OperatingError ESTALE */
+  /**
+   * A ghost has no attributes, because they were removed with the inode.
+   * @throws OperatingError ESTALE
+   */
   #checkThere(ino: Ino): void {
-    if (this.#activeInodes.ghost(ino) !== undefined) refuse('ESTALE', `inode ${ino} is gone`);
+    if (this.#activeInodes.ghost(ino) !== undefined) refuse('ESTALE', `inode ${ino} does not exist any more`);
   }
 
   /** @throws OperatingError EEXIST, ENODATA, E2BIG, ENOSPC, ENOTSUP */
   set(ino: Ino, name: string, value: Uint8Array, flags: number): Awaitable<void> {
     checkXattr(name);
-    if (value.length > XATTR_VALUE_BYTES_MAX) refuse('E2BIG', `attribute of ${value.length} bytes`);
+    if (value.length > XATTR_VALUE_BYTES_MAX) refuse('E2BIG', `an attribute of ${value.length} bytes is too large`);
     if (isAcl(name)) return this.#setAcl(ino, name, value);
     const encoded = encodeBytes(value);
     return this.#change(ino, (change, row) =>
-      when(change.tx.get(xattrKey(ino, name)), (old) => {
+      when(change.get(xattrKey(ino, name)), (old) => {
         if (old !== undefined && (flags & XATTR_CREATE) !== 0) refuse('EEXIST', 'the attribute exists');
         if (old === undefined && (flags & XATTR_REPLACE) !== 0) refuse('ENODATA', 'no such attribute');
         return when(this.#total(change, row), (before) => {
@@ -115,27 +118,30 @@ export class Xattrs {
           change.onCommit(() => {
             this.#totals.set(ino, after);
           });
-          change.tx.put(xattrKey(ino, name), encoded);
+          change.put(xattrKey(ino, name), encoded);
           return { flags: row.flags | INODE_HAS_XATTRS };
         });
       }),
     );
   }
 
-  /** What the attributes of an inode take, before a change. */
+  /** Returns the total before the change. */
   #total(change: MetadataTransaction, { ino, flags }: InodeRow): Awaitable<Total> {
     if ((flags & INODE_HAS_XATTRS) === 0) return NONE;
     return this.#totals.get(ino) ?? count(change, ino);
   }
 
-  /** An access ACL that says what a mode can say becomes the mode alone. @throws OperatingError EINVAL, EACCES, ENOTSUP */
+  /**
+   * An access ACL that the mode can express is stored as the mode alone.
+   * @throws OperatingError EINVAL, EACCES, ENOTSUP
+   */
   #setAcl(ino: Ino, name: string, value: Uint8Array): Awaitable<void> {
     const acl = decodeAcl(value);
     return this.#change(ino, (change, row) => {
       if (fileType(row.mode) === S_IFLNK) refuse('ENOTSUP', 'a symbolic link has no ACL');
       if (name === DEFAULT_ACL && !isDirectory(row.mode)) refuse('EACCES', 'only a directory has a default ACL');
-      if (name === DEFAULT_ACL || !isPlain(acl)) change.tx.put(xattrKey(ino, name), encodeBytes(encodeAcl(acl)));
-      else change.tx.delete(xattrKey(ino, name));
+      if (name === DEFAULT_ACL || !isPlain(acl)) change.put(xattrKey(ino, name), encodeBytes(encodeAcl(acl)));
+      else change.delete(xattrKey(ino, name));
       const mode = name === ACCESS_ACL ? modeWithAcl(row.mode, acl) : row.mode;
       return when(this.#left(change, row), (flags) => ({ flags, mode }));
     });
@@ -145,28 +151,30 @@ export class Xattrs {
   remove(ino: Ino, name: string): Awaitable<void> {
     checkXattr(name);
     return this.#change(ino, (change, row) =>
-      when(change.tx.get(xattrKey(ino, name)), (old) => {
-        // An ACL that is not there may be taken away, as on other file systems.
+      when(change.get(xattrKey(ino, name)), (old) => {
+        // Removing a missing ACL succeeds, as on other file systems.
         if (old === undefined) return isAcl(name) ? undefined : refuse('ENODATA', 'no such attribute');
-        change.tx.delete(xattrKey(ino, name));
+        change.delete(xattrKey(ino, name));
         return when(this.#left(change, row), (flags) => ({ flags }));
       }),
     );
   }
 
-  /** After one went, or an ACL changed: the flags, which say whether any are left. They are counted anew when the next one comes. */
+  /** Returns the inode's flags after a removal or an ACL change, and drops the cached total. */
   #left(change: MetadataTransaction, { ino, flags }: InodeRow): Awaitable<number> {
     change.onCommit(() => {
       this.#totals.delete(ino);
     });
-    return when(change.tx.scan(xattrRange(ino, 1)), (left) => (left.length > 0 ? flags | INODE_HAS_XATTRS : flags & ~INODE_HAS_XATTRS));
+    return when(change.scan(xattrRange(ino, 1)), (left) => (left.length > 0 ? flags | INODE_HAS_XATTRS : flags & ~INODE_HAS_XATTRS));
   }
 
-  /** One change of an inode's attributes; `make` returns what changes in its row besides; undefined: nothing changes at all. */
+  /**
+   * Runs one transaction on an inode's attributes. `make` returns the further changes to the inode row, or undefined if nothing changed.
+   */
   #change(ino: Ino, make: (change: MetadataTransaction, row: InodeRow) => Awaitable<Partial<InodeRow> | undefined>): Awaitable<void> {
     const ctime = this.#clock.now();
     const changed = this.#metadataStore.change((change) =>
-      when(change.inode(ino), (row = refuse('ESTALE', `inode ${ino} is gone`)) =>
+      when(change.inode(ino), (row = refuse('ESTALE', `inode ${ino} does not exist any more`)) =>
         when(make(change, row), (more) => {
           if (more !== undefined) change.putInode(changedInode(row, { ...more, ctime }));
         }),

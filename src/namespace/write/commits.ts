@@ -1,23 +1,24 @@
 /**
- * Commits: a layer becomes the file's content. What is still in memory is stored (small runs ride in the transaction), then one transaction puts
- * the extents, the length and the times, and ends the upload (I2, I3). Only a commit that would not fit into one log entry is cut into several, each
- * of them a version that could as well have been committed had the writes come in another order.
+ * Commits a write buffer, which makes it the file's content. `CommitPlanner` first stores the data that is still in memory. One transaction
+ * then writes the extents, size and times and ends the write-back (I2, I3).
  *
- *   frozen ──parts settled, runs stored──▶ prepared ──transaction──▶ committed
+ * A commit that does not fit in one log entry is split into several. Each of them leaves a version that could also have been committed had
+ * the writes arrived in another order.
+ *
+ *   frozen ───────all data stored────────▶ prepared ──transaction──▶ committed
  *      └────────────any failure──────────────┴──▶ poisoned
  */
-import { Buffer } from 'node:buffer';
 import { assert, must } from '../../base/assert.js';
 import { when, type Awaitable } from '../../base/async/awaitable.js';
-import { allSettled, asOperatingError } from '../../base/errors.js';
+import { asOperatingError } from '../../base/errors.js';
 import type { Clock } from '../../base/async/clock.js';
-import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS, COMMIT_INLINE_BYTES_MAX } from '../../base/limits.js';
+import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Extent } from '../../index/schema/extent-row.js';
 import { sliceExtent } from '../../index/schema/extent-row.js';
 import { changedInode, type InodeRow } from '../../index/schema/inode-row.js';
 import { extentRange, packableKey } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
-import type { Storage, StoredBlob } from '../../storage/api/storage.js';
+import type { Storage } from '../../storage/api/storage.js';
 import type { BlobWriter } from '../content/blob-writer.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { clearRange, cutContent, dropContent, putExtent, type Step as Cleared, cutStep } from '../content/content.js';
@@ -30,54 +31,35 @@ import { withWriteBuffer } from '../inodes/active-inode.js';
 import { abortWriteBack, dropStagedBlobs } from '../content/staged-blobs.js';
 import type { Unsaved } from '../inodes/unsaved.js';
 import { PACK_EXTENT_BYTES_MIN, YIELD_EXTENTS } from '../limits.js';
+import { CommitPlanner, type Prepared } from './commit-plan.js';
 import type { WriteBack } from './write-back.js';
 
-/** Dirty bytes that lie side by side in one window. */
-interface Stretch {
-  readonly start: number;
-  end: number;
-  readonly parts: Buffer[];
-}
-
-/** A blob that is being stored, and what is in it. */
-interface Stores {
-  readonly stretches: readonly Stretch[];
-  readonly stored: Promise<StoredBlob>;
-}
-
-/** Extents to come, in order, and the blobs that are only for them. */
-interface Prepared {
-  readonly extents: Extent[];
-  readonly blobs: StoredBlob[];
-  readonly packableBytes: number;
-}
-
-/** Where the next step of a commit goes on. */
+/** The position at which the next step of a commit continues. */
 interface Cursor {
   readonly index: number;
   readonly offset: number;
 }
 
-/** A layer on its way. */
+/** A commit in progress. */
 interface Run {
   readonly active: ActiveInode;
   readonly writeBuffer: WriteBuffer;
-  /** Of the node, when it began. */
+  /** The inode's `sequence` when the commit began. */
   readonly sequence: number;
   readonly leavingBytes: number;
   prepared: Prepared | undefined;
 }
 
-/** How a step of a commit ended. */
+/** The outcome of one step of a commit. */
 interface Stepped {
   readonly next: Cursor | undefined;
-  /** Parts of the upload are still there. */
-  readonly partsLeft: boolean;
-  /** The inode is gone, or the layer is dead. */
+  /** True if rows of staged blobs remain. */
+  readonly stagedLeft: boolean;
+  /** True if the inode was removed or the write buffer was dropped. */
   readonly gone: boolean;
 }
 
-/** What a step of a commit has come to. */
+/** The progress within one step of a commit. */
 interface Step {
   readonly row: InodeRow;
   index: number;
@@ -85,42 +67,39 @@ interface Step {
   size: number;
   allocatedBytes: number;
   fresh: FreshExtent[];
-  /** Where inline extents may begin now. */
+  /** The offsets at which inline extents may begin after this step. */
   inline: number[];
-}
-
-/** What a pack could hold of an inline extent. */
-function packable(bytes: number): number {
-  return bytes > PACK_EXTENT_BYTES_MIN ? bytes : 0;
 }
 
 export interface CommitterOptions {
   readonly metadataStore: MetadataStore;
-  /** Lets others have their turn between the steps of what is long. */
+  /** Used to yield between the steps of a long commit. */
   readonly clock: Pick<Clock, 'yield'>;
   readonly storage: Storage;
   readonly writer: BlobWriter;
   readonly writeBack: WriteBack;
   readonly memory: ChunkMemory;
   readonly unsaved: Unsaved;
-  /** Inline bytes were committed that a pack could hold. `file`: they are all that the file has of the kind. Called among the effects of the commit. */
+  /** Called as an `onCommit` effect with the inline bytes that could be packed. `file` is set if they are all that the file has. */
   readonly onPackable: (bytes: number, file?: FreshFile) => void;
-  /** After a step of a commit inline extents may begin there. Called among its effects. */
+  /** Called as an `onCommit` effect of each step, with the offsets at which inline extents may begin. */
   readonly onInline: (ino: number, offsets: readonly number[]) => void;
-  /** A commit is over. */
+  /** Called when a commit has ended. */
   readonly onSettled: (active: ActiveInode) => void;
 }
 
 export class Committer {
   readonly #options: CommitterOptions;
-  /** Cuts that an error interrupted: what they left must go before the file grows again. */
+  readonly #planner: CommitPlanner;
+  /** Truncations that an error interrupted. Their remaining extents must be dropped before the file grows again. */
   readonly #unfinishedCuts = new Map<number, number>();
 
   constructor(options: CommitterOptions) {
     this.#options = options;
+    this.#planner = new CommitPlanner(options);
   }
 
-  /** Commits everything written to the node before this call, or it is lost and told to its handles. Neither throws nor rejects. */
+  /** Commits everything written to the inode before this call. It never throws or rejects: a failure is reported through the handles. */
   commit(active: ActiveInode): Promise<void> | undefined {
     return this.#commitUpTo(active, active.sequence);
   }
@@ -134,7 +113,7 @@ export class Committer {
     return undefined;
   }
 
-  /** Undefined: it is over already. */
+  /** Returns undefined if the commit has already ended. */
   #begin(active: ActiveInode): Promise<void> | undefined {
     const { writeBack, memory, onSettled } = this.#options;
     const { sequence } = active;
@@ -161,18 +140,18 @@ export class Committer {
   #commit(run: Run): Awaitable<void> {
     const { active, writeBuffer } = run;
     this.#options.writeBack.staleSizes.committing(active, writeBuffer);
-    return writeBuffer.parts.length > 0 ? this.#commitBehindParts(run) : this.#commitStored(run);
+    return writeBuffer.staged.length > 0 ? this.#commitAfterStaging(run) : this.#commitStored(run);
   }
 
-  async #commitBehindParts(run: Run): Promise<void> {
-    for (const chunk of run.writeBuffer.parts) await chunk.settled;
+  async #commitAfterStaging(run: Run): Promise<void> {
+    for (const chunk of run.writeBuffer.staged) await chunk.settled;
     await this.#commitStored(run);
   }
 
   #commitStored(run: Run): Awaitable<void> {
     const { active, writeBuffer } = run;
     if (writeBuffer.dead) return;
-    return when(this.#prepare(writeBuffer), (prepared) => {
+    return when(this.#planner.prepare(writeBuffer), (prepared) => {
       run.prepared = prepared;
       if (writeBuffer.dead) return;
       return this.#apply(active, writeBuffer, prepared);
@@ -193,7 +172,7 @@ export class Committer {
     active.settledSequence = active.current === undefined ? active.sequence : Math.max(active.settledSequence, sequence);
     this.#options.memory.budget.left(leavingBytes);
     this.#options.writeBack.unreserve(writeBuffer);
-    // In this order, as this process may end in between: what the layer cut must not be cut again once it is forgotten what it wrote.
+    // The order matters if the process dies here: the truncation must not be repeated once the records of the written ranges are gone.
     if (!writeBuffer.dead) this.#options.unsaved.changed(active);
     this.#options.unsaved.ended(writeBuffer);
     this.#options.unsaved.settled(active);
@@ -201,135 +180,19 @@ export class Committer {
     return writeBuffer.dead ? this.#abandon(prepared) : undefined;
   }
 
-  /** Blobs of a dead layer go to the collector. */
+  /** Queues the blobs of a dropped write buffer for the collector. */
   async #abandon(prepared: Prepared | undefined): Promise<void> {
     for (const stored of prepared?.blobs ?? []) await this.#options.writer.abandon(stored);
   }
 
-  /** Stores what is in memory. */
-  #prepare(writeBuffer: WriteBuffer): Awaitable<Prepared> {
-    return this.#prepareSmall(writeBuffer) ?? this.#prepareAny(writeBuffer);
-  }
-
-  /** As a small file mostly is: a few bytes in one piece, which ride in the transaction. */
-  #prepareSmall({ ranges }: WriteBuffer): Prepared | undefined {
-    const [only] = ranges.ranges;
-    if (only === undefined || ranges.size > 1 || only.value.buffer === undefined) return undefined;
-    const { start, end, value: chunk } = only;
-    const bytes = end - start;
-    if (chunk.stored !== undefined || bytes >= this.#options.storage.smallBytesMax || bytes > COMMIT_INLINE_BYTES_MAX) return undefined;
-    const data = only.value.buffer.subarray(start - chunk.base, end - chunk.base);
-    return { extents: [{ kind: 'inline', offset: start, bytes, data }], blobs: [], packableBytes: packable(bytes) };
-  }
-
-  #prepareAny(writeBuffer: WriteBuffer): Awaitable<Prepared> {
-    const { storage } = this.#options;
-    const extents: Extent[] = [];
-    const small: Stretch[] = [];
-    const stores: Stores[] = [];
-    for (const stretch of this.#stretches(writeBuffer, extents)) {
-      if (stretch.end - stretch.start < storage.smallBytesMax) small.push(stretch);
-      else stores.push({ stretches: [stretch], stored: this.#storeStretches([stretch]) });
-    }
-    const inline = this.#gatherSmall(small, stores);
-    let packableBytes = 0;
-    for (const { start, parts } of inline) {
-      // A view is enough: rows are encoded before the layer gives its memory back.
-      const data = parts.length === 1 && parts[0] !== undefined ? parts[0] : Buffer.concat(parts);
-      packableBytes += packable(data.length);
-      extents.push({ kind: 'inline', offset: start, bytes: data.length, data });
-    }
-    return when(stores.length === 0 ? [] : this.#stored(stores, extents), (blobs) => {
-      extents.sort((a, b) => a.offset - b.offset);
-      return { extents, blobs, packableBytes };
-    });
-  }
-
-  /** Waits for blobs that are being stored, and gives the extents that are in them to `extents`. */
-  async #stored(stores: readonly Stores[], extents: Extent[]): Promise<StoredBlob[]> {
-    // All of them settle before anything else happens to their memory.
-    const settled = await allSettled(stores.map(({ stored }) => stored));
-    const blobs: StoredBlob[] = [];
-    let failure: Error | undefined;
-    settled.forEach((result, at) => {
-      if (result.status === 'rejected') {
-        failure ??= asOperatingError(result.reason);
-        return;
-      }
-      blobs.push(result.value);
-      let blobOffset = 0;
-      for (const { start, end } of stores[at]?.stretches ?? []) {
-        const bytes = end - start;
-        extents.push({ kind: 'blob', offset: start, bytes, blob: result.value.location.blob, blobOffset });
-        blobOffset += bytes;
-      }
-    });
-    if (failure !== undefined) {
-      for (const stored of blobs) await this.#options.writer.abandon(stored);
-      throw failure;
-    }
-    return blobs;
-  }
-
-  /** Dirty stretches of a layer. Parts that are stored already go to `extents`. */
-  #stretches(writeBuffer: WriteBuffer, extents: Extent[]): Stretch[] {
-    const stretches: Stretch[] = [];
-    const { windowBytes } = this.#options.memory;
-    for (const { start, end, value: chunk } of writeBuffer.ranges.ranges) {
-      if (chunk.stored !== undefined) {
-        const { blob } = chunk.stored.location;
-        extents.push({ kind: 'blob', offset: start, bytes: end - start, blob, blobOffset: start - chunk.base });
-        continue;
-      }
-      assert(chunk.buffer !== undefined, 'dirty bytes without memory');
-      const bytes = chunk.buffer.subarray(start - chunk.base, end - chunk.base);
-      const last = stretches.at(-1);
-      if (last !== undefined && last.end === start && start % windowBytes !== 0) {
-        last.end = end;
-        last.parts.push(bytes);
-      } else stretches.push({ start, end, parts: [bytes] });
-    }
-    return stretches;
-  }
-
-  #storeStretches(stretches: readonly Stretch[]): Promise<StoredBlob> {
-    const parts = stretches.flatMap((stretch) => stretch.parts);
-    const only = parts[0];
-    return parts.length === 1 && only !== undefined ? this.#options.writer.store(only) : this.#options.writer.gather(parts);
-  }
-
-  /** Gathers small stretches into blobs when they are too many to ride along. Returns those that do ride. */
-  #gatherSmall(small: Stretch[], stores: Stores[]): Stretch[] {
-    const { storage } = this.#options;
-    const bytes = small.reduce((sum, { start, end }) => sum + end - start, 0);
-    if (bytes <= COMMIT_INLINE_BYTES_MAX) return small;
-    let group: Stretch[] = [];
-    let groupBytes = 0;
-    const inline: Stretch[] = [];
-    const close = (): void => {
-      if (groupBytes >= storage.smallBytesMax) stores.push({ stretches: group, stored: this.#storeStretches(group) });
-      else inline.push(...group);
-      group = [];
-      groupBytes = 0;
-    };
-    for (const stretch of small) {
-      const stretchBytes = stretch.end - stretch.start;
-      if (groupBytes + stretchBytes > storage.blobBytesMax) close();
-      group.push(stretch);
-      groupBytes += stretchBytes;
-    }
-    close();
-    return inline;
-  }
-
-  /** The swap. */
+  /** Writes the prepared extents to the index. */
   #apply(active: ActiveInode, writeBuffer: WriteBuffer, prepared: Prepared): Awaitable<void> {
     const { cutOffset } = writeBuffer;
     const cuts = cutOffset > 0 && cutOffset < active.row.size;
     const cut = cuts || this.#unfinishedCuts.has(active.ino) ? this.#cutLong(active, cuts ? cutOffset : undefined) : undefined;
     return when(cut, () =>
       when(this.#applyStep(active, writeBuffer, prepared, undefined), (stepped) =>
-        stepped.next === undefined && !stepped.partsLeft ? undefined : this.#applyRest(active, writeBuffer, prepared, stepped),
+        stepped.next === undefined && !stepped.stagedLeft ? undefined : this.#applyRest(active, writeBuffer, prepared, stepped),
       ),
     );
   }
@@ -341,14 +204,14 @@ export class Committer {
       stepped = await this.#applyStep(active, writeBuffer, prepared, stepped.next);
     }
     const { metadataStore, clock } = this.#options;
-    if (stepped.partsLeft && writeBuffer.writeBackId !== undefined) await abortWriteBack(metadataStore, writeBuffer.writeBackId, clock);
+    if (stepped.stagedLeft && writeBuffer.writeBackId !== undefined) await abortWriteBack(metadataStore, writeBuffer.writeBackId, clock);
   }
 
-  /** @param from undefined: the first step, with what the layer cut off */
+  /** @param from undefined for the first step, which also applies the truncation */
   #applyStep(active: ActiveInode, writeBuffer: WriteBuffer, prepared: Prepared, from: Cursor | undefined): Awaitable<Stepped> {
     const changed = this.#options.metadataStore.change((change) =>
       when(change.inode(active.ino), (row) => {
-        if (row === undefined || writeBuffer.dead) return { next: undefined, partsLeft: true, gone: true };
+        if (row === undefined || writeBuffer.dead) return { next: undefined, stagedLeft: true, gone: true };
         const shortened = from === undefined && writeBuffer.cutOffset < row.size ? this.#shortened(change, writeBuffer, row) : row;
         return when(shortened, (now) => this.#step(change, active, writeBuffer, prepared, from, now));
       }),
@@ -360,7 +223,7 @@ export class Committer {
     });
   }
 
-  /** The row after what the layer cut off. A content that is cut to nothing is replaced by a new, empty one. */
+  /** Returns the row after the buffer's truncation. A content truncated to zero is replaced by a new, empty generation. */
   #shortened(change: MetadataTransaction, writeBuffer: WriteBuffer, row: InodeRow): Awaitable<InodeRow> {
     const { cutOffset } = writeBuffer;
     if (cutOffset === 0)
@@ -374,7 +237,7 @@ export class Committer {
     });
   }
 
-  /** Puts extents from `from` on, as many as one step takes; `next` is where the next step goes on, undefined after the last one. */
+  /** Writes as many extents from `from` on as one step allows. In the result, `next` is undefined after the last step. */
   #step(
     change: MetadataTransaction,
     active: ActiveInode,
@@ -387,34 +250,35 @@ export class Committer {
     const { size, allocatedBytes } = row;
     const step: Step = { row, index, offset, size, allocatedBytes, fresh: [], inline: [] };
     return when(this.#putExtents(change, active, prepared, step), () => {
-      // While others had their turn: nothing of it commits.
-      if (writeBuffer.dead) throw must(active.lastError, 'a poisoned upload has its reason');
+      // The write-back may have failed while this step yielded. Nothing of it may commit then.
+      if (writeBuffer.dead) throw must(active.lastError, 'a failed write-back has an error');
       const next = step.index < prepared.extents.length ? { index: step.index, offset: step.offset } : undefined;
       this.#putRow(change, writeBuffer, prepared, step, next === undefined);
       change.onCommit(() => {
-        // Counted from now on, and neither twice nor not at all: others write while this waits for its turn, or for room in the log.
+        // The reservation ends exactly when the usage is counted. Other writers run while this step waits for the lock or for room in the
+        // log.
         this.#options.writeBack.unreserve(writeBuffer);
         active.contentVersion++;
         if (next === undefined && active.committing === writeBuffer) active.committing = undefined;
       });
       const dropped = next === undefined && writeBuffer.writeBackId !== undefined ? dropStagedBlobs(change, writeBuffer.writeBackId) : true;
-      return when(dropped, (all) => ({ next, partsLeft: !all, gone: false }));
+      return when(dropped, (all) => ({ next, stagedLeft: !all, gone: false }));
     });
   }
 
-  /** @param puts of this step before */
+  /** @param puts the extents that this step has already written */
   #putExtents(change: MetadataTransaction, active: ActiveInode, prepared: Prepared, step: Step, puts = 0): Awaitable<void> {
     const { extents } = prepared;
     for (let done = puts; step.index < extents.length; done++) {
       const extent = extents[step.index];
       assert(extent !== undefined && step.offset >= extent.offset, 'cursor behind its extent');
       if (done >= CHANGE_STEP_ROWS * 4 || (done > 0 && change.entryBytes > CHANGE_STEP_BYTES)) return;
-      // Others have their turn while the transaction stays open: a commit is one of them (I3).
+      // The transaction stays open across the yield, so that the commit remains atomic (I3).
       if (done > puts && done % YIELD_EXTENTS === 0)
         return this.#options.clock.yield().then(() => this.#putExtents(change, active, prepared, step, done));
-      // Nothing lies behind the end of a content.
+      // There is nothing to clear past the end of the content.
       const end = extent.offset + extent.bytes;
-      const cleared = step.offset >= step.size ? undefined : clearRange(change, step.row, step.offset, end, active.writesAnew);
+      const cleared = step.offset >= step.size ? undefined : clearRange(change, step.row, step.offset, end, active.writesInPlace);
       if (cleared instanceof Promise)
         return cleared.then((later) => {
           this.#putExtent(change, active, extents, step, later);
@@ -424,21 +288,21 @@ export class Committer {
     }
   }
 
-  /** @param cleared what made room for it, as far as there is room now */
+  /** @param cleared the result of clearing the extent's range, which may have stopped early */
   #putExtent(change: MetadataTransaction, active: ActiveInode, extents: readonly Extent[], step: Step, cleared: Cleared | undefined): void {
     const { offset, row } = step;
     const extent = must(extents[step.index], 'the step goes on');
     const end = extent.offset + extent.bytes;
     const { droppedBytes, reached } = cleared ?? { droppedBytes: 0, reached: end };
-    active.writesAnew = cleared?.anew === true;
+    active.writesInPlace = cleared?.inPlace === true;
     if (extent.kind === 'blob' && this.#options.metadataStore.locations.expected(extent.blob) !== undefined)
       change.registerBlob(extent.blob);
     putExtent(change, row, sliceExtent(extent, offset, reached));
     const fresh = extent.kind === 'inline' && extent.bytes > PACK_EXTENT_BYTES_MIN ? [{ offset, bytes: reached - offset }] : [];
-    // And what is left of one that it lies in the middle of.
+    // The rest of an extent that this one splits may begin at its end.
     const inline = [offset, reached];
     if (step.inline.length === 0) {
-      // Most steps put one extent, and a list that grows by a push has room for sixteen more.
+      // Most steps write one extent, and an array that grows by a push reserves room for sixteen more.
       step.fresh = fresh;
       step.inline = inline;
     } else {
@@ -455,7 +319,7 @@ export class Committer {
     const { ino, generation } = row;
     change.count(0, allocatedBytes - row.allocatedBytes);
     change.putInode(withWriteBuffer(row, writeBuffer, { size: last ? writeBuffer.size : size, allocatedBytes }));
-    if (packableBytes > 0) change.tx.put(packableKey(ino), encodeNumber(0));
+    if (packableBytes > 0) change.put(packableKey(ino), encodeNumber(0));
     const bytes = fresh.reduce((sum, extent) => sum + extent.bytes, 0);
     const whole = row.allocatedBytes === 0 ? { ino, generation, extents: fresh, bytes } : undefined;
     change.onCommit(() => {
@@ -464,7 +328,7 @@ export class Committer {
     });
   }
 
-  /** A cut that takes more extents than one transaction drops goes first, in steps that a crash may interrupt (`finishCuts`). */
+  /** A truncation that drops too many extents for one transaction runs first, in steps. After a crash, `finishCuts` completes it. */
   async #cutLong(active: ActiveInode, cutOffset: number | undefined): Promise<void> {
     const { metadataStore, clock } = this.#options;
     const { ino } = active;

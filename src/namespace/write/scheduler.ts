@@ -1,6 +1,6 @@
 /**
- * Commits that no operation on their file waits for: of files kept open, when `commitIntervalMs` have passed; of the oldest uploads, when memory is short; of all,
- * when the whole pool is synced.
+ * Starts the commits that no operation on the file itself waits for: of files that stay open, after `commitIntervalMs`; of the oldest write
+ * buffers, when memory is short; and of all files, when the pool is synced.
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { Semaphore } from '../../base/async/semaphore.js';
@@ -13,8 +13,8 @@ import type { ActiveInode } from '../inodes/active-inode.js';
 import { COMMITS_IN_FLIGHT_MAX } from '../limits.js';
 import type { WriteBack } from './write-back.js';
 
-/** After so long others have their turn: commits of small files end where they begin. */
-const TURN_MS = 5;
+/** The scheduler yields after this time. Commits of small files finish synchronously and would otherwise block the event loop. */
+const YIELD_INTERVAL_MS = 5;
 
 export class CommitScheduler {
   readonly #writeBack: WriteBack;
@@ -24,13 +24,13 @@ export class CommitScheduler {
   readonly #clock: Clock;
   readonly #settings: Pick<NamespaceSettings, 'commitIntervalMs'>;
   readonly #slots = new Semaphore(COMMITS_IN_FLIGHT_MAX);
-  /** On their way to a commit. */
+  /** The inodes whose commit is queued or running. */
   readonly #due = new Set<ActiveInode>();
   #timer: Cancel | undefined;
-  /** When others had their turn last. */
-  #turnMs = -Infinity;
-  /** They have it now. */
-  #turn: Promise<void> | undefined;
+  /** The time of the last yield. */
+  #yieldedMs = -Infinity;
+  /** The yield in progress. */
+  #yielding: Promise<void> | undefined;
   #stopped = false;
 
   constructor(
@@ -83,7 +83,7 @@ export class CommitScheduler {
     for (const active of due) this.#due.add(active);
     if (due.length > 0)
       this.#background.run(
-        'commits of files kept open',
+        'periodic commit of open files',
         aFewAtOnce(due, (active) => this.#commitDue(active)),
       );
     if (oldestMs < Infinity) this.#arm(Math.max(1, oldestMs + intervalMs - now));
@@ -93,12 +93,12 @@ export class CommitScheduler {
   #relieve(): void {
     for (const active of this.#writeBack.dirty.values()) {
       if (this.#due.size >= COMMITS_IN_FLIGHT_MAX) return;
-      // A half of a file is committed only where its other half would wait for ever.
+      // A partly restored file is committed only if the rest of it would otherwise wait for memory forever.
       if (!active.restoring || this.#budget.overdrawn) this.#commitSoon(active);
     }
   }
 
-  /** Commits what was written to these files. */
+  /** Commits the changes of these files. */
   commitAll(activeInodes: readonly ActiveInode[]): Promise<void> {
     return aFewAtOnce(activeInodes, (active) => this.#commit(active));
   }
@@ -108,15 +108,15 @@ export class CommitScheduler {
     await this.#pause();
   }
 
-  /** Thousands of small files may be due at one time. */
+  /** Thousands of small files may be due at once. */
   #pause(): Promise<void> | undefined {
-    if (this.#clock.monotonicMs() - this.#turnMs < TURN_MS) return undefined;
-    // One for all: with a turn of their own they would go on one behind the other, each for so long.
-    this.#turn ??= this.#clock.yield().then(() => {
-      this.#turnMs = this.#clock.monotonicMs();
-      this.#turn = undefined;
+    if (this.#clock.monotonicMs() - this.#yieldedMs < YIELD_INTERVAL_MS) return undefined;
+    // All workers share one yield. With one each, they would run back to back, each for the full time.
+    this.#yielding ??= this.#clock.yield().then(() => {
+      this.#yieldedMs = this.#clock.monotonicMs();
+      this.#yielding = undefined;
     });
-    return this.#turn;
+    return this.#yielding;
   }
 
   async #commitDue(active: ActiveInode): Promise<void> {
@@ -128,13 +128,13 @@ export class CommitScheduler {
   #commitSoon(active: ActiveInode): void {
     if (this.#due.has(active)) return;
     this.#due.add(active);
-    // Not in this turn: whoever brought the memory to its limit is still writing to its layer.
+    // The commit must not start synchronously, because the writer that filled the memory is still using its write buffer.
     const later = Promise.resolve().then(() => this.#commitDue(active));
     this.#background.run(`commit of inode ${active.ino}`, later);
   }
 }
 
-/** Each that waits for its transaction waits in the line of all others, which has an end: beyond it what was written would be lost. */
+/** Limits concurrency, because the queue of waiting transactions is bounded and a refused commit would lose written data. */
 async function aFewAtOnce(activeInodes: readonly ActiveInode[], commit: (active: ActiveInode) => Promise<void>): Promise<void> {
   const left = activeInodes.values();
   const work = async (): Promise<void> => {
@@ -144,9 +144,9 @@ async function aFewAtOnce(activeInodes: readonly ActiveInode[], commit: (active:
 }
 
 /**
- * Nobody looks for the content of a file without a name after a crash, so it need not be committed: unless it takes more space than it has bytes, or nobody has it
- * open any more (the kernel may tell its times that late), when it goes with its commit.
+ * Returns true for an unlinked file that need not be committed, since no program can find it after a crash. It is still committed if
+ * overwritten staged blobs waste space, or if it is no longer open (the kernel may send its times that late); that commit removes it.
  */
 function isScratch({ row, handles }: ActiveInode, current: WriteBuffer): boolean {
-  return row.links === 0 && handles.length > 0 && !current.hasDeadParts;
+  return row.links === 0 && handles.length > 0 && !current.hasDeadBlobs;
 }

@@ -1,10 +1,12 @@
 /**
- * Uploads: how written data gets from the kernel's hands towards the index. Each inode with unsaved changes has one; its layers hold the bytes, its
- * parts are windows that were stored while writing went on. Nothing here is visible in the index until `Committer` swaps it in.
+ * Carries written data from the kernel towards the index. The write buffers of an inode hold its unsaved bytes. Full windows are stored as
+ * staged blobs while writing continues. None of this is part of the file in the index until `Committer` commits it.
  *
- *   write ──▶ layer ──window full──▶ part stored (blob, part row) ──commit──▶ extents
- *                └──────────────────────commit────────────────────────────▶ extents
- *   any store fails ──▶ poisoned: nothing of it commits, every open handle is told, the last committed version stands
+ * If any store fails, the write-back is poisoned: none of it commits, every open handle gets the error, and the last committed version
+ * stays.
+ *
+ *   write ──▶ write buffer ──window full──▶ staged blob ──commit──▶ extents
+ *                └──────────────────commit──────────────────▶ extents
  */
 import { Buffer } from 'node:buffer';
 import { when, type Awaitable } from '../../base/async/awaitable.js';
@@ -29,12 +31,13 @@ import { dateWriteBuffer, type GivenTimes, type ActiveInode, type OpenFile } fro
 import { abortWriteBack, stageBlob } from '../content/staged-blobs.js';
 import { overQuota } from '../transactions/quotas.js';
 import type { Space } from '../content/space.js';
-import type { Unsaved, UnsavedFile } from '../inodes/unsaved.js';
+import type { UnsavedFile } from '../inodes/unsaved-records.js';
+import type { Unsaved } from '../inodes/unsaved.js';
 import { FILE_BYTES_MAX, WRITE_BUFFER_RANGES_MAX } from '../limits.js';
 
 /**
- * What a file gets behind so many bytes goes past the disks' page cache. Its writer then waits for the disks, at the close too: where files are shorter, disks would rest
- * between one and the next.
+ * Data past this offset bypasses the disks' page cache. The writer then waits for the disks, also at close, so with smaller files the disks
+ * would be idle between one file and the next.
  */
 export const DIRECT_WRITE_OFFSET_MIN = 32 * MiB;
 
@@ -54,11 +57,11 @@ export interface WriteBackOptions {
 export class WriteBack {
   readonly #options: WriteBackOptions;
   readonly #memory: ChunkMemory;
-  /** Nodes with changes that nobody commits yet, oldest first. */
+  /** The inodes with changes that are not being committed yet, oldest first. */
   readonly #dirty = new NumberMap<ActiveInode>();
-  /** Files that the kernel believes to be longer, or shorter, than they are. */
+  /** The files whose size the kernel has wrong. */
   readonly staleSizes: StaleSizes;
-  /** Told when a node has changes, or too many separate ones. */
+  /** Called when an inode gains a write buffer, and with `urgent` when that has too many separate ranges. */
   onDirty: (active: ActiveInode, urgent: boolean) => void = () => undefined;
   #counter = 0;
 
@@ -72,7 +75,7 @@ export class WriteBack {
     return this.#dirty;
   }
 
-  /** The layer that takes changes now. */
+  /** Returns the write buffer that takes changes now, creating it if needed. */
   open(active: ActiveInode): WriteBuffer {
     if (active.current !== undefined) return active.current;
     const writeBuffer = new WriteBuffer(this.#memory, active.size, this.#options.clock.monotonicMs());
@@ -84,18 +87,18 @@ export class WriteBack {
     return writeBuffer;
   }
 
-  /** The node's layer makes the file longer or shorter than it did. */
+  /** Records that the inode's write buffer has changed the file's size. */
   changed(active: ActiveInode): void {
     this.#options.unsaved.changed(active);
   }
 
-  /** A handle has reported what was lost. */
-  told(file: OpenFile): void {
-    this.staleSizes.told(file);
+  /** Records that a handle has reported a write error. */
+  reported(file: OpenFile): void {
+    this.staleSizes.reported(file);
     this.#options.unsaved.settled(file.active);
   }
 
-  /** The file ends at `size` from now on. Returns the layer that says so. */
+  /** Sets the file's size, and returns the write buffer that holds the change. */
   truncate(active: ActiveInode, size: number): WriteBuffer {
     const writeBuffer = this.open(active);
     const cuts = size < writeBuffer.size;
@@ -106,19 +109,19 @@ export class WriteBack {
     return writeBuffer;
   }
 
-  /** Dates the node's current layer. */
+  /** Sets the times of the inode's current write buffer. */
   date(active: ActiveInode, times: GivenTimes): void {
     const writeBuffer = this.open(active);
     dateWriteBuffer(active, writeBuffer, times);
     this.#options.unsaved.dated(active, writeBuffer);
   }
 
-  /** It was modified then, whenever it was written. */
+  /** Sets the modification time of a restored file. */
   redate(active: ActiveInode, mtime: Time): void {
-    this.date(active, { mtime, ctime: this.#options.clock.now(), told: false });
+    this.date(active, { mtime, ctime: this.#options.clock.now(), fromKernel: false });
   }
 
-  /** The node's layer goes to the committer. */
+  /** Freezes the inode's current write buffer for the committer. */
   freeze(active: ActiveInode): WriteBuffer {
     const writeBuffer = must(active.current, 'nothing to commit');
     writeBuffer.frozen = true;
@@ -129,12 +132,12 @@ export class WriteBack {
   }
 
   /**
-   * Takes a copy of `data` at once. A promise waits for memory.
-   * @throws OperatingError EFBIG, ENOSPC, EDQUOT; and what poisoned the upload while it waited.
+   * Copies `data` before it returns. It returns a promise if it has to wait for memory or space.
+   * @throws OperatingError EFBIG, ENOSPC, EDQUOT; the error of a write-back that failed while it waited
    */
   write(active: ActiveInode, offset: number, data: Uint8Array, caller: Caller): Awaitable<number> {
     if (data.length === 0) return 0;
-    if (offset + data.length > FILE_BYTES_MAX) throw new OperatingError('EFBIG', `file would be longer than ${FILE_BYTES_MAX} bytes`);
+    if (offset + data.length > FILE_BYTES_MAX) throw new OperatingError('EFBIG', `the file would be larger than ${FILE_BYTES_MAX} bytes`);
     if (this.#hasRoom(data.length) || replacesMore(active, data.length)) return this.#write(active, offset, data, caller);
     const copy = Buffer.from(data);
     const refused = this.#makeRoom(copy.length).then(() => undefined, asOperatingError);
@@ -155,25 +158,25 @@ export class WriteBack {
     if (caller.datesContent !== true && !writeBuffer.mtimeGiven)
       writeBuffer.times.mtime = writeBuffer.times.ctime = this.#options.clock.now();
     if (caller.uid !== 0) writeBuffer.modeLost |= privilegesLost(active.row, caller);
-    for (const chunk of full) this.#storePart(active, writeBuffer, chunk);
+    for (const chunk of full) this.#stageWindow(active, writeBuffer, chunk);
     if (writeBuffer.ranges.size > WRITE_BUFFER_RANGES_MAX) this.onDirty(active, true);
     const { poisons } = active;
     return when(this.#memory.budget.room(data.length), () => {
-      if (active.poisons !== poisons) throw must(active.lastError, 'a poisoned upload has its reason');
+      if (active.poisons !== poisons) throw must(active.lastError, 'a failed write-back has an error');
       return data.length;
     });
   }
 
-  /** A write up to `end` is not taken: what came before it and is not committed yet must not be committed without it, nor what comes after it. */
+  /** Handles a refused write up to `end`. Neither the uncommitted writes before it nor later ones may commit without it. */
   refused(active: ActiveInode, end: number, error: OperatingError): void {
-    if (active.current === undefined) this.#tell(active, error);
+    if (active.current === undefined) this.#reportError(active, error);
     else this.poison(active, active.current, error);
     this.staleSizes.add(active, [], end);
   }
 
   /**
-   * Takes room in the file's quota for what a write is sure to add to it: what lies behind all that is stored. Whether more is added (holes that are filled), and
-   * whether all of it fits, the commit finds out; this is only the earlier answer.
+   * Reserves quota for the bytes that a write certainly adds, which are those past the stored content. This only gives an early error. The
+   * commit finds out whether filled holes add more, and whether everything fits.
    */
   #reserve(active: ActiveInode, start: number, end: number): OperatingError | undefined {
     const { quota } = active.row;
@@ -189,27 +192,33 @@ export class WriteBack {
     const more = Math.max(0, written - cutBytes(active)) - (active.current?.reserved.bytes ?? 0);
     if (more > 0 && more > quotas.room(quota).bytes) return overQuota(quota, 'no more bytes');
     const writeBuffer = this.open(active);
-    // The file, or its quota, may be moved before the layer ends: what was reserved is given back where it was taken.
+    // The file or its quota may move before the commit, so the reservation is released from the quotas in which it was made.
     const reservedIn = writeBuffer.reserved.quotas ?? quotas.chain(quota).map(([at]) => at);
     writeBuffer.reserved = { quotas: reservedIn, written, bytes: writeBuffer.reserved.bytes + more };
     quotas.reserve(reservedIn, more);
     return undefined;
   }
 
-  /** A layer is about to be counted, or never will be. */
+  /** Releases the reservation of a write buffer that is about to be counted, or was dropped. */
   unreserve({ reserved }: WriteBuffer): void {
     if (reserved.quotas !== undefined) this.#options.metadataStore.quotas.reserve(reserved.quotas, -reserved.bytes);
     reserved.bytes = 0;
     reserved.written = 0;
   }
 
-  /** Is there room for so much more in the file's quota? @throws OperatingError EDQUOT */
+  /**
+   * Checks that the file's quota allows `bytes` more.
+   * @throws OperatingError EDQUOT
+   */
   checkQuota(active: ActiveInode, bytes: number): void {
     const { quota } = active.row;
     if (quota !== 0 && bytes > this.#options.metadataStore.quotas.room(quota).bytes) throw overQuota(quota, 'no more bytes');
   }
 
-  /** For so much more user data, or for anything at all: waits for the space of what was deleted, as long as that helps. @throws OperatingError ENOSPC; EIO, EROFS: too few disks */
+  /**
+   * Checks that the pool has room for `bytes`, waiting for deleted data to be freed as long as that helps.
+   * @throws OperatingError ENOSPC; EIO or EROFS if too few disks are online
+   */
   room(bytes = 1): Promise<void> | undefined {
     return this.#hasRoom(bytes) ? undefined : this.#makeRoom(bytes);
   }
@@ -219,7 +228,7 @@ export class WriteBack {
     return !this.#hasRoom(1);
   }
 
-  /** Beside what is on its way. */
+  /** Uncommitted data counts as used. */
   #hasRoom(bytes: number): boolean {
     const { space } = this.#options;
     const free = space.freeBytes - bytes;
@@ -233,11 +242,11 @@ export class WriteBack {
   async #makeRoom(bytes: number): Promise<void> {
     while (!this.#hasRoom(bytes))
       if (!(await this.#options.space.reclaim()) && !this.#hasRoom(bytes))
-        throw this.#options.space.refusal ?? new OperatingError('ENOSPC', 'the pool is full', { hint: 'delete something or add a disk' });
+        throw this.#options.space.refusal ?? new OperatingError('ENOSPC', 'the pool is full', { hint: 'Delete files or add a disk.' });
   }
 
-  /** A full window goes to the disks while writing goes on. */
-  #storePart(active: ActiveInode, writeBuffer: WriteBuffer, chunk: Chunk): void {
+  /** Stores a full window while writing continues. */
+  #stageWindow(active: ActiveInode, writeBuffer: WriteBuffer, chunk: Chunk): void {
     writeBuffer.detach(chunk);
     chunk.state = 'storing';
     this.#memory.budget.leaving(chunk.bytes);
@@ -270,74 +279,82 @@ export class WriteBack {
       chunk.state = 'stored';
     } catch (error) {
       this.poison(active, writeBuffer, asOperatingError(error));
-      // The change may have come through all the same: then it is not expected any more.
+      // The transaction may have committed despite the error. `abandon` then leaves the blob alone.
       if (stored !== undefined) await writer.abandon(stored);
     }
   }
 
-  /** A number for an upload that no other has, in any session. */
+  /** Returns a write-back id that is unique across all epochs. */
   newWriteBackId(): number {
     return makeBlobId(this.#options.epoch, this.#counter++);
   }
 
   /**
-   * An upload failed. The layer and what was written over it are dropped; the last committed version stands; every handle that is open now reports
-   * the error.
+   * Handles a failed write-back. The write buffer and any newer one are dropped, and the last committed version stays. Every handle that is
+   * open now reports the error.
    */
   poison(active: ActiveInode, writeBuffer: WriteBuffer, error: OperatingError): void {
     if (writeBuffer.dead || (active.current !== writeBuffer && active.committing !== writeBuffer)) return;
     const lost = active.committing === writeBuffer && active.current !== undefined ? [writeBuffer, active.current] : [writeBuffer];
     this.staleSizes.add(active, lost);
-    // Before it is forgotten what was written: this process may end at any moment.
-    this.#options.unsaved.untold(active);
+    // This is recorded before the written ranges are forgotten, because the process may die at any moment.
+    this.#options.unsaved.unreported(active);
     for (const dead of lost) this.#kill(dead);
     if (active.committing === writeBuffer) active.committing = undefined;
     active.current = undefined;
     if (active.committing === undefined) active.settledSequence = active.sequence;
     this.#dirty.delete(active.ino);
     active.contentVersion++;
-    this.#tell(active, error);
+    this.#reportError(active, error);
   }
 
-  /** What an earlier process had not saved of this file is lost with it, and so is what was restored of that: as `poison` has it. @param node undefined: nobody has it open */
-  lose({ cutOffset, end, told }: Pick<UnsavedFile, 'cutOffset' | 'end' | 'told'>, row: InodeRow, active: ActiveInode | undefined): void {
+  /**
+   * Drops the unsaved data of an earlier daemon, and whatever was restored of it, as `poison` does.
+   * @param active undefined if the file is not open
+   */
+  lose({ cutOffset, end, state }: Pick<UnsavedFile, 'cutOffset' | 'end' | 'state'>, row: InodeRow, active: ActiveInode | undefined): void {
     this.staleSizes.lost(row, cutOffset, end);
-    if (active === undefined || told) return;
-    const error = new OperatingError('EIO', 'the daemon ended before it had saved it', { hint: 'open the file anew, and write it again' });
+    if (active === undefined || state === 'stale-size') return;
+    const error = new OperatingError('EIO', 'the previous daemon ended before it saved the data', {
+      hint: 'Open the file again and rewrite it.',
+    });
     for (const file of active.handles) if (file.writes) file.lost = error;
     const writeBuffer = active.committing ?? active.current;
-    if (writeBuffer === undefined) this.#tell(active, error);
+    if (writeBuffer === undefined) this.#reportError(active, error);
     else this.poison(active, writeBuffer, error);
   }
 
-  /** An earlier process lost something of this file, and a write or a close said so: fsync is to say it, too. @param closes one more close as well */
-  owe(active: ActiveInode, closes: boolean): void {
-    const error = new OperatingError('EIO', 'something that was written is lost since before the daemon ended', { hint: 'write it again' });
+  /**
+   * Restores an error that an earlier daemon reported by a write or close, but not yet by fsync.
+   * @param closes true if one more close must report it too
+   */
+  restoreFsyncError(active: ActiveInode, closes: boolean): void {
+    const error = new OperatingError('EIO', 'written data was lost before the previous daemon ended', { hint: 'Write the data again.' });
     active.poisons++;
     active.lastError = error;
     for (const file of active.handles)
       if (file.writes && file.error === undefined) {
         file.error = error;
-        file.told = closes ? 'writer' : 'closer';
+        file.reportedTo = closes ? 'writer' : 'closer';
       }
     this.#options.unsaved.settled(active);
   }
 
-  #tell(active: ActiveInode, error: OperatingError): void {
+  #reportError(active: ActiveInode, error: OperatingError): void {
     active.poisons++;
     active.lastError = error;
     for (const file of active.handles) {
-      if (file.error !== undefined && file.told === 'nobody') continue;
+      if (file.error !== undefined && file.reportedTo === 'none') continue;
       file.error = error;
-      file.told = 'nobody';
-      file.untoldMs = this.#options.clock.monotonicMs();
+      file.reportedTo = 'none';
+      file.unreportedSinceMs = this.#options.clock.monotonicMs();
     }
-    this.#options.unsaved.untold(active);
-    this.#options.log('error', `what was written to inode ${active.ino} is lost: ${error.message}`, { ino: active.ino, code: error.code });
+    this.#options.unsaved.unreported(active);
+    this.#options.log('error', `data written to inode ${active.ino} is lost: ${error.message}`, { ino: active.ino, code: error.code });
     this.#options.onInvalidate(active.ino);
   }
 
-  /** Drops changes that nobody will ever see: the file is gone. */
+  /** Drops the changes of a removed file. */
   discard(active: ActiveInode): void {
     if (active.current !== undefined) this.#kill(active.current);
     active.current = undefined;
@@ -348,14 +365,14 @@ export class WriteBack {
   #kill(writeBuffer: WriteBuffer): void {
     writeBuffer.dead = true;
     this.unreserve(writeBuffer);
-    // A frozen layer's memory may be in use by the committer, which closes it.
+    // The committer may be using a frozen buffer's memory, and closes it itself.
     if (!writeBuffer.frozen) {
       this.#options.unsaved.ended(writeBuffer);
       writeBuffer.close();
     }
     const { metadataStore, clock, background } = this.#options;
     if (writeBuffer.writeBackId !== undefined)
-      background.run(`abort of upload ${writeBuffer.writeBackId}`, abortWriteBack(metadataStore, writeBuffer.writeBackId, clock));
+      background.run(`abort of write-back ${writeBuffer.writeBackId}`, abortWriteBack(metadataStore, writeBuffer.writeBackId, clock));
   }
 }
 
@@ -367,7 +384,7 @@ function replacesMore(active: ActiveInode, bytes: number): boolean {
   return (active.current?.liveBytes() ?? 0) + bytes <= Math.min(REPLACEMENT_BYTES_MAX, cutBytes(active));
 }
 
-/** What the file's layer cuts off and makes room for, at most. */
+/** Returns the most bytes that the truncation in the current write buffer frees. */
 function cutBytes({ row, committing, current }: ActiveInode): number {
   if (current === undefined || current.cutOffset === Infinity) return 0;
   const storedBytes = Math.min(row.allocatedBytes, Math.max(0, row.size - current.cutOffset));

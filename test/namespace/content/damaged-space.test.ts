@@ -90,7 +90,7 @@ t.test('small files are packed although one of them is damaged', async (test) =>
   });
   storage.lacking = false;
   await namespace.packer.packAll();
-  test.match(pool.logged.join(), new RegExp(`inode ${damaged} is passed over`));
+  test.match(pool.logged.join(), new RegExp(`skipped inode ${damaged} because`));
   test.ok(storage.usedBytes > 50 * 1500, 'most are in packs');
   for (const [file, ino] of others.entries()) test.ok((await contentOf(namespace, ino)).equals(pattern(1500, file + 1)));
 });

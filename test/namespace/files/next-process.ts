@@ -2,7 +2,7 @@
 import { COLUMNS, SlotTable } from '../../../src/base/data/slot-table.js';
 import type { TakenOverFile } from '../../../src/namespace/files/files.js';
 import type { Handle, Ino } from '../../../src/namespace/api/namespace.js';
-import { unsavedIn } from '../../../src/namespace/inodes/unsaved.js';
+import { unsavedIn } from '../../../src/namespace/inodes/unsaved-records.js';
 import type { LogEntry } from '../../../src/quorum/api/state-machine.js';
 import { openPool, type Pool, type Test } from '../fixture.js';
 

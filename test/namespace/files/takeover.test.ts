@@ -4,7 +4,7 @@ import { seededRandom, systemClock, type Random } from '../../../src/base/async/
 import { COLUMNS, SlotTable } from '../../../src/base/data/slot-table.js';
 import type { TakenOverFile } from '../../../src/namespace/files/files.js';
 import type { Ino } from '../../../src/namespace/api/namespace.js';
-import { unsavedIn } from '../../../src/namespace/inodes/unsaved.js';
+import { unsavedIn } from '../../../src/namespace/inodes/unsaved-records.js';
 import {
   codeOf,
   contentOf,
@@ -295,7 +295,11 @@ t.test(`what the kernel still has is restored, ${SEEDS} histories`, async (t) =>
       }
     }
     for (const { ino, handle } of files) await codeOf(() => after.namespace.release(ino, handle));
-    t.same([unsavedIn(unsaved).filter((file) => !file.told), written.places()], [[], []], `seed ${seed}: nothing is noted any more`);
+    t.same(
+      [unsavedIn(unsaved).filter((file) => file.state === 'dirty' || file.state === 'restoring'), written.places()],
+      [[], []],
+      `seed ${seed}: nothing is noted any more`,
+    );
   }
   t.ok(whole > SEEDS && told > 0 && told < SEEDS, `${whole} files were restored, ${told} not`);
 });

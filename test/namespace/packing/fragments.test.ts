@@ -95,7 +95,7 @@ t.test('a file with a blob of which nobody can tell how many refer to it is left
   const { index, namespace, logged } = pool;
   const { mend } = await damageRow(index, tableRange(TABLES.references, 1));
   test.match(await namespace.packer.repackAll(), { windows: 0 });
-  test.match(logged.join(), new RegExp(`inode ${file.ino} is passed over`));
+  test.match(logged.join(), new RegExp(`skipped inode ${file.ino} because`));
   test.ok((await contentOf(namespace, file.ino)).equals(file.shadow));
   await mend();
   test.match(await namespace.packer.repackAll(), { windows: WINDOWS }, 'once the row is repaired it has its turn');

@@ -113,7 +113,7 @@ t.test('a pack of which nobody can tell how many refer to it stays, and the spac
   const { key, mend } = await damageRow(index, tableRange(TABLES.references, 1));
   const { sparsePacks } = await namespace.packer.repackAll();
   test.ok(sparsePacks >= 9, `${sparsePacks} packs`);
-  test.match(pool.logged.join(), new RegExp(`blob ${parseBlobKey(key)} is passed over, a row of the index is damaged`));
+  test.match(pool.logged.join(), new RegExp(`skipped blob ${parseBlobKey(key)} because a row of the index is damaged`));
   await collect(pool);
   test.same(await same(pool, kept), []);
   await mend();

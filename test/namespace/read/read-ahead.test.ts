@@ -2,9 +2,10 @@
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { MiB, READ_CACHE_REST_MS } from '../../../src/base/limits.js';
+import { MiB } from '../../../src/base/limits.js';
 import { BufferPool } from '../../../src/base/data/buffers.js';
 import { READ_CACHE_BYTES_MAX, WRITE_BACK_BYTES_MAX } from '../../../src/daemon/limits.js';
+import { READ_CACHE_REST_MS } from '../../../src/namespace/limits.js';
 import { ReadCache, type CachedRange } from '../../../src/namespace/read/read-cache.js';
 import { ManualClock } from '../../disk/manual-clock.js';
 import { over } from '../../simulation/world/override.js';

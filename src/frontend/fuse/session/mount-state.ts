@@ -10,7 +10,7 @@ import { COLUMNS, MISSING, SlotTable } from '../../../base/data/slot-table.js';
 import { opensForWrite, staysUnnamed, truncatesOnOpen } from '../../../namespace/api/modes.js';
 import type { Handle, Ino } from '../../../namespace/api/namespace.js';
 import type { TakenOverState } from '../../../namespace/files/takeover.js';
-import { unsavedIn } from '../../../namespace/inodes/unsaved.js';
+import { unsavedIn } from '../../../namespace/inodes/unsaved-records.js';
 import { FUSE_REQUESTS_MAX } from '../../limits.js';
 import { isControlInode } from './control-directory.js';
 import { negotiatedFrom, wordsOf, type Negotiated } from '../wire/negotiate.js';

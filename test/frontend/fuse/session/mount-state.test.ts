@@ -168,15 +168,16 @@ t.test('more files with changes than it has places for: the mount ends with its 
   const state = new MountState(memory);
   state.begin(negotiated);
   const unsaved = new Unsaved(state.unsaved);
-  const places = Array.from({ length: ROWS_MIN + 2 }, (_, i) => unsaved.put(NO_PLACE, i + 1, Infinity, 5));
+  const dirty = (ino: number, cutOffset: number, end: number) => ({ ino, state: 'dirty' as const, cutOffset, end, known: false });
+  const places = Array.from({ length: ROWS_MIN + 2 }, (_, i) => unsaved.put(NO_PLACE, dirty(i + 1, Infinity, 5)));
   const [last = 0, beforeLast = 0] = places.reverse();
   t.notOk(state.complete);
   unsaved.remove(last);
   t.notOk(state.complete);
-  t.equal(unsaved.put(beforeLast, ROWS_MIN + 1, Infinity, 6), beforeLast, 'changed again, and there is still no place');
+  t.equal(unsaved.put(beforeLast, dirty(ROWS_MIN + 1, Infinity, 6)), beforeLast, 'changed again, and there is still no place');
   unsaved.remove(places.at(-1) ?? 0);
   t.notOk(state.complete, 'the other one is not noted yet');
-  const found = unsaved.put(beforeLast, ROWS_MIN + 1, 3, 7);
+  const found = unsaved.put(beforeLast, dirty(ROWS_MIN + 1, 3, 7));
   t.ok(state.complete);
   t.match(
     new MountState(memory, false).inherited().unsaved.filter(({ ino }) => ino === 1 || ino > ROWS_MIN),

@@ -1,0 +1,109 @@
+/** Creates the components of a namespace and connects them. It starts nothing and reads nothing. */
+import { AttributeChanges } from './files/attributes.js';
+import { Background } from '../base/async/background.js';
+import { BlobWriter } from './content/blob-writer.js';
+import { Budget } from './inodes/budget.js';
+import { BufferPool } from '../base/data/buffers.js';
+import { Pins } from '../base/data/pins.js';
+import { Committer } from './write/commits.js';
+import { Directories } from './tree/directories.js';
+import { Fetcher } from './read/fetcher.js';
+import { FileClock } from './api/file-clock.js';
+import { Files } from './files/files.js';
+import { NamespaceTakeover } from './files/takeover.js';
+import { MetadataStore } from './transactions/metadata-store.js';
+import { Manifests } from './read/manifest.js';
+import { ChunkMemory } from './inodes/memory.js';
+import { ActiveInodes } from './inodes/active-inodes.js';
+import type { NamespaceOptions } from './options.js';
+import { Packer } from './packing/packer.js';
+import { Ranges } from './files/ranges.js';
+import { Reader } from './read/reader.js';
+import { QuotaKeeper } from './tree/quota-keeper.js';
+import { Renames } from './tree/rename.js';
+import { CommitScheduler } from './write/scheduler.js';
+import { Space } from './content/space.js';
+import { Unsaved } from './inodes/unsaved.js';
+import { WriteBack } from './write/write-back.js';
+import { Xattrs } from './tree/xattrs.js';
+
+/** The window buffers that stay allocated while little is written. */
+const WINDOWS_KEPT = 1;
+
+export interface Components {
+  readonly metadataStore: MetadataStore;
+  readonly pins: Pins;
+  readonly background: Background;
+  readonly quotas: QuotaKeeper;
+  readonly space: Space;
+  readonly budget: Budget;
+  readonly activeInodes: ActiveInodes;
+  readonly windows: BufferPool;
+  readonly writeBack: WriteBack;
+  readonly packer: Packer;
+  readonly scheduler: CommitScheduler;
+  readonly fetcher: Fetcher;
+  readonly files: Files;
+  readonly ranges: Ranges;
+  readonly directories: Directories;
+  readonly renames: Renames;
+  readonly attributes: AttributeChanges;
+  readonly xattrs: Xattrs;
+  readonly takeover: NamespaceTakeover;
+}
+
+/** @param stopped returns true once the namespace is closing */
+export function createComponents(options: NamespaceOptions, stopped: () => boolean): Components {
+  const { index, storage, clock, log, settings, epoch, onInvalidate = (): void => undefined } = options;
+  const metadataStore = new MetadataStore(index, storage, log);
+  const pins = new Pins();
+  const background = new Background(log);
+  const space = new Space(index, storage, clock);
+  const budget = new Budget(settings.writeBackBytesMax);
+  const unsaved = new Unsaved(options.unsaved, options.written);
+  const activeInodes = new ActiveInodes(metadataStore, epoch, unsaved, background);
+  const windows = new BufferPool(storage.blobBytesMax, {
+    // The requests in flight may overdraw the budget.
+    keepMax: WINDOWS_KEPT + 2 * Math.ceil(settings.writeBackBytesMax / storage.blobBytesMax),
+    resting: { keepMax: WINDOWS_KEPT, clock },
+  });
+  const memory = new ChunkMemory(budget, windows);
+  const writer = new BlobWriter(storage, metadataStore, space, windows);
+  const fileClock = new FileClock(clock);
+  const common = { metadataStore, storage, writer, space, clock: fileClock, epoch, background, unsaved };
+  const writeBack = new WriteBack({ ...common, memory, log, onInvalidate });
+  const packer = new Packer({ ...common, activeInodes, pins, newWriteBackId: () => writeBack.newWriteBackId() });
+  const committer = new Committer({
+    ...common,
+    memory,
+    writeBack,
+    onPackable: (bytes, file) => packer.note(bytes, file),
+    onInline: (ino, offsets) => packer.noteExtents(ino, offsets),
+    onSettled: (active) => activeInodes.settleLater(active),
+  });
+  const fetcher = new Fetcher(storage, metadataStore.locations, pins, () => settings.readCacheBytesMax, clock);
+  const reader = new Reader(metadataStore, new Manifests(index), fetcher, pins);
+  const files = new Files({ index, activeInodes, writeBack, committer, reader, now: () => fileClock.now(), settings });
+  const directories = new Directories(metadataStore, activeInodes, fileClock);
+  return {
+    metadataStore,
+    pins,
+    background,
+    space,
+    budget,
+    activeInodes,
+    windows,
+    writeBack,
+    packer,
+    fetcher,
+    files,
+    directories,
+    quotas: new QuotaKeeper({ metadataStore, clock, background, stopped }),
+    scheduler: new CommitScheduler(writeBack, committer, budget, background, clock, settings),
+    ranges: new Ranges({ ...common, writeBack, committer, onPackable: (ino, bytes) => packer.noteCopied(ino, bytes) }),
+    renames: new Renames(metadataStore, activeInodes, directories, fileClock),
+    attributes: new AttributeChanges(metadataStore, activeInodes, files, writeBack, fileClock),
+    xattrs: new Xattrs(metadataStore, activeInodes, fileClock),
+    takeover: new NamespaceTakeover(options, { metadataStore, activeInodes, files, writeBack }),
+  };
+}
