@@ -1,14 +1,17 @@
 /**
- * Power cuts under load, after each of which two of five voters are rotted, one of them below its synced mark (I4, I7). Every file whose fsync, or whose directory's fsync,
- * had returned is there to the byte; the damaged voters are found, not believed, and repaired: afterwards the pool goes on without two of the others.
- *
- * What a power cut is here says `TestPool.cutPower`. A file that was not synced may be gone, or any beginning of itself; nothing else.
+ * Cuts the power under load (`TestPool.cutPower`), and after each cut damages two of five voters, one of them below its synced mark (I4,
+ * I7). Every synced file must be intact. A file that was not synced may be missing or a prefix of itself. The damaged voters must be found
+ * and repaired, which the test proves by then removing two of the others.
  */
 import t from 'tap';
 import { open, readdir, readFile, rm, stat, unlink } from 'node:fs/promises';
-import { join } from 'node:path';
-import { must } from '../../../src/base/assert.js';
+import { dirname, join } from 'node:path';
+import { must, assert } from '../../../src/base/assert.js';
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';
+import { openNativeDirectory } from '../../../src/disk/device/native-disk.js';
+import { readSuperblock } from '../../../src/disk/identity/superblock-file.js';
+import { readVoter } from '../../../src/quorum/files/voter-reader.js';
+import { logName } from '../../../src/quorum/format/voter-format.js';
 import { TestPool, exists, sleep, until } from '../../support/pool.js';
 
 const MiB = 1024 ** 2;
@@ -107,19 +110,32 @@ async function voterFolders(pool: TestPool): Promise<string[]> {
   return folders.filter((_, i) => there[i]);
 }
 
-/** Flips a byte of a log where it was written and synced long ago. */
+
+/**
+ * Damages a log entry that the voter has marked as synced. The voter's folder may also hold spare and trimmed log files, in which damage is
+ * harmless, and a second copy of an entry that was written again. The entry is therefore found through the mark, and damaged in every file.
+ */
 async function rotBelowMark(folder: string): Promise<void> {
-  const name = must((await readdir(folder)).filter((found) => found.startsWith('log-')).sort()[0], 'a voter has a log');
-  const content = await readFile(join(folder, name));
-  let end = content.length;
-  while (end > 0 && content[end - 1] === 0) end--;
-  // Behind the header, in front of the second half: that is below the mark of the last flush but one.
-  let at = Math.max(4096 + 40, Math.floor(end / 3));
-  while (content[at] === 0) at++;
-  const file = await open(join(folder, name), 'r+');
-  await file.write(Buffer.from([(content[at] ?? 0) ^ 0xff]), 0, 1, at);
-  await file.sync();
-  await file.close();
+  const directory = await openNativeDirectory(dirname(folder));
+  try {
+    const { diskNumber, membership } = await readSuperblock(directory);
+    const { broken, mark, table } = await readVoter(directory, { poolId: membership.poolId, voter: diskNumber });
+    assert(broken === undefined && mark !== undefined, `a power cut does not break a voter: ${broken}`);
+    // A log without synced entries still needs the header of its first file.
+    let place = { file: mark.first, offset: 0, bytes: 64 };
+    if (mark.point.position > table.base.position) place = table.place(Math.ceil((table.base.position + mark.point.position) / 2));
+    const needed = (await readFile(join(folder, logName(place.file)))).subarray(place.offset, place.offset + place.bytes);
+    for (const name of (await readdir(folder)).filter((found) => found.startsWith('log-'))) {
+      const at = (await readFile(join(folder, name))).indexOf(needed);
+      if (at < 0) continue;
+      const file = await open(join(folder, name), 'r+');
+      await file.write(Buffer.from([needed.readUInt8(20) ^ 0xff]), 0, 1, at + 20);
+      await file.sync();
+      await file.close();
+    }
+  } finally {
+    await directory.close();
+  }
 }
 
 /** Overwrites every 1,000th byte of everything. */
