@@ -1,29 +1,10 @@
-/** Style rules that a linter does not hold: length of files and functions, calls that belong to one place, headers, leftovers. */
+/** Style rules that the linter does not check: the length of files and functions, calls that belong in one place, and headers. */
 import t from 'tap';
-import { existsSync } from 'node:fs';
-import { readFile, readdir } from 'node:fs/promises';
-import { join } from 'node:path';
 import ts from 'typescript';
-import { packageRoot } from '../src/base/package-root.js';
+import { readSources, type Source } from './support/sources.js';
 
 const FILE_LINES_MAX = 500;
 const FUNCTION_LINES_MAX = 90;
-
-interface Source {
-  /** Relative to the package. */
-  readonly path: string;
-  readonly text: string;
-}
-
-async function read(folder: string, endings: readonly string[]): Promise<Source[]> {
-  const entries = await readdir(join(packageRoot, folder), { recursive: true, withFileTypes: true });
-  const paths = entries
-    .filter((entry) => entry.isFile() && endings.some((ending) => entry.name.endsWith(ending)))
-    .map((entry) => join(entry.parentPath, entry.name).slice(packageRoot.length + 1))
-    .filter((path) => !path.includes('/build/'))
-    .sort();
-  return Promise.all(paths.map(async (path) => ({ path, text: await readFile(join(packageRoot, path), 'utf8') })));
-}
 
 function lines(text: string): number {
   return text.split('\n').length - (text.endsWith('\n') ? 1 : 0);
@@ -60,12 +41,13 @@ const bans: readonly Ban[] = [
   { what: 'debugger', pattern: /^\s*debugger\b/, allowed: [] },
   { what: 'a leftover', pattern: /\b(TODO|FIXME|XXX|HACK)\b/, allowed: [] },
   { what: 'a silenced type error', pattern: /@ts-(ignore|nocheck|expect-error)/, allowed: [] },
+  { what: 'a second logger type', pattern: /'info' \| 'warn'/, allowed: ['src/base/log.ts'] },
+  { what: 'a second root inode constant', pattern: /\bconst ROOT(_INO)? =/, allowed: ['src/index/schema/inode-row.ts'] },
   {
     what: 'synchronous file I/O',
     pattern: /\b(readFileSync|writeFileSync|openSync|fsyncSync|readdirSync|statSync|execSync|spawnSync)\(/,
-    // Those in src/index run on the replicas' thread, as SQLite does: nobody else waits for it, and a disk that hangs takes no thread of Node's pool.
-    // The logger's lines are synchronous, too: between two of them it puts the file aside.
-    // And /proc lies in memory.
+    // The calls in src/index run on the replicas' thread, like SQLite, so a hung disk blocks neither the event loop nor Node's thread pool.
+    // The logger writes synchronously and rotates its file between two lines. The service manager reads only /proc.
     allowed: [
       'src/cli/',
       'src/index/sqlite/log-entries.ts',
@@ -93,14 +75,14 @@ function banned({ path, text }: Source): string[] {
   return found;
 }
 
-/** Node's global Buffer is a getter, which V8 calls each time, and compiles nothing behind it into the caller: a twentieth of the processor time of an unlink. */
+/** Node's global Buffer is a getter that V8 cannot inline through. It cost a twentieth of the processor time of an unlink. */
 function usesGlobalBuffer({ text }: Source): boolean {
   const code = text.replace(/\/\*.*?\*\/|\/\/[^\n]*|'[^'\n]*'/gs, '');
   return /(?<![\w.])Buffer\.\w/.test(code) && !/^import \{ Buffer \}/m.test(code);
 }
 
 t.test('src/', async (t) => {
-  const sources = await read('src', ['.ts']);
+  const sources = await readSources('src', ['.ts']);
   t.ok(sources.length > 50, `${sources.length} files`);
   t.same(
     sources.filter(({ text }) => lines(text) > FILE_LINES_MAX).map(({ path, text }) => `${path}: ${lines(text)} lines`),
@@ -122,7 +104,7 @@ t.test('src/', async (t) => {
 });
 
 t.test('test/ and native/', async (t) => {
-  const sources = [...(await read('test', ['.ts'])), ...(await read('native', ['.cc', '.h', '.sh']))];
+  const sources = [...(await readSources('test', ['.ts'])), ...(await readSources('native', ['.cc', '.h', '.sh']))];
   t.same(
     sources.filter(({ text }) => lines(text) > FILE_LINES_MAX).map(({ path, text }) => `${path}: ${lines(text)} lines`),
     [],
@@ -133,40 +115,11 @@ t.test('test/ and native/', async (t) => {
   t.same(leftovers, []);
 });
 
-t.test('each folder of src/ has a page', async (t) => {
-  const folders = (await readdir(join(packageRoot, 'src'), { withFileTypes: true })).filter((entry) => entry.isDirectory());
-  const without: string[] = [];
-  for (const { name } of folders)
-    if (!(await readdir(join(packageRoot, 'src', name), { recursive: true })).some((path) => path.endsWith('README.md')))
-      without.push(name);
-  t.same(without, []);
-});
-
-/** Relative links, and tests that are named, of a page that lead to nothing. */
-function deadEnds({ path, text }: Source): string[] {
-  const links = [...text.matchAll(/\]\(([^)\s#]+)[^)]*\)/g)].map(([, to = '']) => to).filter((to) => !/^[a-z]+:/.test(to));
-  const tests = [...text.matchAll(/`(test\/[^`\s]+\.ts)`/g)].map(([, to = '']) => to);
-  const targets = [...links.map((to) => join(packageRoot, path, '..', to)), ...tests.map((to) => join(packageRoot, to))];
-  return targets.filter((target) => !existsSync(target)).map((target) => `${path}: ${target.slice(packageRoot.length + 1)}`);
-}
-
-t.test('what pages point to is there', async (t) => {
-  const root = ['README.md', 'CHANGELOG.md'].map(async (path) => ({ path, text: await readFile(join(packageRoot, path), 'utf8') }));
-  const below = await Promise.all(['docs', 'src', 'test', 'native'].map((folder) => read(folder, ['.md'])));
-  const pages = [...(await Promise.all(root)), ...below.flat()];
-  t.ok(pages.length > 20, `${pages.length} pages`);
-  t.same(pages.flatMap(deadEnds), []);
-});
-
 t.test('the checks find what they are for', async (t) => {
   const long = `const f = () => {\n${'  g();\n'.repeat(FUNCTION_LINES_MAX)}};\n`;
   t.equal(longFunctions({ path: 'src/a.ts', text: long }).length, 1);
   const bad = ['let x: any;', 'const y = z as any;', 'Date.now();', 'setTimeout(f, 1);', 'console.log(1);', '// TO' + 'DO: later'];
   for (const text of bad) t.equal(banned({ path: 'src/index/a.ts', text }).length, 1, text);
-  t.same(
-    deadEnds({ path: 'docs/a.md', text: '[a](../README.md) [b](gone.md#x) [c](https://a.org) `test/gone.test.ts` `test/tidy.test.ts`' }),
-    ['docs/a.md: docs/gone.md', 'docs/a.md: test/gone.test.ts'],
-  );
   t.ok(usesGlobalBuffer({ path: 'src/a.ts', text: 'const a = Buffer.alloc(1);' }));
   t.notOk(usesGlobalBuffer({ path: 'src/a.ts', text: "import { Buffer } from 'node:buffer';\n// b\nconst a = Buffer.alloc(1);" }));
   t.notOk(usesGlobalBuffer({ path: 'src/a.ts', text: '// Buffer.alloc(1)\nlet b: Buffer;' }));

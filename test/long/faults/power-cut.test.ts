@@ -110,7 +110,6 @@ async function voterFolders(pool: TestPool): Promise<string[]> {
   return folders.filter((_, i) => there[i]);
 }
 
-
 /**
  * Damages a log entry that the voter has marked as synced. The voter's folder may also hold spare and trimmed log files, in which damage is
  * harmless, and a second copy of an entry that was written again. The entry is therefore found through the mark, and damaged in every file.

@@ -1,0 +1,77 @@
+/** Keeps the manual short and readable, and checks that its links and the file names in pages and comments lead somewhere. */
+import t from 'tap';
+import { existsSync } from 'node:fs';
+import { join, posix } from 'node:path';
+import { packageRoot } from '../src/base/package-root.js';
+import { listFiles, readSource, readSources, type Source } from './support/sources.js';
+
+const MANUAL_BYTES_MAX = 250_000;
+const LINE_LENGTH_MAX = 140;
+const FOLDERS = ['docs', 'src', 'test', 'native'];
+
+const files = (await Promise.all(FOLDERS.map(listFiles))).flat();
+const pages = await Promise.all(
+  ['README.md', 'CHANGELOG.md', 'CONTRIBUTING.md', ...files.filter((path) => path.endsWith('.md'))].map(readSource),
+);
+
+/** Returns the anchors that GitHub derives from a page's headings. */
+function anchors(text: string): string[] {
+  const headings = [...text.matchAll(/^#+ (.*)$/gm)].map(([, heading = '']) => heading.toLowerCase());
+  return headings.map((heading) => heading.replace(/[^\p{L}\p{N} _-]/gu, '').replaceAll(' ', '-'));
+}
+
+/** Returns the relative links of a page whose file or heading does not exist. */
+function deadLinks({ path, text }: Source): string[] {
+  const links = [...text.matchAll(/\]\(([^)\s]+)\)/g)].map(([, link = '']) => link).filter((link) => !/^[a-z]+:/.test(link));
+  const isDead = (link: string): boolean => {
+    const [file = '', anchor] = link.split('#');
+    const target = file === '' ? path : posix.join(path, '..', file);
+    if (anchor === undefined) return !existsSync(join(packageRoot, target));
+    return !anchors(pages.find((page) => page.path === target)?.text ?? '').includes(anchor);
+  };
+  return links.filter(isDead).map((link) => `${path}: ${link}`);
+}
+
+/** Returns the names of source files in a text that no file of the project ends with. */
+function unknownFiles({ path, text }: Source): string[] {
+  const names = [...text.matchAll(/(?<![\w*./-])(?:\.\.\/)*((?:[\w-]+\/)*[\w-]+(?:\.test)?\.(?:ts|cc))\b/g)].map(([, name = '']) => name);
+  return names.filter((name) => !files.some((file) => `/${file}`.endsWith(`/${name}`))).map((name) => `${path}: ${name}`);
+}
+
+t.test('the manual is short, and its lines fit in an editor', async (t) => {
+  const bytes = pages.reduce((sum, { text }) => sum + Buffer.byteLength(text), 0);
+  t.ok(pages.length > 20 && bytes < MANUAL_BYTES_MAX, `${pages.length} pages have ${bytes} bytes`);
+  const wide = pages.filter(({ text }) => text.split('\n').some((line) => [...line].length > LINE_LENGTH_MAX));
+  t.same(
+    wide.map(({ path }) => path),
+    [],
+  );
+});
+
+t.test('each service has a page, and the README lists each page of docs/', async (t) => {
+  const services = new Set(files.filter((path) => /^src\/.*\//.test(path)).map((path) => path.split('/')[1]));
+  t.same(
+    [...services].filter((name) => !files.includes(`src/${name}/README.md`)),
+    [],
+  );
+  const readme = await readSource('README.md');
+  t.same(
+    pages.map(({ path }) => path).filter((path) => path.startsWith('docs/') && !readme.text.includes(`](${path})`)),
+    [],
+  );
+});
+
+t.test('links and file names lead somewhere', async (t) => {
+  t.same(pages.flatMap(deadLinks), []);
+  const sources = [...(await readSources('src', ['.ts'])), ...(await readSources('native', ['.cc', '.h']))];
+  t.same([...pages, ...sources].flatMap(unknownFiles), []);
+});
+
+t.test('the checks find what they are for', async (t) => {
+  const links = '[a](../README.md) [b](gone.md) [c](https://a.org) [d](../README.md#five-minutes) [e](../README.md#gone)';
+  t.same(deadLinks({ path: 'docs/a.md', text: links }), ['docs/a.md: gone.md', 'docs/a.md: ../README.md#gone']);
+  t.same(unknownFiles({ path: 'a.md', text: '`test/gone.test.ts`, `test/tidy.test.ts`, async/mutex.ts and base/mutex.ts' }), [
+    'a.md: test/gone.test.ts',
+    'a.md: base/mutex.ts',
+  ]);
+});
