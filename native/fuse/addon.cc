@@ -1,5 +1,5 @@
-// N-API face of the FUSE channel: arguments, promises, callbacks, the environment's end. No policy. The typed door is
-// src/base/native/native-fuse.ts, the only caller: arguments are checked there.
+// The N-API exports of the FUSE channel: arguments, promises, callbacks and environment teardown. The only caller is the typed binding
+// src/base/native/native-fuse.ts, which validates the arguments.
 #define NAPI_VERSION 8
 #include <node_api.h>
 #include <uv.h>
@@ -148,7 +148,7 @@ napi_value Open(napi_env env, napi_callback_info info) {
   const DeviceSizes sizes = {arguments.number(1), arguments.number(2), arguments.number(3), arguments.number(4)};
   const Timing timing = {arguments.number(5), arguments.number(6), arguments.number(7)};
   std::unique_ptr<Device> device = Device::create(binding->descriptor, sizes);
-  if (!device) return throwError(env, "no memory for the channel, or not a descriptor");
+  if (!device) return throwError(env, "cannot open the channel: out of memory, or invalid descriptor");
   const std::shared_ptr<Region> region = device->region();
   const uint32_t outboxStart = static_cast<uint32_t>(device->outboxStart());
 
@@ -301,7 +301,7 @@ napi_value Cut(napi_env env, napi_callback_info info) {
   return runInThread(env, [waiter = arguments.text(0), path = arguments.text(1)] { return ostraka::fuse::cut(waiter, path); });
 }
 
-// probe(waiter, path) -> Promise. A mount that nobody serves never answers: a command that has said so ends all the same.
+// probe(waiter, path) -> Promise. A mount without a server never answers, so the probe does not keep the process alive.
 napi_value Probe(napi_env env, napi_callback_info info) {
   const Arguments arguments(env, info);
   return runInThread(env, [waiter = arguments.text(0), path = arguments.text(1)] { return ostraka::fuse::probe(waiter, path); }, false);

@@ -1,4 +1,4 @@
-// Whether looking for something without sleeping is worth a try: after a look in vain the next chances are let go by, one, two, four … until a look finds it again.
+// Decides whether busy-polling is worth trying. After each miss it skips the next 1, 2, 4, … opportunities, until a poll succeeds again.
 #pragma once
 #include <algorithm>
 #include <cstdint>
@@ -7,11 +7,11 @@ namespace ostraka::fuse {
 
 class Backoff {
  public:
-  // Chances that are let go by between two looks in vain, at most.
+  // The most opportunities that are skipped between two misses.
   static constexpr uint32_t kSkipsMax = 64;
 
-  // Once for each chance.
-  bool shallLook() {
+  // Call this once for each opportunity.
+  bool shouldPoll() {
     if (skips_ == 0) return true;
     skips_--;
     return false;
@@ -19,12 +19,12 @@ class Backoff {
 
   void found() { nextSkips_ = 1; }
 
-  void inVain() {
+  void missed() {
     rest(nextSkips_);
     nextSkips_ = std::min(nextSkips_ * 2, kSkipsMax);
   }
 
-  // At least so many chances are let go by from now on.
+  // Skips at least this many of the next opportunities.
   void rest(uint32_t chances) { skips_ = std::max(skips_, chances); }
 
  private:

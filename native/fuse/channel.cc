@@ -10,12 +10,13 @@ namespace ostraka::fuse {
 namespace {
 
 constexpr int kRelaxesBetweenReads = 8;
-// A request follows closely when it comes this soon after the last answer: several times what a sleep and a wake take, so that a program which
-// asks one thing after the other is recognised though we slept in between, and isolated requests cost nothing.
+// A request follows closely if it comes this soon after the last reply. This is several times the cost of sleeping and waking, so that a
+// program that sends one request after another is recognised even if we slept in between, while isolated requests cost nothing.
 constexpr uint64_t kCloseMicroseconds = 1000;
-// Who lingers and is kept from the processor for so long shares it with more than the threads of disks: it would not have halted, and others pay for the lingering.
+// If a lingering thread is kept off its CPU for this long, other programs are using the CPU. It would not have gone idle, and lingering
+// only slows those programs down.
 constexpr uint64_t kDisplacedMicroseconds = 1000;
-// So many waits are slept through then.
+// After that, this many waits sleep instead of lingering.
 constexpr uint32_t kDisplacedWaits = 512;
 
 void relax() {
@@ -63,7 +64,7 @@ void Channel::pause() {
 void Channel::resume() {
   if (gone_ || closing_) return;
   paused_ = false;
-  uv_poll_start(&poll_, UV_READABLE, [](uv_poll_t* handle, int, int) { static_cast<Channel*>(handle->data)->turn(); });
+  uv_poll_start(&poll_, UV_READABLE, [](uv_poll_t* handle, int, int) { static_cast<Channel*>(handle->data)->serve(); });
 }
 
 void Channel::close() {
@@ -89,7 +90,7 @@ void Channel::setHot(bool hot) {
     uv_idle_start(&idle_, [](uv_idle_t*) {});
     uv_check_start(&check_, [](uv_check_t* handle) {
       auto* channel = static_cast<Channel*>(handle->data);
-      if (channel->hot_) channel->turn();
+      if (channel->hot_) channel->serve();
     });
   } else {
     uv_idle_stop(&idle_);
@@ -98,21 +99,21 @@ void Channel::setHot(bool hot) {
 }
 
 void Channel::replied() {
-  // A turn sees to its own.
+  // `serve` handles the replies that it writes itself.
   if (stopped() || device_->delivering()) return;
   if (std::exchange(wait_, Wait::kNone) == Wait::kAwake) lingerings_.found();
   lastAnswer_ = monotonicMicroseconds();
   if (timing_.spinMicroseconds > 0) setHot(true);
 }
 
-// A processor that has nothing to do halts: to wake it, and to fill its caches again, takes as long as a quick disk does.
+// An idle CPU halts. Waking it and refilling its caches takes as long as a read from a fast disk.
 void Channel::linger() {
   if (stopped() || !device_->awaitsBrief() || timing_.lingerMicroseconds == 0) {
     wait_ = Wait::kNone;
     return;
   }
   if (wait_ == Wait::kNone) {
-    wait_ = lingerings_.shallLook() ? Wait::kAwake : Wait::kAsleep;
+    wait_ = lingerings_.shouldPoll() ? Wait::kAwake : Wait::kAsleep;
     waitStart_ = monotonicMicroseconds();
   }
   if (wait_ == Wait::kAsleep || uv_backend_timeout(prepare_.loop) == 0) return;
@@ -125,10 +126,10 @@ void Channel::linger() {
     if (now - before >= kDisplacedMicroseconds) lingerings_.rest(kDisplacedWaits);
   }
   wait_ = Wait::kAsleep;
-  lingerings_.inVain();
+  lingerings_.missed();
 }
 
-void Channel::turn() {
+void Channel::serve() {
   if (stopped()) return;
   const uint64_t tickStart = monotonicMicroseconds();
   bool spinning = hot_;
@@ -162,8 +163,8 @@ void Channel::turn() {
       spinning = true;
     } else {
       if (!spinning || busy()) return;
-      if (!looked && (timing_.spinMicroseconds == 0 || !spins_.shallLook())) return;
-      if (now - idleSince >= timing_.spinMicroseconds) return spins_.inVain();
+      if (!looked && (timing_.spinMicroseconds == 0 || !spins_.shouldPoll())) return;
+      if (now - idleSince >= timing_.spinMicroseconds) return spins_.missed();
       if (now - tickStart >= timing_.tickMicroseconds) break;
       looked = true;
       relax();

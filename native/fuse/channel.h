@@ -1,14 +1,16 @@
-// A device on an event loop: polls it, delivers batches, spins for the next request where that pays. Knows libuv, not Node.
+// Runs a device on an event loop: polls it, delivers batches, and spins for the next request when that pays. It uses libuv but not Node.
 //
-//   idle --readable--> turn: read a batch, deliver it, write its replies, again until nothing waits
-//   turn --nothing waits, requests follow closely, nobody else wants the core--> spin, until one comes or none came for so long
-//   turn --total bound--> hot: the loop runs its timers and other I/O once without sleeping, then a new turn
-//   idle --the loop is about to sleep, brief requests wait for a disk--> linger, until the loop has something to do or they took too long
-//   any --a reply outside of a turn--> hot: who has waited asks again at once
-//   any --pause()--> paused (no polling) --resume()--> idle;  any --unmounted, aborted--> gone;  any --close()--> closed, deleted
+//   idle    -- readable -->                             serve: read a batch, deliver it, write its replies; repeat until none waits
+//   serve   -- none waits, requests follow closely, no other work needs the core -->  spin until one comes or time is up
+//   serve   -- the time slice ends -->                  hot: the loop runs timers and other I/O once without sleeping, then serves again
+//   idle    -- the loop is about to sleep while brief requests wait for a disk -->  linger until the loop has work or time is up
+//   any     -- a reply is written outside `serve` -->   hot, because the caller will probably send its next request at once
+//   any     -- pause() --> paused (no polling) -- resume() --> idle
+//   any     -- unmounted or aborted --> gone
+//   any     -- close() --> closed, then deleted
 //
-// Who asks next may have been woken on this very processor, where it can go on only once we sleep; and disks may be slow. So spinning and lingering each back off
-// when they were in vain.
+// The next caller may have been woken on our own CPU, where it cannot run until we sleep, and disks may be slow. Spinning and lingering
+// therefore each back off when they fail.
 #pragma once
 #include <uv.h>
 
@@ -21,33 +23,34 @@
 namespace ostraka::fuse {
 
 struct Timing {
-  uint32_t spinMicroseconds;    // after the last request; 0: never
-  uint32_t tickMicroseconds;    // one turn, spinning included
-  uint32_t lingerMicroseconds;  // for the next reply to a brief request; 0: never
+  uint32_t spinMicroseconds;    // how long to spin after the last request; 0: never
+  uint32_t tickMicroseconds;    // one time slice, including spinning
+  uint32_t lingerMicroseconds;  // how long to wait awake for the next reply to a brief request; 0: never
 };
 
 class Channel {
  public:
   struct Events {
-    std::function<void(uint32_t)> deliver;  // so many requests are listed in the device's control words
-    std::function<void(int)> gone;          // errno of the end of the connection; at most once
+    std::function<void(uint32_t)> deliver;  // gets the number of requests listed in the device's control words
+    std::function<void(int)> gone;          // gets the errno that ended the connection; called at most once
     std::function<void()> closed;           // the last call; the channel is deleted after it
   };
 
-  // `busy`: a word that others set while they want the core; nullptr: nobody. Returns nullptr and a libuv error where polling is not possible.
+  // `busy` points to a word that is non-zero while other work needs the core, or is nullptr. If the device cannot be polled, returns
+  // nullptr and stores a libuv error in `error`.
   static Channel* open(uv_loop_t* loop, std::unique_ptr<Device> device, const Timing& timing, const int32_t* busy, Events events, int* error);
 
-  // Replies were written to the device.
+  // Tells the channel that replies were written to the device.
   void replied();
   void pause();
   void resume();
-  // Stops at once (also from within `deliver`) and closes the handles; the descriptor goes with its last user.
+  // Stops at once, even from within `deliver`, and closes the handles. The descriptor is closed when its last user releases it.
   void close();
   Device& device() { return *device_; }
 
  private:
   Channel(std::unique_ptr<Device> device, const Timing& timing, const int32_t* busy, Events events);
-  void turn();
+  void serve();
   void linger();
   void setHot(bool hot);
   bool stopped() const { return paused_ || gone_ || closing_; }
@@ -67,7 +70,7 @@ class Channel {
   uv_poll_t poll_;
   uv_prepare_t prepare_;  // before the loop sleeps
   uv_idle_t idle_;        // active while hot: the loop does not sleep
-  uv_check_t check_;      // active while hot: the next turn, if the poll did not start it
+  uv_check_t check_;      // active while hot: serves again if the poll did not
   int handlesOpen_ = 0;
   bool hot_ = false;
   bool paused_ = false;

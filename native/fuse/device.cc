@@ -91,7 +91,7 @@ BatchEnd Device::readBatch(uint32_t* count) {
 }
 
 void Device::written(ssize_t result, uint64_t unique) {
-  // A notification in the outbox is an offer: nobody waits for it.
+  // A notification in the outbox is best effort, so its result is ignored.
   if (unique == 0) return;
   counters_.replies++;
   if (result >= 0 || errno == ENODEV) return;  // gone: reading says so too
@@ -99,7 +99,7 @@ void Device::written(ssize_t result, uint64_t unique) {
     counters_.interrupted++;
     return;
   }
-  // The kernel did not like it. Whoever waits must not wait for ever.
+  // The kernel rejected the reply. Answer EIO, so that the caller does not wait forever.
   counters_.replyErrors++;
   const OutHeader header = {sizeof(OutHeader), -EIO, unique};
   ssize_t ignored;

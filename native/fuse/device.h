@@ -1,6 +1,6 @@
-// The kernel's FUSE device: requests in batches into one region of memory, replies out of the same region. Knows neither Node nor the
-// protocol beyond the two headers. Any descriptor that keeps message boundaries will do (tests use a SOCK_SEQPACKET socket).
-// Used by one thread only; Descriptor may be shared with threads that pass it on.
+// The kernel's FUSE device. It reads requests in batches into one memory region and writes replies from the same region. It knows nothing
+// of Node, and of the protocol only the request and reply headers. Any descriptor that keeps message boundaries works; tests use a
+// SOCK_SEQPACKET socket. Only one thread may use a Device, but its Descriptor may be shared with threads that pass it on.
 #pragma once
 #include <sys/uio.h>
 
@@ -10,7 +10,7 @@
 
 namespace ostraka::fuse {
 
-// A file descriptor that is closed when its last user lets go, so that no thread ever writes to a number that was given away again.
+// A file descriptor that is closed when its last user releases it, so that no thread writes to a number that has been reused.
 class Descriptor {
  public:
   explicit Descriptor(int fd) : fd_(fd) {}
@@ -50,36 +50,36 @@ struct DeviceCounters {
   uint64_t requests = 0;
   uint64_t batches = 0;
   uint64_t replies = 0;
-  uint64_t interrupted = 0;   // replies to requests that the kernel had given up (ENOENT)
+  uint64_t interrupted = 0;   // replies to requests that the kernel had abandoned (ENOENT)
   uint64_t replyErrors = 0;   // replies that the kernel refused; answered EIO instead
 };
 
 enum class BatchEnd {
-  kDrained,  // nothing waits now
-  kFull,     // more may wait
+  kDrained,  // no request is waiting
+  kFull,     // more requests may be waiting
   kGone,     // unmounted or aborted
 };
 
-// Layout of the region (JavaScript has the same in src/base/native/native-fuse.ts):
-//   page 0            control words (uint32): [0] bytes in the outbox, [1] 1 while a batch is delivered, [2] device error,
-//                     [3] 1 while all requests under way are brief ones, [16 + 2i], [17 + 2i] start (in the region) and length of request i
-//   page 1 …          outbox: replies one behind the other, each padded to 8 bytes, its length in its own header
-//   behind it         requests. Each starts 80 bytes before a page, so that the data of a WRITE is page-aligned: the kernel then copies
-//                     whole pages.
+// Layout of the region (src/base/native/native-fuse.ts has the same):
+//   page 0      control words (uint32): [0] bytes in the outbox, [1] 1 while a batch is delivered, [2] device error,
+//               [3] 1 while all requests in flight are brief, [16 + 2i] and [17 + 2i] offset in the region and length of request i
+//   page 1 …    outbox: consecutive replies, each padded to 8 bytes and with its length in its own header
+//   the rest    requests. Each starts 80 bytes before a page boundary, so that the data of a WRITE is page-aligned and the kernel
+//               copies whole pages.
 class Device {
  public:
   static constexpr uint32_t kPage = 4096;
   static constexpr uint32_t kWriteHeaders = 80;  // fuse_in_header + fuse_write_in
   static constexpr uint32_t kBatchWord = 16;
 
-  // `descriptor` is switched to non-blocking. nullptr: no memory.
+  // Makes `descriptor` non-blocking. Returns nullptr on failure.
   static std::unique_ptr<Device> create(std::shared_ptr<Descriptor> descriptor, const DeviceSizes& sizes);
 
-  // Reads until nothing waits or a limit is reached. Lists the requests in the control words.
+  // Reads requests until none is waiting or a limit is reached, and lists them in the control words.
   BatchEnd readBatch(uint32_t* count);
   // Writes all replies of the outbox and empties it.
   void flush();
-  // Writes one reply: header and pieces. More pieces than a vectored write takes are put together first.
+  // Writes one reply, made of a header and pieces. If there are more pieces than writev(2) accepts, they are joined first.
   void reply(uint64_t unique, const iovec* pieces, size_t count);
 
   uint32_t* control() const { return reinterpret_cast<uint32_t*>(region_->data()); }

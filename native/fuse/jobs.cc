@@ -33,7 +33,7 @@ napi_value describe(napi_env env, const Outcome& outcome) {
 }
 
 void settle(napi_env env, napi_value, void* context, void*) {
-  if (env == nullptr) return;  // the environment ends: nobody waits any more
+  if (env == nullptr) return;  // the environment is shutting down
   const JobHolder& job = *static_cast<JobHolder*>(context);
   napi_resolve_deferred(env, job->deferred, describe(env, job->outcome));
 }
@@ -63,7 +63,7 @@ napi_value runInThread(napi_env env, std::function<Outcome()> work, bool keepsAl
   try {
     std::thread([job, finish] {
       job->outcome = job->work();
-      job->work = nullptr;  // lets go of what it holds (the device) before the promise settles
+      job->work = nullptr;  // releases what the work holds (the device) before the promise settles
       finish();
     }).detach();
   } catch (const std::system_error& error) {

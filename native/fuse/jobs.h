@@ -1,4 +1,4 @@
-// Work that may wait, on a thread of its own: the main thread gets a promise. A thread that hangs is left behind.
+// Runs blocking work on a thread of its own and gives the main thread a promise. A thread that hangs is abandoned.
 #pragma once
 #define NAPI_VERSION 8
 #include <node_api.h>
@@ -9,8 +9,8 @@
 
 namespace ostraka::fuse {
 
-// Promise of { error, fd, message }; it never rejects. nullptr with a pending exception when no thread can be had.
-// keepsAlive: a process that has nothing else to do waits for it.
+// Returns a promise of { error, fd, message } that never rejects, or nullptr with a pending exception if no thread can be started. With
+// `keepsAlive`, an otherwise idle process waits for the work to end.
 napi_value runInThread(napi_env env, std::function<Outcome()> work, bool keepsAlive = true);
 
 }  // namespace ostraka::fuse

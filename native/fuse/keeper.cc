@@ -1,8 +1,11 @@
-// ostraka-keeper DEATHS SECONDS COMMAND…: runs a daemon, and starts it again when it dies, where no service manager does. It speaks a service manager's side of sd_notify(3), as far
-// as it takes for the mount to stay: the daemon leaves it the connection to the kernel (FDSTORE=1), and the next one gets that (sd_listen_fds(3)). It ends as the daemon does when that
-// was stopped, never was ready, or died more often than DEATHS in SECONDS.
+// ostraka-keeper DEATHS SECONDS COMMAND…
 //
-// A program of its own, of a megabyte of memory: a Node that only waits takes forty.
+// Runs a daemon and restarts it when it dies, for mounts without a service manager. It implements enough of the manager's side of
+// sd_notify(3) to keep the mount alive: the daemon stores its connection to the kernel here (FDSTORE=1), and the next daemon receives it
+// (sd_listen_fds(3)). The keeper exits with the daemon's status if the daemon was stopped, never became ready, or died more than DEATHS
+// times in SECONDS.
+//
+// It is a separate program because it needs 1 MB of memory, where an idle Node process needs 40.
 #include <dirent.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -30,7 +33,7 @@ constexpr int kFirstPassed = 3;  // sd_listen_fds(3)
 constexpr int kDeathsMax = 16;
 constexpr int kWaitMs = 100;
 
-// A line of the daemon's log.
+// Writes a line to the daemon's log.
 __attribute__((format(printf, 1, 2))) void say(const char* format, ...) {
   char message[256];
   va_list arguments;
@@ -65,14 +68,15 @@ int openSocket() {
   const int on = 1;
   if (fd < 0 || bind(fd, reinterpret_cast<sockaddr*>(&address), sizeof(sa_family_t)) < 0 ||
       getsockname(fd, reinterpret_cast<sockaddr*>(&address), &length) < 0 || setsockopt(fd, SOL_SOCKET, SO_PASSCRED, &on, sizeof on) < 0)
-    fail("its socket");
+    fail("notification socket");
   char name[sizeof address.sun_path + 1] = "@";
   memcpy(name + 1, address.sun_path + 1, length - offsetof(sockaddr_un, sun_path) - 1);
   setenv("NOTIFY_SOCKET", name, 1);
   return fd;
 }
 
-// What the one who mounts had open is no business of a daemon that outlives him: a script's lock, a pipe whose reader waits for its end.
+// Closes inherited descriptors, which a long-lived daemon must not keep open: a script's lock, for example, or a pipe whose reader waits
+// for EOF.
 void closeInherited() {
   const char* const channel = getenv("NODE_CHANNEL_FD");
   const int kept = channel == nullptr ? -1 : atoi(channel);
@@ -103,7 +107,7 @@ class Keeper {
   // Returns the last daemon's end, as waitpid(2) has it.
   int run() {
     start();
-    // Who started the first one talks to it alone, and must notice its end.
+    // The process that started the first daemon talks only to that daemon, and must notice when it ends.
     if (const char* channel = getenv("NODE_CHANNEL_FD")) close(atoi(channel));
     unsetenv("NODE_CHANNEL_FD");
     for (;;) {
@@ -157,13 +161,13 @@ class Keeper {
       say("the daemon died %d times in %ld s, and is not started again", deaths_ + 1, static_cast<long>(window_));
       return false;
     }
-    // At once after the first one. What it dies of may need time to pass.
+    // The first restart is immediate. Later ones wait, because the cause may need time to clear.
     nextStart_ = time + deaths_;
     died_[deaths_++] = time;
-    // It was asked to stop when it did not listen yet: the next one unmounts.
+    // The daemon got a stop signal before it had a handler. The next daemon gets the signal and unmounts.
     if (isStop(status)) asked_ = WTERMSIG(status);
-    if (WIFSIGNALED(status)) say("the daemon died of signal %d, and another one is started", WTERMSIG(status));
-    else say("the daemon ended with %d, and another one is started", WEXITSTATUS(status));
+    if (WIFSIGNALED(status)) say("the daemon was killed by signal %d; starting a new one", WTERMSIG(status));
+    else say("the daemon exited with status %d; starting a new one", WEXITSTATUS(status));
     return true;
   }
 
@@ -171,7 +175,7 @@ class Keeper {
     signalfd_siginfo info;
     while (read(signals_, &info, sizeof info) == sizeof info)
       if (info.ssi_signo != SIGCHLD) asked_ = static_cast<int>(info.ssi_signo);
-    // One that goes on with a mount and does not listen yet would leave it dead.
+    // A daemon that is taking over a mount and has no signal handler yet would leave the mount dead.
     if (asked_ == 0 || daemon_ == 0 || !listens_) return;
     kill(daemon_, asked_);
     stops_ = true;
@@ -222,7 +226,7 @@ class Keeper {
     bool keeps = false;
     for (char* line = strtok(text, "\n"); line != nullptr; line = strtok(nullptr, "\n")) {
       if (strcmp(line, "READY=1") == 0) ready_ = true;
-      // It becomes the next one, which says so when it listens.
+      // The daemon is replacing itself, and the new one reports when it handles signals.
       if (strcmp(line, "RELOADING=1") == 0) listens_ = false;
       if (strcmp(line, "STOPPING=1") == 0) stops_ = true;
       if (strcmp(line, "FDSTORE=1") == 0) keeps = true;
@@ -250,8 +254,8 @@ class Keeper {
   int deaths_ = 0;
   int connection_ = -1;
   char name_[256] = "";
-  bool ready_ = false;    // there was one that served
-  bool listens_ = false;  // to signals
+  bool ready_ = false;    // some daemon has served the mount
+  bool listens_ = false;  // the daemon handles signals
   bool stops_ = false;
   int asked_ = 0;  // a signal that the daemon has yet to get
 };

@@ -107,7 +107,7 @@ Outcome mountByHelper(const MountRequest& request) {
   if (request.noExec) options += ",noexec";
   if (request.noAtime) options += ",noatime";
   int pair[2];
-  if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) < 0) return failed(errno, "no socket pair for fusermount3");
+  if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) < 0) return failed(errno, "cannot create a socket pair for fusermount3");
   int status = 0;
   std::string output;
   const int error = runHelper({"fusermount3", "-o", options, "--", request.mountpoint}, pair[1], &status, &output);
@@ -119,7 +119,7 @@ Outcome mountByHelper(const MountRequest& request) {
     out = failed(errorInWords(output, EPERM), output.empty() ? "fusermount3 failed" : output);
   } else {
     out.fd = receiveDescriptor(pair[0]);
-    if (out.fd < 0) out = failed(EIO, "fusermount3 gave no descriptor");
+    if (out.fd < 0) out = failed(EIO, "fusermount3 did not return a descriptor");
   }
   close(pair[0]);
   return out;
@@ -182,7 +182,7 @@ Outcome cut(const std::string& waiter, const std::string& mountpoint) { return w
 
 Outcome startNotifier(const std::string& waiter, int connection, uint32_t mount) {
   int pair[2];
-  if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) < 0) return failed(errno, "no socket pair for the notifier");
+  if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) < 0) return failed(errno, "cannot create a socket pair for the notifier");
   posix_spawn_file_actions_t actions;
   posix_spawn_file_actions_init(&actions);
   posix_spawn_file_actions_adddup2(&actions, pair[1], 0);
@@ -200,7 +200,7 @@ Outcome startNotifier(const std::string& waiter, int connection, uint32_t mount)
     close(pair[0]);
     return failed(error, "cannot run " + waiter + ": " + strerror(error));
   }
-  // It goes on in a process that is nobody's child.
+  // The notifier continues in an orphaned grandchild.
   while (waitpid(child, nullptr, 0) < 0 && errno == EINTR) continue;
   Outcome out;
   out.fd = pair[0];

@@ -1,5 +1,5 @@
-// Mounting, unmounting and probing of mount points. Every function here may wait, for other file systems or for our own mount: never call
-// one on the thread that serves the mount.
+// Mounts, unmounts and probes mount points. Every function here may block on another file system or on our own mount, so none may be called
+// on the thread that serves the mount.
 #pragma once
 #include <cstdint>
 #include <string>
@@ -15,24 +15,25 @@ struct MountRequest {
   bool readOnly = false;
   bool noExec = false;
   bool noAtime = false;
-  bool byHelper = false;  // through fusermount3, for those who may not mount(2)
+  bool byHelper = false;  // use fusermount3, for users without the right to call mount(2)
 };
 
 struct Outcome {
-  int error = 0;  // errno, 0: done
-  int fd = -1;    // of mount: the connection to the kernel
+  int error = 0;  // an errno, or 0 on success
+  int fd = -1;    // after `mount`: the connection to the kernel
   std::string message;
 };
 
 Outcome mount(const MountRequest& request);
-// `waiter`, here and below: the program ostraka-waiter, which waits in the place of this process.
-// Lazy: detaches at once and lets go when the last user has. Not lazy: EBUSY while in use.
+// Here and below, `waiter` is the path of ostraka-waiter, which makes the blocking call on behalf of this process. A lazy unmount detaches
+// at once and finishes when the last user has left. A normal one fails with EBUSY while the mount is in use.
 Outcome unmount(const std::string& waiter, const std::string& mountpoint, bool lazy, bool byHelper);
-// statfs(2); a mount whose server died answers ENOTCONN.
+// Calls statfs(2), which fails with ENOTCONN on a mount whose server has died.
 Outcome probe(const std::string& waiter, const std::string& path);
-// Ends a mount's connection to the kernel, with errors for all who wait there. The mount stays, dead.
+// Aborts a mount's connection to the kernel, which fails all waiting requests. The dead mount stays in place.
 Outcome cut(const std::string& waiter, const std::string& mountpoint);
-// Starts what sends notifications over this connection. `mount`: minor number of its device, 0: not known. `fd`: a socket to it; it ends when that is closed.
+// Starts the process that sends notifications over this connection. `mount` is the minor number of the mount's device, or 0 if unknown. The
+// result's `fd` is a socket to the process, which ends when the socket is closed.
 Outcome startNotifier(const std::string& waiter, int connection, uint32_t mount);
 
 }  // namespace ostraka::fuse

@@ -1,12 +1,14 @@
-// ostraka-waiter: makes system calls that may wait for a mount's own daemon, in a process of its own. Nothing can kill who waits there. A thread of the daemon that did would keep the dead
-// daemon from ending, with the disks' locks and all else that it has open, and nobody would start the next one, for whose answers it waits.
+// ostraka-waiter makes the system calls that may block until a mount's own daemon answers. A thread blocked in such a call cannot be
+// killed. In the daemon, it would keep a dead daemon from exiting and releasing the disks' locks, so the next daemon, whose answer the
+// thread is waiting for, would never start.
 //
-//   ostraka-waiter statfs PATH        ends with the errno, or 0
-//   ostraka-waiter umount PATH FLAGS  ends with the errno, or 0
-//   ostraka-waiter cut PATH           ends the connection of the mount there, which stays, if nobody can serve it any more; ends with the errno, or 0. EBUSY: somebody may
-//   ostraka-waiter notify MOUNT       sends notifications to the kernel, each from a thread of its own, until the daemon has ended. MOUNT: minor number of the device, 0: not known
+//   ostraka-waiter statfs PATH        calls statfs(2)
+//   ostraka-waiter umount PATH FLAGS  calls umount2(2)
+//   ostraka-waiter cut PATH           aborts the mount's connection and leaves the mount in place; EBUSY if a process may still serve it
+//   ostraka-waiter notify MOUNT       sends notifications to the kernel, each from its own thread, until the daemon has ended
 //
-// The last one has a socket to the daemon as descriptor 0 and the connection to the kernel as descriptor 3.
+// The first three exit with 0 or an errno. For `notify`, MOUNT is the minor number of the mount's device (0 if unknown), descriptor 0 is a
+// socket to the daemon, and descriptor 3 is the connection to the kernel.
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/fuse.h>
@@ -35,7 +37,7 @@ constexpr int kPassed = 3;
 constexpr size_t kRequestBytesMax = 64 << 20;
 constexpr size_t kStackBytes = 64 << 10;
 constexpr off_t kLocksMax = 1000;
-// Behind what any process is locked by: for each mount a byte for every process, and one behind them.
+// These locks lie beyond the per-process locks. Each mount has one byte for every process id, followed by one more byte.
 constexpr off_t kMountLocks = off_t{1} << 44;
 constexpr off_t kProcesses = off_t{1} << 22;
 
@@ -104,18 +106,19 @@ struct flock bytesOf(off_t mount, short type, off_t first, off_t count = 1) {
   return lock;
 }
 
-// Killed together with all who might serve the mount, this process cannot end while its threads wait, nor the connection. So whoever finds the mount hanging can see (`isAbandoned`)
-// that this process has a connection open (its byte), and whether one that daemons pass on is open (the last byte).
+// If this process is killed together with every process that could serve the mount, it cannot exit while its threads are blocked, and the
+// connection stays open. Two locks let a later command detect that (`isAbandoned`): this process's byte shows that it has the connection
+// open, and the last byte shows that the descriptor that daemons pass on is still open.
 void showLocks(off_t mount) {
   if (mount <= 0) return;
   struct flock passed = bytesOf(mount, F_RDLCK, kProcesses);
   struct flock own = bytesOf(mount, F_RDLCK, getpid());
-  // In this order: who has the second one had the first.
+  // The order matters: holding the second lock proves that the first was taken.
   if (fcntl(kPassed, F_OFD_SETLK, &passed) == 0) fcntl(connection, F_OFD_SETLK, &own);
 }
 
-// Another way in to the same connection, so that this process does not keep the one that daemons pass on. What locks that one is let go when the last of them has closed it.
-// Returns the place of this lock, or -1: nobody can tell.
+// Opens a second descriptor for the same connection, so that this process does not keep open the one that daemons pass on. The lock on that
+// one is released when its last holder closes it. Returns the offset of that lock, or -1 on failure.
 off_t openConnection(off_t mount) {
   connection = open("/proc/self/fd/3", O_RDWR | O_CLOEXEC);
   uint32_t passed = kPassed;
@@ -136,7 +139,7 @@ off_t openConnection(off_t mount) {
   return locked < 0 ? -1 : lock.l_start;
 }
 
-// Resolves what the threads wait for when nobody else will: each request gets an error. The connection ends with this process.
+// Answers every request with an error, which unblocks the threads when no daemon will. The connection ends with this process.
 [[noreturn]] void refuseAll() {
   void* const memory = mmap(nullptr, kRequestBytesMax, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
   const auto* request = static_cast<fuse_in_header*>(memory);
@@ -149,7 +152,7 @@ off_t openConnection(off_t mount) {
 }
 
 [[noreturn]] void serveNotifications(off_t mount) {
-  // It ends after the daemon, whoever else is told to end, and has no parent to wait for it.
+  // This process must outlive the daemon, so it ignores stop signals. No parent waits for it.
   for (const int stop : {SIGTERM, SIGINT, SIGHUP}) signal(stop, SIG_IGN);
   if (fork() != 0) _exit(EXIT_SUCCESS);
   struct flock lock = {};
@@ -163,7 +166,8 @@ off_t openConnection(off_t mount) {
   for (;;) pause();
 }
 
-// True when this program runs there for the same user, and was killed: it is still there since a thread of it hangs. Anybody may lock the device, and call a program so.
+// True if the process is an ostraka-waiter of the same user that was killed and lingers because a thread hangs. The user matters because
+// any process can lock the device and take this name.
 bool isKilledWaiter(int process) {
   char path[32], expected[48], found[sizeof expected];
   snprintf(path, sizeof path, "/proc/%d", process);
@@ -175,8 +179,8 @@ bool isKilledWaiter(int process) {
   return file >= 0 && read(file, found, length) == length && memcmp(found, expected, length) == 0;
 }
 
-// True when nobody is left who could serve a mount, or pass its connection on, and it does not end by itself. The kernel is asked for each lock: a list of all (/proc/locks) is read in
-// pieces, and may lack one that is held all the time.
+// True if no process is left that could serve the mount or pass its connection on, and the connection will not end by itself. Each lock is
+// queried separately, because /proc/locks is read in pieces and may omit a lock that was held the whole time.
 bool isAbandoned(off_t mount) {
   const int device = open("/dev/fuse", O_RDONLY | O_CLOEXEC);
   struct flock process = bytesOf(mount, F_WRLCK, 1, kProcesses - 1);
@@ -190,10 +194,11 @@ bool isAbandoned(off_t mount) {
 int cut(const char* path) {
   const int root = open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
   struct statx found;
-  // Whoever serves it is not asked.
+  // These flags avoid a request to the mount's server.
   if (root < 0 || statx(root, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, 0, &found) < 0) return errno;
   if (!isAbandoned(found.stx_dev_minor)) return EBUSY;
-  // Without fusectl only who unmounts can cut a connection. What is in use is cut, and stays. It is this very mount, whatever is at the path by now.
+  // Without fusectl, only a forced unmount can abort a connection. A mount that is in use is aborted and stays in place. The descriptor
+  // names this very mount, even if the path now leads elsewhere.
   char name[64];
   snprintf(name, sizeof name, "/proc/self/fd/%d", root);
   if (umount2(name, MNT_FORCE) == 0 || errno == EBUSY) return 0;

@@ -13,6 +13,9 @@
       "-std=gnu++17",
       "-std=gnu++20"
     ],
+    "include_dirs": [
+      "."
+    ],
     "libraries": [
       "-lisal",
       "-lpthread",
@@ -23,32 +26,33 @@
     {
       "target_name": "ostraka_io",
       "sources": [
-        "addon.cc",
-        "codec-exports.cc",
-        "loop-meter.cc",
-        "process-exports.cc",
-        "codec.cc",
-        "codec-check.cc",
-        "compare.cc",
-        "engine.cc",
-        "environment.cc",
-        "fetch.cc",
-        "files.cc",
-        "memory.cc",
-        "remake.cc",
-        "scan.cc",
-        "service.cc",
-        "shared-memory.cc",
-        "stripe.cc",
-        "transfer.cc"
+        "codec/codec-check.cc",
+        "codec/codec.cc",
+        "disk/files.cc",
+        "disk/transfer.cc",
+        "engine/engine.cc",
+        "engine/memory.cc",
+        "exports/addon.cc",
+        "exports/codec-exports.cc",
+        "exports/environment.cc",
+        "exports/process-exports.cc",
+        "exports/stripe-exports.cc",
+        "process/loop-meter.cc",
+        "process/service.cc",
+        "process/shared-memory.cc",
+        "stripe/compare.cc",
+        "stripe/fetch.cc",
+        "stripe/remake.cc",
+        "stripe/scan.cc",
+        "stripe/stripe.cc"
       ]
     },
     {
       "target_name": "ostraka_rows",
       "sources": [
-        "batch.cc",
-        "rows-addon.cc",
-        "rows.cc"
+        "exports/rows-addon.cc",
+        "rows/batch.cc",
+        "rows/rows.cc"
       ],
       "include_dirs": [
         "../../node_modules/better-sqlite3/deps/sqlite3"

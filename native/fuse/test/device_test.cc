@@ -187,7 +187,7 @@ static void notifications(const std::string& waiter) {
 // Chances that are let go by until the next look.
 static uint32_t skipped(Backoff& backoff) {
   uint32_t count = 0;
-  while (!backoff.shallLook()) count++;
+  while (!backoff.shouldPoll()) count++;
   return count;
 }
 
@@ -195,15 +195,15 @@ static void backoffs() {
   Backoff backoff;
   CHECK(skipped(backoff) == 0);
   for (const uint32_t expected : {1u, 2u, 4u, 8u, 16u, 32u, 64u, 64u}) {
-    backoff.inVain();
+    backoff.missed();
     CHECK(skipped(backoff) == expected);
   }
   backoff.found();
   CHECK(skipped(backoff) == 0);
-  backoff.inVain();
+  backoff.missed();
   CHECK(skipped(backoff) == 1);
   backoff.rest(500);
-  backoff.inVain();
+  backoff.missed();
   backoff.found();
   CHECK(skipped(backoff) == 500);
 }

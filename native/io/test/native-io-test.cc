@@ -12,10 +12,10 @@
 #include <string>
 #include <thread>
 
-#include "batch.h"
-#include "scan.h"
-#include "shared-memory.h"
-#include "stripe.h"
+#include "process/shared-memory.h"
+#include "rows/batch.h"
+#include "stripe/scan.h"
+#include "stripe/stripe.h"
 #include "submitter.h"
 
 using namespace ostraka;
@@ -227,7 +227,7 @@ static void scans() {
   const auto scan = [&](int64_t from, size_t bytes) {
     std::vector<uint8_t> prefixes;
     std::vector<uint32_t> digests;
-    const int64_t walked = scanStretch(fd, from, bytes, identity, &prefixes, &digests);
+    const int64_t walked = scanRange(fd, from, bytes, identity, &prefixes, &digests);
     REQUIRE(digests.size() == prefixes.size() / kPrefixBytes);
     REQUIRE(walked >= 0 && walked <= static_cast<int64_t>(bytes) && prefixes.size() % kPrefixBytes == 0);
     return std::pair<int64_t, size_t>{walked, prefixes.size() / kPrefixBytes};

@@ -10,7 +10,7 @@
 #include <memory>
 #include <mutex>
 
-#include "calls.h"
+#include "disk/calls.h"
 
 #define REQUIRE(condition)                                                        \
   do {                                                                            \

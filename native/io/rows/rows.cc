@@ -1,0 +1,270 @@
+// See rows.h.
+#include "rows/rows.h"
+
+#include <sqlite3ext.h>
+
+#include <cinttypes>
+#include <cstdio>
+#include <memory>
+#include <mutex>
+#include <new>
+#include <string>
+
+#include "codec/format.h"
+
+static const sqlite3_api_routines* sqlite3_api;
+
+namespace ostraka {
+
+namespace {
+
+// A row that shrinks by more than this is deleted and reinserted. SQLite merges pages after a delete but not after a row shrinks, so the
+// page that held a small file's content would otherwise stay empty.
+constexpr int64_t kShorterBytes = 128;
+// SUM_MODULUS of src/index/sqlite/sqlite-file.ts.
+constexpr uint64_t kSumModulus = uint64_t{1} << 48;
+
+// Ends a function with SQLite's extended code, by which callers tell a full disk from a damaged file.
+struct Failure {
+  int code;
+  std::string message;
+};
+
+[[noreturn]] void impossible() { throw Failure{SQLITE_CORRUPT, "a row has a column of the wrong type"}; }
+
+// Its parameters are a row's key, position, checksum and value, or the first alone. Prepared when it is first used.
+class Statement {
+ public:
+  Statement(sqlite3* db, const char* text) : db_(db), text_(text) {}
+  ~Statement() { sqlite3_finalize(statement_); }
+  Statement(const Statement&) = delete;
+  Statement& operator=(const Statement&) = delete;
+
+  // True: there is a result, until `reset`.
+  bool run(const Batch::Row& row) {
+    if (statement_ == nullptr) check(sqlite3_prepare_v2(db_, text_, -1, &statement_, nullptr));
+    bind(1, row.key);
+    if (sqlite3_bind_parameter_count(statement_) > 1) {
+      check(sqlite3_bind_int64(statement_, 2, row.position));
+      check(sqlite3_bind_int64(statement_, 3, row.checksum));
+      bind(4, *row.value);
+    }
+    const int status = sqlite3_step(statement_);
+    if (status == SQLITE_ROW) return true;
+    if (status != SQLITE_DONE) check(status);
+    reset();
+    return false;
+  }
+
+  uint32_t u32(int column) const {
+    if (sqlite3_column_type(statement_, column) != SQLITE_INTEGER) impossible();
+    const int64_t value = sqlite3_column_int64(statement_, column);
+    if (value < 0 || value > UINT32_MAX) impossible();
+    return static_cast<uint32_t>(value);
+  }
+
+  void reset() { check(sqlite3_reset(statement_)); }
+
+ private:
+  void bind(int at, std::string_view bytes) { check(sqlite3_bind_blob64(statement_, at, bytes.data(), bytes.size(), SQLITE_STATIC)); }
+
+  void check(int status) const {
+    if (status != SQLITE_OK) throw Failure{status, sqlite3_errmsg(db_)};
+  }
+
+  sqlite3* const db_;
+  const char* const text_;
+  sqlite3_stmt* statement_ = nullptr;
+};
+
+class RowWriter {
+ public:
+  // OR FAIL: the whole transaction is taken back after any error, so that SQLite need not keep what it takes to undo one statement.
+  explicit RowWriter(sqlite3* db)
+      : db_(db),
+        find_(db, "SELECT checksum, length(value) FROM kv WHERE key = ?1"),
+        insert_(db, "INSERT OR IGNORE INTO kv VALUES (?1, ?2, ?3, ?4)"),
+        update_(db, "UPDATE OR FAIL kv SET position = ?2, checksum = ?3, value = ?4 WHERE key = ?1"),
+        delete_(db, "DELETE FROM kv WHERE key = ?1") {}
+
+  void write(const Batch::Row& row) {
+    if (!row.value) {
+      if (countOut(row)) change(delete_, row);
+      return;
+    }
+    rows_++;
+    sum_ += row.checksum;
+    // After a new row, the next one is usually new too, so try inserting it without a lookup.
+    if (growing_ && changed(insert_, row)) return;
+    const std::optional<int64_t> before = countOut(row);
+    growing_ = !before;
+    if (before && *before - static_cast<int64_t>(row.value->size()) <= kShorterBytes) return change(update_, row);
+    if (before) change(delete_, row);
+    change(insert_, row);
+  }
+
+  std::string growth() const { return std::to_string(rows_) + " " + std::to_string(sum_); }
+
+ private:
+  // The row that has this key now is about to go. Returns the bytes of its value; none: there is no such row.
+  std::optional<int64_t> countOut(const Batch::Row& row) {
+    if (!find_.run(row)) return std::nullopt;
+    rows_--;
+    sum_ -= find_.u32(0);
+    const int64_t bytes = find_.u32(1);
+    find_.reset();
+    return bytes;
+  }
+
+  bool changed(Statement& statement, const Batch::Row& row) {
+    statement.run(row);
+    return sqlite3_changes(db_) == 1;
+  }
+
+  void change(Statement& statement, const Batch::Row& row) {
+    if (!changed(statement, row)) throw Failure{SQLITE_CORRUPT, "a lookup and a write disagree on whether a row exists"};
+  }
+
+  sqlite3* const db_;
+  Statement find_, insert_, update_, delete_;
+  bool growing_ = false;
+  int64_t rows_ = 0;
+  int64_t sum_ = 0;
+};
+
+void writeRows(sqlite3_context* context, sqlite3_value** arguments) {
+  sqlite3* const db = sqlite3_context_db_handle(context);
+  const std::optional<Batch>& batch = stagedBatch();
+  const auto from = static_cast<size_t>(sqlite3_value_int64(arguments[0]));
+  const auto to = static_cast<size_t>(sqlite3_value_int64(arguments[1]));
+  if (!batch || from > to || to > batch->size()) throw Failure{SQLITE_MISUSE, "no such rows are staged"};
+  if (sqlite3_get_autocommit(db) != 0) throw Failure{SQLITE_MISUSE, "rows must be written within a transaction"};
+  RowWriter writer(db);
+  for (size_t i = from; i < to; i++) writer.write((*batch)[i]);
+  sqlite3_result_text(context, writer.growth().c_str(), -1, SQLITE_TRANSIENT);
+}
+
+std::string_view blobOf(sqlite3_value* value) {
+  if (sqlite3_value_type(value) != SQLITE_BLOB) impossible();
+  const auto* bytes = static_cast<const char*>(sqlite3_value_blob(value));
+  return {bytes, static_cast<size_t>(sqlite3_value_bytes(value))};
+}
+
+void stagedThrough(sqlite3_context* context, sqlite3_value** arguments) {
+  const std::optional<Batch>& batch = stagedBatch();
+  if (!batch) throw Failure{SQLITE_MISUSE, "no rows are staged"};
+  const std::string_view key = blobOf(arguments[0]);
+  size_t low = 0;
+  for (size_t high = batch->size(); low < high;) {
+    const size_t middle = low + (high - low) / 2;
+    if ((*batch)[middle].key <= key) {
+      low = middle + 1;
+    } else {
+      high = middle;
+    }
+  }
+  sqlite3_result_int64(context, static_cast<int64_t>(low));
+}
+
+// Of a row given as key, position, checksum and value.
+uint32_t verifiedChecksum(sqlite3_value** row) {
+  if (sqlite3_value_type(row[1]) != SQLITE_INTEGER || sqlite3_value_type(row[2]) != SQLITE_INTEGER) impossible();
+  const uint32_t checksum = rowChecksum(blobOf(row[0]), sqlite3_value_int64(row[1]), blobOf(row[3]));
+  if (checksum != sqlite3_value_int64(row[2])) throw Failure{SQLITE_CORRUPT, "a row does not match its checksum"};
+  return checksum;
+}
+
+void verifiedValue(sqlite3_context* context, sqlite3_value** row) {
+  verifiedChecksum(row);
+  sqlite3_result_value(context, row[3]);
+}
+
+// Where an aggregate keeps its state from row to row; null at first.
+template <typename State>
+State** stateOf(sqlite3_context* context) {
+  auto** state = static_cast<State**>(sqlite3_aggregate_context(context, sizeof(State*)));
+  if (state == nullptr) throw std::bad_alloc();
+  return state;
+}
+
+struct Tally {
+  std::string lastKey;
+  int64_t rows = 0;
+  uint64_t sum = 0;
+};
+
+void tallyRow(sqlite3_context* context, sqlite3_value** row) {
+  Tally*& tally = *stateOf<Tally>(context);
+  if (tally == nullptr) tally = new Tally;
+  tally->sum += verifiedChecksum(row);
+  const std::string_view key = blobOf(row[0]);
+  if (tally->rows++ > 0 && key <= tally->lastKey) throw Failure{SQLITE_CORRUPT, "rows are out of order"};
+  tally->lastKey = key;
+}
+
+// SQLite calls it after an error, too.
+void endTally(sqlite3_context* context) {
+  auto** state = static_cast<Tally**>(sqlite3_aggregate_context(context, 0));
+  const std::unique_ptr<Tally> tally(state == nullptr ? nullptr : *state);
+  char text[48] = "0 0";
+  if (tally) snprintf(text, sizeof text, "%" PRId64 " %" PRIu64, tally->rows, tally->sum % kSumModulus);
+  sqlite3_result_text(context, text, -1, SQLITE_TRANSIENT);
+}
+
+void packRow(sqlite3_context* context, sqlite3_value** arguments) {
+  sqlite3_str** const packed = stateOf<sqlite3_str>(context);
+  if (*packed == nullptr) *packed = sqlite3_str_new(sqlite3_context_db_handle(context));
+  for (const std::string_view bytes : {blobOf(arguments[0]), blobOf(arguments[1])}) {
+    uint8_t length[4];
+    putU32(length, static_cast<uint32_t>(bytes.size()));
+    sqlite3_str_append(*packed, reinterpret_cast<const char*>(length), sizeof length);
+    if (!bytes.empty()) sqlite3_str_append(*packed, bytes.data(), static_cast<int>(bytes.size()));
+  }
+}
+
+// SQLite calls it after an error, too.
+void endPacking(sqlite3_context* context) {
+  auto** packed = static_cast<sqlite3_str**>(sqlite3_aggregate_context(context, 0));
+  if (packed == nullptr) return sqlite3_result_null(context);
+  const int status = sqlite3_str_errcode(*packed);
+  const int length = sqlite3_str_length(*packed);
+  char* const bytes = sqlite3_str_finish(*packed);
+  if (status == SQLITE_OK) return sqlite3_result_blob(context, bytes, length, sqlite3_free);
+  sqlite3_free(bytes);
+  sqlite3_result_error_code(context, status);
+}
+
+template <void (*function)(sqlite3_context*, sqlite3_value**)>
+void guarded(sqlite3_context* context, int, sqlite3_value** arguments) {
+  try {
+    function(context, arguments);
+  } catch (const Failure& failure) {
+    sqlite3_result_error(context, failure.message.c_str(), -1);
+    sqlite3_result_error_code(context, failure.code);
+  } catch (const std::bad_alloc&) {
+    sqlite3_result_error_nomem(context);
+  }
+}
+
+}  // namespace
+
+std::optional<Batch>& stagedBatch() {
+  static thread_local std::optional<Batch> batch;
+  return batch;
+}
+
+extern "C" __attribute__((visibility("default"))) int sqlite3_extension_init(sqlite3* db, char**, const sqlite3_api_routines* api) {
+  // Connections are opened by several threads, all of one SQLite.
+  static std::once_flag once;
+  std::call_once(once, [api] { sqlite3_api = api; });
+  constexpr int flags = SQLITE_UTF8 | SQLITE_DIRECTONLY;
+  for (const int status : {sqlite3_create_function(db, "write_rows", 2, flags, nullptr, guarded<writeRows>, nullptr, nullptr),
+                           sqlite3_create_function(db, "staged_through", 1, flags, nullptr, guarded<stagedThrough>, nullptr, nullptr),
+                           sqlite3_create_function(db, "verified_value", 4, flags, nullptr, guarded<verifiedValue>, nullptr, nullptr),
+                           sqlite3_create_function(db, "verified_rows", 4, flags, nullptr, nullptr, guarded<tallyRow>, endTally),
+                           sqlite3_create_function(db, "packed_rows", 2, flags, nullptr, nullptr, guarded<packRow>, endPacking)})
+    if (status != SQLITE_OK) return status;
+  return SQLITE_OK;
+}
+
+}  // namespace ostraka
