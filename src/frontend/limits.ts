@@ -1,44 +1,51 @@
-/** The bounds of the front ends, each with the reason for its size. */
+/** The limits of the front ends, each with the reason for its value. */
 import { KiB, MiB } from '../base/limits.js';
 
-/** FUSE: requests in one batch. */
+/** The most FUSE requests in one batch. */
 export const FUSE_SLOTS = 16;
 
-/** Files of `/.ostraka` that are open at one time; each keeps its text. */
+/** The most files of `/.ostraka` that may be open at once. Each open file keeps its text in memory. */
 export const CONTROL_HANDLES_MAX = 256;
 
-/** FUSE: a batch of requests ends with the one that reaches this, so that a large write is copied on while the processor's cache still has it. */
+/** A batch ends with the request that reaches this size, so that a large write is copied while it is still in the CPU cache. */
 export const FUSE_BATCH_BYTES = 128 * KiB;
-/** FUSE: small replies that wait for the end of their batch. */
+/** The size of the buffer in which small replies wait for the end of their batch. */
 export const FUSE_OUTBOX_BYTES = 64 * KiB;
-/** FUSE: requests that the kernel sends without anyone waiting (read-ahead, write-back): with 1 MiB each, what may be under way at one time. */
+/** The most background requests (read-ahead and write-back) that the kernel may have in flight. Each carries up to 1 MiB. */
 export const FUSE_BACKGROUND_MAX = 16;
 /**
- * FUSE: pages of one mount that programs may have written and the kernel not yet handed to us. All of it fits into the requests above, so that what a `close`
- * writes, or somebody reads, is never behind more than that in the kernel's one queue. By itself the kernel allows 1 % of what it has for dirty pages.
+ * The most dirty data that the kernel may hold for one mount. It all fits into FUSE_BACKGROUND_MAX requests, so a read or the write-back of
+ * a `close` never waits behind more than that in the kernel's single queue. The kernel's default is 1% of its dirty-page limit.
  */
 export const FUSE_DIRTY_BYTES_MAX = 16 * MiB;
-/** FUSE: requests under way; past this no more are taken. Each is a few hundred bytes and a promise. Those that wait for the kernel do not count: one for each open file at most. */
+/**
+ * The most requests in flight; at this limit the front end stops reading new ones. Each costs a few hundred bytes and a promise. Requests
+ * that wait for the kernel do not count, and there is at most one of those per open file.
+ */
 export const FUSE_REQUESTS_MAX = 1024;
-/** FUSE: bytes of writes that the namespace has copied but not yet accepted; past this no more requests are taken. */
+/** The most bytes of writes that the namespace has copied but not yet accepted. At this limit the front end stops reading requests. */
 export const FUSE_WRITE_BYTES_MAX = 32 * MiB;
-/** FUSE: one reply of directory entries. A getdents(2) buffer is 32 KiB in most programs. */
+/** The largest reply to a directory listing. Most programs pass a 32 KiB buffer to getdents(2). */
 export const FUSE_READDIR_BYTES_MAX = 64 * KiB;
 /**
- * FUSE: after a request was answered, look for the next one this long before sleeping. A sleep and a wake cost about 100 µs, ours and that of the program which
- * waits for the answer: within that time it is back.
+ * After a reply, the channel polls this long for the next request before it sleeps. Sleeping and waking cost about 100 µs, for us and for
+ * the calling program, so that program's next request arrives within this time.
  */
 export const FUSE_SPIN_MICROSECONDS = 100;
-/** FUSE: then let timers and other I/O run, however many requests come. */
+/** The longest that the channel serves requests before it lets timers and other I/O run. */
 export const FUSE_TICK_MICROSECONDS = 1500;
-/** FUSE: how long the kernel may remember what it was told, past the next nightly backup. We are the only writer; the bound is for what nobody thought of. */
+/**
+ * How long the kernel may cache names and attributes: long enough for the next nightly backup to find them. All changes pass through this
+ * mount, so the limit is only a safeguard.
+ */
 export const FUSE_VALIDITY_SECONDS = 7 * 86_400;
-/** FUSE: how far the kernel reads ahead: four of its largest READs, so that the disks of a blob are busy while the last one is copied. */
+/** The kernel's read-ahead: four of its largest READs, so that a blob's disks stay busy while the previous READ is copied. */
 export const FUSE_READAHEAD_BYTES = 4 * MiB;
-/** fuse-native: names whose inodes are remembered, some 150 bytes each; others are asked of the namespace, which has a cache of its own. */
+/** The most names whose inodes the fuse-native binding caches, at about 150 bytes each. The namespace has its own cache for the rest. */
 export const NATIVE_PATHS_MAX = 16_384;
-/** fuse-native: its room for libfuse's options. What is longer is cut off. */
+/** The size of fuse-native's buffer for libfuse options. The package would truncate a longer string. */
 export const NATIVE_OPTION_BYTES_MAX = 1023;
-/** fuse-native does not tell of the end of a mount: how often to look; and when it is expected. */
+/** fuse-native does not report the end of a mount, so the binding checks for it at this interval. */
 export const NATIVE_END_INTERVAL_MS = 500;
+/** The interval of that check during an unmount. */
 export const NATIVE_END_SOON_MS = 10;

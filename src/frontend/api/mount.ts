@@ -1,12 +1,10 @@
-/**
- * What a mount is, whatever carries the requests between it and the kernel: the one interface of both bindings. `bindings.ts` mounts.
- */
+/** The interface of a mount, which both bindings implement. `bindings.ts` creates mounts. */
 import type { Clock } from '../../base/async/clock.js';
 import type { Durations } from '../../base/async/histogram.js';
 import type { Log } from '../../base/log.js';
 import type { Ino, Namespace } from '../../namespace/api/namespace.js';
 
-/** What carries requests: our own channel to /dev/fuse (`fuse/`), or the package fuse-native (`fuse-native/`). */
+/** The ways to exchange requests with the kernel: our own channel to /dev/fuse (`fuse/`), or the fuse-native package (`fuse-native/`). */
 export const BINDINGS = ['channel', 'fuse-native'] as const;
 export type Binding = (typeof BINDINGS)[number];
 
@@ -16,46 +14,46 @@ export type Describe = (ino: Ino, name: string) => Promise<string | undefined>;
 export interface MountRequest {
   readonly mountpoint: string;
   readonly namespace: Namespace;
-  /** Shown as the source by mount(8) and df(1); no comma, no backslash. */
+  /** The source that mount(8) and df(1) show. It must not contain a comma or a backslash. */
   readonly source?: string;
   readonly readOnly?: boolean;
-  /** Other users may enter; permissions are checked by the kernel in any case. Each binding has a default of its own. */
+  /** Lets other users access the mount. The kernel always checks permissions. Each binding has its own default. */
   readonly allowOther?: boolean;
   readonly noExec?: boolean;
   readonly noAtime?: boolean;
-  /** Mount and unmount through fusermount3. Default: unless root. */
+  /** Mounts and unmounts through fusermount3. The default is true unless the process runs as root. */
   readonly byHelper?: boolean;
-  /** Where files are, for attributes `user.ostraka.…`. */
+  /** Supplies the `user.ostraka.…` attributes, which show where a file is stored. */
   readonly describe?: Describe;
   readonly clock?: Clock;
   readonly log?: Log;
 }
 
-/** How both sides talk. */
+/** The protocol version and options of a connection to the kernel. */
 export interface Connection {
-  /** Version of FUSE's protocol that is spoken, and the newest that the kernel speaks; undefined: the binding does not tell. */
+  /** The FUSE version in use, and the newest that the kernel supports. Both are undefined if the binding does not report them. */
   readonly protocol: string | undefined;
   readonly kernelProtocol: string | undefined;
-  /** What was agreed on, or asked for. */
+  /** The flags that were negotiated or, with fuse-native, the options that were requested. */
   readonly flags: readonly string[];
-  /** Offered by the kernel, and left alone. */
+  /** The flags that the kernel offered and we declined. */
   readonly flagsLeft: readonly string[];
 }
 
 export interface OperationStats extends Durations {
   readonly operation: string;
-  /** As FrontEndStats counts them. */
+  /** Counted like `MountStats.failures`. */
   readonly failures: number;
 }
 
 export interface MountStats {
   readonly requests: number;
-  /** Answered EIO, or EINVAL because the request could not be read. */
+  /** Requests answered with EIO, or with EINVAL because they could not be decoded. */
   readonly failures: number;
   readonly underWay: number;
   readonly interrupts: number;
   readonly openFiles: number;
-  /** Replies and notifications that the kernel refused, but for notifications about what it did not know. */
+  /** Replies and notifications that the kernel rejected, not counting notifications about things that it had not cached. */
   readonly replyErrors: number;
   readonly notifyErrors: number;
 }
@@ -63,35 +61,36 @@ export interface MountStats {
 /** A mounted namespace. */
 export interface Mount {
   readonly binding: Binding;
-  /** Where it was mounted: absolute, symbolic links resolved. */
+  /** The path at which it was mounted: absolute, with symbolic links resolved. */
   readonly mountpoint: string;
-  /** The connection ended, by unmounting or abort, all requests have been served and all handles released. */
+  /** Resolves when the connection has ended (by unmount or abort), all requests have finished and all handles are released. */
   readonly closed: Promise<void>;
   /**
-   * Unmounts and waits until the kernel has written back and let go. Plain: EBUSY while files are open there. `lazy`: the mount disappears at
-   * once and is served on until its last user is gone. Doing it again, or after somebody else did, is no error. EBUSY also when it is mounted elsewhere, too (a bind mount, a
-   * container): it is gone from here then, and served on.
-   * @throws OperatingError EBUSY, EPERM
+   * Unmounts, and waits until the kernel has written back its dirty pages and closed the connection. A `lazy` unmount detaches the mount at
+   * once and keeps serving it until its last user has left. Unmounting a mount that is already gone is not an error.
+   * @throws OperatingError EPERM; EBUSY if files are open. EBUSY also if the pool is mounted elsewhere too (a bind mount, a container): it
+   * is then unmounted here and still served there.
    */
   unmount(options?: { readonly lazy?: boolean }): Promise<void>;
-  /** Where this very mount can be seen by now: a folder above it may have got another name. Undefined: nowhere. */
+  /** Returns the mount's current path, which changes if a parent directory is renamed, or undefined if it is no longer visible. */
   place(): Promise<string | undefined>;
-  /** Serves nothing more: programs there get errors, what the kernel holds back is lost. The mount point stays, dead, until it is unmounted. */
+  /** Stops serving at once. Programs get errors, and the kernel's dirty pages are lost. The dead mount remains until it is unmounted. */
   abort(): void;
-  /** Makes the kernel forget what it has cached of an inode soon, where the binding can; what is not written back, it writes back first. */
+  /** Asks the kernel to write back and drop its cache of an inode soon, if the binding supports that. */
   forget(ino: Ino): void;
-  /** Resolves when the kernel has forgotten all that it was told to forget. */
+  /** Resolves when the kernel has processed all earlier calls of `forget`. */
   forgotten(): Promise<void>;
   /**
-   * Takes no more requests, so that another process can go on with the mount: nothing is under way when it resolves, and what is open stays open.
-   * @returns the connection to the kernel
-   * @throws OperatingError EBUSY, EOPNOTSUPP: it cannot, and all is as it was
+   * Stops reading requests, so that another process can take over the mount. When it resolves, no request is in flight. Open files stay
+   * open.
+   * @returns the descriptor of the connection to the kernel
+   * @throws OperatingError EBUSY or EOPNOTSUPP if a takeover is not possible; the mount is then served as before
    */
   suspend(): Promise<number>;
-  /** The connection to the kernel, where another process can go on with the mount if this one ends unexpectedly; undefined: it cannot. */
+  /** Returns the descriptor of the connection if another process could take over the mount after a crash of this one, else undefined. */
   connectionToKeep(): number | undefined;
   connection(): Connection;
-  /** Requests by operation, the most frequent first. */
+  /** Statistics for each operation, the most frequent first. */
   operations(): OperationStats[];
   stats(): MountStats;
 }

@@ -3,7 +3,7 @@ import { Buffer } from 'node:buffer';
 import { OperatingError } from '../../base/errors.js';
 import { isVirtual, refuseVirtual, virtualValue } from '../fuse/session/virtual-attributes.js';
 import { madeMode, type Context } from './operations.js';
-import { faithful, statNumbers } from './values.js';
+import { checkedUtf8, statNumbers } from './values.js';
 
 const O_RDWR = 2;
 const O_CREAT = 0o100;
@@ -17,7 +17,7 @@ export class FileOperations {
     return files.add({ ino, handle: await namespace.open(ino, flags, caller) });
   }
 
-  /** The package keeps the flags to itself. The kernel asks only for what is not there, and minds what the caller may do with the descriptor. */
+  /** The package does not pass the open flags. The kernel sends CREATE only for a missing name, and enforces the access mode itself. */
   async create(path: string, mode: number): Promise<number> {
     const { namespace, paths, files, caller } = this.context;
     const place = await paths.newPlace(path);
@@ -37,7 +37,7 @@ export class FileOperations {
     await namespace.setattr(ino, { size, mtime: 'now' }, caller, handle);
   }
 
-  /** Into `room`, which is libfuse's memory. Resolves with the bytes read. */
+  /** Reads into `room`, which is libfuse's memory. Resolves to the number of bytes read. */
   async read(number: number, room: Buffer, offset: number): Promise<number> {
     const { namespace, files } = this.context;
     const { ino, handle } = files.get(number);
@@ -80,15 +80,15 @@ export class FileOperations {
   }
 }
 
-/** The kernel does not heed ACLs here, so there are none: as on a file system that was mounted with `noacl`. */
+/** The kernel does not enforce ACLs with this binding, so they are hidden, as on a file system mounted with `noacl`. */
 function isAcl(name: string): boolean {
   return name.startsWith('system.posix_acl_');
 }
 
-/** `room` of a caller who only asks for the length is empty. @throws OperatingError ERANGE */
+/** Copies a value and returns its length. `room` is empty if the caller asks only for the length. @throws OperatingError ERANGE */
 function fill(room: Buffer, value: Buffer): number {
   if (room.length > 0 && value.copy(room) < value.length)
-    throw new OperatingError('ERANGE', `${value.length} bytes where ${room.length} fit`);
+    throw new OperatingError('ERANGE', `the value has ${value.length} bytes, but the buffer holds ${room.length}`);
   return value.length;
 }
 
@@ -97,15 +97,15 @@ export class XattrOperations {
 
   #own(text: string): string {
     const name = Buffer.from(text, 'utf8').toString('latin1');
-    if (isAcl(name)) throw new OperatingError('ENOTSUP', 'the binding fuse-native has no ACLs');
+    if (isAcl(name)) throw new OperatingError('ENOTSUP', 'the fuse-native binding does not support ACLs');
     return name;
   }
 
   async setxattr(path: string, text: string, value: Buffer, flags: number): Promise<void> {
     const { namespace, paths, caller } = this.context;
-    const name = this.#own(faithful(text));
+    const name = this.#own(checkedUtf8(text));
     refuseVirtual(name);
-    // libfuse's memory, until the answer.
+    // The value is copied, because libfuse reuses its memory after the reply.
     await namespace.setxattr(await paths.ino(path), name, Buffer.from(value), flags, caller);
   }
 
@@ -119,10 +119,10 @@ export class XattrOperations {
   }
 
   async listxattr(path: string, room: Buffer): Promise<number> {
-    const { namespace, paths, caller, othersEnter } = this.context;
+    const { namespace, paths, caller, allowOther } = this.context;
     const names = await namespace.listxattr(await paths.ino(path));
-    // For the superuser's eyes, and who calls is not known.
-    const trustedHidden = othersEnter || caller.uid !== 0;
+    // Only root may see trusted.*, and the caller is unknown.
+    const trustedHidden = allowOther || caller.uid !== 0;
     const hidden = (name: string): boolean => isVirtual(name) || isAcl(name) || (trustedHidden && name.startsWith('trusted.'));
     const shown = names.filter((name) => !hidden(name)).map((name) => `${name}\0`);
     return fill(room, Buffer.from(shown.join(''), 'latin1'));

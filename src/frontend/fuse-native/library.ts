@@ -1,9 +1,10 @@
 /**
- * The typed door to the package fuse-native, which is optional and has no types: its native module alone, version 2.2.6. Its JavaScript is passed by: that
- * gives extended attributes no length to keep to, files no handle, and every call a time limit after which memory is written to that was given back.
+ * Loads and declares the native module of the optional package fuse-native, version 2.2.6. We bypass the package's JavaScript for three
+ * reasons. It does not pass the length of extended attributes, so libfuse replies with unrelated memory. It gives `fgetattr` no handle. And
+ * it times every call out after 15 seconds, so a late read writes to freed memory.
  *
- * libfuse's threads hand each call over to the event loop and wait. A call comes as (record, number of the operation, arguments…); it is answered, once, by the operation's
- * signal with the same record, after which the memory of its buffers is libfuse's again.
+ * libfuse's threads hand each call to the event loop and wait. A call arrives as (record, operation number, arguments…). It must be
+ * answered exactly once, by calling the operation's signal function with the same record. Its buffers then belong to libfuse again.
  */
 import { createRequire } from 'node:module';
 import { dirname } from 'node:path';
@@ -44,16 +45,16 @@ export const OPERATIONS = [
 ] as const;
 export type Operation = (typeof OPERATIONS)[number];
 
-/** `record` is libfuse's note of the call; arguments depend on the operation. */
+/** `record` is the package's state for this call. The remaining arguments depend on the operation. */
 export type Handler = (record: Buffer, operation: number, ...args: never[]) => void;
 
-/** What the native module exports, as its source (fuse-native.c) has it. */
+/** The exports of the native module, as defined in fuse-native.c. */
 export type Library = {
-  /** Bytes that it keeps of one mount. */
+  /** The size of the module's state for one mount. */
   readonly sizeof_fuse_thread_t: number;
   /**
-   * Mounts, starts libfuse's threads and returns. Handlers stand at their operations' numbers; `implemented` has a 1 there; `context` becomes their `this`;
-   * `allocate` is asked for memory for records.
+   * Mounts, starts libfuse's threads and returns. `handlers` is indexed by operation number, and `implemented` has a 1 for each handler.
+   * `context` becomes the handlers' `this`. The module calls `allocate` to get memory for records.
    */
   fuse_native_mount(
     mountpoint: string,
@@ -64,18 +65,18 @@ export type Library = {
     handlers: readonly Handler[],
     implemented: Uint32Array,
   ): void;
-  /** After the end of a mount: it no longer keeps the process alive. Does not unmount. */
+  /** Call this after a mount has ended, so that it no longer keeps the process alive. It does not unmount. */
   fuse_native_unmount(mountpoint: string, thread: Buffer): void;
 } & Readonly<Record<`op_${Operation}`, number>> &
   Readonly<Record<`fuse_native_signal_${Operation}`, (record: Buffer, result: number, ...values: unknown[]) => void>>;
 
-/** Room for operations in the native module. */
+/** The size of the native module's table of operations. */
 export const OPERATION_NUMBERS = 35;
 
 const HINT =
   'Install it with "npm install fuse-native@2.2.6" and, on Debian, "apt-get install libfuse2"; or mount without --binding, which needs neither.';
 
-/** @throws OperatingError ENOSYS: it, or libfuse 2, is not installed. */
+/** @throws OperatingError ENOSYS if the package or libfuse 2 is not installed */
 export function loadLibrary(): Library {
   const require = createRequire(import.meta.url);
   try {
@@ -85,6 +86,6 @@ export function loadLibrary(): Library {
     // eslint-disable-next-line local/keep-bugs -- Any error from loading an optional package means that it is not installed properly.
   } catch (thrown) {
     const reason = thrown instanceof Error ? (thrown.message.split('\n')[0] ?? '') : String(thrown);
-    throw new OperatingError('ENOSYS', `the binding fuse-native cannot be loaded: ${reason}`, { hint: HINT, cause: thrown });
+    throw new OperatingError('ENOSYS', `the fuse-native binding cannot be loaded: ${reason}`, { hint: HINT, cause: thrown });
   }
 }

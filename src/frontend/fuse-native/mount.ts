@@ -1,6 +1,6 @@
 /**
- * Mounting by the package fuse-native. What it cannot do stands in README.md. As with our own channel, the calling process serves the mount on its event loop and
- * must never do blocking I/O below the mount point.
+ * Mounts a namespace with the fuse-native package; README.md lists its limits. As with our own channel, the calling process serves the
+ * mount on its event loop and must never do blocking I/O below the mount point.
  */
 import { Buffer } from 'node:buffer';
 import { readdir, readlink } from 'node:fs/promises';
@@ -8,7 +8,7 @@ import { systemClock, type Clock } from '../../base/async/clock.js';
 import { crashOnBug, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { fuseUnmount } from '../../base/native/native-fuse.js';
 import { mountsAt, placeOf, type MountEntry } from '../fuse/mount-table.js';
-import { takeAway, usableMountpoint, usableSource } from '../fuse/mountpoint.js';
+import { removeMount, usableMountpoint, usableSource } from '../fuse/mountpoint.js';
 import { mayMount, MOUNT_SUBTYPE } from '../fuse/stale-mount.js';
 import type { Connection, Mount, MountRequest, MountStats, OperationStats } from '../api/mount.js';
 import { NATIVE_END_INTERVAL_MS, NATIVE_END_SOON_MS, NATIVE_OPTION_BYTES_MAX } from '../limits.js';
@@ -20,7 +20,10 @@ import { Server } from './server.js';
 const DEVICE = '/dev/fuse';
 const DESCRIPTORS = '/proc/self/fd';
 
-/** libfuse's options. The package's own list of them leaves out half, `big_writes` first of all, without which every write is one of 4 KiB. */
+/**
+ * Returns libfuse's options. The package's own list lacks many, above all `big_writes`, without which every write is split into 4 KiB
+ * pieces.
+ */
 function optionsOf(request: MountRequest, source: string): string[] {
   return [
     'big_writes',
@@ -28,7 +31,7 @@ function optionsOf(request: MountRequest, source: string): string[] {
     // Inode numbers of the namespace, so that hard links are seen as such.
     'use_ino',
     'nonempty',
-    // Hard links are strangers to each other in libfuse: what one changes, another asks for.
+    // libfuse treats hard links as separate files, so attributes cached for one name would miss changes made through another.
     'attr_timeout=0',
     `fsname=${source}`,
     `subtype=${MOUNT_SUBTYPE}`,
@@ -50,7 +53,7 @@ async function isConnection(fd: string): Promise<boolean> {
   return (await readlink(`${DESCRIPTORS}/${fd}`).catch(orElse(''))) === DEVICE;
 }
 
-/** What there is once libfuse has mounted. */
+/** The parts of a mount that libfuse has made. */
 interface Made {
   readonly mountpoint: string;
   readonly entry: MountEntry | undefined;
@@ -59,7 +62,7 @@ interface Made {
   readonly server: Server;
   readonly files: OpenFiles;
   readonly options: readonly string[];
-  /** Nothing of it keeps the process alive any more. */
+  /** Stops the mount from keeping the process alive. */
   readonly end: () => void;
 }
 
@@ -98,7 +101,7 @@ class NativeMount implements Mount {
     });
   }
 
-  /** The package does not say when the kernel has let go; libfuse then closes its descriptor. */
+  /** The package does not report the end of the connection, so we watch for libfuse closing its descriptor. */
   async #watch(fd: string): Promise<void> {
     const hurried = new Promise<void>((resolve) => {
       this.#hurry = resolve;
@@ -118,7 +121,7 @@ class NativeMount implements Mount {
   }
 
   async unmount(options: { readonly lazy?: boolean } = {}): Promise<void> {
-    if (!this.#isClosed) await takeAway(this.#entry, options.lazy ?? false, this.#byHelper);
+    if (!this.#isClosed) await removeMount(this.#entry, options.lazy ?? false, this.#byHelper);
     this.#hurry();
     await this.closed;
   }
@@ -133,7 +136,7 @@ class NativeMount implements Mount {
     this.#abort();
   }
 
-  /** Writes come at once, attributes are asked for anew, cached pages go when a file is opened: there is no way to say it earlier. */
+  /** Does nothing, because the package cannot invalidate. Writes and attributes are not cached, and pages are dropped at each open. */
   forget(): void {
     return;
   }
@@ -143,7 +146,7 @@ class NativeMount implements Mount {
   }
 
   async suspend(): Promise<number> {
-    throw new OperatingError('EOPNOTSUPP', 'mounted by the package fuse-native, which cannot hand a mount over', {
+    throw new OperatingError('EOPNOTSUPP', 'another daemon cannot take over a mount that uses the fuse-native binding', {
       path: this.mountpoint,
       hint: 'Unmount the pool and mount it again.',
     });
@@ -169,8 +172,10 @@ class NativeMount implements Mount {
 }
 
 /**
- * Mounts `request.namespace` and resolves when the mount is usable. Others may enter only where `allowOther` says so; whatever is made belongs to this process's user.
- * @throws OperatingError ENOSYS: not installed; ENOENT, ENOTDIR, EBUSY about the mount point; EINVAL; EIO: libfuse refused, and said why on standard error.
+ * Mounts `request.namespace` and resolves when the mount is usable. Other users have access only with `allowOther`, and every new file
+ * belongs to this process's user.
+ * @throws OperatingError ENOSYS if the package is not installed; ENOENT, ENOTDIR or EBUSY for a bad mount point; EINVAL; EIO if libfuse
+ * fails, in which case it prints the reason on standard error
  */
 export async function mountFuseNative(request: MountRequest): Promise<Mount> {
   const library = loadLibrary();
@@ -183,8 +188,8 @@ export async function mountFuseNative(request: MountRequest): Promise<Mount> {
   const caller = { uid: process.geteuid?.() ?? 0, gid: process.getegid?.() ?? 0, pid: process.pid };
   const files = new OpenFiles();
   const paths = new Paths(request.namespace, caller);
-  const othersEnter = request.allowOther === true;
-  const context = { namespace: request.namespace, caller, paths, files, describe: request.describe, othersEnter };
+  const allowOther = request.allowOther === true;
+  const context = { namespace: request.namespace, caller, paths, files, describe: request.describe, allowOther };
   const server = new Server(library, context, request.clock ?? systemClock, request.log ?? (() => undefined));
   const { handlers, implemented } = server.handlers;
   const before = await connections();
@@ -200,7 +205,7 @@ export async function mountFuseNative(request: MountRequest): Promise<Mount> {
     library.fuse_native_mount(mountpoint, text, thread, memory, allocate, handlers, implemented);
   } catch (thrown) {
     crashOnBug(thrown);
-    throw new OperatingError('EIO', 'libfuse did not mount; its message stands before this one', {
+    throw new OperatingError('EIO', 'libfuse could not mount; its preceding message gives the reason', {
       path: mountpoint,
       hint: 'Is the fuse module loaded (modprobe fuse), and is fusermount installed (Debian: fuse3)?',
       cause: thrown,

@@ -1,4 +1,4 @@
-/** Open files: the package keeps a number of 31 bits for each, which stands for an inode and a handle of the namespace. */
+/** The table of open files. The package stores a 31-bit number for each, which this table maps to an inode and a namespace handle. */
 import { must } from '../../base/assert.js';
 import type { Handle, Ino } from '../../namespace/api/namespace.js';
 
@@ -44,7 +44,7 @@ export class OpenFiles {
     return file;
   }
 
-  /** All that are left, once. */
+  /** Removes and returns all remaining files. */
   takeAll(): OpenFile[] {
     return [...this.#files.keys()].map((number) => this.take(number));
   }

@@ -1,4 +1,4 @@
-/** What each operation of libfuse does with the namespace: names, attributes, listings. `file-operations.ts` has open files, `attribute-operations.ts` extended attributes. */
+/** Implements libfuse's operations on names, attributes and listings. file-operations.ts has open files and extended attributes. */
 import { Buffer } from 'node:buffer';
 import { OperatingError } from '../../base/errors.js';
 import { SYMLINK_BYTES_MAX } from '../../base/limits.js';
@@ -7,28 +7,28 @@ import type { Describe } from '../api/mount.js';
 import { FUSE_REQUESTS_MAX } from '../limits.js';
 import type { OpenFiles } from './open-files.js';
 import type { Paths } from './paths.js';
-import { entryNumbers, faithful, statfsNumbers, statNumbers, textOf, timeOf } from './values.js';
+import { entryNumbers, checkedUtf8, statfsNumbers, statNumbers, textOf, timeOf } from './values.js';
 
 export interface Context {
   readonly namespace: Namespace;
-  /** Everybody: the package does not tell who calls. */
+  /** Used for every call, because the package does not identify the caller. */
   readonly caller: Caller;
   readonly paths: Paths;
   readonly files: OpenFiles;
   readonly describe: Describe | undefined;
-  /** Not only this process's user. */
-  readonly othersEnter: boolean;
+  /** True if other users have access to the mount. */
+  readonly allowOther: boolean;
 }
 
 const PLAIN = { noReplace: false, exchange: false };
 const PERMISSIONS = 0o7777;
 const SET_ID = 0o6000;
-/** chown(2): as it is. */
+/** The id that tells chown(2) to leave the user or group unchanged. */
 const UNCHANGED = 2 ** 32 - 1;
 
-/** Of a new file: it belongs to this process's user, whoever wrote it, and must not run as that user. */
-export function madeMode({ othersEnter }: Context, mode: number): number {
-  return othersEnter ? mode & ~SET_ID : mode;
+/** Returns the mode for a new file. The file belongs to this process's user, so it must not be set-id if another user may have made it. */
+export function madeMode({ allowOther }: Context, mode: number): number {
+  return allowOther ? mode & ~SET_ID : mode;
 }
 
 /** Operations on attributes of an inode at a path. */
@@ -53,7 +53,7 @@ export class AttributeOperations {
     return this.#change(path, { ...(uid !== UNCHANGED && { uid }), ...(gid !== UNCHANGED && { gid }) });
   }
 
-  /** To the length that it has, too, moves the time. */
+  /** Updates mtime even if the size stays the same. */
   truncate(path: string, size: number): Promise<void> {
     return this.#change(path, { size, mtime: 'now' });
   }
@@ -67,7 +67,7 @@ export class AttributeOperations {
     return textOf(await namespace.readlink(await paths.ino(path)));
   }
 
-  /** Of the quota that the path is below, if there is one. */
+  /** Reports the quota that covers the path, if there is one. */
   async statfs(path: string): Promise<Uint32Array> {
     const { namespace, paths } = this.context;
     return statfsNumbers(await namespace.statfs(await paths.ino(path)));
@@ -92,7 +92,7 @@ export class NameOperations {
 
   async symlink(target: string, path: string): Promise<void> {
     const { namespace, paths, caller } = this.context;
-    const bytes = Buffer.from(faithful(target), 'utf8');
+    const bytes = Buffer.from(checkedUtf8(target), 'utf8');
     if (bytes.length > SYMLINK_BYTES_MAX) throw new OperatingError('ENAMETOOLONG', `link target of ${bytes.length} bytes`);
     const place = await paths.newPlace(path);
     paths.made(place, (await namespace.symlink(place.parent, place.name, bytes, caller)).ino);
@@ -130,7 +130,7 @@ export class NameOperations {
     paths.changed(source, target);
   }
 
-  /** All names of a folder at once, as the package has it, with type and inode of each. */
+  /** Returns all names of a directory at once, as the package requires, with the type and inode of each. */
   async readdir(path: string): Promise<readonly [names: string[], numbers: Uint32Array[]]> {
     const ino = await this.context.paths.ino(path);
     const names: string[] = [];
@@ -142,7 +142,7 @@ export class NameOperations {
     return [names, numbers];
   }
 
-  /** In steps, so that a large folder does not keep others waiting. */
+  /** Lists in steps, so that a large directory does not delay other requests. */
   async *#entries(ino: Ino): AsyncGenerator<DirectoryEntry> {
     const { namespace } = this.context;
     for (let offset = 0; ;) {

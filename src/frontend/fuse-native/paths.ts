@@ -1,25 +1,26 @@
 /**
- * From paths to inodes. The package is told paths alone; libfuse keeps them steady while an operation uses them: no rename or removal of a part of one comes
- * meanwhile. Found names are remembered by (folder, name), so that a renamed folder takes what is in it along; whoever changes a name says so here.
+ * Resolves paths to inodes, because the package passes only paths. libfuse ensures that no component of a path is renamed or removed while
+ * an operation uses it. Names are cached by (directory, name), so the cache survives the renaming of a directory. Every operation that
+ * changes a name must report that here.
  *
- * libfuse renames what is unlinked or replaced while open to `.fuse_hidden…` and unlinks that at the last close. Here such a file loses its name at once, as it
- * should, and the hidden name stands for its inode as long as it is open: no listing shows it, and no crash leaves it behind.
+ * If an open file is unlinked or replaced, libfuse renames it to `.fuse_hidden…` and unlinks that name at the last close. We unlink the
+ * file at once instead, and resolve the hidden name in memory while the file is open. No listing shows it, and no crash leaves it behind.
  */
 import { LRUCache } from 'lru-cache';
 import { OperatingError } from '../../base/errors.js';
 import type { Caller, Ino, Namespace } from '../../namespace/api/namespace.js';
 import { NATIVE_PATHS_MAX } from '../limits.js';
-import { faithful, nameOf } from './values.js';
+import { checkedUtf8, nameOf } from './values.js';
 
 const ROOT: Ino = 1;
-/** Made once, since errors are dear to make. */
+/** Created once, because creating an error is expensive. */
 const NO_ENTRY = new OperatingError('ENOENT', 'no such entry');
 const HIDDEN = /^\.fuse_hidden[0-9a-f]{16}$/;
 
 /** A name in a folder. */
 export interface Place {
   readonly parent: Ino;
-  /** As the namespace has it. */
+  /** In the namespace's encoding, one character per byte. */
   readonly name: string;
 }
 
@@ -31,9 +32,9 @@ export class Paths {
   readonly #namespace: Namespace;
   readonly #caller: Caller;
   readonly #known = new LRUCache<string, Ino>({ max: NATIVE_PATHS_MAX });
-  /** Files without a name that are open; bounded by those. */
+  /** The hidden names of unlinked files that are still open. */
   readonly #hidden = new Map<string, Ino>();
-  /** Changes of names: what was looked up before one is not remembered after it. */
+  /** Counts changes of names. A lookup that overlaps a change is not cached. */
   #changes = 0;
 
   constructor(namespace: Namespace, caller: Caller) {
@@ -54,9 +55,9 @@ export class Paths {
     return { parent: await this.ino(path.slice(0, slash)), name: nameOf(path.slice(slash + 1)) };
   }
 
-  /** Where something is to be made. @throws OperatingError EILSEQ too */
+  /** Like `place`, for a name that is to be created. @throws OperatingError also EILSEQ */
   async newPlace(path: string): Promise<Place> {
-    return this.place(faithful(path));
+    return this.place(checkedUtf8(path));
   }
 
   async #child(place: Place): Promise<Ino> {
@@ -72,14 +73,14 @@ export class Paths {
     return ino;
   }
 
-  /** The namespace gave `ino` this name, and counted a lookup for it. */
+  /** Records a new name for `ino`, and drops the lookup that the namespace counted for it. */
   made(place: Place, ino: Ino): void {
     this.#changes++;
     this.#known.set(keyOf(place), ino);
     this.#namespace.forget(ino, 1);
   }
 
-  /** This name is gone, or stands for another inode now. */
+  /** Records that these names were removed or now refer to other inodes. */
   changed(...places: readonly Place[]): void {
     this.#changes++;
     for (const place of places) this.#known.delete(keyOf(place));
@@ -90,7 +91,7 @@ export class Paths {
     return from.parent === to.parent && HIDDEN.test(to.name);
   }
 
-  /** Takes the name of an open file away; until `closed`, the hidden one stands for the inode. */
+  /** Unlinks an open file. The hidden name refers to its inode until `closed` is called. */
   async hide(from: Place, to: Place): Promise<void> {
     const ino = await this.#child(from);
     await this.#namespace.unlink(from.parent, from.name, this.#caller);
@@ -98,7 +99,7 @@ export class Paths {
     this.#hidden.set(keyOf(to), ino);
   }
 
-  /** Its last descriptor is about to go. libfuse then unlinks the hidden name, which is not there, and does not mind. */
+  /** Call this at a file's last close. libfuse then unlinks the hidden name, and ignores the error that it does not exist. */
   closed(ino: Ino): void {
     for (const [key, hidden] of this.#hidden) if (hidden === ino) this.#hidden.delete(key);
   }

@@ -1,8 +1,8 @@
 /**
- * Answers libfuse's calls: each exactly once, whatever its operation does (an unexpected exception is EIO and a log line). How many may be under way is the kernel's bound:
- * one for each thread that waits, and a dozen in the background; libfuse has a thread for each.
+ * Answers each of libfuse's calls exactly once, whatever its operation does. An unexpected exception is answered with EIO and logged. The
+ * kernel bounds the calls in flight: one per waiting thread, plus a dozen in the background. libfuse has a thread for each.
  *
- *   serving --stop()--> refusing --nothing under way, handles released--> drained
+ *   serving --stop()--> refusing --nothing in flight, handles released--> drained
  */
 import { isBug } from '../../base/bugs.js';
 import type { Clock } from '../../base/async/clock.js';
@@ -53,13 +53,13 @@ const OPCODES: Readonly<Record<Operation, number>> = {
 };
 
 const ENOTCONN = errnoNumber('ENOTCONN');
-/** Unexpected failures are logged so often at most. */
+/** The least time between log lines about unexpected failures. */
 const LOG_INTERVAL_MS = 1000;
 
-/** What a signal gets behind the record: the result, then values. */
+/** The arguments of a signal function after the record: the result, then any values. */
 type Values = readonly [result: number, ...values: unknown[]];
 
-/** An operation under way: what it does, its answer, and the values that go with an errno. */
+/** One call: its work, its reply, and the values that accompany an errno. */
 interface Call<T> {
   readonly work: () => Promise<T>;
   readonly answer: (value: T) => Values;
@@ -95,7 +95,7 @@ export class Server {
     });
   }
 
-  /** For `fuse_native_mount`: handlers at their operations' numbers, and which there are. */
+  /** The arguments for `fuse_native_mount`: the handlers by operation number, and which of them exist. */
   get handlers(): { handlers: readonly Handler[]; implemented: Uint32Array } {
     const table = this.#table();
     const handlers = new Array<Handler>(OPERATION_NUMBERS).fill(() => undefined);
@@ -233,7 +233,7 @@ export class Server {
   #serve<T>(operation: Operation, record: Buffer, call: Call<T>): void {
     this.#requests++;
     if (this.#stopped) {
-      // Once this call has come back to native code, as answers that took time.
+      // Reply only after this call has returned to native code, like any other reply.
       process.nextTick(() => {
         this.#signal(operation, record, [-ENOTCONN, ...(call.failure ?? [])]);
       });
@@ -254,7 +254,7 @@ export class Server {
       failed = !failure.expected;
       this.#signal(operation, record, [-failure.errno, ...rest]);
       if (failed) this.#report(operation, failure.errno, thrown);
-      // A bug of ours is not handled: the process ends, and the one who asked has an answer.
+      // A bug ends the process, but the caller gets its answer first.
       if (failure.fatal)
         process.nextTick(() => {
           throw thrown;
@@ -284,7 +284,10 @@ export class Server {
     this.#stopped = true;
   }
 
-  /** The connection ended. Waits for what is under way and releases what the kernel left open; after that the namespace hears nothing more from here. */
+  /**
+   * Call this when the connection has ended. It waits for the calls in flight and releases the handles that the kernel left open.
+   * Afterwards the server makes no more calls to the namespace.
+   */
   async drain(): Promise<void> {
     this.stop();
     if (this.#underWay > 0)
@@ -297,7 +300,7 @@ export class Server {
         await namespace.release(ino, handle);
       } catch (thrown) {
         crashOnBug(thrown);
-        this.#log('warn', 'release after the end of the mount failed', { reason: String(thrown) });
+        this.#log('warn', 'could not release an open file after the mount ended', { reason: String(thrown) });
       }
   }
 }

@@ -1,4 +1,4 @@
-/** What the package takes and gives, as we have it: names, attributes, times, whole numbers in halves. */
+/** Converts names, attributes, times and 64-bit integers between our representation and the package's. */
 import { Buffer } from 'node:buffer';
 import type { Time } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
@@ -10,42 +10,45 @@ const BLOCK_BYTES = 4096;
 const STAT_NUMBERS = 18;
 const STATFS_NUMBERS = 11;
 
-/** Stands for what is not UTF-8 in a string that was made of bytes. */
+/** Replaces invalid UTF-8 when bytes are decoded to a string. */
 const REPLACEMENT = '\uFFFD';
 
-/** A whole number that came in two halves. */
+/** Joins the two 32-bit halves of an integer. */
 export function wide(low: number, high: number): number {
   return low + high * HALF;
 }
 
-/** A length of a file. @throws OperatingError EFBIG: more than a number can say exactly, which is more than a file can have */
+/** Joins the halves of a file size. @throws OperatingError EFBIG if it is not a safe integer, and so exceeds the largest file */
 export function lengthOf(low: number, high: number): number {
   const length = wide(low, high);
   if (length > Number.MAX_SAFE_INTEGER) throw new OperatingError('EFBIG', `a file of ${length} bytes`);
   return length;
 }
 
-/** A name as the namespace has it, a character a byte. @throws OperatingError ENAMETOOLONG, EILSEQ */
+/** Converts a name to the namespace's encoding, one character per byte. @throws OperatingError ENAMETOOLONG, EILSEQ */
 export function nameOf(text: string): string {
   const name = Buffer.from(text, 'utf8').toString('latin1');
-  // What is not UTF-8 has become longer on its way here.
-  if (name.length > NAME_BYTES_MAX) faithful(text);
+  // Invalid UTF-8 grows when it is replaced, so report that rather than the length.
+  if (name.length > NAME_BYTES_MAX) checkedUtf8(text);
   if (name.length > NAME_BYTES_MAX) throw new OperatingError('ENAMETOOLONG', `name of ${name.length} bytes`);
   return name;
 }
 
-/** Bytes for people and for the package; what is not UTF-8 becomes U+FFFD. */
+/** Decodes bytes for the package. Invalid UTF-8 becomes U+FFFD. */
 export function textOf(bytes: Buffer | string): string {
   return (typeof bytes === 'string' ? Buffer.from(bytes, 'latin1') : bytes).toString('utf8');
 }
 
-/** Text that is to be kept must be what the caller said. The package passes on what is not UTF-8 as U+FFFD. @throws OperatingError EILSEQ */
-export function faithful(text: string): string {
-  if (text.includes(REPLACEMENT)) throw new OperatingError('EILSEQ', 'the binding fuse-native takes names that are UTF-8');
+/**
+ * Checks text that will be stored. The package replaces invalid UTF-8 with U+FFFD, so such text may not be what the caller passed.
+ * @throws OperatingError EILSEQ
+ */
+export function checkedUtf8(text: string): string {
+  if (text.includes(REPLACEMENT)) throw new OperatingError('EILSEQ', 'the fuse-native binding supports only UTF-8 names');
   return text;
 }
 
-/** Milliseconds since 1970; the package has no sign. */
+/** Stores an unsigned 64-bit integer as two halves. */
 function put(numbers: Uint32Array, at: number, value: number): void {
   numbers[at] = value % HALF;
   numbers[at + 1] = Math.floor(value / HALF);
@@ -55,13 +58,13 @@ function milliseconds({ seconds, nanoseconds }: Time): number {
   return Math.max(0, seconds * 1000 + Math.floor(nanoseconds / 1e6));
 }
 
-/** Of milliseconds since 1970. */
+/** Converts milliseconds since 1970 to a time. */
 export function timeOf(ms: bigint): Time {
   const second = ((ms % 1000n) + 1000n) % 1000n;
   return { seconds: Number((ms - second) / 1000n), nanoseconds: Number(second) * 1e6 };
 }
 
-/** struct stat. Inode numbers have 32 bits here, times milliseconds. */
+/** Returns the package's form of struct stat, which has 32-bit inode numbers and times in milliseconds. */
 export function statNumbers(attributes?: Attributes): Uint32Array {
   const numbers = new Uint32Array(STAT_NUMBERS);
   if (attributes === undefined) return numbers;
@@ -76,7 +79,7 @@ export function statNumbers(attributes?: Attributes): Uint32Array {
   return numbers;
 }
 
-/** Of a listing: what getdents(2) shows, type and inode. */
+/** Returns the struct stat of a directory entry, with only the type and inode that getdents(2) shows. */
 export function entryNumbers(ino: number, type: number): Uint32Array {
   const numbers = new Uint32Array(STAT_NUMBERS);
   numbers[0] = type;
@@ -84,7 +87,7 @@ export function entryNumbers(ino: number, type: number): Uint32Array {
   return numbers;
 }
 
-/** struct statvfs. Its numbers have 32 bits here: a large pool has large blocks. */
+/** Returns the package's form of struct statvfs. Its fields have 32 bits, so a large pool reports larger blocks. */
 export function statfsNumbers(status?: FileSystemStatus): Uint32Array {
   const numbers = new Uint32Array(STATFS_NUMBERS);
   if (status === undefined) return numbers;

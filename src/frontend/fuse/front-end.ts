@@ -1,13 +1,16 @@
 /**
- * The front end: takes batches of requests from a channel, has each served by the namespace and answered exactly once. Pure with respect to
- * the kernel: api/mount.ts gives it a real channel, tests one of their own.
+ * Takes batches of requests from a channel, passes each request to the namespace and answers it exactly once. It never touches the kernel
+ * itself: mount.ts gives it a real channel, and tests give it a fake one.
  *
- * It keeps: a request is answered whatever its handler does (an unexpected exception is EIO and a log line); a batch's memory is not used
- * after the batch; requests and write bytes under way are bounded (the channel is paused). I8: what fails is answered with its errno.
+ * Invariants:
+ * - Every request is answered, whatever its handler does. A failure is answered with its errno (I8), and an unexpected exception with EIO
+ *   and a log line.
+ * - A batch's memory is not used after `deliver` returns.
+ * - The requests and write bytes in flight are bounded. At the limit the channel is paused.
  *
- *   new --INIT agreed--> serving --gone()--> draining --nothing under way, handles released--> ended
+ *   new --INIT agreed--> serving --drain()--> draining --nothing in flight, handles released--> ended
  *   new --INIT refused--> refused
- *   serving --suspend()--> suspended, for another process to go on
+ *   serving --suspend()--> suspended, so that another process can take over
  */
 import { Buffer } from 'node:buffer';
 import { isBug, reportedBug, reportIfBug } from '../../base/bugs.js';
@@ -40,7 +43,7 @@ import { Request, requestNumber } from './wire/request.js';
 import { refusals, resentOperations, type LoseWrite } from './operations/resent.js';
 import { Retries } from './session/retries.js';
 
-/** What the front end needs of a channel. */
+/** The part of a channel that the front end uses. */
 export type RequestChannel = ReplyChannel & Pick<FuseChannel, 'memory' | 'start' | 'length' | 'pause' | 'resume' | 'awaitsBrief'>;
 
 export interface FrontEndOptions {
@@ -49,36 +52,39 @@ export interface FrontEndOptions {
   readonly validity: Validity;
   readonly clock: Clock;
   readonly log: Log;
-  /** Cached pages and attributes of this inode must go. */
+  /** Schedules dropping the kernel's cached pages and attributes of this inode. */
   readonly invalidate: (ino: Ino) => void;
-  /** Whether a thread is about to die; what the kernel says by default. */
+  /** Tests whether a thread is about to die. The default asks the kernel. */
   readonly isDying?: (thread: number) => Promise<boolean>;
-  /** What the kernel has cached of this inode's content or listing is written back, and goes. Resolves when it has come; never rejects. Default: nothing is cached. */
+  /** Makes the kernel write back and drop this inode's cached content or listing. Never rejects. The default does nothing. */
   readonly dropPages?: (ino: Ino) => Promise<void>;
-  /** Makes the kernel forget this inode's cached attributes; never rejects. Default: nothing is cached. */
+  /** Makes the kernel drop this inode's cached attributes. Never rejects. The default does nothing. */
   readonly dropAttributes?: (ino: Ino) => Promise<void>;
-  /** What the kernel believes of this name is not known to be true. Default: it believes nothing. */
+  /** Makes the kernel look this name up again before using it. The default does nothing. */
   readonly dropName?: Context['dropName'];
-  /** The newest minor version of the protocol to speak; default: that which we know. */
+  /** The newest minor protocol version to use. The default is the newest that we support. */
   readonly protocolMinorMax?: number | undefined;
-  /** Where files are, for attributes `user.ostraka.…`. */
+  /** Supplies the `user.ostraka.…` attributes, which show where a file is stored. */
   readonly describe?: Describe | undefined;
-  /** What an earlier process left, where both sides have agreed already; default: a connection that begins. */
+  /** The mount's state. After a takeover it already holds the negotiated protocol. The default is an empty state for a new connection. */
   readonly state?: MountState;
-  /** Given: what an earlier process had not answered is refused, for one of these requests may be what it died of; and the namespace hears of writes among them. */
+  /**
+   * If set, requests that an earlier process left unanswered are refused, because one of them may have crashed it. This function reports
+   * the refused writes to the namespace.
+   */
   readonly loseWrite?: LoseWrite | undefined;
 }
 
 export interface FrontEndStats {
   readonly requests: number;
-  /** Answered EIO, or EINVAL because the request could not be read. */
+  /** Requests answered with EIO, or with EINVAL because they could not be decoded. */
   readonly failures: number;
   readonly underWay: number;
   readonly interrupts: number;
   readonly openFiles: number;
 }
 
-/** They change nothing, so that one which waits may be answered EINTR when its caller dies. Changes under way must not be reported as not done. */
+/** Requests that change nothing, and so may be answered with EINTR when their caller dies. A change must not be reported as not done. */
 const ABANDONABLE: ReadonlySet<number> = new Set([
   Opcode.LOOKUP,
   Opcode.GETATTR,
@@ -93,13 +99,13 @@ const ENOSYS = errnoNumber('ENOSYS');
 const EINTR = errnoNumber('EINTR');
 const ESTALE = errnoNumber('ESTALE');
 const EPROTO = errnoNumber('EPROTO');
-/** Unexpected failures are logged so often at most; a disk that fails answers thousands of requests. */
+/** The least time between log lines about unexpected failures. One failing disk can fail thousands of requests. */
 const LOG_INTERVAL_MS = 1000;
-/** With more under way the event loop has work enough, and their callers want the processors. */
+/** The most brief requests for which the event loop stays awake. With more, it has enough work and the callers need the CPUs. */
 export const BRIEF_REQUESTS_MAX = 4;
 
 export class FuseFrontEnd {
-  /** Resolves once the kernel agreed; rejects when it is too old. */
+  /** Resolves when the protocol has been negotiated, and rejects if the kernel is too old. */
   readonly ready: Promise<Negotiated>;
   readonly #options: FrontEndOptions;
   readonly #channel: RequestChannel;
@@ -117,9 +123,9 @@ export class FuseFrontEnd {
   #refuse: (error: Error) => void = () => undefined;
   #drained: (() => void) | undefined;
   #underWay = 0;
-  /** Of these, those that wait for the kernel, which may be waiting for us to take more. */
+  /** Requests in flight that wait for the kernel, which may itself be waiting for us to read more requests. */
   #forKernel = 0;
-  /** And those that are brief. */
+  /** Requests in flight that are brief. */
   #brief = 0;
   #writeBytes = 0;
   #paused = false;
@@ -199,7 +205,7 @@ export class FuseFrontEnd {
     };
   }
 
-  /** Requests by operation, the most frequent first. */
+  /** Statistics for each operation, the most frequent first. */
   operations(): OperationStats[] {
     return this.#meters.stats();
   }
@@ -211,7 +217,7 @@ export class FuseFrontEnd {
     this.#balance();
   }
 
-  /** Serves requests that came before anybody could be served. */
+  /** Serves the requests that were held back during a takeover. */
   replay(messages: readonly Buffer[]): void {
     for (const message of messages) this.#receive(message, 0, message.length);
     this.#balance();
@@ -223,8 +229,8 @@ export class FuseFrontEnd {
       request = new Request(memory, start, length);
     } catch (thrown) {
       reportIfBug(thrown);
-      // Without a header that can be trusted there is nobody to answer.
-      this.#options.log('error', 'not a request', { reason: String(thrown) });
+      // Without a valid header, the request cannot be answered.
+      this.#options.log('error', 'ignored a FUSE request with a malformed header', { reason: String(thrown) });
       return;
     }
     this.#requests++;
@@ -246,13 +252,13 @@ export class FuseFrontEnd {
     this.#meters.done(request.opcode, this.#options.clock.monotonicMs() - startMs, false);
   }
 
-  /** It may wait before it uses its message, which therefore is copied. */
+  /** A resent request may wait before it uses its message, so the message is copied. */
   #serveAgain(operation: Operation, message: Buffer): void {
     const request = new Request(Buffer.from(message), 0, message.length);
     this.#serve(this.#resent.get(request.opcode) ?? operation, request);
   }
 
-  /** Requests of the protocol itself; none waits. */
+  /** Handles the protocol's own requests, none of which waits. */
   #control(request: Request): void {
     switch (request.opcode) {
       case Opcode.FORGET:
@@ -275,7 +281,7 @@ export class FuseFrontEnd {
       case Opcode.NOTIFY_REPLY:
         break;
       default:
-        // The kernel then does it by other means, or tells its caller, and mostly does not ask again.
+        // The kernel then uses a fallback or returns the error, and usually does not ask again.
         this.#outbox.error(request, ENOSYS);
     }
   }
@@ -324,7 +330,7 @@ export class FuseFrontEnd {
     this.#meters.done(request.opcode, clock.monotonicMs() - startMs, failed);
   }
 
-  /** A request that has to wait for something. */
+  /** Finishes a request that has to wait. */
   async #serveOn(serving: Promise<void>, request: Request, startMs: number): Promise<void> {
     this.#count(request, 1);
     const abandonable = ABANDONABLE.has(request.opcode);
@@ -353,7 +359,7 @@ export class FuseFrontEnd {
     this.#channel.awaitsBrief = underWay > 0 && underWay <= BRIEF_REQUESTS_MAX && this.#brief === underWay;
   }
 
-  /** True when it should not have failed. */
+  /** Answers a request with an error. Returns true if the failure was unexpected. */
   #fail(request: Request, thrown: unknown): boolean {
     const failure = failureOf(thrown);
     // The process is ending because of another request. The next daemon answers this one.
@@ -362,9 +368,9 @@ export class FuseFrontEnd {
     if (failure.errno === ESTALE) this.#retries.expect(request.pid);
     if (!request.abandoned) this.#outbox.error(request, failure.errno);
     if (!failure.expected) this.#report(request, thrown);
-    // A bug of ours is not handled: the process ends, and the one who asked has an answer.
+    // A bug ends the process, but the caller gets its answer first.
     if (failure.fatal) {
-      this.#channel.flush(); // nothing is written any more once the exception is out
+      this.#channel.flush(); // nothing can be written after the exception is thrown
       process.nextTick(() => {
         throw thrown;
       });
@@ -396,7 +402,7 @@ export class FuseFrontEnd {
     this.#forKernel--;
   }
 
-  /** Takes no more requests while too much is under way. */
+  /** Pauses the channel while too much is in flight, and resumes it afterwards. */
   #balance(): void {
     const full = this.#underWay - this.#forKernel >= FUSE_REQUESTS_MAX || this.#writeBytes >= FUSE_WRITE_BYTES_MAX;
     if (full === this.#paused || this.#suspended) return;
@@ -405,7 +411,7 @@ export class FuseFrontEnd {
     else this.#channel.resume();
   }
 
-  /** Resolves when nothing is under way any more. The channel must have been paused for good, or ended. */
+  /** Resolves when nothing is in flight. The channel must be suspended or closed. */
   async #idle(): Promise<void> {
     if (this.#underWay > 0)
       await new Promise<void>((resolve) => {
@@ -414,7 +420,7 @@ export class FuseFrontEnd {
     await this.#retries.end();
   }
 
-  /** Takes no more requests, and resolves when those under way are answered: another process will serve the connection, and what is open stays open. */
+  /** Stops reading requests and resolves when those in flight are answered. Open files stay open for the process that takes over. */
   async suspend(): Promise<void> {
     this.#suspended = true;
     this.#channel.pause();
@@ -422,7 +428,7 @@ export class FuseFrontEnd {
     this.#channel.flush();
   }
 
-  /** Another process will not, after all. */
+  /** Cancels `suspend` and serves requests again. */
   resume(): void {
     this.#suspended = false;
     this.#paused = false;
@@ -430,8 +436,8 @@ export class FuseFrontEnd {
   }
 
   /**
-   * The connection ended. Waits for what is under way (its replies go nowhere) and releases what the kernel left open; after that the
-   * namespace hears nothing more from here.
+   * Call this when the connection has ended. It waits for the requests in flight, whose replies are discarded, and releases the handles
+   * that the kernel left open. Afterwards the front end makes no more calls to the namespace.
    */
   async drain(): Promise<void> {
     this.#refuse(new Error('the connection to the kernel ended'));
@@ -442,7 +448,7 @@ export class FuseFrontEnd {
         await action();
       } catch (thrown) {
         reportIfBug(thrown);
-        log('warn', 'release after the end of the mount failed', { reason: String(thrown) });
+        log('warn', 'could not release an open file after the mount ended', { reason: String(thrown) });
       }
     };
     for (const [handle, ino] of [...this.#state.entries()]) {

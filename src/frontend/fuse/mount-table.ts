@@ -1,26 +1,26 @@
-/** Our mounts as the kernel lists them in /proc/self/mountinfo. Reading that touches nothing mounted, so that a dead mount cannot hang us. */
+/** Reads the kernel's mount table, /proc/self/mountinfo. This touches no mounted file system, so a dead mount cannot block it. */
 import { Buffer } from 'node:buffer';
 import { readFile, realpath } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import { crashOnBug, OperatingError } from '../../base/errors.js';
 
 export interface MountEntry {
-  /** No other mount has it meanwhile, whatever becomes of the path. */
+  /** The kernel's mount id. It is unique among current mounts, and does not change with the path. */
   readonly id: string;
   readonly mountpoint: string;
-  /** major:minor of the file system, its name below /sys/class/bdi. */
+  /** The file system's major:minor, which is also its name in /sys/class/bdi. */
   readonly device: string;
   readonly type: string;
   /** What was mounted: a device, or the name of a pool. */
   readonly source: string;
 }
 
-/** Blanks and backslashes stand as three octal digits. */
+/** The table writes white space and backslashes as three octal digits. */
 function unescaped(text: string): string {
   return text.replace(/\\([0-7]{3})/g, (_, digits: string) => String.fromCharCode(parseInt(digits, 8)));
 }
 
-/** Mounts in the order in which they were made: the last one at a path is the visible one. `table` is latin1. */
+/** Parses the table, decoded as latin1. Mounts are in order of creation, so the last one at a path is the visible one. */
 export function parseMountTable(table: string): MountEntry[] {
   const entries: MountEntry[] = [];
   for (const line of table.split('\n')) {
@@ -36,8 +36,9 @@ export function parseMountTable(table: string): MountEntry[] {
 }
 
 /**
- * The path as the table has it: symbolic links resolved in the folder above, which is not the dead mount's; the last component stays.
- * @throws OperatingError when that folder is not there.
+ * Returns the path in the form that the mount table uses. Symbolic links are resolved only in the parent directory, because the last
+ * component may be a dead mount.
+ * @throws OperatingError ENOENT if the parent directory cannot be resolved
  */
 export async function tablePath(path: string): Promise<string> {
   const absolute = resolve(path);
@@ -45,7 +46,7 @@ export async function tablePath(path: string): Promise<string> {
     return absolute === '/' ? absolute : join(await realpath(dirname(absolute)), basename(absolute));
   } catch (thrown) {
     crashOnBug(thrown);
-    throw new OperatingError('ENOENT', `no folder ${dirname(absolute)}`, { path, cause: thrown });
+    throw new OperatingError('ENOENT', `cannot find the directory ${dirname(absolute)}`, { path, cause: thrown });
   }
 }
 
@@ -53,7 +54,7 @@ export async function mountTable(): Promise<MountEntry[]> {
   return parseMountTable(await readFile('/proc/self/mountinfo', 'latin1'));
 }
 
-/** Where a mount is by now: a folder above it may have another name. Undefined: nowhere any more, or it is covered by another one. */
+/** Returns a mount's current path, which changes if a parent directory is renamed, or undefined if it is unmounted or covered. */
 export async function placeOf(mount: MountEntry | undefined): Promise<string | undefined> {
   const table = await mountTable();
   const place = table.find(({ id, device }) => id === mount?.id && device === mount.device)?.mountpoint;
@@ -71,7 +72,7 @@ export function mountNumber({ device }: MountEntry): number {
   return Number(device.slice(device.indexOf(':') + 1));
 }
 
-/** The source of the mount of this type whose files have this device number (st_dev); undefined: there is none. */
+/** Returns the source of the mount with this type and device number (st_dev), or undefined if there is none. */
 export async function sourceOfDevice(type: string, device: number): Promise<string | undefined> {
   const text = `${(device >>> 8) & 0xfff}:${(device & 0xff) | ((device >>> 12) & 0xfff00)}`;
   return (await mountTable()).find((entry) => entry.type === type && entry.device === text)?.source;

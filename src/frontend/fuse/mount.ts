@@ -1,6 +1,7 @@
 /**
- * Mounting a namespace: the only way in from above. One call mounts and waits until the kernel has agreed on the protocol; the object it
- * returns unmounts. The calling process serves the mount on its event loop, so it must never do blocking I/O below the mount point.
+ * Mounts a namespace through our own channel. `mountFuse` makes a new mount and waits until the protocol is negotiated; `takeOverFuse`
+ * continues an existing one. The calling process serves the mount on its event loop, so it must never do blocking I/O below the mount
+ * point.
  */
 import { writeFile } from 'node:fs/promises';
 import { systemClock, type Clock } from '../../base/async/clock.js';
@@ -27,7 +28,7 @@ import { FuseFrontEnd } from './front-end.js';
 import { Invalidations } from './cache/invalidations.js';
 import type { MountState } from './session/mount-state.js';
 import { mountNumber, mountsAt, mountTable, placeOf, type MountEntry } from './mount-table.js';
-import { stillMounted, takeAway, usableMountpoint, usableSource } from './mountpoint.js';
+import { stillMounted, removeMount, usableMountpoint, usableSource } from './mountpoint.js';
 import type { Negotiated } from './wire/negotiate.js';
 import type { LoseWrite } from './operations/resent.js';
 import { Notifications } from './cache/notifications.js';
@@ -36,39 +37,41 @@ import { FUSE_MINOR_PRUNE, IN_HEADER_BYTES, WRITE_IN_BYTES } from './wire/protoc
 import { MOUNT_SUBTYPE, MOUNT_TYPE, mayMount } from './stale-mount.js';
 
 export interface MountOptions extends MountRequest {
-  /** Word 0 is not 0 while native I/O is under way: the channel then does not spin. */
+  /** Word 0 is non-zero while native I/O is in flight. The channel does not spin during that time. */
   readonly busyWord?: Int32Array;
-  /** What `/.ostraka` shows; without it, there is no such directory. */
+  /** The files of `/.ostraka`. Without this option the directory does not exist. */
   readonly controlFiles?: readonly ControlFile[];
-  /** How long to look for the next request before sleeping; for measurements. */
+  /** How long to poll for the next request before sleeping. Used for measurements. */
   readonly spinMicroseconds?: number;
-  /** Where the mount keeps what another process needs to go on with it; default: nobody will. */
+  /** Where the mount records what another process needs to take it over. Without it, no takeover is possible. */
   readonly state?: MountState;
-  /** Of a mount that is taken over: what the last process had not answered is refused (`FrontEndOptions`). */
+  /** For a takeover: if set, requests that the last process left unanswered are refused (see `FrontEndOptions`). */
   readonly loseWrite?: LoseWrite | undefined;
-  /** … and this is done before anybody is served, with what the kernel has cached of files. */
+  /** For a takeover: runs before any request is served, and can read file content from the kernel's cache. */
   readonly restore?: (cached: CachedContent) => Promise<void>;
-  /** The newest minor version of the protocol to speak; for tests of what older kernels do. */
+  /** The newest minor protocol version to use. Tests set it to imitate older kernels. */
   readonly protocolMinorMax?: number;
-  /** How far the kernel reads ahead, root's mounts only; 0: as the kernel has it. */
+  /** The kernel's read-ahead, or 0 for its default. Only root can change it. */
   readonly readAheadBytes?: number;
-  /** What programs may have written and the kernel not yet handed to us, root's mounts only; 0: as the kernel has it. */
+  /** The most dirty data that the kernel may hold for this mount, or 0 for its default. Only root can change it. */
   readonly dirtyBytesMax?: number;
 }
 
-/** As any mount's, and what the channel counts. */
+/** The statistics of any mount, plus the channel's counters. */
 export interface ChannelMountStats extends MountStats, Omit<FuseChannelCounters, 'requests'> {}
 
 const WITHOUT_ROOT_HINT = 'Mounting without root needs the package fuse3 and access to /dev/fuse.';
-const AS_ROOT_HINT = 'Is the fuse module loaded (modprobe fuse), and may this container mount?';
+const AS_ROOT_HINT = 'Is the fuse module loaded (modprobe fuse), and is this container allowed to mount?';
 
-/** The event loop stays awake so long for a brief request: a read or a sync of a disk without moving parts. After more, a wake-up is no share of the wait. */
+/**
+ * How long the event loop stays awake for a brief request: enough for an SSD's read or sync. In a longer wait, a wake-up hardly matters.
+ */
 const LINGER_MICROSECONDS = 1000;
-/** umount(2) has returned when the connection ends, unless the file system is mounted elsewhere, too. */
+/** How long to wait for the connection to end after umount(2). It stays open if the file system is also mounted elsewhere. */
 const END_LIMIT_MS = 5000;
-/** While a mount is being handed over its users wait. */
+/** Bounds the wait for requests in flight before a takeover, because programs on the mount are blocked during that time. */
 const SUSPEND_LIMIT_MS = 30_000;
-/** Where the process that sends notifications cannot be started, such as for want of memory. */
+/** The retry interval if the process that sends notifications cannot be started, for example for lack of memory. */
 const RESEND_RETRY_MS = 100;
 const RESENDS_MAX = 50;
 const EAGAIN = errnoNumber('EAGAIN');
@@ -83,11 +86,11 @@ export class FuseMount implements Mount {
   readonly #fd: number;
   readonly #clock: Clock;
   readonly #state: MountState | undefined;
-  /** While a mount is being taken over. */
+  /** Set during a takeover. */
   #retrieval: Retrieval | undefined;
-  /** Undefined: somebody had unmounted it already. */
+  /** Undefined if the mount had already been unmounted. */
   readonly #entry: MountEntry | undefined;
-  /** The connection to the kernel has. */
+  /** Resolves when the connection to the kernel has ended. */
   readonly #ended: Promise<void>;
   readonly #byHelper: boolean;
   readonly #invalidations = new Invalidations(async (ino) => {
@@ -100,7 +103,7 @@ export class FuseMount implements Mount {
   #counters: FuseChannelCounters | undefined;
   readonly #notifications = new Notifications((message) => this.#channel.notify(message));
 
-  /** @internal `mountFuse` is the way to one. */
+  /** @internal Use `mountFuse` or `takeOverFuse`. */
   constructor(mountpoint: string, entry: MountEntry | undefined, fd: number, options: MountOptions) {
     this.mountpoint = mountpoint;
     this.#entry = entry;
@@ -141,7 +144,7 @@ export class FuseMount implements Mount {
       invalidate: (ino) => {
         this.forget(ino);
       },
-      // The kernel writes back before it forgets; there is no other way to ask for it.
+      // Invalidation is the only way to make the kernel write back.
       dropPages: (ino) => this.invalidateInode(ino, true).catch(ignoreFailure),
       dropAttributes: (ino) => this.invalidateInode(ino, false).catch(ignoreFailure),
       dropName: (parent, name) => void this.invalidateEntry(parent, name).catch(ignoreFailure),
@@ -164,14 +167,14 @@ export class FuseMount implements Mount {
     return this.#frontEnd.ready;
   }
 
-  /** What both sides agreed on; undefined before `ready`. */
+  /** The negotiated protocol, or undefined before `ready`. */
   get negotiated(): Negotiated | undefined {
     return this.#frontEnd.negotiated;
   }
 
   async unmount(options: { readonly lazy?: boolean } = {}): Promise<void> {
     const { lazy = false } = options;
-    if (!this.#isClosed) await takeAway(this.#entry, lazy, this.#byHelper);
+    if (!this.#isClosed) await removeMount(this.#entry, lazy, this.#byHelper);
     const late = this.#clock.sleep(END_LIMIT_MS).then(() => 'late' as const);
     if (!lazy && (await Promise.race([this.#ended, late])) === 'late') throw await stillMounted(this.mountpoint, this.#entry);
     await this.closed;
@@ -182,8 +185,8 @@ export class FuseMount implements Mount {
   }
 
   /**
-   * Ends the connection at once: programs there get ENOTCONN, pages not written back are lost. The mount point stays, dead, until it is
-   * unmounted. `closed` follows when what is under way has ended.
+   * Ends the connection at once. Programs get ENOTCONN, and dirty pages are lost. The dead mount remains until it is unmounted. `closed`
+   * resolves when the requests in flight have finished.
    */
   abort(): void {
     this.#counters ??= this.#channel.counters;
@@ -196,7 +199,7 @@ export class FuseMount implements Mount {
     await this.#notifications.send(encodeInvalidateInode(ino, data ? 0 : -1, 0));
   }
 
-  /** Has the kernel ask again for a name before it is used. Resolves when it knows. */
+  /** Makes the kernel look a name up again before using it. Resolves when the kernel has processed the notification. */
   async invalidateEntry(parent: Ino, name: string): Promise<void> {
     await this.#notifications.send(encodeInvalidateEntry(parent, name, this.negotiated?.expiresNames ?? false));
   }
@@ -207,13 +210,14 @@ export class FuseMount implements Mount {
   }
 
   /**
-   * Has the kernel send what an earlier process took and did not answer, before anything else is read. To be called in the turn in which this mount was made.
-   * @param restore what has to be done before anybody is served
+   * Makes the kernel resend the requests that an earlier process read and did not answer, before any others are read. Must be called in the
+   * event-loop tick in which this mount was constructed.
+   * @param restore runs before any request is served
    */
-  async askAgain(restore: MountOptions['restore']): Promise<void> {
+  async requestResend(restore: MountOptions['restore']): Promise<void> {
     const retrieval = (this.#retrieval = new Retrieval((message) => this.#channel.notify(message), this.#clock));
     this.#channel.pause();
-    // Without this some programs would wait for good.
+    // Without the resend, some programs would wait forever.
     for (let left = RESENDS_MAX; left > 0 && (await this.#notifications.send(encodeResend())) === EAGAIN; left--)
       await this.#clock.sleep(RESEND_RETRY_MS);
     this.#channel.resume();
@@ -232,33 +236,33 @@ export class FuseMount implements Mount {
 
   async suspend(): Promise<number> {
     if (this.#state === undefined)
-      throw new OperatingError('EBUSY', 'there was no room in /dev/shm for what another process must know to go on with this mount', {
+      throw new OperatingError('EBUSY', 'another daemon cannot take over this mount, because /dev/shm had no room for its state', {
         path: this.mountpoint,
-        hint: 'Make room there, unmount the pool and mount it again.',
+        hint: 'Free some space in /dev/shm, then unmount the pool and mount it again.',
       });
     if (this.#isClosed || !this.#state.complete)
-      throw new OperatingError('EBUSY', 'too many files are open for another process to go on with them', {
+      throw new OperatingError('EBUSY', 'too many files are open for another daemon to take over this mount', {
         path: this.mountpoint,
-        hint: 'Try again when fewer are, or unmount the pool and mount it again.',
+        hint: 'Try again when fewer files are open, or unmount the pool and mount it again.',
       });
     const late = this.#clock.sleep(SUSPEND_LIMIT_MS).then(() => 'late' as const);
     for (;;) {
-      // The kernel takes a notification when it has written back, which it cannot while nobody serves it.
+      // The kernel may have to write back before it accepts a notification, and it cannot while the mount is suspended.
       const quiet = this.forgotten().then(() => this.#notifications.idle());
       if ((await Promise.race([quiet, late])) === 'late') break;
       const notified = this.#notifications.next().then(() => 'again' as const);
       if ((await Promise.race([this.#frontEnd.suspend(), notified, late])) === undefined) return this.#fd;
       this.#frontEnd.resume();
     }
-    throw new OperatingError('EBUSY', `requests have been under way for ${SUSPEND_LIMIT_MS / 1000} seconds`, {
+    throw new OperatingError('EBUSY', `requests on the mount did not finish within ${SUSPEND_LIMIT_MS / 1000} seconds`, {
       path: this.mountpoint,
-      hint: 'Some disk does not answer: see "ostraka status".',
+      hint: 'A disk may not be responding. Check "ostraka status".',
     });
   }
 
   /**
-   * Makes the kernel forget an inode's attributes and cached pages soon; what of them is not written back, it writes back first. An inode that nobody uses it
-   * forgets as a whole, with the length that it kept, where it can be told to (from Linux 6.18 on).
+   * Asks the kernel to write back and drop an inode's cached pages and attributes soon. From Linux 6.18, an unused inode is dropped
+   * entirely, including its cached size.
    */
   forget(ino: Ino): void {
     this.#invalidations.add(ino);
@@ -268,7 +272,10 @@ export class FuseMount implements Mount {
     return this.#invalidations.idle();
   }
 
-  /** Lets the kernel read ahead further, and hold back less, than it does by itself. Root's mounts only; elsewhere, and where a kernel cannot (max_bytes: before 6.2), it stays as it is. */
+  /**
+   * Raises the kernel's read-ahead and lowers its limit on dirty data. Does nothing without root. Kernels before 6.2 lack `max_bytes` and
+   * keep their own limit.
+   */
   async tune(readAheadBytes: number, dirtyBytesMax: number): Promise<void> {
     if (this.#entry === undefined || !mayMount()) return;
     const folder = `/sys/class/bdi/${this.#entry.device}`;
@@ -292,25 +299,26 @@ export class FuseMount implements Mount {
 }
 
 /**
- * Goes on with a mount whose last process has ended, or has become this one.
- * @param fd its connection to the kernel, which nobody else reads from
- * @param options with the state that it left, complete; `mountpoint` as its table has it
+ * Takes over a mount whose last process has ended, or has replaced itself with this one.
+ * @param fd the mount's connection to the kernel, which no other process may be reading
+ * @param options `state` must be complete, and `mountpoint` must be in the form that the mount table uses
  */
 export async function takeOverFuse(fd: number, options: MountOptions & { readonly state: MountState }): Promise<FuseMount> {
   const { mountpoint, state } = options;
-  // Nobody answers there yet: nothing may look at the mount point itself. A folder above it may have another name by now.
+  // The mount is not being served yet, so nothing may touch the mount point. A parent directory may have been renamed.
   const own = (await mountTable()).filter(({ type, source }) => type === MOUNT_TYPE && source === (options.source ?? MOUNT_SUBTYPE));
   // Another user's pool may have the same name.
   const renamed = own.length === 1 ? own[0] : undefined;
   const mount = new FuseMount(mountpoint, own.findLast((entry) => entry.mountpoint === mountpoint) ?? renamed, fd, options);
-  // Kernels that do not know this have nothing to send, or the mount would not have been kept.
-  if (state.negotiated?.left.includes('HAS_RESEND') === true) await mount.askAgain(options.restore);
+  // A kernel without RESEND keeps a mount only across a planned restart, which leaves no request unanswered.
+  if (state.negotiated?.left.includes('HAS_RESEND') === true) await mount.requestResend(options.restore);
   return mount;
 }
 
 /**
  * Mounts `options.namespace` and resolves when the mount is usable.
- * @throws OperatingError: ENOENT, ENOTDIR, EBUSY about the mount point; EINVAL; ENODEV, EPERM, EACCES about mounting itself; EPROTO about the kernel.
+ * @throws OperatingError ENOENT, ENOTDIR or EBUSY for a bad mount point; EINVAL; ENODEV, EPERM or EACCES if mounting itself fails; EPROTO
+ * if the protocol cannot be negotiated
  */
 export async function mountFuse(options: MountOptions): Promise<FuseMount> {
   const source = usableSource(options.source, options.mountpoint);

@@ -1,14 +1,14 @@
 /**
- * Telling the kernel that what it has cached of inodes is not true any more. Each call is a thread that may wait for the kernel, which may wait for us; so
- * there are few at a time, and an inode that is named often is told about once more, not once for each time.
+ * A queue of inodes whose kernel caches are out of date. Each notification occupies a thread that may wait for the kernel, which may in
+ * turn wait for us. Only a few therefore run at once, and repeated requests for one inode are merged.
  */
 
-/** Calls under way at one time. */
+/** The most notifications in flight. */
 const IN_FLIGHT_MAX = 4;
 
 export class Invalidations {
   readonly #send: (ino: number) => Promise<void>;
-  /** In the order in which they came; bounded by the inodes that are open. */
+  /** In order of arrival. The number of open inodes bounds its size. */
   readonly #waiting = new Set<number>();
   readonly #running = new Set<number>();
   #idle: (() => void)[] = [];
@@ -23,7 +23,7 @@ export class Invalidations {
     this.#next();
   }
 
-  /** Resolves when nothing waits and nothing runs. */
+  /** Resolves when no invalidation is queued or running. */
   idle(): Promise<void> {
     if (this.#waiting.size + this.#running.size === 0) return Promise.resolve();
     return new Promise((resolve) => this.#idle.push(resolve));
@@ -32,7 +32,7 @@ export class Invalidations {
   #next(): void {
     for (const ino of this.#waiting) {
       if (this.#running.size >= IN_FLIGHT_MAX) return;
-      // What came while it runs is told again afterwards.
+      // An inode that was added again during its notification gets another one afterwards.
       if (this.#running.has(ino)) continue;
       this.#waiting.delete(ino);
       this.#running.add(ino);

@@ -1,15 +1,15 @@
 /**
- * What the kernel is told without having asked. It takes a notification about an inode when it has written back what it holds of that inode, for which it needs us: each waits in a thread of
- * its own, few at a time, and requests have to be served meanwhile.
+ * Sends notifications to the kernel. The kernel accepts a notification about an inode only after writing back its dirty pages, for which it
+ * needs us. Each notification therefore waits in its own thread, and requests must be served in the meantime.
  */
 import type { Buffer } from 'node:buffer';
 import { Semaphore } from '../../../base/async/semaphore.js';
 import { errnoNumber } from '../../../base/errors.js';
 
-/** errnos about what the kernel had forgotten already, or after the mount ended. */
+/** Results that mean success, that the kernel no longer had the item cached, or that the mount has ended. */
 const HARMLESS = new Set([0, errnoNumber('ENOENT'), errnoNumber('ENODEV'), errnoNumber('ENOTCONN'), errnoNumber('ENOTDIR')]);
 
-/** Each is a thread. */
+/** The most notifications in flight. Each occupies a thread. */
 export const IN_FLIGHT_MAX = 64;
 
 export class Notifications {
@@ -26,12 +26,12 @@ export class Notifications {
     this.#send = send;
   }
 
-  /** So many were refused that should not have been. */
+  /** The number of notifications that the kernel rejected unexpectedly. */
   get errors(): number {
     return this.#errors;
   }
 
-  /** Resolves when the kernel has taken it, or refused it: to an errno or 0. EAGAIN: there was nobody to send it. */
+  /** Resolves to 0 if the kernel accepted the message, or to an errno. EAGAIN means that no process was available to send it. */
   async send(message: Buffer): Promise<number> {
     for (const resolve of this.#begun.splice(0)) resolve();
     this.#underWay++;
@@ -45,12 +45,12 @@ export class Notifications {
     }
   }
 
-  /** Resolves when none is under way. */
+  /** Resolves when no notification is in flight. */
   idle(): Promise<void> {
     return this.#underWay === 0 ? Promise.resolve() : new Promise((resolve) => this.#idle.push(resolve));
   }
 
-  /** Resolves when the next one is about to be sent. */
+  /** Resolves when the next notification is about to be sent. */
   next(): Promise<void> {
     return new Promise((resolve) => this.#begun.push(resolve));
   }

@@ -1,24 +1,27 @@
 /**
- * Gives the kernel the content of a small file with the answer to its first OPEN (FUSE_NOTIFY_STORE), where memory has it. Its reader then needs no READ, nor the GETATTR with which the
- * kernel follows one when somebody looks at the file.
+ * Puts a small file's content into the kernel's page cache just before the reply to its first OPEN (FUSE_NOTIFY_STORE), if the content is
+ * already in memory. That saves the READ, and also the GETATTR that a later stat(2) would cause because a READ invalidates the access time.
+ * If the kernel rejects the notification, the only cost is that READ. The pages are charged to the daemon's control group, not the
+ * reader's.
  *
- * Unlike other notifications this one is written by the event loop, so the kernel must not wait for us while it takes it. It locks the file's pages; who holds one of them while it waits for an
- * answer, or has made one dirty, has the file open, and `Namespace.contentAtHand` gives nothing then.
+ * Unlike other notifications, this one is written by the event loop, so the kernel must not wait for us while it processes it. The kernel
+ * locks the file's pages. Only a process with the file open can keep a page locked or dirty, and `Namespace.contentAtHand` returns nothing
+ * if another handle is open. It also returns nothing while the kernel has a stale size for the file, which the notification could change.
  */
 import { opensForWrite, truncatesOnOpen } from '../../../namespace/api/modes.js';
 import type { Handle, Ino, Namespace } from '../../../namespace/api/namespace.js';
 import { FUSE_OUTBOX_BYTES } from '../../limits.js';
 import type { Outbox } from '../session/outbox.js';
 
-/** Files up to this size. */
+/** The largest file that is primed. */
 export const PRIMED_BYTES_MAX = FUSE_OUTBOX_BYTES / 2;
-/** Inodes so far apart share a bit: one of them is then read by READ, or given once too often. */
+/** The size of the bitmap. Inodes this far apart share a bit, which at worst costs a READ or a needless notification. */
 const INODE_BITS = 2 ** 20;
 
 export class Priming {
   readonly #namespace: Namespace;
   readonly #outbox: Outbox;
-  /** Inodes that were open since the kernel got to know them: it is likely to have their pages. */
+  /** Inodes that have been opened since the kernel learned of them. It probably has their pages. */
   readonly #cached = new Uint8Array(INODE_BITS / 8);
 
   constructor(namespace: Namespace, outbox: Outbox) {
@@ -26,24 +29,24 @@ export class Priming {
     this.#outbox = outbox;
   }
 
-  /** Call it before the OPEN is answered: until then the inode stays, and nothing is done by this handle. @param flags as open(2) */
+  /** Call this before answering the OPEN, while the inode cannot go away and the handle is unused. @param flags as for open(2) */
   opened(ino: Ino, handle: Handle, flags: number): void {
     if (this.#mark(ino, true) || opensForWrite(flags) || truncatesOnOpen(flags)) return;
     const content = this.#namespace.contentAtHand(ino, handle, PRIMED_BYTES_MAX);
     if (content !== undefined) this.#outbox.store(ino, content);
   }
 
-  /** All that it will hold passes through the kernel. */
+  /** Marks a new file as cached, since all of its content will pass through the kernel. */
   created(ino: Ino): void {
     this.#mark(ino, true);
   }
 
-  /** The kernel has let go of it, and of its pages. */
+  /** Records that the kernel has dropped the inode and its pages. */
   forgotten(ino: Ino): void {
     this.#mark(ino, false);
   }
 
-  /** Returns what it was before. */
+  /** Returns the bit's previous value. */
   #mark(ino: Ino, cached: boolean): boolean {
     const place = ino % INODE_BITS;
     const bit = 1 << (place & 7);

@@ -1,8 +1,9 @@
 /**
- * What the kernel has cached of files, asked for before a mount that was taken over is served (FUSE_NOTIFY_RETRIEVE). The answers come through the connection like requests, behind all
- * that programs have asked for meanwhile, which waits here, in its order.
+ * Reads file content back from the kernel's page cache (FUSE_NOTIFY_RETRIEVE) during a takeover, before the mount is served. The answers
+ * arrive on the connection like requests, behind any that programs have sent in the meantime. Those requests are held here in order.
  *
- * Kernels before the summer of 2026 also give pages that they have yet to read. Their read is under way then, and waits here, too: what one of these covers counts as not cached.
+ * Kernels released before mid-2026 also return pages that they have not read yet. The READ for such a page is then among the held requests,
+ * so any range that a held READ covers counts as not cached.
  */
 import { Buffer } from 'node:buffer';
 import { limitWait, type Clock } from '../../../base/async/clock.js';
@@ -13,7 +14,7 @@ import { encodeRetrieve } from '../wire/encode.js';
 import { IN_HEADER_BYTES, Opcode, PAGE_BYTES, RETRIEVE_IN_BYTES } from '../wire/protocol.js';
 import { Request } from '../wire/request.js';
 
-/** What waits: sixteen of the kernel's own writes, and one request of each program that has come to the mount. Past this nothing more is asked for. */
+/** Room for the kernel's sixteen background writes and one request from each program on the mount. Beyond it, retrieval stops. */
 const HELD_BYTES_MAX = 64 * MiB;
 /** The kernel answers at once, or not at all. */
 const ANSWER_LIMIT_MS = 10_000;
@@ -30,22 +31,22 @@ export class Retrieval {
   #number = 0;
   #answer: (data: Buffer | undefined) => void = () => undefined;
 
-  /** @param send a notification; resolves to an errno or 0 */
+  /** @param send sends a notification, and resolves to 0 or an errno */
   constructor(send: (message: Buffer) => Promise<number>, clock: Clock) {
     this.#send = send;
     this.#clock = clock;
   }
 
-  /** What came meanwhile. */
+  /** The requests that arrived during retrieval, in order. */
   get held(): readonly Buffer[] {
     return this.#held;
   }
 
-  /** A message of the kernel; its memory is used again. */
+  /** Takes a message from the kernel. It is copied, because the channel reuses its memory. */
   take(view: Buffer): void {
     const message = Buffer.from(view);
     if (opcodeOf(message) === Opcode.NOTIFY_REPLY) {
-      // Its header has the number that was asked with.
+      // The header repeats the number from the notification.
       if (message.readUInt32LE(8) === this.#number) this.#answer(message.subarray(IN_HEADER_BYTES + RETRIEVE_IN_BYTES));
       return;
     }
@@ -54,7 +55,7 @@ export class Retrieval {
     if (this.#heldBytes > HELD_BYTES_MAX) this.#answer(undefined);
   }
 
-  /** Does somebody wait for some of these bytes? */
+  /** True if a held READ covers any of these bytes. */
   #isBeingRead(ino: Ino, start: number, end: number): boolean {
     return this.#held.some((message) => {
       if (opcodeOf(message) !== Opcode.READ) return false;
@@ -64,7 +65,7 @@ export class Retrieval {
     });
   }
 
-  /** What is cached from there on, without a gap; undefined: the kernel does not say. */
+  /** Returns the contiguous cached bytes from `offset`, or undefined if the kernel does not answer. */
   async #ask(ino: Ino, offset: number, bytes: number): Promise<Buffer | undefined> {
     if (this.#heldBytes > HELD_BYTES_MAX) return undefined;
     const answered = new Promise<Buffer | undefined>((resolve) => {
@@ -78,12 +79,12 @@ export class Retrieval {
     }
   }
 
-  /** Bytes of a file as they are cached, in order; ends early where they are not. */
+  /** Yields a file's cached bytes in order, and stops at the first gap. */
   async *content(ino: Ino, start: number, end: number): AsyncGenerator<Buffer> {
     for (let at = start; at < end;) {
       const from = at - (at % PAGE_BYTES);
       const data = await this.#ask(ino, from, Math.min(end - from, FUSE_IO_BYTES_MAX));
-      // Asked once more: reads that were on their way when this was put together are here behind the second answer.
+      // Ask a second time: any READ that was in flight during the first answer has arrived before the second one.
       if (data === undefined || data.length <= at - from || (await this.#ask(ino, from, 1)) === undefined) return;
       const to = from + data.length;
       if (this.#isBeingRead(ino, from, to)) return;

@@ -1,4 +1,10 @@
-/** Operations on inodes: attributes, link targets, extended attributes, and the file system as a whole. */
+/**
+ * Operations on inodes: attributes, link targets, extended attributes, and the file system as a whole.
+ *
+ * With the write-back cache the kernel owns mtime and ctime. It follows link, rename, unlink and setxattr with a SETATTR of both times that
+ * has no handle, even for an inode that has just lost its last name. A change of owner arrives with FATTR_KILL_SUIDGID but without
+ * FATTR_MODE, so we must clear the set-id bits ourselves.
+ */
 import { Buffer } from 'node:buffer';
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
 import { errnoNumber, OperatingError } from '../../../base/errors.js';
@@ -21,8 +27,8 @@ import type { Request } from '../wire/request.js';
 import { isVirtual, refuseVirtual, virtualValue } from '../session/virtual-attributes.js';
 
 /**
- * The mode of an inode without the bits that a write, truncation or change of owner by this caller takes away (HANDLE_KILLPRIV_V2 makes it our duty);
- * undefined when nothing changes.
+ * Returns an inode's mode without the set-id bits that a write, truncation or change of owner by this caller must clear, or undefined if
+ * there are none. HANDLE_KILLPRIV_V2 makes this our job.
  */
 function modeWithoutPrivileges(namespace: Namespace, ino: Ino, caller: Caller): Awaitable<number | undefined> {
   return when(namespace.getattr(ino), (attributes) => {
@@ -110,10 +116,10 @@ export function xattrOperations(context: Context): Map<number, Operation> {
     const { name, value, flags, killSetGroup } = decodeSetxattr(request, context.setxattrExtended());
     refuseVirtual(name);
     const copy = Buffer.from(value);
-    // The kernel says it of default ACLs, too; they take nothing away.
+    // The kernel also sets this flag for default ACLs, which must not clear the bit.
     const cleared = killSetGroup && name === ACCESS_ACL ? clearSetGroup(request) : undefined;
     return when(cleared, () =>
-      // The only one that is refused when it is done again.
+      // Only XATTR_CREATE would fail if the request were resent, so only it needs a note.
       when((flags & XATTR_CREATE) === 0 ? undefined : note(request, name), () =>
         when(namespace.setxattr(request.ino, name, copy, flags, request), () => {
           outbox.done(request);
@@ -132,10 +138,10 @@ export function xattrOperations(context: Context): Map<number, Operation> {
     return when(namespace.getattr(request.ino), ({ mode }) => namespace.setattr(request.ino, { mode: mode & ~S_ISGID }, request));
   }
 
-  /** A value for a caller with room for `room` bytes; 0: it asks for the length. */
+  /** Answers with a value for a buffer of `room` bytes. If `room` is 0, the caller wants only the length. */
   function sized(request: Request, value: Buffer, room: number): void {
     if (room === 0) encodeSize(outbox.memory, outbox.reserve(request, GETXATTR_OUT_BYTES), value.length);
-    else if (value.length > room) throw new OperatingError('ERANGE', `${value.length} bytes where ${room} fit`);
+    else if (value.length > room) throw new OperatingError('ERANGE', `the value has ${value.length} bytes, but the buffer holds ${room}`);
     else outbox.pieces(request, [value]);
   }
 
@@ -150,7 +156,7 @@ export function xattrOperations(context: Context): Map<number, Operation> {
 
   function listxattr(request: Request): Awaitable<void> {
     const bytes = decodeListxattr(request);
-    // trusted.* is for the superuser's eyes, as in other file systems.
+    // Only root sees trusted.*, as on other file systems.
     const hidden = (name: string): boolean => isVirtual(name) || (request.uid !== 0 && name.startsWith('trusted.'));
     return when(namespace.listxattr(request.ino), (names) => {
       const shown = names.filter((name) => !hidden(name));

@@ -1,4 +1,4 @@
-/** What all operations share: the namespace below, the way out, and what is open. */
+/** The state and services that all operations share. */
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import type { Ino, Namespace } from '../../../namespace/api/namespace.js';
 import type { Describe } from '../../api/mount.js';
@@ -9,33 +9,39 @@ import type { Priming } from '../cache/priming.js';
 import type { Request } from '../wire/request.js';
 import type { Retries } from '../session/retries.js';
 
-/** Answers one request: a reply goes to the outbox, or it throws. Everything in the request's memory is used before the first await, or before it returns. */
+/**
+ * Answers one request, by putting a reply into the outbox or by throwing. It must finish using the request's memory before it returns or
+ * first awaits.
+ */
 export type Operation = (request: Request) => Awaitable<void>;
 
 export interface Context {
   readonly namespace: Namespace;
   readonly outbox: Outbox;
   readonly validity: Validity;
-  /** Knows the open files, among others: they are released when the mount ends without the kernel's doing it. */
+  /** Tracks open files, among other things, so that they can be released if the mount ends without RELEASE requests. */
   readonly state: MountState;
-  /** Who looks a name up again. */
+  /** The threads that are retrying a path after ESTALE. */
   readonly retries: Retries;
-  /** Is told of files that are opened. */
+  /** Must be informed of every file that is opened. */
   readonly priming: Priming;
-  /** Values of attributes that the file system makes. */
+  /** Supplies the `user.ostraka.…` attributes. */
   readonly describe: Describe | undefined;
   /** SETXATTR_EXT was negotiated. */
   setxattrExtended(): boolean;
-  /** A name that is dropped costs nothing where it is still right (`Negotiated.expiresNames`). */
+  /** True if invalidating a name that is still correct is harmless (see `Negotiated.expiresNames`). */
   expiresNames(): boolean;
-  /** The namespace has taken (positive) or finished (negative) so many bytes of writes. */
+  /** Records that the namespace has started (positive) or finished (negative) writing this many bytes. */
   writing(bytes: number): void;
-  /** Written-back data of this inode was refused: what the kernel has cached of it must go. */
+  /** Reports that a write-back to this inode failed, so that the kernel's cache of it must be dropped. */
   writebackFailed(ino: Ino): void;
-  /** Has the kernel write back what it holds of this inode's content, or of its listing, and forget it. */
+  /** Makes the kernel write back and drop this inode's cached content or listing. */
   dropPages(ino: Ino): Promise<void>;
   /** Makes the kernel forget the cached attributes of this inode. It takes no lock, so a request on the inode may wait for it. */
   dropAttributes(ino: Ino): Promise<void>;
-  /** Has the kernel look again before it uses a name, once it lets go of the directory: that waits for the answer to the request under way. */
+  /**
+   * Makes the kernel look a name up again before using it. This takes effect once the current request is answered and its directory
+   * unlocked.
+   */
   dropName(parent: Ino, name: string): void;
 }

@@ -1,6 +1,7 @@
 /**
- * Operations on directories. Nobody opens one: OPENDIR is answered ENOSYS, as what nobody serves, which tells the kernel to do without and to keep what was
- * listed until something in the folder changes (`fs/fuse/readdir.c`).
+ * Operations on directories. There are no directory handles: OPENDIR is answered with ENOSYS, which makes the kernel open directories by
+ * itself and cache their listings until they change (`fs/fuse/readdir.c`). An offset is an entry's cookie. It is never reused within its
+ * directory, so it stays valid whatever changes.
  */
 import { Buffer } from 'node:buffer';
 import { withFinally, when, type Awaitable } from '../../../base/async/awaitable.js';

@@ -21,7 +21,7 @@ import {
   type WriteIn,
 } from '../wire/decode.js';
 import { encodeEntry, encodeOpen, encodeSize } from '../wire/encode.js';
-import { checked, unsure } from './name-operations.js';
+import { checked, invalidateOnFailure } from './name-operations.js';
 import {
   ENTRY_OUT_BYTES,
   FSYNC_DATA_ONLY,
@@ -34,7 +34,7 @@ import {
 } from '../wire/protocol.js';
 import type { Request } from '../wire/request.js';
 
-/** Where handles come from, and where they go. */
+/** The operations that create and release file handles. */
 export function openOperations(context: Context): Map<number, Operation> {
   const { namespace, outbox, validity, state, priming } = context;
 
@@ -53,7 +53,7 @@ export function openOperations(context: Context): Map<number, Operation> {
       when(namespace.open(request.ino, flags, request), (handle) => {
         state.opened(handle, request.ino, flags, false, request.number());
         priming.opened(request.ino, handle, flags);
-        // Nobody writes behind the kernel's back: what it has cached stays good.
+        // All writes pass through the kernel, so its cache stays valid.
         const caching = isControlInode(request.ino) ? OpenReplyFlag.DIRECT_IO : OpenReplyFlag.KEEP_CACHE | failsAtOnce(flags);
         encodeOpen(outbox.memory, outbox.reserve(request, OPEN_OUT_BYTES), handle, caching);
       }),
@@ -63,7 +63,7 @@ export function openOperations(context: Context): Map<number, Operation> {
   function create(request: Request): Awaitable<void> {
     const { name, mode, flags } = decodeCreate(request);
     const created = namespace.create(request.ino, checked(name), mode, flags, request);
-    return made(request, flags, false, unsure(context, created, [[request.ino, name]]));
+    return made(request, flags, false, invalidateOnFailure(context, created, [[request.ino, name]]));
   }
 
   /** O_TMPFILE. */
@@ -85,7 +85,7 @@ export function openOperations(context: Context): Map<number, Operation> {
 
   function release(request: Request): Awaitable<void> {
     const handle = decodeClose(request);
-    // The file is open for as long as this commits what was written through mmap: a daemon that takes over in between has to know it.
+    // The handle stays recorded until writes made through mmap are committed, because a daemon that takes over in between needs it.
     const released = withFinally(
       () => namespace.release(request.ino, handle),
       () => {
@@ -155,11 +155,11 @@ export function fileOperations(context: Context): Map<number, Operation> {
     }
   }
 
-  /** @throws what came of the write, where the kernel is to hear of it */
+  /** @throws the write's error, if the kernel is to receive it */
   function refused(request: Request, flags: number, length: number, thrown: unknown): void {
     const cached = (flags & WriteFlag.CACHE) !== 0;
     if (cached) context.writebackFailed(request.ino);
-    // The kernel makes EIO of every failure of write-back but ENOSPC. Who has the file open hears of this one from GETATTR, FSYNC or FLUSH.
+    // The kernel turns every write-back error except ENOSPC into EIO. So we report success, and GETATTR, FSYNC or FLUSH returns EDQUOT.
     if (!cached || !isErrno(thrown, 'EDQUOT')) throw thrown;
     encodeSize(outbox.memory, outbox.reserve(request, WRITE_OUT_BYTES), length);
   }

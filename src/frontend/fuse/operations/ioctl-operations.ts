@@ -1,6 +1,6 @@
 /**
- * IOCTL: what the tools of local file systems ask. Inodes have no flags here (immutable, append-only, no-dump …), extent sizes or projects: they are
- * all none, may be set to that, and anything else is refused in a way that chattr(1) and its kin can explain.
+ * The ioctls that tools for local file systems send. Inodes here have no flags (immutable, append-only, no-dump …), extent sizes or project
+ * ids. These all read as zero and may be set to zero. Any other value is refused with an error that tools such as chattr(1) can explain.
  */
 import { Buffer } from 'node:buffer';
 import { OperatingError } from '../../../base/errors.js';
@@ -10,20 +10,20 @@ import { encodeIoctl } from '../wire/encode.js';
 import { FSXATTR_BYTES, Ioctl, IOCTL_OUT_BYTES, Opcode } from '../wire/protocol.js';
 import type { Request } from '../wire/request.js';
 
-/** An int, although its command says long: a longer answer would be written behind its caller's variable. */
+/** The reply is an int although the command declares a long. A longer reply would overflow the caller's variable. */
 const INT_BYTES = 4;
 const NOTHING = Buffer.alloc(0);
 
-/** Nothing but zeros: as it is. */
+/** Accepts only zeros, which change nothing. */
 function unchanged(data: Buffer): Buffer {
-  if (data.some((byte) => byte !== 0)) throw new OperatingError('ENOTSUP', 'inodes have no such flags here');
+  if (data.some((byte) => byte !== 0)) throw new OperatingError('ENOTSUP', 'inode flags are not supported');
   return NOTHING;
 }
 
 function answer(command: number, data: Buffer): Buffer {
   switch (command) {
     case Ioctl.GETFLAGS:
-    case Ioctl.GETVERSION: // of an inode number, which is never given twice
+    case Ioctl.GETVERSION: // always 0, because inode numbers are never reused
       return Buffer.alloc(INT_BYTES);
     case Ioctl.FSGETXATTR:
       return Buffer.alloc(FSXATTR_BYTES);
@@ -32,7 +32,7 @@ function answer(command: number, data: Buffer): Buffer {
     case Ioctl.FSSETXATTR:
       return unchanged(data.subarray(0, FSXATTR_BYTES));
     case Ioctl.FITRIM:
-      throw new OperatingError('ENOTSUP', 'space is given back at once, there is nothing to trim');
+      throw new OperatingError('ENOTSUP', 'trimming is not supported: space is freed automatically');
     default:
       throw new OperatingError('ENOTTY', `unknown ioctl ${command}`);
   }

@@ -18,7 +18,7 @@ import { encodeEntry, encodeNoEntry } from '../wire/encode.js';
 import { ENTRY_OUT_BYTES, Opcode, RenameBit } from '../wire/protocol.js';
 import type { Request } from '../wire/request.js';
 
-/** The kernel takes names of up to 1024 bytes from its callers. */
+/** Checks a name's length, because the kernel passes names of up to 1024 bytes. @throws OperatingError ENAMETOOLONG */
 export function checked(name: string): string {
   if (name.length > NAME_BYTES_MAX) throw new OperatingError('ENAMETOOLONG', `name of ${name.length} bytes`);
   return name;
@@ -30,19 +30,22 @@ function renameFlags(flags: number): RenameFlags {
   return { noReplace: flags === RenameBit.NOREPLACE, exchange: flags === RenameBit.EXCHANGE };
 }
 
-/** Of directories that have another parent: what the kernel keeps of their listings names the old one. */
+/** Drops the kernel's cached listings of directories that moved to another parent, because their `..` entries are out of date. */
 export function dropListings(context: Context, moved: readonly Ino[]): Awaitable<void> {
   return moved.length === 0 ? undefined : Promise.all(moved.map((ino) => context.dropPages(ino))).then(() => undefined);
 }
 
-/** The inode that has this name; 0: none. */
+/** Returns the inode with this name, or 0. */
 async function named({ namespace }: Context, request: Request, parent: Ino, name: string): Promise<Ino> {
   const found = await namespace.lookup(parent, name, request);
   if (found !== undefined) namespace.forget(found.ino, 1, false);
   return found?.ino ?? 0;
 }
 
-/** Both names are there before and after it: who takes the mount over could not tell whether it was done. Resolves to the first one's inode. */
+/**
+ * Notes the inodes of both names before an exchange. Both names exist before and after it, so a daemon that takes over could not otherwise
+ * tell whether it was done. Resolves to the first name's inode.
+ */
 async function noteExchange(context: Context, request: Request, name: string, newParent: Ino, newName: string): Promise<Ino> {
   const one = await named(context, request, request.ino, name);
   context.state.note(request.number(), one, await named(context, request, newParent, newName));
@@ -50,12 +53,13 @@ async function noteExchange(context: Context, request: Request, name: string, ne
 }
 
 /**
- * A change of names that fails while it is made durable may have been made all the same, and may stay. The kernel takes it as not done, and would go on with what it
- * knew of the names for days.
- * @param names parents and names
- * @param wasMade where something may be mounted below what the kernel knows: an older one unmounts that with the name, which is right only if the name leads there no more
+ * Invalidates the kernel's cached names if a change to them fails. A change that fails while it is being made durable may still have taken
+ * effect, whereas the kernel assumes that it did not and would use its cached names for days.
+ * @param names pairs of parent and name
+ * @param wasMade tests whether the change took effect. Pass it if something may be mounted below a name: kernels before 6.2 unmount that on
+ * invalidation, which is right only if the name really has changed.
  */
-export function unsure<T>(
+export function invalidateOnFailure<T>(
   context: Context,
   change: Awaitable<T>,
   names: readonly (readonly [Ino, string])[],
@@ -79,8 +83,8 @@ function renameAs(context: Context, request: Request, { newParent, name, newName
     const ino = await named(context, request, request.ino, name);
     return noted === undefined ? ino === 0 : ino !== (await noted);
   };
-  const told = when(unsure(context, renamed, names, wasMade), (moved) => dropListings(context, moved));
-  return when(told, () => {
+  const invalidated = when(invalidateOnFailure(context, renamed, names, wasMade), (moved) => dropListings(context, moved));
+  return when(invalidated, () => {
     outbox.done(request);
   });
 }
@@ -104,23 +108,23 @@ export function nameOperations(context: Context): Map<number, Operation> {
 
   function lookedUp(request: Request, found: Attributes | undefined): void {
     if (request.abandoned) {
-      // Interrupted and answered meanwhile: the kernel does not know of this lookup.
+      // The request was already answered with EINTR, so the kernel never learns of this lookup.
       if (found !== undefined) namespace.forget(found.ino, 1, false);
     } else if (found !== undefined) entry(request, found);
     else encodeNoEntry(outbox.memory, outbox.reserve(request, ENTRY_OUT_BYTES), validity);
   }
 
-  /** Answers with what was made. */
+  /** Answers with the new entry. */
   function made(request: Request, name: string, attributes: Awaitable<Attributes>): Awaitable<void> {
-    return when(unsure(context, attributes, [[request.ino, name]]), (there) => {
+    return when(invalidateOnFailure(context, attributes, [[request.ino, name]]), (there) => {
       entry(request, there);
     });
   }
 
-  /** Answers that it is gone. */
+  /** Answers once the name is removed. */
   function removed(request: Request, name: string, change: Awaitable<void>): Awaitable<void> {
     const wasMade = async (): Promise<boolean> => (await named(context, request, request.ino, name)) === 0;
-    return when(unsure(context, change, [[request.ino, name]], wasMade), () => {
+    return when(invalidateOnFailure(context, change, [[request.ino, name]], wasMade), () => {
       outbox.done(request);
     });
   }

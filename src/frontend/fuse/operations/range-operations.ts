@@ -7,7 +7,7 @@ import { encodeLong, encodeSize } from '../wire/encode.js';
 import { FallocateBit, LSEEK_OUT_BYTES, Opcode, WRITE_OUT_BYTES, Whence } from '../wire/protocol.js';
 import type { Request } from '../wire/request.js';
 
-/** What a reply of COPY_FILE_RANGE can say; a whole number of pages. */
+/** The largest whole number of pages that a COPY_FILE_RANGE reply can express. */
 const COPY_BYTES_MAX = 2 ** 32 - 4096;
 const FALLOCATE_BITS = FallocateBit.KEEP_SIZE | FallocateBit.PUNCH_HOLE | FallocateBit.ZERO_RANGE;
 
@@ -17,7 +17,7 @@ export function rangeOperations(context: Context): Map<number, Operation> {
   async function lseek(request: Request): Promise<void> {
     const { handle, offset, whence } = decodeLseek(request);
     if (whence !== Whence.DATA && whence !== Whence.HOLE) throw new OperatingError('EINVAL', `lseek with whence ${whence}`);
-    // Only the kernel knows how long a file is that is being written: it asks without having told.
+    // Only the kernel knows the size of a file that is being written, and it sends LSEEK without writing back first.
     if (namespace.openForWriting(request.ino)) await context.dropPages(request.ino);
     const found = await namespace.seek(request.ino, handle, offset, whence === Whence.DATA ? 'data' : 'hole');
     encodeLong(outbox.memory, outbox.reserve(request, LSEEK_OUT_BYTES), found);
@@ -25,7 +25,7 @@ export function rangeOperations(context: Context): Map<number, Operation> {
 
   async function fallocate(request: Request): Promise<void> {
     const { handle, offset, bytes, mode } = decodeFallocate(request);
-    // Collapsing and inserting ranges: the kernel does not even ask.
+    // The kernel rejects collapse and insert by itself.
     if ((mode & ~FALLOCATE_BITS) !== 0) throw new OperatingError('EOPNOTSUPP', `fallocate with mode ${mode}`);
     const how = {
       keepSize: (mode & FallocateBit.KEEP_SIZE) !== 0,

@@ -1,11 +1,13 @@
 /**
- * Requests that a daemon had taken and not answered when it ended. The kernel sends them once more to the one that takes the mount over (FUSE_NOTIFY_RESEND, from Linux 6.9
- * on), and nobody knows whether they were carried out. To most it does no harm to be carried out again; the others look first whether it was done.
+ * Serves requests that a daemon had read but not answered when it ended. The kernel resends them to the daemon that takes over
+ * (FUSE_NOTIFY_RESEND, Linux 6.9 and later), which does not know whether they were carried out. Most are safe to repeat. The others first
+ * check whether their work is already done.
  *
- * What they find is their own work: before it asks for a change of a name the kernel has looked at that name, it keeps the folder locked until it has an answer, and the mount
- * is the only door. So where a name is there that was to be made, this request has made it, and where one is gone that was to be removed, this request has removed it.
+ * That check is reliable. The kernel looks a name up before it requests a change, it keeps the directory locked until it has the reply, and
+ * all changes pass through the mount. So if a name to be created exists, this request created it, and if a name to be removed is gone, this
+ * request removed it.
  *
- * When daemons die of them, one after the other, all are refused (`refusals`).
+ * If several daemons in a row die right after a takeover, the next one refuses all resent requests (`refusals`).
  */
 import { OperatingError } from '../../../base/errors.js';
 import { isDirectory } from '../../../namespace/api/modes.js';
@@ -30,7 +32,7 @@ import { dropListings } from './name-operations.js';
 import { ENTRY_OUT_BYTES, OPEN_OUT_BYTES, OpenReplyFlag, Opcode, RenameBit, WriteFlag } from '../wire/protocol.js';
 import type { Request } from '../wire/request.js';
 
-/** Says whether a request had been carried out, and has answered it then. Its memory is its own. */
+/** Answers the request and returns true if it had already been carried out. The request has its own copy of its memory. */
 type Done = (request: Request) => Promise<boolean>;
 
 /** Changes of names and attributes. */
@@ -46,7 +48,7 @@ function changes(context: Context): [number, Done][] {
       return true;
     };
 
-  /** What has a name; the kernel is not told of this lookup. */
+  /** Looks a name up without adding to the kernel's lookup count. */
   async function find(request: Request, parent: Ino, name: string): Promise<Attributes | undefined> {
     const found = await namespace.lookup(parent, name, request);
     if (found !== undefined) namespace.forget(found.ino, 1, false);
@@ -70,7 +72,7 @@ function changes(context: Context): [number, Done][] {
       const isExchange = (flags & RenameBit.EXCHANGE) !== 0;
       const isDone = isExchange ? back !== undefined && state.noted(request.number())?.second === back.ino : back === undefined;
       if (!isDone) return false;
-      // The daemon may have died before the kernel had dropped them.
+      // The daemon may have died before the kernel dropped the listings of moved directories.
       const moved = request.ino === newParent ? [] : [await find(request, newParent, newName), back];
       await dropListings(
         context,
@@ -79,7 +81,7 @@ function changes(context: Context): [number, Done][] {
       return true;
     });
 
-  /** Nobody looks at an attribute before it is changed, so it was noted whether it was there. */
+  /** The kernel does not check an attribute before changing it, so a note records whether it existed. */
   const attributeChanged = (nameOf: (request: Request) => string, wasThere: 0 | 1): Done =>
     doneIf(async (request) => {
       const isThere = (await namespace.getxattr(request.ino, nameOf(request))) === undefined ? 0 : 1;
@@ -100,7 +102,7 @@ function changes(context: Context): [number, Done][] {
   ];
 }
 
-/** What gives the kernel a handle: it is noted with the number of the request. */
+/** Requests that return a handle. The mount state records each handle with the number of its request. */
 function opens({ namespace, outbox, validity, state }: Context): [number, Done][] {
   function answer(request: Request, file: Attributes, handle: Handle): void {
     const at = outbox.reserve(request, ENTRY_OUT_BYTES + OPEN_OUT_BYTES);
@@ -114,7 +116,7 @@ function opens({ namespace, outbox, validity, state }: Context): [number, Done][
     return true;
   }
 
-  /** O_TMPFILE. One whose handle was not noted is nobody's, and goes with the next mount. */
+  /** O_TMPFILE. If the handle was not recorded, the first inode is an orphan, which the next mount removes. */
   async function madeUnnamed(request: Request): Promise<boolean> {
     const file = state.openedBy(request.number());
     const found = file && (await namespace.lookup(file.ino, '.', request));
@@ -141,7 +143,7 @@ function opens({ namespace, outbox, validity, state }: Context): [number, Done][
   ];
 }
 
-/** How an operation is served that is asked for again, where that differs. @param operations as they are served otherwise, by opcode */
+/** Returns the handlers for resent requests that need special treatment. @param operations the normal handlers, by opcode */
 export function resentOperations(context: Context, operations: readonly (Operation | undefined)[]): Map<number, Operation> {
   return new Map(
     [...changes(context), ...opens(context)].map(([opcode, done]): [number, Operation] => [
@@ -153,15 +155,18 @@ export function resentOperations(context: Context, operations: readonly (Operati
   );
 }
 
-/** A write is refused that an earlier process had taken: nothing that was written to the file with it may be saved without it. @param end of what was to be written */
+/**
+ * Reports that a resent write was refused. The file's other unsaved writes must not be committed without it.
+ * @param end the offset at which the refused write ends
+ */
 export type LoseWrite = (ino: Ino, end: number) => void;
 
-/** How operations are refused, by opcode: with EIO, and without leaving anything behind. @param operations as they are served otherwise, by opcode */
+/** Returns handlers that refuse resent requests with EIO and leak no handle. @param operations the normal handlers, by opcode */
 export function refusals(context: Context, operations: readonly (Operation | undefined)[], loseWrite: LoseWrite): Map<number, Operation> {
   const { namespace, state } = context;
 
   function refuse(): never {
-    throw new OperatingError('EIO', 'daemons died one after the other when they were sent this again');
+    throw new OperatingError('EIO', 'refused a resent request, because several daemons in a row died right after taking over');
   }
 
   function write(request: Request): void {
@@ -184,7 +189,7 @@ export function refusals(context: Context, operations: readonly (Operation | und
   const refused = new Map<number, Operation>([...operations.keys()].map((opcode) => [opcode, refuse]));
   refused.set(Opcode.WRITE, write);
   for (const opcode of [Opcode.OPEN, Opcode.CREATE, Opcode.TMPFILE]) refused.set(opcode, open);
-  // The kernel does not look at the answer: the file would stay open as long as the mount.
+  // RELEASE is still served. The kernel ignores its reply, so the file would otherwise stay open until the mount ends.
   refused.delete(Opcode.RELEASE);
   return refused;
 }

@@ -1,7 +1,8 @@
 /**
- * `/.ostraka`: a directory of small files that the daemon makes, as far as itself goes. A file's content is made when it is opened, and stays so for that handle;
- * the kernel caches nothing of it (direct I/O) and is told a size of 0, as of files in /proc. Only root and who mounted may look, nobody may change anything.
- * `ControlNamespace` puts it at the root of a mount. Its inodes and handles are numbers that no pool gives out.
+ * `/.ostraka`, a read-only directory of small files that the daemon generates. A file's content is generated when it is opened, and stays
+ * fixed for that handle. As in /proc, the size is reported as 0 and the kernel caches nothing (direct I/O). Only root and the user who
+ * mounted the pool may read the files. The inode numbers and handles start at 2^52, which no pool reaches. `ControlNamespace` places the
+ * directory at the root of a mount.
  */
 import { Buffer } from 'node:buffer';
 import type { Time } from '../../../base/async/clock.js';
@@ -13,18 +14,18 @@ import { CONTROL_HANDLES_MAX } from '../../limits.js';
 /** A file of the directory. */
 export interface ControlFile {
   readonly name: string;
-  /** Must not go through the mount itself. */
+  /** Generates the content. It must not access the mount itself. */
   content(): Promise<string>;
 }
 
-/** The directory's own number; its files follow. */
+/** The directory's inode number. Its files have the following numbers. */
 export const CONTROL_INO = 2 ** 52;
 const S_IFDIR = 0o040000;
 const S_IFREG = 0o100000;
 const ACCESS_MODE = 3;
 const O_TRUNC = 0o1000;
 
-/** Is it the directory, or in it? */
+/** True for the directory and its files. */
 export function isControlInode(ino: Ino): boolean {
   return ino >= CONTROL_INO;
 }
@@ -34,9 +35,9 @@ function checkDirectory(ino: Ino): void {
   if (ino !== CONTROL_INO) refuse('ENOTDIR', `inode ${ino} is not a directory`);
 }
 
-/** Every change of it. @throws OperatingError EPERM */
+/** Refuses a change to the directory or its files. @throws OperatingError EPERM */
 export function refuseChange(): never {
-  refuse('EPERM', 'what the file system shows of itself cannot be changed');
+  refuse('EPERM', '/.ostraka is reserved and cannot be changed');
 }
 
 export class ControlDirectory {
@@ -45,10 +46,10 @@ export class ControlDirectory {
   readonly #since: Time;
   /** Contents of open files. */
   readonly #open = new Map<Handle, Buffer>();
-  /** Begins with the time: the kernel may still close handles that an earlier process gave it. */
+  /** Starts from the current time, because the kernel may still close handles from an earlier process. */
   #lastHandle: Handle;
 
-  /** @param since its times, for good */
+  /** @param since the fixed timestamp of the directory and its files */
   constructor(files: readonly ControlFile[], since: Time, owner = process.geteuid?.() ?? 0) {
     this.#files = files;
     this.#since = since;
@@ -80,7 +81,7 @@ export class ControlDirectory {
     };
   }
 
-  /** Undefined: there is no such name. @throws OperatingError ENOTDIR */
+  /** Returns undefined if there is no such name. @throws OperatingError ENOTDIR */
   lookup(parent: Ino, name: string): Attributes | undefined {
     checkDirectory(parent);
     if (name === '.') return this.attributes(CONTROL_INO);
@@ -88,11 +89,11 @@ export class ControlDirectory {
     return at < 0 ? undefined : this.attributes(CONTROL_INO + 1 + at);
   }
 
-  /** @throws OperatingError EACCES, EISDIR, ESTALE, EMFILE; what kept the content from being made */
+  /** @throws OperatingError EACCES, EISDIR, ESTALE, EMFILE, or the error from generating the content */
   async open(ino: Ino, flags: number): Promise<Handle> {
     if (ino === CONTROL_INO) refuse('EISDIR', 'is a directory');
-    if ((flags & ACCESS_MODE) !== 0 || (flags & O_TRUNC) !== 0) refuse('EACCES', 'it can only be read');
-    if (this.#open.size >= CONTROL_HANDLES_MAX) refuse('EMFILE', `${CONTROL_HANDLES_MAX} of these are open`);
+    if ((flags & ACCESS_MODE) !== 0 || (flags & O_TRUNC) !== 0) refuse('EACCES', 'the files in /.ostraka are read-only');
+    if (this.#open.size >= CONTROL_HANDLES_MAX) refuse('EMFILE', `${CONTROL_HANDLES_MAX} files in /.ostraka are already open`);
     const content = Buffer.from(await this.#file(ino).content());
     this.#open.set(++this.#lastHandle, content);
     return this.#lastHandle;
@@ -110,11 +111,11 @@ export class ControlDirectory {
   /** @throws OperatingError ENXIO */
   seek(handle: Handle, offset: number, whence: 'data' | 'hole'): number {
     const { length } = this.content(handle);
-    if (offset >= length) refuse('ENXIO', `offset ${offset} is behind the end`);
+    if (offset >= length) refuse('ENXIO', `offset ${offset} is beyond the end of the file`);
     return whence === 'data' ? offset : length;
   }
 
-  /** Entries behind `offset`, as long as there is room. @throws OperatingError ENOTDIR */
+  /** Passes the entries from `offset` on to `room` until it returns false. @throws OperatingError ENOTDIR */
   list(ino: Ino, offset: number, plus: boolean, room: (entry: DirectoryEntry) => boolean): void {
     checkDirectory(ino);
     const named: readonly (readonly [string, Ino])[] = [

@@ -1,6 +1,7 @@
 /**
- * A namespace with `/.ostraka` in it: found by name, never listed, so that find, rsync, tar and du do not see it. What a pool has by that name already comes
- * first, and can be moved away; nothing new gets the name. All else goes to the namespace below, without another promise on the way.
+ * Adds `/.ostraka` to a namespace. The directory can be looked up but is never listed, so find, rsync, tar and du do not see it. If the
+ * pool already has an entry of that name, that entry takes precedence until it is moved or deleted; a new one cannot be created. All other
+ * calls go straight to the underlying namespace, without an extra promise.
  */
 import { Buffer } from 'node:buffer';
 import type { Awaitable } from '../../../base/async/awaitable.js';
@@ -36,7 +37,10 @@ export class ControlNamespace implements Namespace {
     this.#control = control;
   }
 
-  /** Before something that is named changes: at once, while what the request points to is still there, unless the name is ours. @throws OperatingError EPERM */
+  /**
+   * Runs a change to a name. Unless the name is reserved, the change starts synchronously, while the request's memory is still valid.
+   * @throws OperatingError EPERM
+   */
   #guarded<T>(parent: Ino, name: string, caller: Caller, change: () => Awaitable<T>): Awaitable<T> {
     return isControlInode(parent) || isControlName(parent, name) ? this.#ifTaken(parent, caller, change) : change();
   }
@@ -46,7 +50,7 @@ export class ControlNamespace implements Namespace {
     return await change();
   }
 
-  /** Does the pool have something of that name? */
+  /** True if the pool has its own entry named `.ostraka`. */
   async #isTaken(caller: Caller): Promise<boolean> {
     const found = await this.#below.lookup(ROOT_INO, CONTROL_NAME, caller);
     if (found !== undefined) this.#below.forget(found.ino, 1, false);
@@ -79,8 +83,8 @@ export class ControlNamespace implements Namespace {
     return this.#below.setattr(ino, change, caller, handle);
   }
 
-  forget(ino: Ino, count: number, told?: boolean): void {
-    if (!isControlInode(ino)) this.#below.forget(ino, count, told);
+  forget(ino: Ino, count: number, reported?: boolean): void {
+    if (!isControlInode(ino)) this.#below.forget(ino, count, reported);
   }
 
   readlink(ino: Ino): Awaitable<Buffer> {
@@ -180,8 +184,8 @@ export class ControlNamespace implements Namespace {
   }
 
   async copyRange(source: OpenPlace, target: OpenPlace, bytes: number, caller: Caller): Promise<number> {
-    // The kernel copies by reading and writing then.
-    if (isControlInode(source.ino) || isControlInode(target.ino)) throw new OperatingError('EXDEV', 'its bytes are in no blob');
+    // On EXDEV the kernel falls back to reading and writing.
+    if (isControlInode(source.ino) || isControlInode(target.ino)) throw new OperatingError('EXDEV', 'the files in /.ostraka cannot share data with other files');
     return this.#below.copyRange(source, target, bytes, caller);
   }
 

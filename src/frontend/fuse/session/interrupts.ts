@@ -1,19 +1,20 @@
 /**
- * Requests whose callers got a signal while they wait. The kernel tells of any signal, once for each request, and waits for our answer all the same; no file system on a disk
- * lets stat(2), open(2) or read(2) fail with EINTR because of a signal that its process handles, and programs do not expect it. So one is given up only when its caller
- * is about to die, also when that comes about later: nobody is kept from dying by a slow disk.
+ * Handles requests whose callers receive a signal while they wait. The kernel sends INTERRUPT once per request, for any signal, and keeps
+ * waiting for our reply. On a local file system a handled signal never makes stat(2), open(2) or read(2) fail with EINTR, and programs such
+ * as PostgreSQL's initdb rely on that. A request is therefore abandoned only when its caller is about to die, which may happen after the
+ * INTERRUPT. This way a slow disk does not keep a reading process from dying.
  */
 import { readFile } from 'node:fs/promises';
 import type { Cancel, Clock } from '../../../base/async/clock.js';
 import { crashOnBug } from '../../../base/errors.js';
 import type { Request } from '../wire/request.js';
 
-/** Callers that had a signal are looked at again so often: for the kernel says nothing of a second one. */
-const LOOK_INTERVAL_MS = 100;
-/** SIGKILL in the kernel's sets of signals: what a thread has pending when its process dies, whatever signal it dies of. */
+/** How often interrupted callers are checked again, because the kernel does not report a second signal. */
+const CHECK_INTERVAL_MS = 100;
+/** The bit of SIGKILL in a signal set. It is pending for every thread of a dying process, whichever signal killed the process. */
 const KILLED = 1n << 8n;
 
-/** True when this thread, as the kernel numbers them, was told to die. */
+/** True if the thread with this kernel id has a fatal signal pending. */
 export async function isDying(thread: number): Promise<boolean> {
   try {
     const status = await readFile(`/proc/${thread}/status`, 'latin1');
@@ -22,7 +23,7 @@ export async function isDying(thread: number): Promise<boolean> {
     return false;
   } catch (thrown) {
     crashOnBug(thrown);
-    // It is gone, or in a container of which we see nothing.
+    // The thread is gone, or is in a container that we cannot see.
     return false;
   }
 }
@@ -31,30 +32,30 @@ export class Interrupts {
   readonly #requests = new Set<Request>();
   #cancel: Cancel | undefined;
 
-  /** @param giveUp is told of a request whose caller dies, once */
+  /** @param giveUp called once for each request whose caller is dying */
   constructor(
     private readonly clock: Clock,
     private readonly dying: (thread: number) => Promise<boolean>,
     private readonly giveUp: (request: Request) => void,
   ) {}
 
-  /** The caller of this request, which waits, had a signal. */
+  /** Records that the caller of this waiting request received a signal. */
   add(request: Request): void {
     this.#requests.add(request);
-    void this.#look();
+    void this.#check();
   }
 
-  /** It does not wait any more. */
+  /** Records that the request has finished. */
   done(request: Request): void {
     if (this.#requests.delete(request) && this.#requests.size === 0) this.#cancel?.();
   }
 
-  async #look(): Promise<void> {
+  async #check(): Promise<void> {
     for (const request of [...this.#requests]) if ((await this.dying(request.pid)) && this.#requests.delete(request)) this.giveUp(request);
     this.#cancel?.();
     if (this.#requests.size > 0)
-      this.#cancel = this.clock.after(LOOK_INTERVAL_MS, () => {
-        void this.#look();
+      this.#cancel = this.clock.after(CHECK_INTERVAL_MS, () => {
+        void this.#check();
       });
   }
 }

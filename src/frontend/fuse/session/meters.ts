@@ -1,4 +1,4 @@
-/** Requests by operation: how many, how many failed, how long they took from being read to being answered. */
+/** Counts requests and failures for each operation, and measures the time from reading a request to answering it. */
 import { Histogram } from '../../../base/async/histogram.js';
 import type { OperationStats } from '../../api/mount.js';
 import { opcodeName } from '../wire/protocol.js';

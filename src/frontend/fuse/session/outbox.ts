@@ -1,6 +1,7 @@
 /**
- * Small replies on their way out. During a batch they collect and are written behind it, after the promise jobs that it caused; those that
- * come later (a disk answered) are written together at the end of the tick. Large ones go at once, in pieces, without being copied.
+ * Collects small replies. Those made during a batch are written after the batch and the promise jobs that it caused. Later ones, for
+ * example after a disk read, are written together at the end of the event-loop tick. Large replies are written at once from their pieces,
+ * without copying.
  */
 import { assert } from '../../../base/assert.js';
 import { lengthOf } from '../../../base/data/bytes.js';
@@ -10,11 +11,11 @@ import { encodeHeader, encodeStore } from '../wire/encode.js';
 import { OUT_HEADER_BYTES, STORE_OUT_BYTES } from '../wire/protocol.js';
 import type { Request } from '../wire/request.js';
 
-/** What the outbox needs of the channel; tests put their own in its place. */
+/** The part of a channel that the outbox uses. Tests supply a fake. */
 export type ReplyChannel = Pick<FuseChannel, 'outbox' | 'outboxUsed' | 'delivering' | 'flush' | 'reply'>;
 
 export class Outbox {
-  /** Where `reserve`'s offsets point. */
+  /** The buffer to which the offsets from `reserve` refer. */
   readonly memory: Buffer;
   readonly #channel: ReplyChannel;
   #scheduled = false;
@@ -29,14 +30,14 @@ export class Outbox {
     this.#channel.flush();
   };
 
-  /** Where a message of so many bytes goes. */
+  /** Allocates room for a message and returns its offset. */
   #place(bytes: number): number {
     const channel = this.#channel;
     const padded = (bytes + 7) & ~7;
     assert(padded <= this.memory.length, 'reply larger than the outbox');
     if (channel.outboxUsed + padded > this.memory.length) {
       channel.flush();
-      // One that is closed leaves them where they are.
+      // A closed channel does not empty the outbox.
       channel.outboxUsed = 0;
     }
     const at = channel.outboxUsed;
@@ -53,12 +54,12 @@ export class Outbox {
     return encodeHeader(this.memory, this.#place(bytes), bytes, errno, request.uniqueLow, request.uniqueHigh);
   }
 
-  /** Answers with a body of `bodyBytes` bytes, which the caller writes at the returned offset of `memory` before anything else happens. */
+  /** Answers with a body of `bodyBytes` bytes. The caller must write the body at the returned offset of `memory` immediately. */
   reserve(request: Request, bodyBytes: number): number {
     return this.#header(request, bodyBytes, 0);
   }
 
-  /** Answers: done. */
+  /** Answers with success and no body. */
   done(request: Request): void {
     this.#header(request, 0, 0);
   }
@@ -68,7 +69,7 @@ export class Outbox {
     this.#header(request, 0, errno);
   }
 
-  /** Has the kernel cache an inode's content before it gets the answers that follow. The pieces are copied. */
+  /** Puts an inode's content into the kernel's page cache, ahead of the replies that follow. The pieces are copied. */
   store(ino: Ino, pieces: readonly Uint8Array[]): void {
     const bytes = lengthOf(pieces);
     let at = encodeStore(this.memory, this.#place(OUT_HEADER_BYTES + STORE_OUT_BYTES + bytes), ino, bytes);
@@ -78,7 +79,7 @@ export class Outbox {
     }
   }
 
-  /** Answers with these bytes; they are free again when this returns. */
+  /** Answers with these bytes. The caller may reuse them when this returns. */
   pieces(request: Request, pieces: readonly Uint8Array[]): void {
     this.#channel.reply(request.uniqueLow, request.uniqueHigh, pieces);
   }

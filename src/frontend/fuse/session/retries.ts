@@ -1,8 +1,9 @@
 /**
- * Names that are replaced while somebody looks at them. What a lookup found may be gone by the time the request comes that it was for (open, chmod, readlink). Such a
- * request is answered ESTALE, which the kernel takes as "look again", once for each system call (`retry_estale` in fs/namei.c); of a name that is replaced all the time,
- * as by rename(2), that would be gone again, and the caller would see an error that no local file system gives. So what a thread finds after an ESTALE is held
- * for it, as if it were open, for a time.
+ * Handles names that are replaced during a system call. The inode that a lookup found may be gone when the next request (open, chmod,
+ * readlink) arrives. That request is answered with ESTALE, and the kernel walks the path again, but only once per system call
+ * (`retry_estale` in fs/namei.c). If the name is replaced constantly (`ln -sfn`, editors, Maildirs), the second inode may be gone too, and
+ * the caller would see an error that no local file system returns. So for a short time after an ESTALE, each inode that the thread looks up
+ * is held as if it were open.
  */
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import type { Cancel, Clock } from '../../../base/async/clock.js';
@@ -12,13 +13,13 @@ import type { Attributes, Ino, Namespace } from '../../../namespace/api/namespac
 import { crashOnBug, isErrno } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 
-/** From the answer to the end of the system call: some requests of one thread. */
+/** Long enough for the few requests between the ESTALE and the end of the system call. */
 const HOLD_MS = 1000;
 const THREADS_MAX = 64;
-/** Of one thread: its way may lead through symbolic links, each looked up twice. */
+/** The most inodes held for one thread. Its path may lead through symbolic links, each of which is looked up twice. */
 const HOLDS_MAX = 16;
-/** A name that is another one at each look. */
-const LOOKS_MAX = 16;
+/** The most lookups of a name that is replaced again each time. */
+const LOOKUPS_MAX = 16;
 
 type Release = () => Promise<void>;
 
@@ -31,7 +32,7 @@ export class Retries {
   readonly #namespace: Pick<Namespace, 'hold' | 'forget'>;
   readonly #clock: Clock;
   readonly #log: Log;
-  /** By thread, the one that has waited longest first. */
+  /** Keyed by thread, oldest first. */
   readonly #retries = new Map<number, Retry>();
   /** Expired retries are released one at a time. A release never rejects. */
   readonly #releasing = new Mutex();
@@ -42,7 +43,7 @@ export class Retries {
     this.#log = log;
   }
 
-  /** A request of this thread is answered ESTALE: it will look again. */
+  /** Records that a request of this thread was answered with ESTALE, so the thread will walk the path again. */
   expect(thread: number): void {
     const known = this.#retries.get(thread);
     known?.cancel();
@@ -62,27 +63,27 @@ export class Retries {
   }
 
   /**
-   * Looks a name up for a thread that is expected, and holds what it finds.
-   * @param look a lookup, which the kernel will be told of
-   * @throws what the lookup or the hold throws
+   * Looks a name up for an expected thread, and holds the inode that it finds.
+   * @param lookup performs a lookup that counts towards the kernel's lookup count
+   * @throws the error of the lookup or the hold
    */
-  async found(thread: number, look: () => Awaitable<Attributes | undefined>): Promise<Attributes | undefined> {
-    for (let looks = 1; ; looks++) {
-      const attributes = await look();
+  async found(thread: number, lookup: () => Awaitable<Attributes | undefined>): Promise<Attributes | undefined> {
+    for (let lookups = 1; ; lookups++) {
+      const attributes = await lookup();
       if (attributes === undefined) return undefined;
       let kept = false;
       try {
-        // A directory that is replaced is empty, and nothing is in it any more: those who look again find that out.
-        kept = isDirectory(attributes.mode) || looks === LOOKS_MAX || (await this.#hold(thread, attributes.ino));
+        // A directory needs no hold: only an empty one can be replaced, and a lookup in it correctly finds nothing.
+        kept = isDirectory(attributes.mode) || lookups === LOOKUPS_MAX || (await this.#hold(thread, attributes.ino));
       } finally {
-        // The kernel is not told of this lookup.
+        // The kernel never learns of this lookup.
         if (!kept) this.#namespace.forget(attributes.ino, 1, false);
       }
       if (kept) return attributes;
     }
   }
 
-  /** False: it is gone already. */
+  /** Returns false if the inode is already gone. */
   async #hold(thread: number, ino: Ino): Promise<boolean> {
     let release: Release;
     try {
@@ -112,11 +113,11 @@ export class Retries {
       await release?.();
     } catch (thrown) {
       crashOnBug(thrown);
-      this.#log('warn', 'an inode that is gone could not be removed; the next mount does it', { reason: String(thrown) });
+      this.#log('warn', 'could not remove a deleted inode; the next mount will remove it', { reason: String(thrown) });
     }
   }
 
-  /** Lets go of all: the mount ends. Resolves when nothing is held any more. */
+  /** Releases all held inodes at the end of the mount. */
   async end(): Promise<void> {
     for (const thread of [...this.#retries.keys()]) this.#end(thread);
     await this.#releasing.idle();

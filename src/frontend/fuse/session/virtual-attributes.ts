@@ -1,7 +1,7 @@
 /**
- * Extended attributes that nobody wrote: `user.ostraka.NAME` tells where a file is (`getfattr -n user.ostraka.disks FILE`). They are not listed, so that
- * programs which copy all attributes (cp -a, rsync -X, tar --xattrs) neither read nor copy them, and cannot be set. The kernel lets those ask who
- * may read the file.
+ * The read-only extended attributes `user.ostraka.NAME`, which show where a file is stored (`getfattr -n user.ostraka.disks FILE`). They
+ * are never listed, so programs that copy all attributes (cp -a, rsync -X, tar --xattrs) skip them. The kernel allows any user who may read
+ * the file to query them.
  */
 import { Buffer } from 'node:buffer';
 import { OperatingError } from '../../../base/errors.js';
@@ -21,5 +21,5 @@ export async function virtualValue(describe: Describe | undefined, ino: Ino, nam
 
 /** @throws OperatingError ENOTSUP */
 export function refuseVirtual(name: string): void {
-  if (isVirtual(name)) throw new OperatingError('ENOTSUP', `attributes ${PREFIX}… are made by the file system`);
+  if (isVirtual(name)) throw new OperatingError('ENOTSUP', `the ${PREFIX}* attributes are read-only`);
 }

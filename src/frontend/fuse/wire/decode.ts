@@ -1,7 +1,7 @@
 /**
- * Requests of the kernel, decoded. Pure functions over bytes; the input is not trusted: whatever does not have exactly the layout of its
- * operation throws DecodeError, and nothing is read outside the message. Names and data are views or copies as said at each; a view dies
- * with the batch.
+ * Decodes the kernel's requests. The input is not trusted: a request that does not have exactly its operation's layout throws DecodeError,
+ * and nothing outside the message is read. Each buffer in a result is marked as a copy or a view. A view is valid only until the batch
+ * ends.
  */
 import { Buffer } from 'node:buffer';
 import { DecodeError } from '../../../base/data/bytes.js';
@@ -18,7 +18,7 @@ function name(request: Request, offset: number): string {
   return text;
 }
 
-/** A body that is one name and nothing else: LOOKUP, UNLINK, RMDIR, REMOVEXATTR (whose name may have a slash). */
+/** Decodes a body that consists of one name: LOOKUP, UNLINK and RMDIR. */
 export function decodeName(request: Request): string {
   request.exactly(request.end(0));
   return name(request, 0);
@@ -42,7 +42,7 @@ export interface InitIn {
   readonly flags2: number;
 }
 
-/** INIT has 16 bytes, since 7.36 more; only the version is read when the major one is not ours. */
+/** INIT has 16 bytes, or more from 7.36. If the major version is not ours, only the version is read. */
 export function decodeInit(request: Request): InitIn {
   const major = request.u32(0);
   const minor = request.u32(4);
@@ -76,9 +76,9 @@ export function decodeGetattr(request: Request): GetattrIn {
 
 export interface SetattrIn {
   readonly change: AttributeChange;
-  /** The open file that it is for, if any. */
+  /** The open file that the request refers to, if any. */
   readonly handle: number | undefined;
-  /** The kernel asks to clear set-id bits with it. */
+  /** True if the kernel also asks us to clear the set-id bits. */
   readonly killPrivileges: boolean;
 }
 
@@ -203,7 +203,7 @@ export function decodeCreate(request: Request): CreateIn {
   };
 }
 
-/** TMPFILE has CREATE's layout; what stands in the place of the name says nothing. */
+/** TMPFILE has the layout of CREATE, but its name is meaningless. */
 export function decodeTmpfile(request: Request): Pick<CreateIn, 'flags' | 'mode'> {
   request.contexts = decodeSecurityContexts(request, request.end(16));
   request.umask = request.u32(8);
@@ -216,7 +216,7 @@ export interface ReadIn {
   readonly bytes: number;
 }
 
-/** READ, READDIR, READDIRPLUS. Directory offsets are ours and come back as they were given. */
+/** READ, READDIR and READDIRPLUS. A directory offset is a cookie that we returned earlier. */
 export function decodeRead(request: Request): ReadIn {
   request.exactly(40);
   return { handle: request.u64(0), offset: request.place(8), bytes: request.u32(16) };
@@ -300,7 +300,7 @@ export function decodeCopyRange(request: Request): CopyRangeIn {
 
 export interface SetxattrIn {
   readonly flags: number;
-  /** An ACL that takes the set-group-id bit away. */
+  /** True if setting this ACL must clear the set-group-id bit. */
   readonly killSetGroup: boolean;
   readonly name: string;
   /** A view. */
@@ -318,7 +318,7 @@ export function decodeSetxattr(request: Request, extended: boolean): SetxattrIn 
 }
 
 export interface GetxattrIn {
-  /** Room that the caller has; 0: it asks for the length. */
+  /** The size of the caller's buffer, or 0 to ask for the value's length. */
   readonly bytes: number;
   readonly name: string;
 }
@@ -347,7 +347,7 @@ export interface StatxIn {
   readonly mask: number;
 }
 
-/** FUSE's other fields (a handle, flags of statx(2)) change nothing here. */
+/** The request's other fields (a handle and the flags of statx(2)) have no effect here. */
 export function decodeStatx(request: Request): StatxIn {
   request.exactly(24);
   return { mask: request.u32(20) };
@@ -356,9 +356,9 @@ export function decodeStatx(request: Request): StatxIn {
 export interface IoctlIn {
   readonly handle: number;
   readonly command: number;
-  /** A view of what the caller gave. */
+  /** A view of the caller's input. */
   readonly data: Buffer;
-  /** Room for the answer. */
+  /** The most bytes that the reply may have. */
   readonly answerBytes: number;
 }
 

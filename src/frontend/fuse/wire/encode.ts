@@ -1,6 +1,6 @@
 /**
- * Replies to the kernel, encoded. Pure functions that write at an offset of a buffer with room enough (the caller's duty) and return the
- * offset behind. Every byte of a layout is written, so that nothing old leaks out of a buffer that is used again.
+ * Encodes replies and notifications. The reply encoders write at an offset in a buffer and return the offset of the end; the caller must
+ * provide enough room. They write every byte of a layout, so that no old data leaks from a reused buffer.
  */
 import { Buffer } from 'node:buffer';
 import { putU32, putU64 } from '../../../base/data/bytes.js';
@@ -25,18 +25,18 @@ import {
   INVALIDATE_EXPIRE_ONLY,
 } from './protocol.js';
 
-/** The unit in which we like to be written to: the page, as every file system here. */
+/** The preferred I/O size (st_blksize): one page, as on local file systems. */
 const BLOCK_BYTES = 4096;
 /** S_IFMT bits of a mode are a dirent's type shifted by this. */
 const TYPE_SHIFT = 12;
 
-/** How long the kernel may use what it was told, seconds. */
+/** How long the kernel may cache names and attributes. */
 export interface Validity {
   readonly entrySeconds: number;
   readonly attributeSeconds: number;
 }
 
-/** `errno`: positive, or 0; of a notification its kind, negated. */
+/** `errno` is positive or 0. For a notification, pass its negated kind. */
 export function encodeHeader(out: Buffer, at: number, bytes: number, errno: number, uniqueLow: number, uniqueHigh: number): number {
   putU32(out, at, bytes);
   putU32(out, at + 4, 0 - errno);
@@ -72,7 +72,7 @@ function attributeSeconds({ fleeting }: Attributes, validity: Validity): number 
   return fleeting === true ? 0 : validity.attributeSeconds;
 }
 
-/** fuse_entry_out of an inode. Inode numbers are never given twice, so the generation is always 0. */
+/** Writes an inode's fuse_entry_out. Inode numbers are never reused, so the generation is always 0. */
 export function encodeEntry(out: Buffer, at: number, a: Attributes, validity: Validity): number {
   putU64(out, at, a.ino);
   putU64(out, at + 8, 0);
@@ -83,7 +83,7 @@ export function encodeEntry(out: Buffer, at: number, a: Attributes, validity: Va
   return at + ENTRY_OUT_BYTES;
 }
 
-/** fuse_entry_out that says: there is no such name, and it may be remembered. */
+/** Writes a negative fuse_entry_out: the name does not exist, and the kernel may cache that. */
 export function encodeNoEntry(out: Buffer, at: number, validity: Validity): number {
   out.fill(0, at, at + ENTRY_OUT_BYTES);
   putU64(out, at + 16, validity.entrySeconds);
@@ -97,7 +97,7 @@ export function encodeAttrOut(out: Buffer, at: number, a: Attributes, validity: 
   return at + ATTR_OUT_BYTES;
 }
 
-/** fuse_statx_out: what stat(2) has and, where it is known, the time of birth. */
+/** Writes fuse_statx_out: the fields of stat(2) and, if known, the birth time. */
 export function encodeStatx(out: Buffer, at: number, a: Attributes, validity: Validity): number {
   out.fill(0, at, at + STATX_OUT_BYTES);
   putU64(out, at, attributeSeconds(a, validity));
@@ -122,7 +122,7 @@ export function encodeStatx(out: Buffer, at: number, a: Attributes, validity: Va
   return at + STATX_OUT_BYTES;
 }
 
-/** fuse_ioctl_out: it went well, and what goes to the caller's memory follows. */
+/** Writes a successful fuse_ioctl_out, followed by the data for the caller. */
 export function encodeIoctl(out: Buffer, at: number, data: Uint8Array): number {
   out.fill(0, at, at + IOCTL_OUT_BYTES);
   out.set(data, at + IOCTL_OUT_BYTES);
@@ -136,14 +136,14 @@ export function encodeOpen(out: Buffer, at: number, handle: Handle, flags: numbe
   return at + OPEN_OUT_BYTES;
 }
 
-/** WRITE's and, where only a length is asked for, GETXATTR's and LISTXATTR's. */
+/** Writes the reply to a WRITE, or to a GETXATTR or LISTXATTR that asks only for the length. */
 export function encodeSize(out: Buffer, at: number, bytes: number): number {
   putU32(out, at, bytes);
   putU32(out, at + 4, 0);
   return at + WRITE_OUT_BYTES;
 }
 
-/** LSEEK's offset and COPY_FILE_RANGE_64's length. */
+/** Writes the offset for LSEEK or the length for COPY_FILE_RANGE_64. */
 export function encodeLong(out: Buffer, at: number, value: number): number {
   putU64(out, at, value);
   return at + LSEEK_OUT_BYTES;
@@ -248,7 +248,10 @@ export function encodeStore(out: Buffer, at: number, ino: Ino, bytes: number): n
   return body + STORE_OUT_BYTES;
 }
 
-/** Notification: a NOTIFY_REPLY with this number is to bring what is cached of an inode's content, as far as it is without a gap. @param offset of a page */
+/**
+ * Notification: asks for an inode's contiguous cached content, which arrives in a NOTIFY_REPLY with this number.
+ * @param offset must be page-aligned
+ */
 export function encodeRetrieve(number: number, ino: Ino, offset: number, bytes: number): Buffer {
   const out = notification(Notify.RETRIEVE, 32);
   putU64(out, 16, number);
@@ -258,12 +261,12 @@ export function encodeRetrieve(number: number, ino: Ino, offset: number, bytes: 
   return out;
 }
 
-/** Notification: what was taken and not answered is sent once more. */
+/** Notification: resend the requests that were read but not answered. */
 export function encodeResend(): Buffer {
   return notification(Notify.RESEND, 0);
 }
 
-/** Notification: forget an inode that nobody uses, and all its names. */
+/** Notification: drop an unused inode and its names from the cache. */
 export function encodePrune(ino: Ino): Buffer {
   const out = notification(Notify.PRUNE, 16 + 8);
   putU32(out, 16, 1);
@@ -272,8 +275,8 @@ export function encodePrune(ino: Ino): Buffer {
 }
 
 /**
- * Notification: ask again for a name before it is used.
- * @param expires it stays until then. Otherwise it is forgotten at once, which takes away what somebody has mounted below it
+ * Notification: look a name up again before using it.
+ * @param expires only marks the name as expired. Otherwise the kernel drops it at once, and unmounts anything that is mounted below it.
  */
 export function encodeInvalidateEntry(parent: Ino, name: string, expires: boolean): Buffer {
   const out = notification(Notify.INVAL_ENTRY, 16 + name.length + 1);

@@ -1,10 +1,10 @@
-/** The one place that turns what a handler threw into an errno for the kernel. */
+/** The only place that turns a handler's exception into an errno for the kernel. */
 import { isBug, reportIfBug } from '../../../base/bugs.js';
 import { DecodeError } from '../../../base/data/bytes.js';
 import { errnoNumber, OperatingError } from '../../../base/errors.js';
 import { ERRNO_MAX } from './protocol.js';
 
-/** An errno, and whether it was expected; what was not is logged. */
+/** An errno, and whether the failure was expected. Unexpected failures are logged. */
 export interface Failure {
   /** Positive, 1 … ERRNO_MAX. */
   readonly errno: number;
@@ -16,7 +16,7 @@ export interface Failure {
 const EIO = errnoNumber('EIO');
 const EINVAL = errnoNumber('EINVAL');
 
-/** What the kernel is told about `thrown`. */
+/** Returns the errno for `thrown`. */
 export function failureOf(thrown: unknown): Failure {
   if (thrown instanceof OperatingError) {
     const errno = thrown.errno;

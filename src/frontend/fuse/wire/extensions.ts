@@ -1,7 +1,7 @@
 /**
- * What the kernel appends to requests that make something, behind their body: records, each with its size and type, padded to eight bytes. Types
- * up to SECURITY_CONTEXTS_MAX are a number of security contexts, one of each security module: the extended attribute's name and its value. Other
- * types were not asked for and are left alone.
+ * Decodes the extensions that the kernel appends to requests that create an inode. Each is a record with a size and a type, padded to eight
+ * bytes. A type up to SECURITY_CONTEXTS_MAX is a count of security contexts, one per security module, each of which is the name and value
+ * of an extended attribute. We request no other types and ignore them.
  */
 import { Buffer } from 'node:buffer';
 import { DecodeError } from '../../../base/data/bytes.js';
@@ -43,7 +43,7 @@ export function decodeSecurityContexts(request: Request, bodyBytes: number): rea
  */
 function decodeUnannounced(bytes: Buffer): readonly SecurityContext[] {
   if (bytes.length < HEADER_BYTES || bytes.readUInt32LE(0) !== bytes.length || bytes.readUInt32LE(4) > SECURITY_CONTEXTS_MAX)
-    throw new DecodeError(`${bytes.length} bytes follow the body and are no security context`);
+    throw new DecodeError(`${bytes.length} bytes follow the body and are not a security context`);
   const contexts: SecurityContext[] = [];
   decodeContexts(bytes.subarray(HEADER_BYTES), bytes.readUInt32LE(4), contexts);
   return contexts;
@@ -59,7 +59,7 @@ function decodeContexts(bytes: Buffer, count: number, contexts: SecurityContext[
     const end = nameEnd + 1 + valueBytes;
     if (nameEnd <= nameAt || end > bytes.length) throw new DecodeError(`security context of ${valueBytes} bytes`);
     const name = bytes.toString('latin1', nameAt, nameEnd);
-    if (!name.startsWith('security.')) throw new DecodeError('a security context with another kind of name');
+    if (!name.startsWith('security.')) throw new DecodeError('security context whose name does not start with "security."');
     contexts.push({ name, value: Buffer.from(bytes.subarray(nameEnd + 1, end)) });
     at = padded(end);
   }

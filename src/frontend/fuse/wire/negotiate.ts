@@ -1,4 +1,4 @@
-/** INIT: what the kernel offers, what we take, and why. A pure function. */
+/** Negotiates the protocol version and flags for INIT. These are pure functions. ../README.md gives the reason for each flag. */
 import { FUSE_IO_BYTES_MAX } from '../../../base/limits.js';
 import { FUSE_BACKGROUND_MAX } from '../../limits.js';
 import type { InitIn } from './decode.js';
@@ -14,23 +14,23 @@ import {
   PAGE_BYTES,
 } from './protocol.js';
 
-/** What both sides agreed on. */
+/** The outcome of a successful negotiation. */
 export interface Negotiated {
   readonly major: number;
   readonly minor: number;
   /** The kernel's own newest minor version. */
   readonly kernelMinor: number;
-  /** Flags taken. */
+  /** The flags that we accepted. */
   readonly names: readonly InitFlagName[];
-  /** Flags that the kernel offered and that were left alone. */
+  /** The flags that the kernel offered and we declined. */
   readonly left: readonly InitFlagName[];
   /** SETXATTR carries eight bytes more. */
   readonly setxattrExtended: boolean;
-  /** A name can be told to have run out, without more. Kernels before Linux 6.2 forget it at once, and unmount what is mounted below it. */
+  /** True if a name can be marked as expired. Kernels before Linux 6.2 can only drop it, which unmounts anything mounted below it. */
   readonly expiresNames: boolean;
 }
 
-/** Taken where the kernel offers them; the reasons are in README.md. Everything else is left alone, POSIX and BSD locks too. */
+/** The flags that we accept if the kernel offers them. All others are declined, including POSIX and BSD locks. */
 const WANTED: ReadonlySet<InitFlagName> = new Set<InitFlagName>([
   'ASYNC_READ',
   'EXPORT_SUPPORT',
@@ -52,7 +52,7 @@ const WANTED: ReadonlySet<InitFlagName> = new Set<InitFlagName>([
   'SECURITY_CTX',
 ]);
 
-/** `again`: the kernel speaks a newer major version and will ask once more in ours. `refused`: too old for us. */
+/** `again`: the kernel has a newer major version and will send INIT again with ours. `refused`: the kernel is too old. */
 export type Negotiation =
   { readonly kind: 'agreed'; readonly negotiated: Negotiated; readonly reply: InitOut } | { readonly kind: 'again' | 'refused' };
 
@@ -66,7 +66,7 @@ function named(flags: number, flags2: number): InitFlagName[] {
   });
 }
 
-/** The two words again. */
+/** The inverse of `named`. */
 function words(names: readonly InitFlagName[]): { flags: number; flags2: number } {
   let [flags, flags2] = [0, 0];
   for (const name of names) {
@@ -77,13 +77,13 @@ function words(names: readonly InitFlagName[]): { flags: number; flags2: number 
   return { flags: flags >>> 0, flags2: flags2 >>> 0 };
 }
 
-/** What was agreed on, as six numbers: minor versions, and two words of flags each, taken and left. */
+/** Encodes the outcome as six numbers: our minor version, the kernel's, two words of accepted flags and two of declined flags. */
 export function wordsOf({ minor, kernelMinor, names, left }: Negotiated): number[] {
   const [taken, others] = [words(names), words(left)];
   return [minor, kernelMinor, taken.flags, taken.flags2, others.flags, others.flags2];
 }
 
-/** The contrary of `wordsOf`. */
+/** The inverse of `wordsOf`. */
 export function negotiatedFrom([
   minor = 0,
   kernelMinor = 0,
@@ -100,12 +100,12 @@ function agreed(minor: number, kernelMinor: number, names: readonly InitFlagName
   return { major: FUSE_MAJOR, minor, kernelMinor, names, left, setxattrExtended: names.includes('SETXATTR_EXT'), expiresNames };
 }
 
-/** @param minorMax the newest version to speak: a test has a new kernel do as an old one */
+/** @param minorMax the newest minor version to use; tests lower it to make a new kernel behave like an old one */
 export function negotiate(offer: InitIn, minorMax = FUSE_MINOR_MAX): Negotiation {
   if (offer.major > FUSE_MAJOR) return { kind: 'again' };
   if (offer.major < FUSE_MAJOR || offer.minor < FUSE_MINOR_MIN) return { kind: 'refused' };
   const minor = Math.min(offer.minor, minorMax);
-  // The second word counts only if the first one says that it is there.
+  // The second word is valid only if the first has INIT_EXT.
   const extended = ((offer.flags >>> InitFlag.INIT_EXT) & 1) === 1;
   const offered = named(offer.flags, extended ? offer.flags2 : 0);
   const taken = (name: InitFlagName): boolean => WANTED.has(name) && (name !== 'SECURITY_CTX' || minor >= FUSE_MINOR_EXTENSIONS);

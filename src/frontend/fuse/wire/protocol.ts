@@ -1,18 +1,18 @@
 /**
- * Numbers of the kernel's FUSE protocol (linux/fuse.h), version 7. All integers are in the machine's byte order; we run on little-endian
- * machines only. Constants and nothing else; decode.ts and encode.ts hold the layouts.
+ * The constants of the kernel's FUSE protocol (linux/fuse.h), version 7. Integers are in the machine's byte order, and we support only
+ * little-endian machines. decode.ts and encode.ts have the layouts.
  */
 
-/** Major version spoken. */
+/** The major version that we implement. */
 export const FUSE_MAJOR = 7;
-/** The newest minor version whose layouts we know (Linux 6.18); the kernel's own is used where it is older. */
+/** The newest minor version that we implement (Linux 6.18). With an older kernel, its version is used. */
 export const FUSE_MINOR_MAX = 45;
-/** Linux 5.4; Debian 11's 5.10 has 32. */
+/** The oldest minor version that we support (Linux 5.4). Debian 11's Linux 5.10 has 32. */
 export const FUSE_MINOR_MIN = 31;
 /** Security contexts are requested from this version on. Linux 6.2 already has it, but does not yet give their length in the header. */
 export const FUSE_MINOR_EXTENSIONS = 38;
 
-/** Every operation of the protocol; what becomes of each stands in README.md. */
+/** Every operation of the protocol. ../README.md describes how each is handled. */
 export const Opcode = {
   LOOKUP: 1,
   FORGET: 2,
@@ -67,7 +67,7 @@ export const Opcode = {
   COPY_FILE_RANGE_64: 53,
 } as const;
 
-/** Numbers of INIT's flags: bits 0 … 31 of `flags`, 32 … of `flags2`. What is taken, and why, stands in README.md. */
+/** The bit numbers of INIT's flags: 0 to 31 are in `flags`, the rest in `flags2`. ../README.md explains which ones we accept. */
 export const InitFlag = {
   ASYNC_READ: 0,
   POSIX_LOCKS: 1,
@@ -131,17 +131,17 @@ export const SetattrBit = {
 
 /** Flags of an OPEN reply. */
 export const OpenReplyFlag = { DIRECT_IO: 1 << 0, KEEP_CACHE: 1 << 1 } as const;
-/** `open_flags` of OPEN and CREATE: clear set-id bits, the open truncates. */
+/** In `open_flags` of OPEN and CREATE: the open truncates, so the set-id bits must be cleared. */
 export const OPEN_KILL_SUIDGID = 1 << 0;
 
-/** Flags of a GETATTR. HANDLE: for this open file; of a regular file, since its program is about to write. */
+/** Flags of a GETATTR. HANDLE: the request is for an open file. For a regular file, this means that a program is about to write. */
 export const GetattrFlag = { HANDLE: 1 << 0 } as const;
-/** Flags of a WRITE. CACHE: written back by the kernel; the handle is any open one's. */
+/** Flags of a WRITE. CACHE: a write-back from the page cache, which may use any of the file's open handles. */
 export const WriteFlag = { CACHE: 1 << 0, KILL_SUIDGID: 1 << 2 } as const;
-/** `setxattr_flags`: the ACL takes the set-group-id bit away. */
+/** In `setxattr_flags`: setting the ACL must clear the set-group-id bit. */
 export const SETXATTR_ACL_KILL_SGID = 1 << 0;
 export const FSYNC_DATA_ONLY = 1 << 0;
-/** Of FUSE_NOTIFY_INVAL_ENTRY, since 7.38. */
+/** A flag of FUSE_NOTIFY_INVAL_ENTRY, from 7.38. */
 export const INVALIDATE_EXPIRE_ONLY = 1 << 0;
 export const FUSE_MINOR_EXPIRE = 38;
 /** renameat2(2). */
@@ -152,7 +152,7 @@ export const Whence = { DATA: 3, HOLE: 4 } as const;
 /** fallocate(2). */
 export const FallocateBit = { KEEP_SIZE: 1 << 0, PUNCH_HOLE: 1 << 1, ZERO_RANGE: 1 << 4 } as const;
 
-/** Bits of statx(2)'s mask: what stat(2) has, and the time of birth. */
+/** Bits of statx(2)'s mask: the fields of stat(2), and the birth time. */
 export const StatxBit = { BASIC_STATS: 0x7ff, BTIME: 0x800 } as const;
 
 /** ioctl(2) commands that tools of local file systems send. */
@@ -170,20 +170,20 @@ export const Ioctl = {
 } as const;
 export const FSXATTR_BYTES = 28;
 
-/** Extensions of a request that makes something: up to this type a number of security contexts. */
+/** An extension type up to this value is a count of security contexts. */
 export const SECURITY_CONTEXTS_MAX = 31;
 
 /** fuse_notify_store_out. */
 export const STORE_OUT_BYTES = 24;
 
-/** Notifications to the kernel; they stand where a reply has its error. */
+/** The kinds of notification. The kind takes the place of a reply's error field. */
 export const Notify = { INVAL_INODE: 2, INVAL_ENTRY: 3, STORE: 4, RETRIEVE: 5, RESEND: 7, PRUNE: 9 } as const;
-/** In the upper half of a request's number: it is sent again (FUSE_UNIQUE_RESEND). */
+/** This bit in the upper half of a request's number marks a resent request (FUSE_UNIQUE_RESEND). */
 export const UNIQUE_RESENT = 1 << 31;
 /** From this minor version on the kernel knows PRUNE. */
 export const FUSE_MINOR_PRUNE = 45;
 
-/** Of the page cache. Machines with larger pages have never run this. */
+/** The size of a page in the page cache. Machines with larger pages are untested. */
 export const PAGE_BYTES = 4096;
 
 export const IN_HEADER_BYTES = 40;
@@ -204,12 +204,12 @@ export const IOCTL_OUT_BYTES = 16;
 /** fuse_dirent without its name. */
 export const DIRENT_BYTES = 24;
 
-/** The kernel takes errnos below this; a larger one would leave the request unanswered. */
+/** The largest errno that the kernel accepts. A larger one would leave the request unanswered. */
 export const ERRNO_MAX = 511;
 
 const opcodeNames = new Map<number, string>(Object.entries(Opcode).map(([name, code]) => [code, name]));
 
-/** For logs. */
+/** Returns an opcode's name for logs and statistics. */
 export function opcodeName(opcode: number): string {
   return opcodeNames.get(opcode) ?? `opcode ${opcode}`;
 }

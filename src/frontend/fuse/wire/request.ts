@@ -1,6 +1,6 @@
 /**
- * One request of the kernel: its header, decoded, and checked access to its body. The input is not trusted: nothing is read outside the message, and
- * what is not as it says throws DecodeError.
+ * One request from the kernel: its decoded header, and bounds-checked access to its body. The input is not trusted. Nothing outside the
+ * message is read, and a malformed message throws DecodeError.
  */
 import { DecodeError, getU32, getU64 } from '../../../base/data/bytes.js';
 import { nativeIo } from '../../../base/native/native-io.js';
@@ -10,7 +10,7 @@ import { IN_HEADER_BYTES, UNIQUE_RESENT } from './protocol.js';
 const TWO_32 = 2 ** 32;
 const NONE: readonly SecurityContext[] = [];
 
-/** One message: its header, decoded, and where its body lies. The body's accessors are valid until the batch ends. */
+/** The header's fields stay valid, but the accessors for the body may be used only until the batch ends. */
 export class Request implements Caller {
   readonly opcode: number;
   /** The request's number in two halves: it may use all 64 bits. */
@@ -20,32 +20,32 @@ export class Request implements Caller {
   readonly uid: number;
   readonly gid: number;
   readonly pid: number;
-  /** Bytes of the body, extensions taken off. */
+  /** The length of the body, without extensions. */
   readonly bodyBytes: number;
-  /** Interrupted and answered EINTR; whatever still comes of it is dropped. */
+  /** True if the request was already answered with EINTR. Its result is then discarded. */
   abandoned = false;
-  /** If it has to wait, then for one short turn of disks, and its caller with it: a small read, a sync. */
+  /** True for a small read or a sync: the caller is blocked, and waits for at most one short round of disk I/O. */
   brief = false;
-  /** Of the process, where the operation makes something. */
+  /** The caller's umask, for operations that create an inode. */
   umask = 0;
-  /** With the write-back cache the kernel does, direct writes included. */
+  /** With the write-back cache the kernel sets the times of writes, including direct ones. */
   readonly datesContent = true;
-  /** What a security module wants on the thing made. */
+  /** The labels that security modules assign to a new inode. */
   contexts: readonly SecurityContext[] = NONE;
-  /** Bytes of extensions behind the body. */
+  /** The length of the extensions that follow the body. */
   readonly extensionBytes: number;
   readonly #memory: Buffer;
   readonly #body: number;
 
-  /** @throws DecodeError when the header is not one, or says another length than was read. */
+  /** @throws DecodeError if the header is malformed, or states a length other than the one that was read */
   constructor(memory: Buffer, start: number, length: number) {
     if (length < IN_HEADER_BYTES || start < 0 || start + length > memory.length) throw new DecodeError(`request of ${length} bytes`);
     const stated = getU32(memory, start);
-    if (stated !== length) throw new DecodeError(`request of ${length} bytes says ${stated}`);
+    if (stated !== length) throw new DecodeError(`request of ${length} bytes states a length of ${stated}`);
     this.opcode = getU32(memory, start + 4);
     this.uniqueLow = getU32(memory, start + 8);
     this.uniqueHigh = getU32(memory, start + 12);
-    // Whoever opens a file handle (open_by_handle_at(2), a client of an NFS server) may have put any number into it, and waits for an answer.
+    // A file handle (open_by_handle_at(2), an NFS client) may contain any inode number, and its request must still be answered.
     this.ino = nearest(memory, start + 16);
     this.uid = getU32(memory, start + 24);
     this.gid = getU32(memory, start + 28);
@@ -57,17 +57,17 @@ export class Request implements Caller {
     this.#body = start + IN_HEADER_BYTES;
   }
 
-  /** What the kernel calls it by, also when it sends it again. */
+  /** Returns the request's number, which stays the same if it is resent. */
   number(): number {
     return requestNumber(this.uniqueLow, this.uniqueHigh);
   }
 
-  /** A process that ended before it answered had it already. */
+  /** True if an earlier daemon read this request and ended without answering it. */
   isResent(): boolean {
     return (this.uniqueHigh & UNIQUE_RESENT) !== 0;
   }
 
-  /** The kernel tells one group of its caller; the others stand in /proc. */
+  /** Checks the caller's supplementary groups in /proc, because the request carries only its primary group. */
   inGroup(gid: number): boolean {
     return nativeIo().inGroupOf(this.pid, gid);
   }
@@ -81,20 +81,20 @@ export class Request implements Caller {
     return getU32(this.#memory, this.#at(offset, 4));
   }
 
-  /** Whole number up to 2^53. */
+  /** Reads an integer. @throws DecodeError if it is 2^53 or more */
   u64(offset: number): number {
     return whole(this.#memory, this.#at(offset, 8));
   }
 
   /**
-   * A place in a file or a length of one, which callers may put as high as they like (a negative one arrives as a very high one): what no number here can say becomes
-   * a number that lies beyond every file, so that the namespace answers as for any other.
+   * Reads a file offset or length. Callers may pass any value, and a negative one arrives as a huge one. Values are clamped to
+   * Number.MAX_SAFE_INTEGER, which lies beyond every file, so the namespace treats them like any other offset that is too large.
    */
   place(offset: number): number {
     return nearest(this.#memory, this.#at(offset, 8));
   }
 
-  /** Signed 64-bit seconds, as times before 1970 have. As with places, what no number here can say becomes the last one that can be said. */
+  /** Reads signed 64-bit seconds, which are negative before 1970. Values are clamped to the range of safe integers. */
   i64(offset: number): number {
     const at = this.#at(offset, 8);
     const value = getU32(this.#memory, at) + (getU32(this.#memory, at + 4) | 0) * TWO_32;
@@ -118,26 +118,26 @@ export class Request implements Caller {
     return this.#memory.toString('latin1', this.#body + offset, this.#body + this.end(offset) - 1);
   }
 
-  /** Offset behind the NUL of the string that starts at `offset`. */
+  /** Returns the offset after the NUL of the string that starts at `offset`. */
   end(offset: number): number {
     let found = offset;
     while (found < this.bodyBytes && this.#memory[this.#body + found] !== 0) found++;
-    if (found >= this.bodyBytes) throw new DecodeError(`string without an end at ${offset}`);
+    if (found >= this.bodyBytes) throw new DecodeError(`unterminated string at ${offset}`);
     return found + 1;
   }
 
-  /** Asserts that the body has exactly these bytes. */
+  /** @throws DecodeError unless the body has exactly this length */
   exactly(bytes: number): void {
-    if (this.bodyBytes !== bytes) throw new DecodeError(`body of ${this.bodyBytes} bytes where ${bytes} belong`);
+    if (this.bodyBytes !== bytes) throw new DecodeError(`body of ${this.bodyBytes} bytes, expected ${bytes}`);
   }
 }
 
-/** A request's number, of its halves: the same when it is sent again. */
+/** Joins the halves of a request's number, without the bit that marks a resend. */
 export function requestNumber(low: number, high: number): number {
   return (high & ~UNIQUE_RESENT) * TWO_32 + low;
 }
 
-/** What no number here can say becomes the last one that can be said; no inode has it. */
+/** Reads a u64, clamped to Number.MAX_SAFE_INTEGER. No inode has that number. */
 function nearest(memory: Buffer, at: number): number {
   return Math.min(getU64(memory, at), Number.MAX_SAFE_INTEGER);
 }
