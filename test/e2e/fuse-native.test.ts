@@ -95,7 +95,7 @@ t.test('where the package is missing, or the name is wrong', async (t) => {
   const mount = ['mount', pool.name, pool.mountpoint];
   const missing = await pool.ostraka([...mount, ...NATIVE], { mayFail: true, env: { ...pool.env, NODE_OPTIONS: `--require ${hook}` } });
   t.not(missing.code, 0);
-  t.match(missing.stderr, /binding fuse-native cannot be loaded: Cannot find module/);
+  t.match(missing.stderr, /fuse-native binding cannot be loaded: Cannot find module/);
   t.match(missing.stderr, /npm install fuse-native@2\.2\.6/);
   t.notOk(await exists(pool.at('kept')), 'not mounted');
   const wrong = await pool.ostraka([...mount, '--binding', 'fuse'], { mayFail: true });

@@ -1,6 +1,6 @@
 /**
- * Where file systems differ from what the suite states, on purpose: which cases, what they say then, and why. Ostraka's list is also the table of differences in
- * src/frontend/fuse/README.md; a test keeps both the same.
+ * The cases in which a file system deliberately differs from the suite, how they fail, and why. src/frontend/fuse/README.md lists
+ * Ostraka's differences, and table.test.ts checks that both lists agree.
  */
 import type { Exception } from './suite.js';
 
@@ -11,53 +11,53 @@ export const ostrakaExceptions: readonly Exception[] = [
   {
     cases: /^(kinds of files: open (?!O_PATH).* on a (character|block) device by .*: (ok|ENXIO)$|mknod: a device may be used)/,
     says: /got EACCES, want (ok|ENXIO)/,
-    operation: 'open of a device node',
-    does: 'EACCES; making, moving and showing them works',
-    reason: 'mounts are `nodev`: a pool from elsewhere brings no device',
+    operation: 'Opening a device node',
+    does: 'Fails with EACCES. Creating, moving and listing one works.',
+    reason: 'Mounts are `nodev`, so that a foreign pool cannot give access to a device.',
   },
   {
     cases: /^rename: RENAME_WHITEOUT/,
     says: /got EINVAL, want 0/,
-    operation: 'renameat2 RENAME_WHITEOUT',
-    does: 'EINVAL',
+    operation: '`RENAME_WHITEOUT`',
+    does: 'Fails with EINVAL.',
     reason:
-      'only overlayfs asks for it, of its upper layer, and must not take a FUSE mount: after `cp -a` the kernel shows it a mode of before, and says ESTALE of a file that lost another name. So it refuses a pool, and Podman takes fuse-overlayfs, which works',
+      'Only overlayfs uses it, and the error makes overlayfs refuse a pool as its upper layer. On FUSE it would show stale modes after `cp -a`, and ESTALE for a file that has lost another name. Podman falls back to fuse-overlayfs, which works.',
   },
   {
     cases: /^access times \(relatime\): (read moves|mmap moves|execve moves|reading a directory|readlink moves|atime that is newer)/,
     says: /: atime moved$|^atime moved$/,
-    operation: 'reading: atime',
-    does: 'stays until it is set: the mount is `noatime`, and says so in /proc/mounts',
+    operation: 'Access times',
+    does: 'Reading does not update them; the mount is `noatime`.',
     reason:
-      'what the kernel has cached, such as mail that was just delivered, is read without our knowing: times that move only sometimes would mislead who relies on them (mutt with mbox, tmpreaper) more than none',
+      'The kernel serves cached data without telling the daemon, and times that changed only sometimes would mislead programs such as mutt and tmpreaper.',
   },
   {
     cases: /^times that a call moves: truncate to the same/,
     says: /times of the file that moved: got "-", want "mc"/,
-    operation: 'truncate to the length that a file has: mtime, ctime',
-    does: 'stay',
-    reason: 'with the write-back cache the kernel owns these times, and does not move them then',
+    operation: 'Truncating to the current size',
+    does: 'Changes neither mtime nor ctime.',
+    reason: 'With the write-back cache the kernel owns these times, and it leaves them unchanged.',
   },
   {
     cases: /^fallocate: (COLLAPSE|INSERT)_RANGE/,
     says: /got EOPNOTSUPP, want 0/,
-    operation: 'fallocate COLLAPSE_RANGE, INSERT_RANGE',
-    does: 'EOPNOTSUPP',
-    reason: 'the kernel does not hand them to a FUSE server',
+    operation: '`FALLOC_FL_COLLAPSE_RANGE` and `FALLOC_FL_INSERT_RANGE`',
+    does: 'Fail with EOPNOTSUPP.',
+    reason: 'The kernel does not pass them to a FUSE server.',
   },
   {
     cases: /^fallocate: a punched hole gives its space back/,
     says: /\d+ blocks became/,
-    operation: 'st_blocks of a file that is open for writing',
-    does: 'never 0, and right once it is closed',
-    reason: 'the kernel keeps the number that it was told last; it asks again after a close',
+    operation: '`st_blocks` of a file that is open for writing',
+    does: 'Is never 0, and is exact only after the close.',
+    reason: 'The kernel keeps the last value that it received until then.',
   },
   {
     cases: /^long files: pwrite at 1 EiB/,
     says: /got \["ok","EFBIG"\]/,
-    operation: 'write beyond the longest file (4 PiB)',
-    does: 'EFBIG from `fsync` or `close`; from `truncate`, `fallocate` and O_DIRECT at once',
+    operation: 'Writing beyond 4 PiB',
+    does: '`fsync` or `close` fails with EFBIG; `truncate`, `fallocate` and `O_DIRECT` writes fail at once.',
     reason:
-      'lengths are numbers that are exact up to 8 PiB, with room for sums (ext4 ends at 16 TiB); the kernel takes cached writes without asking, and cannot be told of a limit',
+      'JavaScript numbers are exact up to 8 PiB, which leaves room for sums. The kernel accepts cached writes without asking, and FUSE cannot declare a size limit.',
   },
 ];

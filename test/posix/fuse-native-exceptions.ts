@@ -1,12 +1,12 @@
 /**
- * Where a mount by the package fuse-native differs from what the suite states: what that binding cannot do. The list is also the table in
- * src/frontend/fuse-native/README.md; a test keeps both the same. The suite's users are let in by `allow_other`.
+ * The cases that a mount with the fuse-native binding fails, and why. src/frontend/fuse-native/README.md lists the same differences,
+ * and table.test.ts checks that both lists agree. The suite mounts with `allow_other` to admit its test users.
  */
 import { ostrakaExceptions } from './exceptions.js';
 import type { Exception } from './suite.js';
 
-/** As with our own channel. */
-const shared = new Set(['open of a device node', 'reading: atime']);
+/** Differences that both bindings have. */
+const shared = new Set(['Opening a device node', 'Access times']);
 
 export const fuseNativeExceptions: readonly Exception[] = [
   ...ostrakaExceptions.filter(({ operation }) => shared.has(operation)),
@@ -27,45 +27,45 @@ export const fuseNativeExceptions: readonly Exception[] = [
         .join('|'),
     ),
     says: /: got (EPERM, want (0|ok)|EACCES, want (0|3|ok)|\[\d+,0,|\[0,)/,
-    operation: 'making a file: its owner',
-    does: "the mount's user owns whatever is made, its group too unless the directory is set-gid; nobody else's program can then change it",
-    reason: 'the package does not tell who calls. So others enter only with `-o allow_other`',
+    operation: 'Ownership of new files',
+    does: "They belong to the user who mounted the pool, and to that user's group unless the directory is set-gid. Another user who creates a file may be unable to change it.",
+    reason: 'The package does not identify the caller.',
   },
   {
     cases: /^umask: open with set-id with umask/,
     says: /^the mode: got "\d+", want "6\d+"/,
-    operation: 'making a file with set-id bits, with `-o allow_other`',
-    does: 'it has none; `chmod` sets them',
-    reason: "anybody's program would run as the mount's user",
+    operation: 'Creating a set-id file with `-o allow_other`',
+    does: 'The bits are dropped; `chmod` can set them.',
+    reason: "Otherwise any user could run a program as the mount's owner.",
   },
   {
     cases:
       /^utimensat: (of a |times at (a nanosecond|the latest of 32|after 2038)|through a descriptor|times that were set survive|a write after)|^access times \(relatime\): (O_NOATIME leaves|a read of nothing|writing does not)/,
     says: /: got .*000000"|^mtime alone moved/,
-    operation: 'times',
-    does: 'to the millisecond; what is finer is cut off',
-    reason: 'the package has milliseconds',
+    operation: 'Time resolution',
+    does: 'Times are truncated to milliseconds.',
+    reason: 'The package has no finer unit.',
   },
   {
     cases: /^utimensat: times at (before 1970|the earliest of 32 bits)/,
     says: /got \["0","0"\]/,
-    operation: 'times before 1970',
-    does: 'are kept, and shown as 1970',
-    reason: 'the package shows times without a sign',
+    operation: 'Times before 1970',
+    does: 'They are stored, but shown as 1970.',
+    reason: "The package's times are unsigned.",
   },
   {
     cases: /^utimensat: UTIME_(OMIT leaves|NOW is now)/,
     says: /^the times: got|^atime and ctime are of now/,
-    operation: 'utimensat with one UTIME_OMIT, `touch -m`, `touch -a`',
-    does: 'says yes, and does nothing',
-    reason: 'the package does not tell libfuse that it could; libfuse then does not call',
+    operation: '`utimensat` with one `UTIME_OMIT` (`touch -m`, `touch -a`)',
+    does: 'Succeeds and does nothing.',
+    reason: 'The package does not declare support for it, so libfuse drops the call.',
   },
   {
     cases: /^times that a call moves: chown to nobody new/,
     says: /got "-", want "c"/,
-    operation: 'chown to neither a user nor a group: ctime',
-    does: 'stays',
-    reason: 'libfuse does not call',
+    operation: '`chown` with neither a user nor a group',
+    does: 'Does not update ctime.',
+    reason: 'libfuse drops the call.',
   },
   {
     cases: new RegExp(
@@ -80,54 +80,54 @@ export const fuseNativeExceptions: readonly Exception[] = [
         .join('|'),
     ),
     says: /openat\(.*\): got EOPNOTSUPP, want ok/,
-    operation: 'open O_TMPFILE',
-    does: 'EOPNOTSUPP',
-    reason: 'libfuse 2 does not know of it; programs make a file with a name then',
+    operation: '`O_TMPFILE`',
+    does: 'Fails with EOPNOTSUPP, and programs fall back to a named file.',
+    reason: 'libfuse 2 lacks it.',
   },
   {
     cases:
       /^kinds of files: renameat2 RENAME_EXCHANGE .*: ok$|^sticky directories: exchange .*: ok$|^rename of kinds: RENAME_EXCHANGE|^rename: (RENAME_NOREPLACE to a new name|RENAME_WHITEOUT|a directory exchanged)/,
     says: /renameat2\(.*\): got EINVAL, want (ok|0)/,
-    operation: 'renameat2 with flags',
-    does: 'EINVAL',
-    reason: 'libfuse 2 does not know of them; `mv -n` does without',
+    operation: '`renameat2` with flags',
+    does: 'Fails with EINVAL; `mv -n` works without them.',
+    reason: 'libfuse 2 lacks the flags.',
   },
   {
     cases:
       /^fallocate: (?!.*: E[A-Z]+$)|^set-id bits: fallocate|^times that a call moves: fallocate|^what a descriptor is good for: fallocate by O_(WRONLY|RDWR): ok|^mmap: a punched hole|^long files: fallocate to 8 EiB/,
     says: /fallocate\(.*\): got EOPNOTSUPP, want /,
-    operation: 'fallocate',
-    does: 'EOPNOTSUPP; posix_fallocate(3) then writes',
-    reason: 'the package does not pass it on',
+    operation: '`fallocate`',
+    does: 'Fails with EOPNOTSUPP, so posix_fallocate(3) writes instead.',
+    reason: 'The package does not pass it on.',
   },
   {
     cases: /^holes: SEEK_DATA and SEEK_HOLE of a closed file/,
     says: /^a hole begins at/,
-    operation: 'lseek SEEK_DATA, SEEK_HOLE',
-    does: 'the whole file is data',
-    reason: 'libfuse 2 does not know of them',
+    operation: '`SEEK_DATA` and `SEEK_HOLE`',
+    does: 'The whole file counts as data.',
+    reason: 'libfuse 2 lacks them.',
   },
   {
     cases:
       /^ACLs: who may: (?!the owner changes)|^ACLs: modes, defaults, mistakes: (chmod \d|an ACL (that says|of one)|a default ACL of one|a default ACL gives|a symbolic link inherits|O_TMPFILE inherits|removing the default)/,
     says: /setxattr\(.*\): got EOPNOTSUPP, want 0/,
     operation: 'POSIX ACLs',
-    does: 'EOPNOTSUPP; those that are there count for nothing, mode bits alone do',
-    reason: 'the kernel does not enforce them for libfuse 2: as on a file system mounted with `noacl`',
+    does: 'Reading or setting one fails with EOPNOTSUPP. Existing ACLs are ignored, and only the mode bits count.',
+    reason: 'The kernel does not enforce ACLs for libfuse 2.',
   },
   {
     cases:
       /^(symlink and readlink: a target that is|names: a (file|directory) with) a name (of 255 bytes that are no UTF-8|of bytes that are no UTF-8|with an overlong encoding|of every byte)|^extended attributes: values and limits: a name of bytes/,
     says: /: got EILSEQ, want (ok|0)/,
-    operation: 'names and link targets that are not UTF-8',
-    does: 'EILSEQ; those that are there are listed with U+FFFD, and cannot be opened, renamed or removed',
-    reason: 'the package has strings, no bytes',
+    operation: 'Names and link targets that are not UTF-8',
+    does: 'Creating one fails with EILSEQ. Existing names are listed with U+FFFD, and cannot be opened, renamed or removed.',
+    reason: 'The package passes strings, not bytes.',
   },
   {
     cases: /^unlink: an open directory that was removed/,
     says: /statx\(.*\): got ENOENT, want ok/,
-    operation: 'a directory that was removed while open, and open files that were removed in it',
-    does: 'ENOENT from whatever is done with their descriptors but close',
-    reason: 'libfuse has no path to call it by',
+    operation: 'A directory that is removed while open, and deleted open files in it',
+    does: 'Every call on their descriptors except `close` fails with ENOENT.',
+    reason: 'libfuse has no path for them.',
   },
 ];

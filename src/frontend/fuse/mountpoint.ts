@@ -26,7 +26,9 @@ export async function usableMountpoint(path: string): Promise<string> {
 export function usableSource(source: string | undefined, mountpoint: string): string {
   if (source === undefined) return MOUNT_SUBTYPE;
   if (/^[^,\\\0]+$/.test(source)) return source;
-  throw new OperatingError('EINVAL', `"${source}" cannot be a mount's source: it must be non-empty and have no comma or backslash`, { path: mountpoint });
+  throw new OperatingError('EINVAL', `"${source}" cannot be a mount's source: it must be non-empty and have no comma or backslash`, {
+    path: mountpoint,
+  });
 }
 
 /** Unmounts a mount at its current path. Also succeeds if it is already gone. @throws OperatingError EBUSY, EPERM */
@@ -49,5 +51,5 @@ export async function stillMounted(mountpoint: string, mount: MountEntry | undef
   const places = (await mountTable()).filter(({ device }) => device === mount?.device).map((entry) => entry.mountpoint);
   const where = places.length === 0 ? 'perhaps in a container, or detached with files still open' : `at ${places.join(', ')}`;
   const hint = 'Unmount it there too to release the pool. A lazy unmount disconnects all of its mounts after a few seconds.';
-  return new OperatingError('EBUSY', `the pool is still mounted elsewhere: ${where}`, { path: mountpoint, hint });
+  return new OperatingError('EBUSY', `the pool is mounted elsewhere, too: ${where}`, { path: mountpoint, hint });
 }

@@ -14,7 +14,7 @@ t.test('a TypeError during write-back ends the daemon, and the next one has what
   await pool.mount();
   await writeFile(pool.at('before'), 'committed');
   await writeFile(pool.at('fails'), 'bug!'.repeat(100_000)).catch(() => undefined);
-  await until('the daemon ends', async () => (await pool.daemonLog()).some((line) => line.includes('ended with 70')));
+  await until('the daemon ends', async () => (await pool.daemonLog()).some((line) => line.includes('exited with status 70')));
   t.match((await pool.daemonLog()).join('\n'), /TypeError: injected by the test.*internal error/);
   // The pid file may still name the daemon that ended, while the keeper starts the next one.
   await until('the keeper and its daemons are gone', async () => {

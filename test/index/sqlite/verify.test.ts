@@ -109,7 +109,7 @@ const damages: Record<string, readonly [(file: string) => void, RegExp]> = {
   'a row that is gone': [loseRow, /19999 rows found, 20000 written/],
   'a flipped bit in the copy of a key that only a deletion reads': [
     (file) => flipBit(file, readFileSync(file).lastIndexOf(key(30_000), readFileSync(file).indexOf(valueOf(30_000))) + 4),
-    /a row is of types that none has/,
+    /a row has a column of the wrong type/,
   ],
   'a wrong count of free pages': [(file) => flipBit(file, 39), /freelist/i],
   'a damaged pointer map': [(file) => overwrite(file, INDEX_PAGE_BYTES + 50, Buffer.alloc(50, 3)), /ptr ?map/i],

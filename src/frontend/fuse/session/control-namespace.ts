@@ -185,7 +185,8 @@ export class ControlNamespace implements Namespace {
 
   async copyRange(source: OpenPlace, target: OpenPlace, bytes: number, caller: Caller): Promise<number> {
     // On EXDEV the kernel falls back to reading and writing.
-    if (isControlInode(source.ino) || isControlInode(target.ino)) throw new OperatingError('EXDEV', 'the files in /.ostraka cannot share data with other files');
+    if (isControlInode(source.ino) || isControlInode(target.ino))
+      throw new OperatingError('EXDEV', 'the files in /.ostraka cannot share data with other files');
     return this.#below.copyRange(source, target, bytes, caller);
   }
 

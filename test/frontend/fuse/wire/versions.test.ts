@@ -209,9 +209,10 @@ t.test('STATX, IOCTL and SYNCFS, byte by byte', async (t) => {
   t.equal(errno(await send(message(Opcode.SYNCFS, 1, Buffer.alloc(8)))), 0);
 });
 
-t.test('README.md says of each operation and each flag what becomes of it', async (t) => {
+t.test('README.md describes every operation and every flag', async (t) => {
   const text = readFileSync(join(packageRoot, 'src/frontend/fuse/README.md'), 'utf8');
-  const cells = text.split('\n').flatMap((line) => (line.startsWith('| ') ? [(line.split('|')[1] ?? '').trim()] : []));
-  const told = new Set(cells.flatMap((cell) => cell.split(/[, ]+/)));
-  for (const each of [...Object.keys(Opcode), ...names]) t.ok(told.has(each), each);
+  // Each list item starts with the names that it describes, followed by a colon.
+  const heads = text.replace(/\n +/g, ' ').match(/^- [A-Z0-9_, ]+:/gm) ?? [];
+  const described = new Set(heads.flatMap((head) => head.split(/[, :]+/)));
+  for (const each of [...Object.keys(Opcode), ...names]) t.ok(described.has(each), each);
 });
