@@ -135,7 +135,7 @@ void Channel::serve() {
   bool spinning = hot_;
   bool closely = hot_ || tickStart - lastAnswer_ < kCloseMicroseconds;
   uint64_t idleSince = tickStart;
-  bool looked = false;  // in vain, since the last answer
+  bool looked = false;  // polled without success since the last reply
   setHot(false);
   for (;;) {
     uint32_t count = 0;

@@ -94,7 +94,7 @@ void Device::written(ssize_t result, uint64_t unique) {
   // A notification in the outbox is best effort, so its result is ignored.
   if (unique == 0) return;
   counters_.replies++;
-  if (result >= 0 || errno == ENODEV) return;  // gone: reading says so too
+  if (result >= 0 || errno == ENODEV) return;  // the next read also reports ENODEV
   if (errno == ENOENT) {
     counters_.interrupted++;
     return;

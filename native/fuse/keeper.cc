@@ -201,7 +201,7 @@ class Keeper {
         if (header->cmsg_type == SCM_RIGHTS) passed = onlyOne(header);
         if (header->cmsg_type == SCM_CREDENTIALS) sender = reinterpret_cast<const ucred*>(CMSG_DATA(header))->pid;
       }
-      // Anybody can send to an abstract name.
+      // Any process can send to an abstract name.
       if (sender != daemon_) {
         if (passed >= 0) close(passed);
         continue;

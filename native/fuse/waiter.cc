@@ -78,7 +78,7 @@ bool receive(Notification* next) {
   return more == 0 || recv(kDaemon, next->bytes + begin, more, MSG_WAITALL) == static_cast<ssize_t>(more);
 }
 
-// Until the daemon has ended, or closed the connection. It bounds how many are under way.
+// Runs until the daemon ends or closes the socket. The daemon bounds the number of notifications in flight.
 void takeNotifications() {
   pthread_attr_t small;
   pthread_attr_init(&small);

@@ -142,7 +142,7 @@ napi_value closeDisk(const Arguments& args, Environment& environment) {
 
 napi_value hungThreads(const Arguments& args, Environment&) { return number(args.env, Queue::hungThreads()); }
 
-// Holds up a disk's thread by opening a FIFO that nobody writes to: for tests of stalls.
+// Blocks a disk's thread by opening a FIFO that has no writer. Tests of stalls use it.
 template <Lane lane>
 napi_value hangForTest(const Arguments& args, Environment& environment) {
   return onDisk(args, environment, Outcome::Kind::kNumber, [path = args.text(1)](Disk&, Outcome&) { return readToEnd(path); }, lane);

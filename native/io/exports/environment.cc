@@ -165,7 +165,7 @@ void Environment::deliver() {
     for (const auto& job : batch.completed) deliverOne(job);
     for (const uint64_t id : batch.vacated) forget(id);
     if (undelivered_ == 0) uv_unref(reinterpret_cast<uv_handle_t*>(&async_));
-    // Runs the microtasks: whoever awaited one of these results goes on here.
+    // Runs the microtasks, so code that awaited one of these results continues here.
     napi_close_callback_scope(env_, callbacks);
   }
   napi_close_handle_scope(env_, handles);

@@ -1,4 +1,4 @@
-/** How long the turns of the event loop take, on which all requests are served: one that comes meanwhile waits so long. Each turn counts (native/io/loop-meter.h). */
+/** How long the turns of the event loop take, on which all requests are served: one that comes meanwhile waits so long. Each turn counts (native/io/process/loop-meter.h). */
 import { BUCKETS, durationsOf, type Durations } from '../../base/async/histogram.js';
 import { nativeIo } from '../../base/native/native-io.js';
 

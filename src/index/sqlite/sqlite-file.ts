@@ -64,7 +64,7 @@ interface MetaRow {
 
 type ScanStatement = Database.Statement<[start: Uint8Array, end: Uint8Array, limit: number], Buffer | null>;
 
-/** A row's value. This function, `write_rows`, `verified_rows` and `packed_rows` are ours: native/io/rows.h. */
+/** A row's value. This function, `write_rows`, `verified_rows` and `packed_rows` are ours: native/io/rows/rows.h. */
 const VALUE = 'verified_value(key, position, checksum, value)';
 /**
  * Goes through the key index to each row. The table has a second copy of the key, which a deletion relies on: where the two differ, `verified_rows` gets no key and fails.

@@ -102,7 +102,7 @@ export type Reply =
   | { readonly id: number; readonly type: 'done'; readonly answer: unknown }
   | { readonly id: number; readonly type: 'failed'; readonly failure: JobFailure };
 
-/** Before each packed entry: position (f64), payload's length (u32), both little endian. native/io/batch.cc reads them. */
+/** Before each packed entry: position (f64), payload's length (u32), both little endian. native/io/rows/batch.cc reads them. */
 export const ENTRY_HEADER_BYTES = 12;
 
 /** Puts an entry at `at`; returns where it ends. */

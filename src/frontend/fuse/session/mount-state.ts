@@ -1,7 +1,8 @@
 /**
- * What a mount is made of beside its file system: what both sides agreed on, which files the kernel has open by which handles, and which have changes that are not saved.
- * It may lie in shared memory (tmpfs) that outlives the daemon, not the boot: so the next process can take over the connection to the kernel, and programs notice nothing.
- * A daemon may end at any moment, so it is kept as it changes, before the kernel hears of it. The layout is in README.md.
+ * The state of a mount that is not in the file system: the negotiated protocol, the open files with their handles, and the files with
+ * uncommitted changes. It can lie in shared memory (tmpfs), which survives the daemon but not a reboot, so that the next daemon can take
+ * over the connection unnoticed. A daemon may die at any moment, so each change is recorded before the kernel gets its reply. ../README.md
+ * gives the layout.
  */
 import { must } from '../../../base/assert.js';
 import { OPEN_FILES_MAX } from '../../../base/limits.js';
@@ -17,12 +18,12 @@ import { negotiatedFrom, wordsOf, type Negotiated } from '../wire/negotiate.js';
 
 const VERSION = 1;
 const HEADER_WORDS = 64;
-/** Of each request that may be under way, one. */
+/** One note for each request that may be in flight. */
 const NOTES = FUSE_REQUESTS_MAX;
 
-/** Rows of each of the two tables: for as many files as may be open, and some of `/.ostraka`; in 5 MB. */
+/** The rows in each of the two tables: one for every file that may be open, plus some for `/.ostraka`. The state then takes 5 MB. */
 const ROWS = OPEN_FILES_MAX + 2400;
-/** What earlier versions had; also where there is no memory for more. */
+/** The rows in mounts of earlier versions, and the fallback if memory is short. */
 const ROWS_MIN = 32_768;
 
 function bytesFor(rows: number): number {
@@ -32,14 +33,14 @@ function bytesFor(rows: number): number {
 export const MOUNT_STATE_BYTES = bytesFor(ROWS);
 export const MOUNT_STATE_BYTES_MIN = bytesFor(ROWS_MIN);
 
-/** In memory of its own: of what is not saved, where it was written. */
+/** The size of the separate memory that lists the uncommitted ranges. */
 export const WRITTEN_BYTES = 8 * COLUMNS * (1 + ROWS_MIN);
 const WRITTEN_VERSION = 1;
 
 const Word = { VERSION: 0, MISSING: 1, LAST_HANDLE: 2, NOTES: 3, HASTY_DEATHS: 4, NEGOTIATED: 8 } as const;
 const NEGOTIATED_WORDS = 6;
 
-/** Beside the request. */
+/** Flags that share a word with the request's number. */
 const WRITES = 1;
 const LINKABLE = 2;
 const REQUEST_UNIT = 4;
@@ -48,20 +49,20 @@ export class MountState {
   readonly #header: Float64Array;
   readonly #notes: Float64Array;
   readonly #table: SlotTable;
-  /** For the namespace, which notes in it what it has not saved. */
+  /** The tables in which the namespace records uncommitted changes: the files, and their written ranges. */
   readonly unsaved: SlotTable;
   readonly written: SlotTable;
-  /** An earlier process noted something there. */
+  /** True if an earlier process maintained `written`. */
   readonly #knowsWritten: boolean;
   readonly #inodes = new NumberMap<Ino>();
   readonly #places = new NumberMap<number>();
-  /** Handles for which there is no place now, and what their rows would say beside the inode. */
+  /** Handles that did not fit into the table, each with the third word of its row. */
   readonly #surplus = new Map<Handle, number>();
 
   /**
-   * @param memory MOUNT_STATE_BYTES of it, or MOUNT_STATE_BYTES_MIN
-   * @param isNew zeros, which are not looked at; otherwise what an earlier process left
-   * @param written WRITTEN_BYTES; zeros also where an earlier version did not know of this
+   * @param memory MOUNT_STATE_BYTES or MOUNT_STATE_BYTES_MIN long
+   * @param isNew true if the memory holds only zeros; otherwise it holds the state of an earlier process
+   * @param written WRITTEN_BYTES long; all zeros if the earlier process was of a version without this table
    */
   constructor(memory = new ArrayBuffer(MOUNT_STATE_BYTES), isNew = true, written = new ArrayBuffer(WRITTEN_BYTES)) {
     const rows = [ROWS, ROWS_MIN].find((count) => bytesFor(count) === memory.byteLength);
@@ -78,11 +79,11 @@ export class MountState {
     this.#knowsWritten = !isNew && words[0] === WRITTEN_VERSION;
     if (!isNew && !this.#knowsWritten) words.fill(0);
     words[0] = WRITTEN_VERSION;
-    // A file of which something found no place says so itself.
+    // This table needs no overflow count: a file's own row shows whether all of its ranges are recorded.
     this.written = new SlotTable(words.subarray(COLUMNS), !this.#knowsWritten);
     for (const place of isNew ? [] : this.#table.places()) {
       const ino = this.#table.get(place, 1);
-      // What those files said went with the process that made it.
+      // The content of an open `/.ostraka` file was lost with the process that generated it.
       if (isControlInode(ino)) this.#table.remove(place);
       else this.#open(this.#table.get(place, 0), ino, place);
     }
@@ -92,29 +93,29 @@ export class MountState {
     return this.#header[at] as number;
   }
 
-  /** What both sides agreed on; undefined: nothing, or in a version of this that says something else. */
+  /** The negotiated protocol, or undefined before INIT or if the state has an unknown version. */
   get negotiated(): Negotiated | undefined {
     if (this.#word(Word.VERSION) !== VERSION) return undefined;
     return negotiatedFrom([...this.#header.subarray(Word.NEGOTIATED, Word.NEGOTIATED + NEGOTIATED_WORDS)]);
   }
 
-  /** Both sides agreed. */
+  /** Records the outcome of INIT. */
   begin(negotiated: Negotiated): void {
     this.#header.set(wordsOf(negotiated), Word.NEGOTIATED);
     this.#header[Word.VERSION] = VERSION;
   }
 
-  /** More files are open, or have changes that are not saved, than there are places. */
+  /** True if the open or unsaved files do not all fit into the tables. */
   get overfull(): boolean {
     return this.#word(Word.MISSING) !== 0;
   }
 
-  /** Nothing is missing that another process has to know. */
+  /** True if the state has everything that another process needs for a takeover. */
   get complete(): boolean {
     return this.#word(Word.VERSION) === VERSION && !this.overfull;
   }
 
-  /** So many daemons in a row died right after they had gone on for another one: perhaps of a request that they were sent again. */
+  /** The number of consecutive daemons that died right after a takeover, perhaps because of a resent request. */
   get hastyDeaths(): number {
     return this.#word(Word.HASTY_DEATHS);
   }
@@ -123,7 +124,7 @@ export class MountState {
     this.#header[Word.HASTY_DEATHS] = count;
   }
 
-  /** Open files. */
+  /** The number of open files. */
   get size(): number {
     return this.#inodes.size;
   }
@@ -138,14 +139,14 @@ export class MountState {
   }
 
   /**
-   * The kernel is about to get a handle.
-   * @param unnamed made by O_TMPFILE
-   * @param request number of the request that it answers
+   * Records a handle. Call this before the kernel gets it.
+   * @param unnamed true for a file created with O_TMPFILE
+   * @param request the number of the request that opened it
    */
   opened(handle: Handle, ino: Ino, flags: number, unnamed: boolean, request: number): void {
     const writes = opensForWrite(flags) || truncatesOnOpen(flags) ? WRITES : 0;
     const linkable = unnamed && !staysUnnamed(flags) ? LINKABLE : 0;
-    // One that had to wait is told later than the next.
+    // An open that had to wait may be recorded after a later one.
     if (!isControlInode(ino)) this.#header[Word.LAST_HANDLE] = Math.max(this.#word(Word.LAST_HANDLE), handle);
     const detail = request * REQUEST_UNIT + writes + linkable;
     const place = this.#table.add(handle, ino, detail);
@@ -162,7 +163,7 @@ export class MountState {
     if (this.#surplus.size > 0 && !this.#surplus.delete(handle)) this.#fill();
   }
 
-  /** A handle that has no place gets one that is free now. */
+  /** Moves one surplus handle into the row that has just become free. */
   #fill(): void {
     for (const [handle, detail] of this.#surplus) {
       this.#places.set(handle, this.#table.put(MISSING, handle, must(this.#inodes.get(handle), 'it is open'), detail));
@@ -171,7 +172,7 @@ export class MountState {
     }
   }
 
-  /** The file that a request opened whose answer the kernel never got. */
+  /** Returns the file that a request opened, if any. The kernel may never have received the reply. */
   openedBy(request: number): { readonly handle: Handle; readonly ino: Ino } | undefined {
     for (const place of this.#table.places())
       if (Math.floor(this.#table.get(place, 2) / REQUEST_UNIT) === request)
@@ -179,7 +180,7 @@ export class MountState {
     return undefined;
   }
 
-  /** For the namespace of a process that takes the mount over. */
+  /** Returns the state that the namespace needs after a takeover. */
   inherited(): Omit<TakenOverState, 'ghosts'> {
     const files = this.#table.places().map((place) => {
       const bits = this.#table.get(place, 2) % REQUEST_UNIT;
@@ -197,7 +198,7 @@ export class MountState {
     };
   }
 
-  /** Of a request that is about to change something: what there is before it, where nobody could tell afterwards whether it was carried out. */
+  /** Records the state before a request, if the result alone would not show whether the request was carried out. */
   note(request: number, first: number, second: number): void {
     const at = (this.#word(Word.NOTES) % NOTES) * COLUMNS;
     this.#notes[at] = 0;
@@ -207,7 +208,7 @@ export class MountState {
     this.#header[Word.NOTES] = this.#word(Word.NOTES) + 1;
   }
 
-  /** What was noted of a request; undefined: it was not begun. */
+  /** Returns the note for a request, or undefined if the request had not started. */
   noted(request: number): { readonly first: number; readonly second: number } | undefined {
     for (let at = 0; at < this.#notes.length; at += COLUMNS)
       if (this.#notes[at] === request) return { first: this.#notes[at + 1] as number, second: this.#notes[at + 2] as number };
