@@ -42,7 +42,7 @@ export interface Exception {
   readonly cases: RegExp;
   /** What the failing case then says. */
   readonly says: RegExp;
-  /** For the table of differences. */
+  /** The name, behaviour and reason in the README's list of differences. */
   readonly operation: string;
   readonly does: string;
   readonly reason: string;

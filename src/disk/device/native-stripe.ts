@@ -107,7 +107,7 @@ function collect(packed: Packed, statuses: Int32Array, action: 'write' | 'read')
   return packed.failures;
 }
 
-/** The flags of `CompareJob` in native/io/stripe.h. */
+/** The flags of `CompareJob` in native/io/stripe/stripe.h. */
 const COMPARED = { differs: 1, degenerate: 2 } as const;
 /** Native code copies the seeds within the call, so one array serves all calls. */
 const seedScratch = new Float64Array(BLOB_SHARDS_MAX);

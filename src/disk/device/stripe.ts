@@ -100,7 +100,7 @@ export interface Comparison {
   readonly digests: readonly number[];
 }
 
-/** The offsets of the prefix fields that a scan reads. storage/format/record.ts has the layout, and native/io/format.h the same numbers. */
+/** The offsets of the prefix fields that a scan reads. storage/format/record.ts has the layout, and native/io/codec/format.h the same numbers. */
 export const SCAN_FIELDS = { magic: 'OSTKSHRD', identity: 16, identityBytes: 32, offset: 48, shardBytes: 72, seed: 76 } as const;
 /** The fields that differ in the marker of a freed record (storage/format/freed-record.ts). */
 export const FREED_FIELDS = { magic: 'OSTKFREE\u0001\u0000', bytes: 56 } as const;
