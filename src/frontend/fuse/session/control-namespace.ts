@@ -83,8 +83,8 @@ export class ControlNamespace implements Namespace {
     return this.#below.setattr(ino, change, caller, handle);
   }
 
-  forget(ino: Ino, count: number, reported?: boolean): void {
-    if (!isControlInode(ino)) this.#below.forget(ino, count, reported);
+  forget(ino: Ino, count: number, delivered?: boolean): void {
+    if (!isControlInode(ino)) this.#below.forget(ino, count, delivered);
   }
 
   readlink(ino: Ino): Awaitable<Buffer> {
