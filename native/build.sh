@@ -1,6 +1,6 @@
 #!/bin/sh
-# Builds the native modules with node-gyp, only what changed. Node's headers are taken from the installation that runs us where it has
-# them (Debian's and NodeSource's packages do); otherwise node-gyp fetches them.
+# Builds the native modules with node-gyp if their sources have changed. The build uses the headers of the Node installation on the PATH
+# if it has them (Debian's and NodeSource's packages do). Otherwise node-gyp downloads them.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 gyp="$here/../node_modules/.bin/node-gyp"
@@ -12,13 +12,13 @@ for module in io fuse; do
   built="build/Release/ostraka_$module.node"
   if [ -f "$built" ] && [ -z "$(find . -path ./build -prune -o -type f -newer "$built" -print -quit)" ]; then continue; fi
   printf 'building native/%s\n' "$module" >&2
-  # The makefiles hold relative paths: a tree that was moved or copied needs them anew.
+  # The makefiles contain relative paths, so a checkout that was moved or copied must be configured again.
   if ! [ build/Makefile -nt binding.gyp ] || [ "$(cat build/configured-in 2>/dev/null)" != "$PWD" ]; then
-    # shellcheck disable=SC2086 # empty is no argument
+    # shellcheck disable=SC2086 # an empty value must not become an argument
     "$gyp" configure --silent $nodedir
     pwd >build/configured-in
   fi
   "$gyp" build --silent --jobs=2 >/dev/null
-  # A file that needs no new object leaves the module as it is.
+  # make does not relink when only a README or a test has changed. Without this, every later run would call make again.
   touch "$built"
 done

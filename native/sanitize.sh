@@ -1,6 +1,6 @@
 #!/bin/sh
-# Runs the tests of the native modules' plain C++ under the address, undefined-behaviour and thread sanitizers. The last one does not run everywhere
-# (it wants its own layout of memory): where a program that does nothing fails under it, that is said and it is left out.
+# Runs the C++ tests of the native modules under the address, undefined-behaviour and thread sanitizers. The thread sanitizer needs a
+# memory layout that some kernels do not provide. If an empty program fails under it, this script reports that and skips it.
 set -eu
 cd "$(dirname "$0")"
 
@@ -14,7 +14,7 @@ runs() { # SANITIZER
 for sanitizer in address,undefined thread; do
   if ! runs "$sanitizer"; then
     [ "$sanitizer" = thread ] || { cat "$folder/why"; exit 1; }
-    echo "thread sanitizer: left out, it does not run here: $(head -n 1 "$folder/why")"
+    echo "thread sanitizer: skipped, because it does not work on this machine: $(head -n 1 "$folder/why")"
     continue
   fi
   for module in io fuse; do

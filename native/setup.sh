@@ -1,7 +1,9 @@
 #!/bin/sh
-# Sets up a checkout on Debian with Node 20 or newer: Debian packages, npm packages, native and TypeScript build. Does only what is missing
-# and says what and why; when nothing is, it takes a moment. setup.sh [test|service|long|bench] adds the programs that tests, the test of
-# the service, all long tests and benchmarks run.
+# Sets up a checkout on Debian with Node 20 or newer: installs Debian and npm packages, then builds the native modules and the TypeScript.
+# The script skips the steps that are already done, and prints what it installs and why.
+#
+# Usage: setup.sh [test|service|long|bench]
+# The argument adds the programs needed by "npm test", by the systemd test, by all long tests, or by the benchmarks.
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -22,43 +24,43 @@ need() { # PACKAGE REASON
 command -v python3 >/dev/null 2>&1 || need python3 'runs node-gyp, which builds them'
 [ -f /usr/include/isa-l.h ] || need libisal-dev 'erasure code and checksums (Intel ISA-L)'
 [ -f /usr/include/xxhash.h ] || need libxxhash-dev 'checksums (xxHash)'
-command -v fusermount3 >/dev/null 2>&1 || need fuse3 'mounts without being root'
+command -v fusermount3 >/dev/null 2>&1 || need fuse3 'lets users other than root mount a pool'
 case "${1:-}" in
   test | service | long | bench)
     command -v git >/dev/null 2>&1 || need git 'a program that the tests run on a mount'
     command -v rsync >/dev/null 2>&1 || need rsync 'a program that the tests run on a mount'
     command -v setfacl >/dev/null 2>&1 || need acl 'a program that the tests run on a mount'
     command -v setfattr >/dev/null 2>&1 || need attr 'a program that the tests run on a mount'
-    command -v fincore >/dev/null 2>&1 || need util-linux-extra 'tells tests what is in the page cache'
-    command -v mkfs.btrfs >/dev/null 2>&1 || need btrfs-progs 'makes file systems for disks that tests use, beside ext4'
-    command -v mkfs.xfs >/dev/null 2>&1 || need xfsprogs 'makes others'
-    [ -e "$(echo /usr/lib/*/libfuse.so.2)" ] || need libfuse2 'what the npm package fuse-native mounts with (ostraka mount --binding fuse-native)'
+    command -v fincore >/dev/null 2>&1 || need util-linux-extra 'shows tests what is in the page cache'
+    command -v mkfs.btrfs >/dev/null 2>&1 || need btrfs-progs 'formats btrfs disks for the tests'
+    command -v mkfs.xfs >/dev/null 2>&1 || need xfsprogs 'formats XFS disks for the tests'
+    [ -e "$(echo /usr/lib/*/libfuse.so.2)" ] || need libfuse2 'needed by the npm package fuse-native (ostraka mount --binding fuse-native)'
     ;;
 esac
 case "${1:-}" in
   long | service)
-    command -v debootstrap >/dev/null 2>&1 || need debootstrap 'makes the Debian whose systemd the long tests boot'
-    command -v systemd-nspawn >/dev/null 2>&1 || need systemd-container 'boots it'
+    command -v debootstrap >/dev/null 2>&1 || need debootstrap 'installs a Debian container for the systemd test'
+    command -v systemd-nspawn >/dev/null 2>&1 || need systemd-container 'boots the container of the systemd test'
     ;;
 esac
 if [ "${1:-}" = long ]; then
   command -v bindfs >/dev/null 2>&1 || need bindfs 'makes a disk slow for the long tests'
   [ -d /usr/lib/postgresql ] || need postgresql 'a database that the long tests run on a mount'
-  command -v restic >/dev/null 2>&1 || need restic 'backs up to a mount, and from it'
-  command -v borg >/dev/null 2>&1 || need borgbackup 'backs up to a mount, and from it'
-  { command -v smbd && [ -f "$(echo /usr/lib/*/samba/vfs/streams_xattr.so)" ]; } >/dev/null 2>&1 || need 'samba samba-vfs-modules' 'exports a mount'
-  command -v vim >/dev/null 2>&1 || need vim 'edits files on a mount'
-  command -v smbclient >/dev/null 2>&1 || need smbclient 'uses what it exports'
+  command -v restic >/dev/null 2>&1 || need restic 'a backup program that the long tests run on a mount'
+  command -v borg >/dev/null 2>&1 || need borgbackup 'a backup program that the long tests run on a mount'
+  { command -v smbd && [ -f "$(echo /usr/lib/*/samba/vfs/streams_xattr.so)" ]; } >/dev/null 2>&1 || need 'samba samba-vfs-modules' 'shares a mount over SMB in the long tests'
+  command -v vim >/dev/null 2>&1 || need vim 'an editor that the long tests run on a mount'
+  command -v smbclient >/dev/null 2>&1 || need smbclient 'accesses the SMB share in the long tests'
 fi
 if [ "${1:-}" = bench ]; then
-  command -v bindfs >/dev/null 2>&1 || need bindfs 'what the benchmark compares with'
-  command -v mergerfs >/dev/null 2>&1 || need mergerfs 'what the benchmark compares with'
+  command -v bindfs >/dev/null 2>&1 || need bindfs 'a file system that the benchmark compares Ostraka with'
+  command -v mergerfs >/dev/null 2>&1 || need mergerfs 'a file system that the benchmark compares Ostraka with'
 fi
 
 if [ -n "$packages" ]; then
   install="apt-get install -y --no-install-recommends$packages"
   say "these Debian packages are missing:$why"
-  command -v apt-get >/dev/null 2>&1 || fail "there is no apt-get here; install them in your system's way."
+  command -v apt-get >/dev/null 2>&1 || fail "apt-get was not found. Install the packages with your system's package manager."
   if [ "$(id -u)" -eq 0 ]; then
     sudo=
   elif command -v sudo >/dev/null 2>&1; then
@@ -69,12 +71,12 @@ if [ -n "$packages" ]; then
     apt-get update && $install"
   fi
   say "running: ${sudo}apt-get update && $sudo$install"
-  # shellcheck disable=SC2086 # words are meant
+  # shellcheck disable=SC2086 # the variables must be split into words
   { ${sudo}apt-get update -q && ${sudo}env DEBIAN_FRONTEND=noninteractive $install; } >&2 ||
     fail "apt-get failed. Once it works, run: ${sudo}apt-get update && $sudo$install"
 fi
 
-# Modules that npm compiles take Node's headers from the installation that runs us, as native/build.sh does.
+# Make npm compile its native modules against the headers of the Node installation on the PATH, as native/build.sh does.
 prefix=$(node -p 'require("path").dirname(require("path").dirname(process.execPath))')
 if [ -f "$prefix/include/node/node_api.h" ]; then
   npm_config_nodedir=$prefix
@@ -89,7 +91,7 @@ fi
 
 sh native/build.sh
 
-# The list of sources is part of the stamp: what was built from a source that is gone must go too.
+# The stamp file holds a checksum of the list of sources, so that the output of a deleted source is removed too.
 sources=$(find src test -name '*.ts' | LC_ALL=C sort | cksum)
 if [ "$(cat dist/.built 2>/dev/null || true)" != "$sources" ]; then
   rm -rf dist
@@ -99,7 +101,7 @@ if ! [ -f dist/.built ] || [ -n "$(find src test tsconfig.json package-lock.json
   mkdir -p dist
   touch dist/.building
   npm run --silent compile
-  # Older than anything that changed while the compiler ran.
+  # The stamp gets the time at which the build started, so a file that changed during the build is compiled again.
   printf '%s\n' "$sources" >dist/.built
   touch -r dist/.building dist/.built
   rm dist/.building
