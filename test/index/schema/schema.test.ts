@@ -136,7 +136,7 @@ t.test('every key reads back, and lies in its ranges', async (test) => {
   test.same(keys.parseOrderKey(keys.orderKey(1, 5)), { parent: 1, cookie: 5 });
   test.same(keys.parseExtentKey(keys.extentKey(300, 7, 2 ** 45)), { ino: 300, generation: 7, offset: 2 ** 45 });
   test.same(keys.parseXattrKey(keys.xattrKey(300, 'user.\xff')), { ino: 300, name: 'user.\xff' });
-  test.same(keys.parseStagedBlobKey(keys.stagedBlobKey(2 ** 33, 5)), { upload: 2 ** 33, blob: 5 });
+  test.same(keys.parseStagedBlobKey(keys.stagedBlobKey(2 ** 33, 5)), { writeBackId: 2 ** 33, blob: 5 });
   test.same(keys.parseFreeKey(keys.freeKey(5, 6)), { blob: 5, serial: 6 });
   test.same(keys.parseQuotaWalkKey(keys.quotaWalkKey(5, 6)), { quota: 5, ino: 6 });
   test.equal(keys.parseNumberKey(keys.quotaKey(70_000)), 70_000);
