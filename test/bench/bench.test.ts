@@ -6,6 +6,7 @@ import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { until } from '../support/pool.js';
 import { run, type RunResult } from '../support/run.js';
+import { longOnly } from '../support/tier.js';
 import { leftovers, noRoot, place } from './leftovers.js';
 import { picture } from './picture.js';
 import { figuresTable, medianOf, processorTable, ratioOf, REPORT_FORMAT, type Report } from './report.js';
@@ -74,7 +75,7 @@ t.test('the picture', async (t) => {
   t.equal(svg.match(/<rect class="better"/g)?.length, 2);
 });
 
-t.test('a run of everything', { skip: noRoot }, async (t) => {
+t.test('a run of everything', { skip: longOnly || noRoot }, async (t) => {
   const folder = await place(t);
   const svg = join(folder, 'ratios.svg');
   const { code, stdout, stderr } = await bench(folder, '--degraded', '--subjects', 'ostraka,null,ext4', '--picture', svg);
@@ -130,7 +131,7 @@ t.test('a step that fails', { skip: noRoot }, async (t) => {
   t.same(await leftovers(folder), []);
 });
 
-t.test('words that it does not know, subjects that are not here', { skip: noRoot }, async (t) => {
+t.test('words that it does not know, subjects that are not here', { skip: longOnly || noRoot }, async (t) => {
   const folder = await place(t);
   t.match(await bench(folder, '--only', 'nothing'), { code: 1, stderr: /no such group or figure: nothing/ });
   t.match(await bench(folder, '--subjects', 'ext5'), { code: 1, stderr: /no such subject: ext5/ });
@@ -139,7 +140,7 @@ t.test('words that it does not know, subjects that are not here', { skip: noRoot
   t.same(await leftovers(folder), []);
 });
 
-t.test('killed, it leaves nothing behind', { skip: noRoot }, async (t) => {
+t.test('killed, it leaves nothing behind', { skip: longOnly || noRoot }, async (t) => {
   const folder = await place(t);
   const child = spawn(process.execPath, [...command(folder), '--only', 'fsync', '--rounds', '1000', '--subjects', 'ostraka,ext4'], {
     stdio: ['ignore', 'ignore', 'pipe'],

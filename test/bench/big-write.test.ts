@@ -4,10 +4,11 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { run } from '../support/run.js';
+import { longOnly } from '../support/tier.js';
 import { flameGraph } from './flame-graph.js';
 import { leftovers, noRoot, place } from './leftovers.js';
 
-t.test('processor time of 16 MiB', { skip: noRoot }, async (t) => {
+t.test('processor time of 16 MiB', { skip: longOnly || noRoot }, async (t) => {
   const folder = await place(t);
   const program = fileURLToPath(new URL('./big-write.js', import.meta.url));
   const args = [program, '--mebibytes', '16', '--rounds', '1', '--images', join(folder, 'tmp'), '--json', join(folder, 'report.json')];

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { run } from '../support/run.js';
+import { longOnly } from '../support/tier.js';
 import { leftovers, noRoot, place } from './leftovers.js';
 
 interface Row {
@@ -13,7 +14,7 @@ interface Row {
   readonly createMs: { readonly p50: number; readonly p99: number };
 }
 
-t.test('five burdens', { skip: noRoot }, async (t) => {
+t.test('five burdens', { skip: longOnly || noRoot }, async (t) => {
   const folder = await place(t);
   const latency = fileURLToPath(new URL('./latency.js', import.meta.url));
   const { stdout } = await run(process.execPath, [latency, '--quick', '--json', join(folder, 'report.json')], {

@@ -4,10 +4,11 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { run } from '../support/run.js';
+import { longOnly } from '../support/tier.js';
 import { leftovers, noRoot, place } from './leftovers.js';
 import type { ScaleReport } from './scale.js';
 
-t.test('many files', { skip: noRoot }, async (t) => {
+t.test('many files', { skip: longOnly || noRoot }, async (t) => {
   const folder = await place(t);
   const scale = fileURLToPath(new URL('./scale.js', import.meta.url));
   const args = ['--files', '240', '--hurry', '--images', join(folder, 'tmp'), '--json', join(folder, 'report.json')];

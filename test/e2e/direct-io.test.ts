@@ -13,8 +13,9 @@ import { KiB, MiB, RECORD_PREFIX_BYTES } from '../../src/base/limits.js';
 import { openNativeDisk } from '../../src/disk/device/native-disk.js';
 import { NativeStripeIo } from '../../src/disk/device/native-stripe.js';
 import { DIRECT_WRITE_OFFSET_MIN } from '../../src/namespace/write/write-back.js';
-import { TestPool, until } from '../support/pool.js';
+import { TestPool, until, type FileSystem } from '../support/pool.js';
 import { run } from '../support/run.js';
+import { byTier } from '../support/tier.js';
 
 /** 2+1, on the least that XFS takes. */
 const DISKS = { disks: 3, loopBytes: 320 * MiB };
@@ -65,7 +66,7 @@ async function rot(pool: TestPool, bytes: Buffer): Promise<number> {
   return places.length;
 }
 
-for (const fileSystem of ['ext4', 'xfs'] as const) {
+for (const fileSystem of byTier<FileSystem[]>(['ext4'], ['ext4', 'xfs'])) {
   t.test(`${fileSystem}: a long file and short ones beside it, over a power cut`, async (t) => {
     const pool = await TestPool.create(t, { ...DISKS, fileSystem });
     // A commit in the middle of a window stores its halves as short files are.
@@ -111,7 +112,7 @@ for (const fileSystem of ['ext4', 'xfs'] as const) {
   });
 }
 
-for (const fileSystem of ['ext4', 'xfs', 'btrfs'] as const) {
+for (const fileSystem of byTier<FileSystem[]>(['ext4'], ['ext4', 'xfs', 'btrfs'])) {
   t.test(`${fileSystem}: scrub finds and mends what has rotted below the page cache`, async (t) => {
     const pool = await TestPool.create(t, { ...DISKS, fileSystem });
     await pool.mount();

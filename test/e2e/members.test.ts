@@ -6,6 +6,7 @@ import { mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { exists, sleep, TestPool, until } from '../support/pool.js';
+import { longOnly, byTier } from '../support/tier.js';
 
 const content = Buffer.alloc(3 << 20, 'never lost ');
 
@@ -79,10 +80,12 @@ t.test('a directory in a mounted pool becomes no disk, of this pool or of anothe
   t.equal((await disks(pool)).filter(({ state }) => state === 'online').length, 6);
 });
 
-for (const [what, sign] of [
+const moments = [
   ['the new superblock appears', 'disk6/ostraka.superblock'],
   ['the new voter gets its files', 'disk5/quorum'],
-] as const)
+] as const;
+
+for (const [what, sign] of byTier(moments.slice(0, 1), [...moments]))
   t.test(`a dead disk is replaced; killed when ${what}`, async (t) => {
     const pool = await mounted(t);
     const [dead = ''] = pool.disks;
@@ -114,7 +117,7 @@ for (const [what, sign] of [
     for (const disk of pool.disks.slice(1, 3)) await rename(`${disk}.away`, disk);
   });
 
-for (const use of ['mounted', 'not mounted'])
+for (const use of byTier(['mounted'], ['mounted', 'not mounted']))
   t.test(`a disk that still works is replaced, ${use}: once that has been watched to its end, the old one can go`, async (t) => {
     const pool = await TestPool.create(t, { disks: 1 });
     await pool.mount();
@@ -165,7 +168,7 @@ t.test('a witness is drained: it holds no data, and the drain of a disk is not w
   t.match(stdout, /Disk 3 .* is a witness: it holds no data/);
 });
 
-t.test('a pool of eight disks coded 4+2: five voters in different zones', async (t) => {
+t.test('a pool of eight disks coded 4+2: five voters in different zones', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t, { disks: 8, raw: true });
   const zones = pool.disks.map((disk, index) => `${disk}=shelf${Math.floor(index / 2)}`);
   await pool.init(['--code', '4+2', ...zones.flatMap((zone) => ['--zone', zone])]);

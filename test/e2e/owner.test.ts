@@ -4,6 +4,7 @@ import { mkdir, open, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path';
 import { TestPool, until } from '../support/pool.js';
 import { run } from '../support/run.js';
+import { longOnly } from '../support/tier.js';
 
 t.test('a second mount of a mounted pool is refused with the owner’s pid', async (t) => {
   const pool = await TestPool.create(t);
@@ -67,7 +68,7 @@ t.test(
   },
 );
 
-t.test('pools of one name in two configuration folders are not taken for each other', async (t) => {
+t.test('pools of one name in two configuration folders are not taken for each other', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t);
   await pool.mount();
   const env = { ...pool.env, OSTRAKA_CONFIG_DIR: join(pool.root, 'c2'), OSTRAKA_RUN_DIR: join(pool.root, 'r2') };
@@ -80,7 +81,7 @@ t.test('pools of one name in two configuration folders are not taken for each ot
   await pool.unmount();
 });
 
-t.test('a daemon that does not answer hides no other pool, and does later nothing that was given up', async (t) => {
+t.test('a daemon that does not answer hides no other pool, and does later nothing that was given up', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t);
   const other = join(pool.root, 'other');
   await mkdir(other);

@@ -4,6 +4,7 @@ import { randomBytes } from 'node:crypto';
 import { appendFile, readFile, stat, truncate, writeFile } from 'node:fs/promises';
 import type { FrontEndReport } from '../../src/daemon/control/front-end-report.js';
 import { TestPool } from '../support/pool.js';
+import { longOnly } from '../support/tier.js';
 
 const FILES = 600;
 const pool = await TestPool.create(t, { disks: 3 });
@@ -37,7 +38,7 @@ t.test('read one after the other, few of them need a READ', async (t) => {
   t.ok(count('GETATTR') < FILES / 5, `${count('GETATTR')} GETATTR`);
 });
 
-t.test('opened while others read, cut, extend and overwrite them', async (t) => {
+t.test('opened while others read, cut, extend and overwrite them', { skip: longOnly }, async (t) => {
   const files = await coldFiles('race');
   const more = randomBytes(700);
   const changes: readonly ((path: string, old: Buffer) => Promise<Buffer>)[] = [

@@ -5,6 +5,7 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import type { SimulatedOperation } from '../support/simulated/disk.js';
+import { longOnly } from '../support/tier.js';
 import { Explorer, nothing } from './explorer.js';
 import { MemberWorld } from './member-world.js';
 
@@ -14,7 +15,7 @@ function quickly({ kind, path }: SimulatedOperation): boolean {
   return path.includes('superblock') && kind !== 'rename';
 }
 
-void t.test('3 voters, one more: every order and every crash', async (t) => {
+void t.test('3 voters, one more: every order and every crash', { skip: longOnly }, async (t) => {
   const explorer = new Explorer();
   await explorer.explore({
     base: await MemberWorld.make(4, [1, 2, 3]),

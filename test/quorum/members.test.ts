@@ -7,6 +7,7 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { asOperatingError } from '../../src/base/errors.js';
 import { journalMemory, memoryJournal } from '../../src/quorum/files/journal.js';
+import { longOnly } from '../support/tier.js';
 import { Explorer, nothing, Run } from './explorer.js';
 import { MemberWorld } from './member-world.js';
 import { anyStart, driven } from './member-starts.js';
@@ -29,7 +30,7 @@ async function replaceVoter(run: Run): Promise<void> {
   await Promise.all([run.durable(), removed]);
 }
 
-void t.test('3 voters, one replaced: every crash, calls completing in the order of their making', async (t) => {
+void t.test('3 voters, one replaced: every crash, calls completing in the order of their making', { skip: longOnly }, async (t) => {
   const explorer = new Explorer();
   await explorer.explore({
     base: await MemberWorld.make(4, [1, 2, 3]),

@@ -1,9 +1,10 @@
 /** Whole pools in simulation: some histories hold all invariants, and a seed is a run: the same one twice does the same, call by call. */
 import t from 'tap';
+import { byTier } from '../support/tier.js';
 import { run } from './driver.js';
 import { describeStep, historyOf } from './history.js';
 
-const SEEDS = 30;
+const SEEDS = byTier(15, 300);
 
 await t.test(`the first ${SEEDS} seeds hold all invariants`, async (test) => {
   let crashes = 0;
@@ -19,7 +20,7 @@ await t.test(`the first ${SEEDS} seeds hold all invariants`, async (test) => {
 });
 
 await t.test('so do some on disks that give back whole files alone', async (test) => {
-  for (let seed = SEEDS + 1; seed <= SEEDS + 10; seed++) {
+  for (let seed = 31; seed <= byTier(33, 40); seed++) {
     const history = historyOf(seed);
     const { error } = await run({ ...history, shape: { ...history.shape, wholeFiles: true } });
     test.equal(error?.message, undefined, `seed ${seed}`);
@@ -27,7 +28,7 @@ await t.test('so do some on disks that give back whole files alone', async (test
 });
 
 await t.test('the same seed does the same, whatever ran before it', async (test) => {
-  for (const seed of [2, 7, 11]) {
+  for (const seed of byTier([2], [2, 7, 11])) {
     const first = await run(historyOf(seed));
     await run(historyOf(seed + 100));
     const second = await run(historyOf(seed));

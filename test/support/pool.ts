@@ -306,15 +306,25 @@ export function sleep(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
 
-/** Polls until `condition` holds; throws after `limitMs`, with what it threw last. */
-export async function until(what: string, condition: () => Promise<boolean>, limitMs = 30_000, everyMs = 100): Promise<void> {
-  const end = performance.now() + limitMs;
+const POLL_PAUSE_MS_MIN = 100;
+const POLL_PAUSE_MS_MAX = 2000;
+
+/**
+ * Polls until `condition` holds, and throws with its last error after `limitMs`.
+ * Without `everyMs`, a slow condition, such as one that runs `ostraka status`, is polled less often as the wait gets longer. Otherwise
+ * it would occupy a core. Give `everyMs` to catch a state that passes.
+ */
+export async function until(what: string, condition: () => Promise<boolean>, limitMs = 30_000, everyMs?: number): Promise<void> {
+  const startMs = performance.now();
   for (;;) {
+    const askedMs = performance.now();
     const outcome = await condition().catch(String);
     if (outcome === true) return;
-    if (performance.now() > end)
+    const nowMs = performance.now();
+    if (nowMs - startMs > limitMs)
       throw new Error(`did not come true within ${limitMs} ms: ${what}${outcome === false ? '' : ` (${outcome})`}`);
-    await sleep(everyMs);
+    const backoffMs = Math.min(8 * (nowMs - askedMs), (askedMs - startMs) / 4, POLL_PAUSE_MS_MAX);
+    await sleep(everyMs ?? Math.max(POLL_PAUSE_MS_MIN, backoffMs));
   }
 }
 

@@ -5,6 +5,7 @@ import t, { type Test } from 'tap';
 import { importPool } from '../../../src/daemon/offline/import-pool.js';
 import type { Pool } from '../../../src/daemon/pool/pool.js';
 import { until } from '../../support/pool.js';
+import { longOnly, byTier } from '../../support/tier.js';
 import { contentOf, CopiedPool, fingerprint } from './copied-pool.js';
 import { readFile } from '../pool-rig.js';
 
@@ -146,7 +147,7 @@ t.test('a recovery does not choose between histories, and a disk that was foreig
   await expectPool(t, original, ['ours'], [1]);
 });
 
-t.test('a disk of a copy that was recovered is refused', async (t) => {
+t.test('a disk of a copy that was recovered is refused', { skip: longOnly }, async (t) => {
   const [original, copy] = await diverge(t, ['ours'], ['theirs']);
   await copy.takeAway(3, 4, 5);
   await copy.recover();
@@ -154,7 +155,7 @@ t.test('a disk of a copy that was recovered is refused', async (t) => {
   await expectPool(t, original, ['ours'], [1]);
 });
 
-t.test('a recovered copy with a majority of its own does not replace the majority of the original', async (t) => {
+t.test('a recovered copy with a majority of its own does not replace the majority of the original', { skip: longOnly }, async (t) => {
   const [original, copy] = await diverge(t, ['ours'], ['theirs']);
   await copy.takeAway(3, 4, 5);
   await copy.recover();
@@ -165,11 +166,13 @@ t.test('a recovered copy with a majority of its own does not replace the majorit
   });
 });
 
-for (const [title, ours, theirs] of [
+const divergences = [
   ['as often', ['ours'], ['theirs']],
   ['more often', ['ours'], ['theirs', 'more', 'most']],
   ['less often', ['ours', 'ours too'], ['theirs']],
-] as const)
+] as const;
+
+for (const [title, ours, theirs] of byTier(divergences.slice(0, 1), [...divergences]))
   t.test(`a voter of a copy that format version 1 opened ${title} is recognised by its log`, async (t) => {
     const [original, copy] = await diverge(t, [...ours], [...theirs], true);
     await original.swapIn(copy, 1);

@@ -9,6 +9,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { exists, sleep, TestPool, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
+import { longOnly } from '../../support/tier.js';
 import { differences, digests, smallTree } from '../../support/tree.js';
 
 const MiB = 1024 ** 2;
@@ -57,7 +58,7 @@ async function failWrites(pool: TestPool, disks: readonly number[]): Promise<voi
   }
 }
 
-t.test('disks that turn read-only while the pool is in use', async (t) => {
+t.test('disks that turn read-only while the pool is in use', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t, { loopBytes: 256 * MiB });
   const offline = async (): Promise<string[]> =>
     (await pool.status()).disks.filter(({ state }) => state === 'offline').map(({ path }) => path);

@@ -2,6 +2,7 @@
 import { open, readdir, readFile, rename, stat, writeFile } from 'node:fs/promises';
 import t from 'tap';
 import { exists, TestPool, until } from '../../support/pool.js';
+import { longOnly } from '../../support/tier.js';
 
 const skip = process.geteuid?.() !== 0 && 'needs root';
 
@@ -62,7 +63,7 @@ t.test('changes that only the returning voters hold are not hidden by the cache 
   t.same([await readFile(pool.at('old'), 'utf8'), await exists(pool.at('later'))], ['changed and longer', true]);
 });
 
-t.test('a mount by fuse-native is made again', { skip }, async (t) => {
+t.test('a mount by fuse-native is made again', { skip: longOnly || skip }, async (t) => {
   const pool = await create(t);
   await move(pool, [0, 1], true);
   await pool.mount('--binding', 'fuse-native');

@@ -14,6 +14,7 @@ import { INDEX_PAGE_BYTES, REPLICA_TIMEOUT_MS } from '../../../src/index/limits.
 import type { SqliteReplicaStore } from '../../../src/index/sqlite/sqlite-durable.js';
 import { openWorkingReplica } from '../../../src/index/sqlite/sqlite-working.js';
 import type { LogEntry, LogPoint } from '../../../src/quorum/api/state-machine.js';
+import { byTier } from '../../support/tier.js';
 import { silent } from '../engines.js';
 import { nextEntry } from '../fake-log.js';
 import { data, DIRECTORY, key, place, valueOf } from './durable-place.js';
@@ -149,7 +150,7 @@ t.test('a damaged file opens without a point, whatever the damage', async (t) =>
   const good = readFileSync(file);
   const random = seededRandom(5);
   let missed = 0;
-  const spots = [0, 20, 100, ...Array.from({ length: 30 }, () => random.below(good.length - 512))];
+  const spots = [0, 20, 100, ...Array.from({ length: byTier(9, 30) }, () => random.below(good.length - 512))];
   for (const spot of spots) {
     const bad = Buffer.from(good);
     for (let i = 0; i < 512; i++) bad[spot + i] = (bad[spot + i] ?? 0) ^ 0x5a;

@@ -72,7 +72,7 @@ t.test('a scrub goes on after kill -9, where it was', async (t) => {
   await pool.ostraka(['sync', pool.name]);
   await pool.ostraka(['scrub', pool.name, '--rate', '12M']);
   const status = (): Promise<JobJson> => json(pool, 'scrub', '--status');
-  await until('some of it is read', async () => (await status()).job.done_bytes > 80 * 1024 ** 2, 60_000);
+  await until('some of it is read', async () => (await status()).job.done_bytes > 80 * 1024 ** 2, 60_000, 100);
   await pool.kill9();
   await pool.mount();
   await until('it runs again', async () => (await status()).job.state === 'running');

@@ -3,12 +3,13 @@ import t from 'tap';
 import { execFile, spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { packageRoot } from '../../../src/base/package-root.js';
+import { longOnly } from '../../support/tier.js';
 
 const compiler = spawnSync('g++', ['--version']).status === 0;
 
 t.setTimeout(280_000);
 
-void t.test('sanitizers', { skip: compiler ? false : 'no g++ here' }, async (t) => {
+void t.test('sanitizers', { skip: longOnly || (compiler ? false : 'no g++ here') }, async (t) => {
   const result = await new Promise((resolve) => {
     execFile('sh', [join(packageRoot, 'native', 'io', 'test', 'run.sh')], (error, stdout, stderr) => {
       resolve({ error, stdout, stderr });

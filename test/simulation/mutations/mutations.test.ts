@@ -3,6 +3,8 @@
  * and no other. With all rules in force the same histories pass. README.md has the table.
  */
 import t from 'tap';
+import { must } from '../../../src/base/assert.js';
+import { byTier } from '../../support/tier.js';
 import { faultyEncoder } from './digest-mutations.js';
 import { run } from '../driver.js';
 import { mutations, slowReads } from './mutations.js';
@@ -169,7 +171,16 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
   },
 };
 
-for (const [name, mutation] of Object.entries(mutations) as [keyof typeof mutations, Mutation][])
+const all = Object.entries(mutations) as [keyof typeof mutations, Mutation][];
+/** The first mutation for each of the invariants I1 to I10. */
+const few = Array.from({ length: 10 }, (_, at) =>
+  must(
+    all.find(([name]) => expected[name].invariant === `I${at + 1}`),
+    'each invariant has a mutation',
+  ),
+);
+
+for (const [name, mutation] of byTier(few, all))
   await t.test(`without "${name}"`, async (test) => {
     const { profile, caught, from = 1, control } = expected[name];
     for (let seed = from; seed < from + SEEDS_MAX; seed++) {

@@ -1,0 +1,32 @@
+/** Runs one built test file in a new Node process, and decides whether it passed. */
+import { packageRoot } from '../../src/base/package-root.js';
+import { run } from './run.js';
+
+export interface Outcome {
+  readonly passed: boolean;
+  readonly seconds: number;
+  /** The file's TAP output. */
+  readonly stdout: string;
+  readonly stderr: string;
+}
+
+/** At its own timeout tap reports which test hangs. A process that has not ended this much later is killed. */
+const GRACE_SECONDS = 30;
+const withoutHooks = new URL('./without-hooks.js', import.meta.url).href;
+
+/** A file passes if it exits with 0, prints the plan that ends complete TAP output, and reports no failure. */
+export async function runTestFile(path: string, env: NodeJS.ProcessEnv, timeoutSeconds: number): Promise<Outcome> {
+  const startMs = performance.now();
+  const { code, signal, stdout, stderr } = await run(process.execPath, [`--import=${withoutHooks}`, path], {
+    cwd: packageRoot,
+    env: { ...env, TAP_TIMEOUT: String(timeoutSeconds) },
+    limitMs: (timeoutSeconds + GRACE_SECONDS) * 1000,
+    mayFail: true,
+  }).catch((error: unknown) => ({ code: null, signal: null, stdout: '', stderr: String(error) }));
+  return {
+    passed: code === 0 && /^1\.\.\d+/m.test(stdout) && !/^ *(not ok|Bail out!)/m.test(stdout),
+    seconds: (performance.now() - startMs) / 1000,
+    stdout,
+    stderr: signal === null ? stderr : `${stderr}The test process was ended by ${signal}.`,
+  };
+}
