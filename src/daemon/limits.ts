@@ -1,52 +1,55 @@
-/** The bounds of the daemon, each with the reason for its size. */
+/** The daemon's limits, each with the reason for its size. */
 import { MiB, BLOB_BYTES_MAX } from '../base/limits.js';
 
-/** The journal in shared memory. Twice the largest burst that one flush takes; counts as resident memory. */
+/** The size of the journal in shared memory: twice the largest burst that one flush takes. It counts as resident memory. */
 export const JOURNAL_BYTES = 4 * MiB;
 
 /**
- * Data held in memory for uploads (dirty bytes that are not yet in a blob or a row). Three windows: write-back comes out of order, so that a file has two that
- * are not full for a moment, while a third is being stored.
+ * The default limit on dirty data that is not yet in a blob or a row. It allows three windows: the kernel writes back out of order, so a
+ * file can briefly have two partly filled windows while a third is being stored.
  */
 export const WRITE_BACK_BYTES_MAX = 24 * MiB;
-/** Blob contents kept for readers: four blobs, of which a sequential reader takes up to three. */
+/** The default size of the read cache: four blobs, of which a sequential reader uses up to three. */
 export const READ_CACHE_BYTES_MAX = 32 * MiB;
 
-/** Kinds of long-running jobs that rows may speak of; there are half as many. */
+/** The most job kinds whose rows are loaded from the index. About half as many exist. */
 export const JOB_KINDS_MAX = 16;
-/** Runs of each kind of job that are remembered: most of a year of monthly scrubs. */
+/** The number of finished runs kept for each kind of job: most of a year of monthly scrubs. */
 export const JOB_RUNS_KEPT = 10;
-/** A job's place is written down so often: what a crash makes it do again. One small row each time. */
+/** How often a job's position is saved, as one small row. A crash repeats at most this much work. */
 export const JOB_SAVE_INTERVAL_MS = 5000;
 
-/** What is on each disk is counted anew for status when the last count is older than this … */
+/** A status request recounts the shards on each disk only if the last count is at least this old. */
 export const DISK_CONTENTS_AGE_MS = 2_000;
-/** … and took no more than this part of the time since: a walk over all blobs of a large pool takes seconds … */
+/** The largest share of the time that counting shards may take. A pass over all blobs of a large pool takes seconds. */
 export const DISK_CONTENTS_SHARE = 0.02;
-/** … for which nobody waits longer than this. */
+/** How long a status request waits for a count of shards before it uses the previous one. */
 export const DISK_CONTENTS_WAIT_MS = 3_000;
-/** A change of members that could not be made now (too few voters, a failed disk that blobs still name) is tried again so often. */
+/** How often to retry a membership change that had to wait, because voters were missing or a failed disk still had shards. */
 export const MEMBERS_RETRY_MS = 30_000;
 
-/** The daemon looks this often whether buffers that nobody needs any more have piled up. */
+/** How often the daemon checks whether unused buffers have piled up. */
 export const MEMORY_CHECK_INTERVAL_MS = 250;
-/** So much of them may. A collection takes some 20 ms and makes V8 compile much of what runs anew: with 8 MiB it was a third of what making small files cost. */
+/**
+ * Buffer memory may grow by this much before a garbage collection starts. A collection takes about 20 ms and makes V8 recompile much of the
+ * hot code. With 8 MiB, collections were a third of the cost of creating small files.
+ */
 export const MEMORY_GARBAGE_BYTES_MAX = 10 * MiB;
 
-/** The service manager's watchdog gets so many signs of life in the time in which it wants one: three may come late. */
+/** The number of watchdog pings in each watchdog period. All but one of them may be late. */
 export const SIGNS_OF_LIFE_PER_LIMIT = 4;
-/** The line that `systemctl status` shows is brought up to date this often. */
+/** How often the status line of `systemctl status` is updated. */
 export const SERVICE_STATUS_INTERVAL_MS = 10_000;
-/** … and is cut at this length: a screen's width or two. */
+/** The longest status line: one or two widths of a screen. */
 export const SERVICE_STATUS_CHARACTERS_MAX = 300;
 
-/** Is it time for a snapshot? Asked this often. */
+/** How often the daemon checks whether an index backup is due. */
 export const BACKUP_POLL_MS = 600_000;
 
 /** A status request waits this long for a disk. A busy hard disk answers sooner, and a disk that hangs is taken offline much later. */
 export const PROBE_WAIT_MS = 5000;
 
-/** A disk needs a few new files at a time (segment, log, replica, index backup), and frees and reuses single inodes as it goes. */
+/** A disk needs a few new files at a time (segment, log, replica, index backup), and frees and reuses single inodes all the time. */
 export const FREE_INODES_MIN = 16;
 
 /** With less space than this, counting its reserve file, a disk cannot extend its log or its replica for long. */

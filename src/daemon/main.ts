@@ -1,8 +1,10 @@
 /**
- * The daemon's process: NAME MOUNTPOINT OPTIONS, or NAME "" "" VERB to open the pool without a mount for the command VERB. `launch.ts` starts it and is
- * told over the IPC channel when the mount, or the control socket, is usable. Ends with 0 after a
- * clean stop (SIGTERM, SIGINT, the control socket, an unmount from outside), 1 when something could not be made durable, 70 after a bug: then the
- * next mount recovers, which is safe, and going on would not be. As a service it speaks to systemd (`service-manager.ts`).
+ * The entry point of the daemon's process. Its arguments are NAME MOUNTPOINT OPTIONS, or NAME "" OPTIONS VERB to open the pool without a
+ * mount for the command VERB. `client/launch.ts` starts it, and learns over the IPC channel when the mount or the control socket is usable.
+ * As a service it also notifies systemd (`process/service-manager.ts`).
+ *
+ * The exit code is 0 after a clean stop (a signal, a stop request or an external unmount), 1 if the start failed or something could not be
+ * made durable, and 70 after a bug. A bug ends the process at once, because recovery is safe and continuing would not be.
  */
 import { onBug } from '../base/bugs.js';
 import { systemClock } from '../base/async/clock.js';
@@ -16,7 +18,7 @@ import { errorMessage } from './control/control-protocol.js';
 import { Daemon } from './daemon.js';
 import { ownFolders, poolPaths } from './config/folders.js';
 import { daemonCommand, type LaunchMessage } from './client/launch.js';
-import { showLife } from './process/liveness.js';
+import { startWatchdog } from './process/liveness.js';
 import { stderrLog } from './process/logger.js';
 import { keepMemory } from './process/memory-keeper.js';
 import { parseMountOptions } from './config/mount-options.js';
@@ -30,13 +32,13 @@ const EXIT_CLEAN = 0;
 const EXIT_NOT_DURABLE = 1;
 const EXIT_BUG = 70;
 
-/** A step of the start that says so may take this long. Reading a large index from slow disks takes minutes. */
+/** The time allowed for each announced step of the start. Reading a large index from slow disks takes minutes. */
 const START_STEP_LIMIT_MS = 10 * 60_000;
 
-const HAND_OVER_LOOK_MS = 1000;
+const HAND_OVER_POLL_MS = 1000;
 
-/** Resolves when the message was handed over, or nobody listens any more. */
-function tell(message: LaunchMessage): Promise<void> {
+/** Sends a message to the command that started the daemon. Resolves when it is sent, or at once if the channel is closed. */
+function notifyLauncher(message: LaunchMessage): Promise<void> {
   return new Promise((resolve) => {
     if (process.send === undefined || !process.connected) resolve();
     else
@@ -46,18 +48,18 @@ function tell(message: LaunchMessage): Promise<void> {
   });
 }
 
-/** This process cannot go on. Whoever started it starts the next one, which goes on with the mount where the kernel can ask again for what was not answered. */
+/** Exits at once. systemd or the keeper starts the next daemon, which takes over the mount if the kernel can resend unanswered requests. */
 function die(log: Log, why: string, detail?: Readonly<Record<string, unknown>>): never {
-  log('error', `${why}: the daemon ends, the next one recovers`, detail);
+  log('error', `${why}: the daemon exits, and the next one recovers the pool`, detail);
   process.exit(EXIT_BUG);
 }
 
 /**
- * Who asks for a stop gets it once there is a daemon that can unmount. Before that a process that goes on with a mount must not end, or the mount would end with it, not unmounted;
- * nor can one that hands its mount over: the next one does it.
+ * Handles stop signals, and defers them until a daemon can unmount. A process that is taking over a mount must not exit earlier, or the
+ * mount would be left dead. A process that is handing its mount over passes the request on to the next daemon.
  */
-class Stops {
-  /** Somebody asked, and has yet to get it. */
+class StopRequests {
+  /** A stop was requested and has not begun yet. */
   waiting: boolean;
   readonly #log: Log;
   #daemon: Daemon | undefined;
@@ -81,8 +83,8 @@ class Stops {
     const daemon = this.#daemon;
     if (daemon === undefined || daemon.handsOver) {
       this.waiting = true;
-      // It may find that it cannot, and serve on.
-      if (daemon !== undefined) systemClock.after(HAND_OVER_LOOK_MS, () => this.#stop(why));
+      // The handover may fail, in which case this daemon continues to serve.
+      if (daemon !== undefined) systemClock.after(HAND_OVER_POLL_MS, () => this.#stop(why));
       return;
     }
     this.waiting = false;
@@ -92,25 +94,25 @@ class Stops {
     });
   }
 
-  /** The daemon serves. */
+  /** Called when the daemon has started. It carries out a deferred stop. */
   serves(daemon: Daemon): void {
     if (!this.#listens) this.#listen();
     this.#daemon = daemon;
-    if (this.waiting) this.#stop('it was asked for before');
-    // Opened for a command: others that are connected finish first.
+    if (this.waiting) this.#stop('requested earlier');
+    // The command that opened the pool has ended. Other connected commands may finish first.
     process.on('disconnect', () => {
       daemon.release();
     });
   }
 }
 
-/** Tells the service manager how the pool is, until it stops. */
+/** Reports readiness and health to the service manager until the daemon stops. */
 async function serve(daemon: Daemon, manager: ServiceManager): Promise<void> {
   const summary = async (): Promise<string> => summaryOf(await daemon.status());
   await manager.ready(systemClock, await summary());
-  // The mount stays when this process is killed; so does whoever has files open there.
+  // The service manager keeps the connection, so that the mount and its open files survive if this process is killed.
   if (daemon.connection !== undefined) await manager.keep(systemClock, CONNECTION_NAME, daemon.connection);
-  const end = showLife({ probe: () => daemon.probe(), summary }, manager, systemClock);
+  const end = startWatchdog({ probe: () => daemon.probe(), summary }, manager, systemClock);
   void daemon.closing.then(() => {
     end();
     if (daemon.handedOver !== undefined) {
@@ -118,18 +120,18 @@ async function serve(daemon: Daemon, manager: ServiceManager): Promise<void> {
       return;
     }
     manager.stopping();
-    // Whoever still has a file open there must not wait for an answer.
+    // Closing the kept connection ends the wait of programs that still have files open.
     manager.discard(CONNECTION_NAME);
   });
 }
 
 async function main([name = '', mountpoint = '', options = '', work]: readonly string[]): Promise<number> {
-  // Others that want the pool are told whom they wait for.
+  // Other commands that find the disks locked show this title.
   process.title = `ostraka ${work ?? 'mount'} ${name}`;
   const folders = ownFolders();
   const log = await stderrLog(name, poolPaths(folders, name).log);
   const takeover = takeoverOf(process.env, process.pid);
-  const stops = new Stops(takeover, log);
+  const stops = new StopRequests(takeover, log);
   const crash = (thrown: unknown): never => die(log, 'internal error', { error: thrown instanceof Error ? thrown.stack : String(thrown) });
   onBug(crash);
   for (const event of ['uncaughtException', 'unhandledRejection'] as const) process.on(event, crash);
@@ -142,13 +144,13 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
     await learnDescriptorLimit();
     checkDescriptorLimit(descriptorLimit(), definition.members.length);
     const mountOptions = parseMountOptions([options]);
-    let said = '';
+    let lastStep = '';
     const progress = (text: string): void => {
-      // It may be tried again and again until the disks are free.
-      if (text === said) return;
-      said = text;
+      // Opening is retried until the disks are free, and repeats the same step.
+      if (text === lastStep) return;
+      lastStep = text;
       manager?.starting(text, START_STEP_LIMIT_MS);
-      void tell({ progress: text });
+      void notifyLauncher({ progress: text });
     };
     daemon = new Daemon({
       folders,
@@ -157,7 +159,7 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
       work,
       mountOptions,
       takeover,
-      ...(mountpoint !== '' && { workingFailed: () => die(log, 'the working index cannot be used any more') }),
+      ...(mountpoint !== '' && { workingFailed: () => die(log, 'the working replica of the index has failed') }),
       mountLost: () => manager?.discard(CONNECTION_NAME),
       log,
       progress,
@@ -171,19 +173,22 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
       stack: thrown instanceof Error ? thrown.stack : undefined,
     });
     manager?.status(`Not mounted: ${error.message}`);
-    await tell({ error: errorMessage(error) });
+    await notifyLauncher({ error: errorMessage(error) });
     return EXIT_NOT_DURABLE;
   }
   stops.serves(daemon);
   const { disks } = await daemon.status();
-  const out = disks.filter(({ present }) => !present);
-  await tell({
+  const offline = disks.filter(({ present }) => !present);
+  await notifyLauncher({
     ready: {
       readOnlyReason: daemon.readOnlyReason ?? null,
-      messages: [...out.map(({ path, reason }) => `disk ${path} is out${reason === null ? '' : `: ${reason}`}`), ...daemon.settingsNotices],
+      messages: [
+        ...offline.map(({ path, reason }) => `disk ${path} is offline${reason === null ? '' : `: ${reason}`}`),
+        ...daemon.settingsNotices,
+      ],
     },
   });
-  // Whoever started it for a command may have gone before anybody listened for that.
+  // The command may have exited before the `disconnect` listener was added.
   if (!process.connected) daemon.release();
   if (manager !== undefined) await serve(daemon, manager);
   if (work === undefined) void reopenWhenWritable(daemon, daemonCommand(), systemClock, log);
@@ -200,7 +205,7 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
     if (handedOver !== undefined && (handedOver.connection !== undefined || !stops.waiting)) {
       const next = { connection: handedOver.connection, stop: stops.waiting };
       const error = execNextDaemon(next, handedOver.command);
-      // Whoever uses the mount must not wait for a process that may not be able to end.
+      // Programs that use the mount must not wait for a process that may be unable to exit.
       manager?.discard(CONNECTION_NAME);
       die(log, error.message);
     }

@@ -1,6 +1,6 @@
 /**
  * Makes a pool that was mounted without a majority writable when its voters return. Every layer needs the epoch of a new leadership for that, so the
- * daemon replaces itself as `ostraka restart` does. The mount stays unless the voters bring changes that it has not shown (takeover.ts).
+ * daemon replaces itself as `ostraka restart` does. The mount stays unless the voters bring changes that it has not shown (process/takeover.ts).
  */
 import type { Clock } from '../base/async/clock.js';
 import { asOperatingError } from '../base/errors.js';
@@ -8,7 +8,7 @@ import type { Log } from '../base/log.js';
 import type { Daemon } from './daemon.js';
 
 /** Disks are probed once a second, and those of one enclosure return together. */
-const LOOK_MS = 2000;
+const POLL_MS = 2000;
 
 /**
  * Watches the daemon's pool until the daemon closes.
@@ -18,7 +18,7 @@ export async function reopenWhenWritable(daemon: Daemon, command: readonly strin
   const state = { closed: false };
   void daemon.closing.then(() => (state.closed = true));
   let lastFailure = '';
-  for (; !state.closed; await clock.sleep(LOOK_MS)) {
+  for (; !state.closed; await clock.sleep(POLL_MS)) {
     const worth = await daemon.worthReopening();
     if (worth === undefined) return;
     if (!worth) continue;

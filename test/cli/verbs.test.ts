@@ -57,20 +57,20 @@ t.test('refusals', async (t) => {
   await place.folders('mnt', 'taken/inside');
   await writeFile(place.at('file'), '');
   const mountpoint = place.at('mnt');
-  await refused(['status', 'nobody'], missing.code, /no pool "nobody" is known here/);
-  await refused(['mount', 'nobody', mountpoint], missing.code, /no pool "nobody" is known here/);
+  await refused(['status', 'nobody'], missing.code, /no pool "nobody" is defined on this machine/);
+  await refused(['mount', 'nobody', mountpoint], missing.code, /no pool "nobody" is defined on this machine/);
   await refused(['mount', 'photos', place.at('none')], missing.code, /mount point does not exist/);
   await refused(['mount', 'photos', place.at('file')], missing.code, /mount point is not a directory/);
   await refused(['mount', 'photos', place.at('taken')], busy.code, /mount point is not empty/);
   await refused(['mount', 'photos', '/proc'], busy.code, /already mounted here/);
-  await refused(['mount', 'photos', mountpoint, '-o', 'ro,sideways'], usage.code, /"sideways" is not a mount option/);
+  await refused(['mount', 'photos', mountpoint, '-o', 'ro,sideways'], usage.code, /"sideways" is not a supported mount option/);
   await refused(['mount', 'photos', place.root, '-o', 'nonempty'], busy.code, /would hide .*d1, a disk of pool "photos"/);
   await refused(['unmount', 'photos'], missing.code, /pool "photos" is not mounted/);
   await refused(['unmount', mountpoint], missing.code, /no known pool is mounted/);
   await refused(['sync', 'photos'], missing.code, /not mounted/);
   await refused(['settings', 'photos', 'colour=red'], usage.code, /no setting "colour"/);
-  await refused(['settings', 'photos', 'durability=often'], usage.code, /"often" is not a value of durability/);
-  await refused(['settings', 'photos', 'durability=close', 'read-cache=none'], usage.code, /"none" is not a value/);
+  await refused(['settings', 'photos', 'durability=often'], usage.code, /"often" is not a valid value for durability/);
+  await refused(['settings', 'photos', 'durability=close', 'read-cache=none'], usage.code, /"none" is not a valid value/);
   await refused(['settings', 'nobody'], missing.code, /no pool "nobody"/);
 });
 
@@ -180,7 +180,7 @@ t.test('import', async (t) => {
   );
   const few = await place.ostraka(['import', ...disks(paths.slice(3))], elsewhere);
   t.equal(few.code, bad.code, few.stderr);
-  t.match(few.stderr, /coded 4\+2, and 3 of its disks are not given/);
+  t.match(few.stderr, /has code 4\+2, and 3 of its disks were not given/);
 
   // Disks at other places, one of them moved.
   await rename(paths[0] ?? '', place.at('moved'));
@@ -202,7 +202,7 @@ t.test('import', async (t) => {
   await place.ostraka(['init', 'photos', ...disks(await place.folders('x1'))], elsewhere);
   const taken = await place.ostraka(['import', ...disks(paths.slice(1))], elsewhere);
   t.equal(taken.code, busy.code);
-  t.match(taken.stderr, /another pool is known here as "photos"/);
+  t.match(taken.stderr, /another pool is already named "photos"/);
   t.equal((await place.ostraka(['import', ...disks(paths.slice(1)), '--name', 'old-photos'], elsewhere)).code, 0);
   t.match((await place.ostraka(['list'], elsewhere)).stdout, /old-photos[^]*photos/);
 });

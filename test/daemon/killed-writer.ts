@@ -2,8 +2,8 @@
 import { writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { nativeEnvironment } from '../../src/daemon/pool/environment.js';
-import { openPool } from '../../src/daemon/pool/pool.js';
 import { readDefinition } from '../../src/daemon/config/pool-definition.js';
+import { openPool } from '../../src/daemon/pool/open-pool.js';
 import { pattern } from '../namespace/fixture.js';
 import { writeFile } from './pool-rig.js';
 

@@ -52,7 +52,7 @@ t.test('verbs', async (t) => {
   const imported = await pool.ostraka(['import', ...pool.disks.flatMap((disk) => ['--disk', disk])], { mayFail: true });
   t.equal(imported.code, exitCodes.refused.code, 'a mounted pool is not taken over');
   const nothing = await pool.ostraka(['unmount', 'mnt'], { mayFail: true, cwd: folder });
-  t.match(nothing.stderr, /no pool "mnt" is known here/);
+  t.match(nothing.stderr, /no pool "mnt" is defined on this machine/);
   await pool.ostraka(['unmount', 'mnt'], { cwd: pool.root });
   t.notOk(await mounted(pool), 'by the name of the folder, as seen from here');
   t.notOk(await exists(socket));

@@ -7,8 +7,9 @@ import type { Log } from '../../src/base/log.js';
 import { createPool } from '../../src/daemon/offline/create-pool.js';
 import { nativeEnvironment } from '../../src/daemon/pool/environment.js';
 import type { Folders } from '../../src/daemon/config/folders.js';
-import { openPool, type Pool } from '../../src/daemon/pool/pool.js';
+import type { Pool } from '../../src/daemon/pool/pool.js';
 import { readDefinition } from '../../src/daemon/config/pool-definition.js';
+import { openPool } from '../../src/daemon/pool/open-pool.js';
 import { forgetJournals } from '../support/janitor.js';
 import type { Teardown } from '../support/pool.js';
 

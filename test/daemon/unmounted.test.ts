@@ -32,10 +32,10 @@ t.test('a command opens a pool that is not mounted, others are told, and nothing
     t.match((await pool.ostraka(['list'])).stdout, /unmounted \(check running\)/);
     const mount = await pool.ostraka(['mount', pool.name, pool.mountpoint], { mayFail: true });
     t.equal(mount.code, 4);
-    t.match(mount.stderr, new RegExp(`worked on by "ostraka check", process ${status.daemon_pid}`));
+    t.match(mount.stderr, new RegExp(`in use by "ostraka check", process ${status.daemon_pid}`));
     const unmount = await pool.ostraka(['unmount', pool.name], { mayFail: true });
     t.equal(unmount.code, 3);
-    t.match(unmount.stderr, /is not mounted: "ostraka check" works on it/);
+    t.match(unmount.stderr, /is not mounted: it is open for "ostraka check"/);
     return must(status.daemon_pid, 'a daemon has a pid');
   });
   t.notOk(await exists(`/proc/${pid}`), 'the daemon has ended');
@@ -133,7 +133,7 @@ t.test('what changes the pool waits for a check, and says so; others may read me
     'check',
     async () => {
       const command = spawn(process.execPath, [mainProgram, 'heal', pool.name], { env: pool.env, stdio: ['ignore', 'ignore', 'pipe'] });
-      t.match(await said(command, /waiting/), /worked on by "ostraka check", process \d+: waiting/);
+      t.match(await said(command, /waiting/), /in use by "ostraka check", process \d+: waiting/);
       t.match(await pool.ostraka(['quota', 'list', pool.name]), { code: 0 });
       return command;
     },

@@ -321,7 +321,7 @@ t.test('the working index is damaged while it is in use', { skip }, async (t) =>
     await sleep(5);
   }
   for (const name of names) t.equal(await readFile(pool.at(name), 'utf8'), name);
-  t.ok((await pool.daemonLog()).some((line) => line.includes('the working index cannot be used any more')));
+  t.ok((await pool.daemonLog()).some((line) => line.includes('the working replica of the index has failed')));
   t.equal((await pool.ostraka(['check', pool.name])).code, 0);
   await pool.unmount();
 });

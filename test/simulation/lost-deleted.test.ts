@@ -139,7 +139,7 @@ t.test('a deleted file that is still open blocks the pool until it is closed', a
   loseSegments(scene);
   scene.release();
   t.type(await within(pool.index.durable().catch((error: unknown) => error)), OperatingError);
-  t.match(pool.readOnlyReason, /not synced yet/);
+  t.match(pool.readOnlyReason, /offline with unsynced data/);
   await within(pool.namespace.release(ino, handle));
   await within(pool.index.durable());
   t.equal(pool.readOnlyReason, undefined);

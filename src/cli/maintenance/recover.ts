@@ -8,7 +8,13 @@ import { OperatingError } from '../../base/errors.js';
 import type { Folders } from '../../daemon/config/folders.js';
 import { readDefinition, type PoolDefinition } from '../../daemon/config/pool-definition.js';
 import { refuseMountedPool } from '../../daemon/client/pool-status.js';
-import { giveUpUnknown, Recovery, type RecoveryPlan, type RecoveryReport, type RecoverySource } from '../../daemon/offline/recover-pool.js';
+import {
+  discardUnknownData,
+  Recovery,
+  type RecoveryPlan,
+  type RecoveryReport,
+  type RecoverySource,
+} from '../../daemon/offline/recover-pool.js';
 import { checkDescriptorLimit } from '../../storage/segments/descriptor-budget.js';
 import type { Context } from '../shared/context.js';
 import { formatBytes, typedPaths, type Output } from '../shared/output.js';
@@ -58,7 +64,7 @@ export function addRecover(program: Command, context: Context): void {
       if (options.discardUnknown === true) {
         const definition = await takePool(folders, name, 'recover');
         if (options.yes !== true) throw needsConfirmation('Data that belongs to no file would be deleted permanently.');
-        const kept = await giveUpUnknown({ folders, definition, log: quiet, progress: quiet });
+        const kept = await discardUnknownData({ folders, definition, log: quiet, progress: quiet });
         output.line(kept ? 'The data is discarded. Its space is freed after the next mount.' : 'There is no data to discard.');
         return;
       }

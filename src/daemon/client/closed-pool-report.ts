@@ -105,7 +105,7 @@ async function examine(
     zone: zone ?? null,
     state: shownState(disk === undefined ? 'offline' : 'online', member.state, false),
     present: disk !== undefined,
-    reason: disk !== undefined ? null : inPlace instanceof OperatingError ? inPlace.message : 'another disk is at this place',
+    reason: disk !== undefined ? null : inPlace instanceof OperatingError ? inPlace.message : 'its directory holds a different disk',
     voter,
     size_bytes: totalBytes,
     used_bytes: totalBytes - freeBytes,

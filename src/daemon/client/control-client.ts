@@ -9,7 +9,7 @@ import { CONTROL_LINE_BYTES_MAX, answerSchema, errorFrom, type ControlRequest } 
 import { daemonPaths, ownUid, type Folders, type PoolIdentity } from '../config/folders.js';
 import { LineReader } from '../control/line-reader.js';
 
-/** A daemon that lives answers `stop-progress` at once, whatever else it does. */
+/** A responsive daemon answers `stop-progress` at once, however busy it is. */
 const SIGN_OF_LIFE_MS = 5000;
 
 export class ControlClient {
@@ -34,8 +34,8 @@ export class ControlClient {
     this.#closed = new Promise((resolve) => {
       socket.on('close', () => {
         this.#fail(
-          new OperatingError('ECONNRESET', 'the daemon ended without an answer', {
-            hint: 'Its log, in the state folder, says why; the next mount recovers.',
+          new OperatingError('ECONNRESET', 'the daemon exited without answering', {
+            hint: 'See its log, in the state directory, for the cause. The next mount recovers the pool.',
           }),
         );
         resolve();
@@ -44,8 +44,8 @@ export class ControlClient {
   }
 
   /**
-   * Connects to the daemon of a pool; undefined when none listens there.
-   * @throws OperatingError EACCES where the folder is another user's: so is who listens there
+   * Connects to a control socket. Resolves with undefined if no daemon listens on it.
+   * @throws OperatingError EACCES if the socket's directory belongs to another user, whose process could be listening
    */
   static async connect(path: string): Promise<ControlClient | undefined> {
     const folder = dirname(path);
@@ -53,7 +53,7 @@ export class ControlClient {
     if (owner !== ownUid())
       throw new OperatingError('EACCES', `this directory belongs to user ${owner}`, {
         path: folder,
-        hint: `If it is the pool of that user, run the command as that user; otherwise remove it, or set OSTRAKA_RUN_DIR to a directory of your own.`,
+        hint: "If the pool is that user's, run the command as that user. Otherwise remove the directory, or set OSTRAKA_RUN_DIR to one of your own.",
       });
     return new Promise((resolve, reject) => {
       const socket = createConnection(path);
@@ -72,7 +72,7 @@ export class ControlClient {
     const waiting = this.#waiting.shift();
     if (waiting === undefined) return;
     const answer = v.safeParse(answerSchema, JSON.parse(line));
-    if (!answer.success) waiting.reject(new OperatingError('EPROTO', 'the daemon answered something else than was asked'));
+    if (!answer.success) waiting.reject(new OperatingError('EPROTO', 'the daemon sent an invalid answer'));
     else if ('error' in answer.output) waiting.reject(errorFrom(answer.output.error));
     else waiting.resolve(answer.output.ok);
   }
@@ -82,7 +82,10 @@ export class ControlClient {
     this.#socket.destroy();
   }
 
-  /** Sends a request and resolves with its answer. @throws OperatingError what the daemon says, or ECONNRESET when it ends. */
+  /**
+   * Sends a request and resolves with its answer.
+   * @throws OperatingError the daemon's error, or ECONNRESET if the daemon exits
+   */
   request(request: ControlRequest): Promise<unknown> {
     return new Promise((resolve, reject) => {
       if (!this.#socket.writable) {
@@ -105,8 +108,8 @@ export class ControlClient {
 }
 
 /**
- * Connects to the daemon of a pool once it has shown that it lives; undefined when none runs. What is asked of it afterwards may take as long as it takes.
- * @throws OperatingError ETIMEDOUT with its pid when it does not answer: then nothing was asked that it could do later
+ * Connects to the daemon of a pool and checks that it responds. Resolves with undefined if none runs. Later requests have no timeout.
+ * @throws OperatingError ETIMEDOUT if the daemon does not respond; no request was sent that it could still carry out later
  */
 export async function reachDaemon(folders: Folders, pool: PoolIdentity): Promise<ControlClient | undefined> {
   const paths = await daemonPaths(folders, pool);
@@ -115,7 +118,7 @@ export async function reachDaemon(folders: Folders, pool: PoolIdentity): Promise
   client.close();
   const pid = (await readFile(paths.pid, 'utf8').catch(orElse('?'))).trim();
   throw new OperatingError('ETIMEDOUT', `the daemon of pool "${pool.name}", process ${pid}, does not answer`, {
-    hint: `Try again in a moment. If it stays so: kill -9 ${pid}. Another one takes its place, and what was saved is not lost.`,
+    hint: `Try again in a moment. If this persists, run "kill -9 ${pid}". A new daemon then takes over, and no committed data is lost.`,
   });
 }
 
@@ -129,7 +132,7 @@ function lives(client: ControlClient): Promise<boolean> {
       cancel();
       resolve(true);
     };
-    // An error is an answer, too; one that has ended is found out by the next request.
+    // An error counts as a response. If the daemon has exited, the next request finds that out.
     client.request({ verb: 'stop-progress' }).then(answered, answered);
   });
 }

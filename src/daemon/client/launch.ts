@@ -1,6 +1,7 @@
 /**
- * Starts the daemon of a pool as a process of its own and waits until its mount is usable. Called by the command. The two talk over Node's IPC
- * channel until then: the daemon says "ready" or what went wrong. Without a mount the channel stays open, so that each learns of the other's end; in the foreground the keeper sees to that.
+ * Starts the daemon of a pool as a separate process, for the command. Until the mount is usable, the daemon reports progress, readiness or
+ * an error over Node's IPC channel. Without a mount the channel stays open, so that each side notices when the other exits. For a mount in
+ * the foreground, the keeper process provides that link.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { open } from 'node:fs/promises';
@@ -15,10 +16,12 @@ import { ensureFolder, poolPaths, type Folders } from '../config/folders.js';
 import { environmentWords, takeoverOf } from '../process/takeover.js';
 
 /**
- * V8 stops everything to look for garbage where memory outside of its heap grows by half of the heap's limit (memory-keeper.ts). A young generation that holds what some hundred
- * requests make: with 1 MiB it was collected so often that much of it outlived its request. Its pages stay resident. It is collected when it is full and not by a task before,
- * and by the thread that waits for it: to wake others for a millisecond's work costs as much as the work. Left alone, the whole heap is marked each time that it and the buffers
- * have grown by some 8 MiB, every 800 small files.
+ * V8's heap settings:
+ *  - The old-space limit matters because V8 runs a blocking collection when external memory grows by half of it (memory-keeper.ts).
+ *  - The young generation holds the garbage of a few hundred requests, and its pages stay resident. With 1 MiB it was collected so often
+ *    that many objects were promoted.
+ *  - It is collected only when it is full, and on the main thread. Waking other threads for a millisecond of work costs as much as the work.
+ *  - With the default growth, the whole heap is marked whenever it and the buffers grow by about 8 MiB, which is every 800 small files.
  */
 const HEAP_FLAGS = [
   '--max-semi-space-size=2',
@@ -29,14 +32,16 @@ const HEAP_FLAGS = [
 ];
 
 /**
- * V8 throws compiled code away when what it was made for has not been seen for a while: the shapes of objects of which none was alive in two collections, functions that did not
- * run between five; and eight seconds after the last work it collects so as to become small, which takes all of it at once. Whoever came after a pause then waited for the compiler. memory-keeper.ts sees to the rest.
+ * These flags keep compiled code across idle periods, so that the first request after a pause does not wait for the compiler. By default V8
+ * drops object shapes that were unused in two collections and functions that did not run during five. Eight seconds after the last work it
+ * also shrinks the heap, which drops all of them at once. memory-keeper.ts returns idle memory instead.
  */
 export const KEEP_CODE_FLAGS: readonly string[] = ['--no-memory-reducer', '--retain-maps-for-n-gc=1000000', '--no-flush-bytecode'];
 
 /**
- * glibc would keep memory of its own for each of the daemon's threads, and would not give back what large buffers took. But what small files bring comes and goes all the time
- * (`Arena`), and a page that the kernel gives anew costs as much as making two such files' worth of copies: that memory stays until the daemon is quiet (memory-keeper.ts).
+ * By default glibc keeps an arena for each thread, and does not return the memory of large buffers. The buffers of small files (`Arena`)
+ * are different: they are allocated and freed all the time, and a fresh page from the kernel costs as much as copying two such files. That
+ * memory is therefore kept until the daemon is idle (memory-keeper.ts).
  */
 const DAEMON_ENVIRONMENT = {
   MALLOC_ARENA_MAX: '1',
@@ -45,7 +50,7 @@ const DAEMON_ENVIRONMENT = {
 };
 
 export const launchMessageSchema = v.union([
-  /** Before anything that may take longer. */
+  /** Sent before each step that may be slow. */
   v.object({ progress: v.string() }),
   v.object({ ready: v.object({ readOnlyReason: v.nullable(v.string()), messages: v.array(v.string()) }) }),
   v.object({ error: errorSchema }),
@@ -56,27 +61,27 @@ export type LaunchMessage = v.InferOutput<typeof launchMessageSchema>;
 export interface LaunchOptions {
   readonly folders: Folders;
   readonly pool: string;
-  /** Absolute; undefined: the pool is opened without a mount, for as long as this command needs it. */
+  /** An absolute path, or undefined to open the pool without a mount for as long as this command needs it. */
   readonly mountpoint: string | undefined;
   /** Without a mount: the verb of this command. */
   readonly work?: string;
   /** As given by `-o`. */
   readonly mountOptions: string;
   readonly foreground: boolean;
-  /** Told of each step of a start that takes longer. */
+  /** Called before each slow step of the start. */
   readonly progress: (text: string) => void;
 }
 
 export interface Launched {
   readonly readOnlyReason: string | undefined;
   readonly messages: readonly string[];
-  /** Foreground: asks the daemon to unmount and end. Again: also when busy. */
+  /** In the foreground: asks the daemon to unmount and exit, even if files are open. */
   stop(): void;
-  /** Without a mount: tells the daemon that this command needs it no more. */
+  /** Without a mount: tells the daemon that this command no longer needs it. */
   disconnect(): void;
-  /** This process may end before the daemon does. */
+  /** Lets this process exit before the daemon does. */
   unref(): void;
-  /** Foreground, or without a mount: resolves with the daemon's exit code, or its signal, when it ended. */
+  /** In the foreground or without a mount: resolves with the daemon's exit code or signal. */
   readonly ended: Promise<number | NodeJS.Signals>;
 }
 
@@ -88,22 +93,22 @@ function endOf(child: ChildProcess): Promise<number | NodeJS.Signals> {
   });
 }
 
-/** A service manager that started this command wants to hear of it, not of a daemon that it leaves behind. */
+/** A service manager that started this command watches the command, so the daemon must not send it notifications. */
 function daemonEnvironment(): NodeJS.ProcessEnv {
   const env = { ...process.env, ...DAEMON_ENVIRONMENT };
   for (const name of ['NOTIFY_SOCKET', 'WATCHDOG_USEC', 'WATCHDOG_PID']) Reflect.deleteProperty(env, name);
   return env;
 }
 
-/** How a daemon of this installation is started: program, options of V8, main module. */
+/** Returns the command that starts a daemon of this installation: program, V8 options and main module. */
 export function daemonCommand(): string[] {
   const preload = `--import=${new URL('../../base/async/limit-imports.js', import.meta.url).href}`;
   return [process.execPath, ...HEAP_FLAGS, ...KEEP_CODE_FLAGS, preload, join(import.meta.dirname, '../main.js')];
 }
 
 /**
- * Where no service manager does it, a process of ours starts the daemon again when it dies, and keeps its mount meanwhile (native/fuse/keeper.cc). After so many deaths in so many seconds
- * it gives up.
+ * Without a service manager, the keeper (native/fuse/keeper.cc) restarts a dead daemon and keeps its mount in the meantime. Its arguments
+ * make it give up after more than 5 deaths in 600 seconds.
  */
 const KEEPER = [join(packageRoot, 'native/fuse/build/Release/ostraka-keeper'), '5', '600'];
 
@@ -113,38 +118,39 @@ function daemonArguments(options: Pick<LaunchOptions, 'pool' | 'mountpoint' | 'm
 }
 
 /**
- * Makes this very process the daemon, in the foreground: for a service manager, which then watches the daemon itself and not a command beside it. Standard
- * streams and the environment stay. Comes back only with an error.
+ * Replaces this process with the daemon, so that a service manager watches the daemon itself. The standard streams and the environment are
+ * kept. Returns only on failure, with the error.
  */
 export async function becomeDaemon(
   options: Pick<LaunchOptions, 'folders' | 'pool' | 'mountOptions'> & { readonly mountpoint: string },
 ): Promise<OperatingError> {
   await ensureFolder(options.folders.state, false);
   const io = nativeIo();
-  // Stays across execve; see `launchDaemon`.
+  // This setting survives execve(2). See `launchDaemon` for its purpose.
   io.setIoFlusher();
   process.chdir('/');
   const environment = environmentWords({ ...process.env, ...DAEMON_ENVIRONMENT });
-  // A mount that the last daemon left with the service manager goes along.
+  // Pass on the connection that the service manager kept from the last daemon.
   const kept = takeoverOf(process.env, process.pid)?.connection ?? -1;
   const status = io.become(process.execPath, [process.execPath, ...daemonArguments(options)], environment, kept);
-  return new OperatingError(errnoName(-status), 'this process cannot become the daemon', { path: process.execPath });
+  return new OperatingError(errnoName(-status), 'the daemon could not be executed', { path: process.execPath });
 }
 
 /**
- * Resolves when the mount is usable; without one, when the control socket is.
- * @throws OperatingError what the daemon says, or EIO when it died at the start.
+ * Starts a daemon, and resolves when its mount is usable or, without a mount, when its control socket is.
+ * @throws OperatingError the daemon's error, or EIO if it died while starting
  */
 export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
   const { folders, pool, foreground, mountpoint } = options;
   await ensureFolder(folders.state, false);
   const logPath = poolPaths(folders, pool).log;
   const log = foreground ? undefined : await open(logPath, 'a', 0o600);
-  // Before the daemon's threads exist: memory reclaim must not wait for the file system that it serves. Needs privilege; does without.
+  // Memory reclaim must not wait for the file system that the daemon serves. Set this before the daemon creates its threads. It needs
+  // privilege, and is skipped without it.
   nativeIo().setIoFlusher();
   const [program = '', ...words] = [...(mountpoint === undefined ? [] : KEEPER), process.execPath, ...daemonArguments(options)];
   const child = spawn(program, words, {
-    // A session of its own: Ctrl-C reaches the command, which asks the daemon to stop.
+    // In its own session the daemon does not receive Ctrl-C. The command does, and asks the daemon to stop.
     detached: true,
     stdio: ['ignore', log?.fd ?? 'inherit', log?.fd ?? 'inherit', 'ipc'],
     cwd: '/',
@@ -164,9 +170,9 @@ export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
     });
     void ended.then((how) => {
       reject(
-        new OperatingError('EIO', `the daemon of pool "${pool}" ended at its start (${how})`, {
+        new OperatingError('EIO', `the daemon of pool "${pool}" exited while starting (${how})`, {
           path: foreground ? undefined : logPath,
-          hint: 'Its log says why.',
+          hint: 'See its log for the cause.',
         }),
       );
     });

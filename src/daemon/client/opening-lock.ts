@@ -1,23 +1,24 @@
 /**
- * Of several commands that find a pool closed at one moment one starts its daemon, and the others wait for that and work through it. As many daemons would keep the
- * machine busy for a minute, to be refused in the end. Saves work, and no more: who owns the pool is decided by the locks of its disks (I9).
+ * When several commands find a pool closed at the same time, this lock lets one of them start the daemon while the others wait and then use
+ * it. Starting a daemon for each would load the machine for a minute, only to have all but one refused. The lock is just an optimisation:
+ * the locks on the disks decide which process owns the pool (I9).
  */
 import { crashOnBug, isErrno } from '../../base/errors.js';
 import { openNativeDirectory } from '../../disk/device/native-disk.js';
 import { ensureFolder, poolPaths, type Folders } from '../config/folders.js';
 
 /**
- * Runs `open` unless another command is at it. Its turn ends with it, or with the process, however that ends.
- * @returns undefined: another one is at it
+ * Runs `open` unless another command holds the lock. The lock is released when `open` settles or the process exits.
+ * @returns undefined if another command holds the lock
  */
 export async function withOpeningLock<T>(folders: Folders, pool: string, open: () => Promise<T>): Promise<T | undefined> {
   const { opening } = poolPaths(folders, pool);
   await ensureFolder(folders.run, true);
   await ensureFolder(opening, true);
-  const turn = await openNativeDirectory(opening);
+  const directory = await openNativeDirectory(opening);
   try {
-    // Where it cannot be locked for another reason, it is done without.
-    const free = await turn.lock().then(
+    // If locking fails for any other reason, proceed without the lock.
+    const free = await directory.lock().then(
       () => true,
       (error: unknown) => {
         crashOnBug(error);
@@ -26,6 +27,6 @@ export async function withOpeningLock<T>(folders: Folders, pool: string, open: (
     );
     return free ? await open() : undefined;
   } finally {
-    await turn.close();
+    await directory.close();
   }
 }

@@ -1,6 +1,6 @@
 /**
- * The state of a pool as the command sees it: asked from its daemon where one runs, told from superblocks where none does. Also what verbs need
- * around it: refusing a mounted pool, waiting for a daemon's end, cleaning up after a dead one.
+ * Gets the status of a pool for the command: from its daemon if one runs, otherwise from its superblocks. It also has the related checks
+ * that verbs need: refusing a mounted pool, waiting for a daemon to exit, and removing a dead daemon's mount.
  */
 import { readFile } from 'node:fs/promises';
 import { systemClock } from '../../base/async/clock.js';
@@ -13,11 +13,11 @@ import type { PoolDefinition } from '../config/pool-definition.js';
 import type { StatusReport } from '../control/status-report.js';
 
 const EXIT_POLL_MS = 20;
-/** Who has the disks of a pool, and does not answer, may be about to end or to begin; for so long others wait for that. */
+/** How long to wait for a process that holds the disks but does not answer. It may be starting or stopping. */
 const OWNER_LIMIT_MS = 10_000;
-const OWNER_LOOK_MS = 250;
+const OWNER_POLL_MS = 250;
 
-/** Asks the daemon, or looks at the disks. */
+/** Asks the daemon for the status, or examines the disks if no daemon runs. */
 export async function poolStatus(folders: Folders, definition: PoolDefinition): Promise<StatusReport> {
   return (await daemonStatus(folders, definition)) ?? offlineStatus(folders, definition);
 }
@@ -28,14 +28,14 @@ export async function requestStatus(client: ControlClient): Promise<StatusReport
   return { ...report, problems: report.problems ?? [], warnings: report.warnings ?? [] };
 }
 
-/** What the daemon says; undefined when none runs. */
+/** Returns the daemon's status report, or undefined if no daemon runs. */
 async function daemonStatus(folders: Folders, definition: PoolDefinition): Promise<StatusReport | undefined> {
   const client = await reachDaemon(folders, definition);
   if (client === undefined) return undefined;
   try {
     return await requestStatus(client);
   } catch (error) {
-    // It may have ended between our connecting and asking.
+    // The daemon may have exited between the connection and the request.
     if (!(error instanceof OperatingError) || error.code !== 'ECONNRESET') throw error;
     return undefined;
   } finally {
@@ -44,8 +44,8 @@ async function daemonStatus(folders: Folders, definition: PoolDefinition): Promi
 }
 
 /**
- * What every command asks first that changes a pool as a whole, by itself.
- * @throws OperatingError EBUSY when the pool is mounted, also while its mount waits for the next daemon, or open for another command
+ * A command calls this before it changes a whole pool without going through a daemon.
+ * @throws OperatingError EBUSY if the pool is mounted, even if the mount is waiting for its next daemon, or is open for another command
  */
 export async function refuseMountedPool(folders: Folders, definition: PoolDefinition): Promise<void> {
   await refuseServedPool(folders, definition);
@@ -58,21 +58,21 @@ async function refuseServedPool(folders: Folders, definition: PoolDefinition): P
   if (status === undefined) return;
   const { daemon_pid: pid, mountpoint, work } = status;
   if (pid !== null && work !== null)
-    throw new OperatingError('EBUSY', `pool "${definition.name}" is being worked on by "ostraka ${work}", process ${pid}`, {
-      hint: 'Wait until it is done, or end it with Ctrl-C; nothing is lost by that.',
+    throw new OperatingError('EBUSY', `pool "${definition.name}" is in use by "ostraka ${work}", process ${pid}`, {
+      hint: 'Wait until that command ends, or interrupt it with Ctrl-C, which is safe.',
     });
   if (pid !== null)
-    throw new OperatingError('EBUSY', `pool "${definition.name}" is mounted already at ${mountpoint ?? '?'}, by process ${pid}`, {
+    throw new OperatingError('EBUSY', `pool "${definition.name}" is already mounted at ${mountpoint ?? '?'}, by process ${pid}`, {
       hint: `Unmount it first: ostraka unmount ${definition.name}`,
     });
 }
 
 /**
- * Opens a pool when whoever has its disks lets go of them, or its mount has its next daemon, if that is soon.
- * @throws OperatingError EBUSY: somebody has it who stays; and what `open` throws
+ * Calls `open`, and retries for a short time while another process holds the disks or the mount waits for its next daemon.
+ * @throws OperatingError EBUSY if the pool stays in use; and whatever `open` throws
  */
 export async function openWhenFree<T>(folders: Folders, definition: PoolDefinition, open: () => Promise<T>): Promise<T> {
-  for (const endMs = systemClock.monotonicMs() + OWNER_LIMIT_MS; ; await systemClock.sleep(OWNER_LOOK_MS)) {
+  for (const endMs = systemClock.monotonicMs() + OWNER_LIMIT_MS; ; await systemClock.sleep(OWNER_POLL_MS)) {
     await refuseServedPool(folders, definition);
     try {
       await refuseWaitingMount(definition);
@@ -92,27 +92,30 @@ async function offlineStatus(folders: Folders, definition: PoolDefinition): Prom
   return reportClosedPool(folders, definition, dead ? lastMountpoint : undefined);
 }
 
-/** Between two daemons of a mount nobody else may take the pool: the mount would be lost. @throws OperatingError EBUSY */
+/**
+ * No other process may open the pool between two daemons of a mount, or the mount would be lost.
+ * @throws OperatingError EBUSY
+ */
 export async function refuseWaitingMount({ name, lastMountpoint }: PoolDefinition): Promise<void> {
   if (lastMountpoint === null || !(await isWaitingMount(lastMountpoint, name).catch(orElse(false)))) return;
   throw new OperatingError('EBUSY', `pool "${name}" is mounted, and its daemon is being replaced`, {
     path: lastMountpoint,
-    hint: `Try again in a moment. If this stays so, nobody serves the mount any more: umount -f -l ${lastMountpoint}`,
+    hint: `Try again in a moment. If this persists, the mount has no daemon. Remove it with: umount -f -l ${lastMountpoint}`,
   });
 }
 
 /**
- * For commands that found no daemon, and would say something that is wrong if there is one all the same.
- * @throws OperatingError EBUSY a process has the pool's disks
+ * A command that found no daemon calls this before it reports the pool as closed, because a daemon may run out of its reach.
+ * @throws OperatingError EBUSY if a process has locked the pool's disks
  */
 export async function refuseOpenPool({ name, poolId, members }: PoolDefinition): Promise<void> {
   const { lockOwner } = await import('../members/inspect.js');
-  // At one time: a disk that hangs takes half a minute.
+  // Check all disks concurrently, because each hung disk takes 30 seconds.
   const owners = await Promise.all(members.map(({ directory }) => lockOwner(directory, poolId)));
   const owner = owners.find((pid) => pid !== undefined);
   if (owner === undefined) return;
   throw new OperatingError('EBUSY', `pool "${name}" is open, but ${await describeProcess(owner)} cannot be reached from here`, {
-    hint: 'It may be ending just now: try again in a moment. If it stays so, run this as the user who mounted the pool, with the same OSTRAKA_RUN_DIR and OSTRAKA_STATE_DIR.',
+    hint: 'It may be shutting down, so try again in a moment. If this persists, run the command as the user who mounted the pool, with the same OSTRAKA_RUN_DIR and OSTRAKA_STATE_DIR.',
   });
 }
 
@@ -121,21 +124,21 @@ function isStale(mountpoint: string): Promise<boolean> {
   return isStaleMount(mountpoint).catch(orElse(false));
 }
 
-/** Removes the mount that a dead daemon of this pool left behind. The caller knows that none is alive. True when there was one. */
+/** Removes the mount that a dead daemon left, and returns whether there was one. The caller has checked that no daemon runs. */
 export async function cleanDeadMount({ lastMountpoint }: PoolDefinition): Promise<boolean> {
   return lastMountpoint !== null && (await isStale(lastMountpoint)) && (await cleanStaleMount(lastMountpoint)) > 0;
 }
 
-/** Resolves when the process has ended, whether or not its parent has taken notice: in a container the first process may never do that (proc(5): state Z). */
+/** Resolves when the process has exited, even if it is still a zombie. In a container, process 1 may never reap it. */
 export async function waitForExit(pid: number): Promise<void> {
   while (await runs(pid)) await systemClock.sleep(EXIT_POLL_MS);
 }
 
-/** Is there such a process, and not only its entry in the table? */
+/** Returns whether the process exists and is not a zombie. */
 export async function runs(pid: number): Promise<boolean> {
   try {
     const stat = await readFile(`/proc/${pid}/stat`, 'latin1');
-    // The name before it may hold anything, parentheses too.
+    // The state follows the process name, which may itself contain parentheses.
     return !/^ [ZX]/.test(stat.slice(stat.lastIndexOf(')') + 1));
   } catch (thrown) {
     crashOnBug(thrown);

@@ -1,4 +1,4 @@
-/** The erasure code of a pool and who votes in it: defaults by the number of disks, and what cannot work. Pure functions, called by `init`. */
+/** Chooses and validates the erasure code and the voters of a new pool. These are pure functions, called by `init`. */
 import { OperatingError } from '../../base/errors.js';
 import { BLOB_SHARDS_MAX } from '../../base/limits.js';
 
@@ -18,13 +18,13 @@ export function parseCode(text: string): Code {
   const k = Number(match?.[1]);
   const m = Number(match?.[2]);
   if (match === null || k < 1 || k + m > BLOB_SHARDS_MAX)
-    throw new OperatingError('EINVAL', `"${text}" is not a code`, {
+    throw new OperatingError('EINVAL', `"${text}" is not a valid code`, {
       hint: `Give data and parity shards as K+M, such as 4+2, with K at least 1 and K+M at most ${BLOB_SHARDS_MAX}.`,
     });
   return { k, m };
 }
 
-/** The code of a pool of `disks` disks where the operator named none. */
+/** Returns the default code for a number of disks. */
 export function defaultCode(disks: number): Code {
   if (disks >= 12) return { k: 8, m: 4 };
   if (disks >= 9) return { k: 6, m: 3 };
@@ -37,8 +37,8 @@ export function defaultCode(disks: number): Code {
 }
 
 /**
- * Checks that the disks can hold a blob's shards: k+m of them, and never more than m in one zone where zones are given.
- * @param zones of each disk; undefined: a zone of its own.
+ * Checks that the disks can hold a blob's k+m shards, with at most m of them in any zone.
+ * @param zones the zone of each disk; undefined means a zone of its own
  * @throws OperatingError EINVAL
  */
 export function checkCode(code: Code, zones: readonly (string | undefined)[]): void {
@@ -48,7 +48,7 @@ export function checkCode(code: Code, zones: readonly (string | undefined)[]): v
       'EINVAL',
       `code ${formatCode(code)} needs ${needed} disks, and ${zones.length} ${zones.length === 1 ? 'is' : 'are'} given`,
       {
-        hint: `Give more disks, or a code for fewer: ${formatCode(defaultCode(zones.length))} suits ${zones.length}.`,
+        hint: `Give more disks, or choose a smaller code such as ${formatCode(defaultCode(zones.length))}.`,
       },
     );
   if (code.m === 0) return;
@@ -62,28 +62,28 @@ export function checkCode(code: Code, zones: readonly (string | undefined)[]): v
   if (places < needed)
     throw new OperatingError(
       'EINVAL',
-      `the zones leave room for ${places} of the ${needed} shards of code ${formatCode(code)}, since a zone takes at most ${code.m}`,
+      `the zones leave room for ${places} of the ${needed} shards of code ${formatCode(code)}, because a zone may hold at most ${code.m}`,
       {
         hint: 'Spread the disks over more zones, or choose a code with more parity.',
       },
     );
 }
 
-/** Who votes. */
+/** The voters of a new pool. */
 export interface VoterPlan {
   /** Indexes of the data disks that vote. */
   readonly data: readonly number[];
-  /** Make one more witness in the state folder. */
+  /** Whether to create an extra witness in the state directory. */
   readonly ownWitness: boolean;
-  /** Losses of voters after which a majority is left. */
+  /** How many voters can be lost without losing the majority. */
   readonly tolerated: number;
 }
 
 /**
- * Chooses the voters: 2m+1, given witnesses first filled up with data disks, so that a majority survives the loss of any m. Where disks are
- * too few, a witness of our own helps if it makes the number odd.
- * @param zones of each data disk; voters are spread over zones in turn.
- * @throws OperatingError EINVAL when there are more witnesses than voters.
+ * Chooses 2m+1 voters, so that a majority survives the loss of any m: the given witnesses first, then data disks. If there are too few and
+ * their number is even, a witness in the state directory makes it odd.
+ * @param zones the zone of each data disk; the voters are spread evenly over the zones
+ * @throws OperatingError EINVAL if there are more than m witnesses
  */
 export function planVoters(code: Code, zones: readonly (string | undefined)[], witnesses: number): VoterPlan {
   const wanted = 2 * code.m + 1;
@@ -98,13 +98,13 @@ export function planVoters(code: Code, zones: readonly (string | undefined)[], w
   return { data: [...data].sort((a, b) => a - b), ownWitness, tolerated: Math.floor((total - 1) / 2) };
 }
 
-/** Indexes so that zones take turns. */
+/** Returns the disks' indexes in round-robin order of their zones. */
 function spread(zones: readonly (string | undefined)[]): number[] {
-  const turns = new Map<string, number>();
+  const seenInZone = new Map<string, number>();
   const ranked = zones.map((zone, index) => {
-    const turn = zone === undefined ? 0 : (turns.get(zone) ?? 0);
-    if (zone !== undefined) turns.set(zone, turn + 1);
-    return { index, turn };
+    const round = zone === undefined ? 0 : (seenInZone.get(zone) ?? 0);
+    if (zone !== undefined) seenInZone.set(zone, round + 1);
+    return { index, round };
   });
-  return ranked.sort((a, b) => a.turn - b.turn || a.index - b.index).map(({ index }) => index);
+  return ranked.sort((a, b) => a.round - b.round || a.index - b.index).map(({ index }) => index);
 }

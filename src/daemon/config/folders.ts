@@ -1,8 +1,9 @@
 /**
- * Where Ostraka keeps what is not on the pool's disks: pool definitions, state (working replicas, witnesses, logs of daemons), the run folder
- * (sockets, pids) and the journals. Called by the daemon and by the command; no pool has to be open.
+ * The directories for everything that is not on a pool's disks: pool definitions, state (working replicas, witnesses, daemon logs), sockets
+ * and pid files, and journals. The daemon and the command both use this file, and no pool has to be open.
  *
- * Folders that hold sockets and journals belong to the user alone (0700, checked), since `/tmp` and `/dev/shm` are open to all.
+ * The directories for sockets and journals are checked to be private to the user (mode 0700), because any user can write to `/tmp` and
+ * `/dev/shm`.
  */
 import { chmod, lstat, mkdir, open, readlink, rename, rm, stat, statfs, symlink, writeFile } from 'node:fs/promises';
 import { homedir } from 'node:os';
@@ -14,13 +15,13 @@ import { newUuid } from '../../base/data/ids.js';
 /** statfs(2)'s f_type of tmpfs. */
 export const TMPFS_MAGIC = 0x01021994;
 
-/** Absolute paths; `ensureFolder` makes them where they are needed. */
+/** Absolute paths. `ensureFolder` creates the directories when they are needed. */
 export interface Folders {
   /** Pool definitions, NAME.json. */
   readonly config: string;
-  /** What outlives a boot: witnesses, logs of daemons, and the disposable working replicas. */
+  /** State that survives a reboot: witnesses, daemon logs, and the disposable working replicas. */
   readonly state: string;
-  /** Sockets and pids; does not outlive the boot. */
+  /** Sockets and pid files, which do not survive a reboot. */
   readonly run: string;
 }
 
@@ -44,10 +45,10 @@ function homeOf(uid: number): string {
   }
 }
 
-/** The folders of this user: $OSTRAKA_{CONFIG,STATE,RUN}_DIR, else the system's for root, else by the XDG base directory specification. */
+/** Returns a user's directories: $OSTRAKA_{CONFIG,STATE,RUN}_DIR if set, else the system directories for root, else the XDG ones. */
 export function foldersOf(env: NodeJS.ProcessEnv, uid: number): Folders {
   const root = uid === 0;
-  // Asked for only where it is needed: a user that passwd(5) does not know has none.
+  // Evaluated lazily, because a user who is not in passwd(5) has no home directory.
   const home = (): string => absolute(env.HOME) ?? homeOf(uid);
   const xdgRun = absolute(env.XDG_RUNTIME_DIR);
   return {
@@ -71,10 +72,10 @@ export function ownUid(): number {
 }
 
 /**
- * Makes a folder (and those above it) unless it is there.
- * @param secret it must be ours alone: mode 0700, not a link.
- * @param hint what to do where it cannot be made
- * @throws OperatingError EACCES where it belongs to someone else, ENOTDIR where it is something else, and mkdir's errors.
+ * Creates a directory and its parents, unless it exists.
+ * @param secret the directory must belong to this user and must not be a symbolic link; its mode is set to 0700
+ * @param hint the remedy to show if it cannot be created
+ * @throws OperatingError EACCES if it belongs to another user; ENOTDIR if it is not a directory; and the errors of mkdir
  */
 export async function ensureFolder(
   path: string,
@@ -85,7 +86,7 @@ export async function ensureFolder(
     await mkdir(path, { recursive: true, mode: secret ? 0o700 : 0o755 });
     if (!secret) return;
     const found = await lstat(path);
-    if (!found.isDirectory()) throw new OperatingError('ENOTDIR', 'this must be a directory of ours', { path, hint: 'Remove it.' });
+    if (!found.isDirectory()) throw new OperatingError('ENOTDIR', 'this path is not a directory', { path, hint: 'Remove it.' });
     if (found.uid !== ownUid())
       throw new OperatingError('EACCES', `this directory belongs to user ${found.uid}`, {
         path,
@@ -102,42 +103,42 @@ export function exists(path: string): Promise<boolean> {
   return stat(path).then(() => true, orElse(false));
 }
 
-/** Makes names that were put there, changed or removed durable. */
+/** Makes the creation, renaming and removal of a directory's entries durable. */
 export async function syncFolder(path: string): Promise<void> {
   const folder = await open(path, 'r');
   try {
     await folder.sync();
   } catch (error) {
-    // Some file systems have no such call for folders: 9p, shared folders of virtual machines.
+    // Some file systems cannot sync a directory, such as 9p and the shared folders of virtual machines.
     if (asOperatingError(error).code !== 'EINVAL') throw error;
   } finally {
     await folder.close();
   }
 }
 
-/** @param from in the same folder */
+/** Renames a file within its directory, and syncs the directory. */
 export async function renameDurably(from: string, to: string): Promise<void> {
   await rename(from, to);
   await syncFolder(dirname(to));
 }
 
-/** Shared memory is open to all: whoever had made root's folder there first would keep its pools from being opened until the next boot. */
-async function putForeignAside(path: string): Promise<void> {
+/** Any user could create root's directory in /dev/shm first, which would block root's pools until a reboot. Root renames it. */
+async function moveForeignAside(path: string): Promise<void> {
   const ownerOf = async (name: string): Promise<number | undefined> => (await lstat(name).catch(ignoreFailure))?.uid;
   if (ownUid() !== 0 || ((await ownerOf(path)) ?? 0) === 0) return;
   const aside = `${path}-${newUuid(systemRandom)}`;
-  // Where that cannot be, `ensureFolder` says whose it is.
+  // If the rename fails, `ensureFolder` reports the owner.
   await rename(path, aside).catch(ignoreFailure);
-  // Another daemon of ours was quicker: this is what it made, with its journal.
+  // Another of root's daemons had already replaced the directory, and its journal is in there. Undo the rename.
   if ((await ownerOf(aside)) === 0) await rename(aside, path);
 }
 
-/** Makes and returns the folder for journals: in shared memory where the machine has it, else the run folder. */
+/** Creates and returns the directory for journals: in shared memory if the machine has it, otherwise the run directory. */
 export async function journalFolder(folders: Folders): Promise<string> {
   const inMemory = await statfs('/dev/shm').then((found) => found.type === TMPFS_MAGIC, orElse(false));
   const path = inMemory ? `/dev/shm/ostraka-${ownUid()}` : folders.run;
-  if (inMemory) await putForeignAside(path);
-  await ensureFolder(path, true, inMemory ? 'See that /dev/shm can be written to: mount -o remount,rw /dev/shm' : undefined);
+  if (inMemory) await moveForeignAside(path);
+  await ensureFolder(path, true, inMemory ? 'Make /dev/shm writable: mount -o remount,rw /dev/shm' : undefined);
   return path;
 }
 
@@ -151,7 +152,7 @@ export interface PoolPaths {
   readonly log: string;
   /** SQLite files of the working replica. */
   readonly working: string;
-  /** The witness that `init` makes by itself. */
+  /** The witness that `init` creates when the disks alone are too few voters. */
   readonly witness: string;
 }
 
@@ -166,42 +167,45 @@ export function poolPaths(folders: Folders, name: string): PoolPaths {
   };
 }
 
-/** Says which process serves the pool. @throws OperatingError */
+/**
+ * Writes the pid file of the pool's daemon.
+ * @throws OperatingError
+ */
 export async function writePid(folders: Folders, name: string): Promise<void> {
   const path = poolPaths(folders, name).pid;
   await writeFile(path, `${process.pid}\n`).catch((error: unknown) => {
-    throw asOperatingError(error, { path, hint: `See that ${folders.run} can be written to, and has room.` });
+    throw asOperatingError(error, { path, hint: `Make sure that ${folders.run} is writable and has free space.` });
   });
 }
 
-/** Which pool is meant: another one may have the same name in another configuration folder. */
+/** Identifies a pool. The name is not enough, because another configuration directory may use it for another pool. */
 export interface PoolIdentity {
   readonly name: string;
   readonly poolId: string;
 }
 
-/** Leads to the daemon's socket, for whoever has another run folder. */
+/** A symbolic link to the daemon's socket, for commands that use another run directory. */
 function socketLink({ state }: Folders, { name, poolId }: PoolIdentity): string {
   return join(state, `${name}-${poolId.slice(0, 8)}.sock`);
 }
 
-/** Called by the daemon when it listens. Without the link it is found by those who have its run folder. */
+/** The daemon calls this once it listens. Without the link, only commands with the same run directory find it. */
 export async function linkSocket(folders: Folders, pool: PoolIdentity): Promise<void> {
   await unlinkSocket(folders, pool);
   await symlink(poolPaths(folders, pool.name).socket, socketLink(folders, pool));
 }
 
-/** Called by the daemon when it ends. A link that cannot be removed leads nowhere, and is not followed. */
+/** The daemon calls this when it stops. A link that cannot be removed is harmless, because a dangling link is ignored. */
 export async function unlinkSocket(folders: Folders, pool: PoolIdentity): Promise<void> {
   await rm(socketLink(folders, pool), { force: true }).catch(ignoreFailure);
 }
 
-/** The paths as the daemon of the pool has them. In cron(8) and after su(1) there is no $XDG_RUNTIME_DIR, and so another run folder. */
+/** Returns the paths that the running daemon uses. Under cron(8) or su(1), $XDG_RUNTIME_DIR is unset and the run directory differs. */
 export async function daemonPaths(folders: Folders, pool: PoolIdentity): Promise<PoolPaths> {
   const own = poolPaths(folders, pool.name);
   const socket = await readlink(socketLink(folders, pool)).catch(orElse(own.socket));
   const run = dirname(socket);
-  // A daemon that was killed leaves the link; after a reboot the folder may be anybody's.
+  // A killed daemon leaves the link behind, and after a reboot its target directory may belong to any user.
   const [folder, there] = await Promise.all([run, socket].map((path) => lstat(path).catch(ignoreFailure)));
   return folder?.uid === ownUid() && there !== undefined ? poolPaths({ ...folders, run }, pool.name) : own;
 }

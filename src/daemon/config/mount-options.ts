@@ -1,4 +1,4 @@
-/** `-o` options of `ostraka mount`, comma-separated as mount(8) has them. */
+/** Parses the `-o` options of `ostraka mount`, which are separated by commas as in mount(8). */
 import { OperatingError } from '../../base/errors.js';
 import { BINDINGS, type Binding } from '../../frontend/api/mount.js';
 
@@ -6,13 +6,13 @@ export interface MountOptions {
   readonly readOnly: boolean;
   /** Files that may have wrong content can be read. The mount is read-only then. */
   readonly salvage: boolean;
-  /** Other users may use the mount too; permissions are checked by the kernel in any case. undefined: yes where root mounts. */
+  /** Other users may use the mount, subject to the kernel's permission checks. If undefined, they may when root mounts. */
   readonly allowOther: boolean | undefined;
   /** The mount point may have content, which the mount hides. */
   readonly nonEmpty: boolean;
   readonly noExec: boolean;
   readonly noAtime: boolean;
-  /** What carries requests between the kernel and the daemon. */
+  /** The FUSE binding, which carries requests between the kernel and the daemon. */
   readonly binding: Binding;
 }
 
@@ -32,13 +32,16 @@ const KNOWN: ReadonlySet<string> = new Set([
   'salvage',
 ]);
 
-/** What fstab(5) lines carry for others, or what is always so: no device files, no set-user-id programs, times of access as the pool keeps them. */
+/**
+ * Options that are accepted and ignored. They are meant for other programs, or concern behaviour that is fixed: device files, set-user-ID
+ * programs and access times.
+ */
 const WITHOUT_EFFECT =
   /^(defaults|default_permissions|(no)?suid|(no)?dev|async|(no)?relatime|strictatime|(no)?diratime|(no)?lazytime|(no)?auto|nofail|_netdev|x-[\w.-]+(=.*)?)$/;
 
 export const mountOptionNames = 'ro, rw, allow_other, noallow_other, nonempty, noexec, noatime, salvage, binding=NAME';
 
-/** Whether this is one of the options, or one without effect here. */
+/** Returns whether an option is supported, or accepted and ignored. */
 export function isKnownMountOption(name: string): boolean {
   return KNOWN.has(name) || WITHOUT_EFFECT.test(name);
 }
@@ -52,8 +55,8 @@ export function parseMountOptions(lists: readonly string[]): MountOptions {
         hint: `Bindings are ${BINDINGS.join(', ')}.`,
       });
     else if (!isKnownMountOption(name))
-      throw new OperatingError('EINVAL', `"${name}" is not a mount option of Ostraka`, { hint: `Options are ${mountOptionNames}.` });
-  /** The later one of the two counts. */
+      throw new OperatingError('EINVAL', `"${name}" is not a supported mount option`, { hint: `Options are ${mountOptionNames}.` });
+  /** Of two opposite options, the later one wins. */
   const either = (yes: string, no: string): boolean | undefined =>
     names.includes(yes) || names.includes(no) ? names.lastIndexOf(yes) > names.lastIndexOf(no) : undefined;
   return {
@@ -62,7 +65,7 @@ export function parseMountOptions(lists: readonly string[]): MountOptions {
     allowOther: either('allow_other', 'noallow_other'),
     nonEmpty: names.includes('nonempty'),
     noExec: either('noexec', 'exec') ?? false,
-    // Reading moves no access time: the mount says what is so.
+    // Reads never update access times, so the mount shows noatime by default.
     noAtime: either('noatime', 'atime') ?? true,
     binding: BINDINGS.find((binding) => `${BINDING}${binding}` === names.findLast((name) => name.startsWith(BINDING))) ?? 'channel',
   };

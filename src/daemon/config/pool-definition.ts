@@ -1,6 +1,6 @@
 /**
- * Pool definitions: NAME.json in the configuration folder says which directories make up a pool on this machine. The disks' superblocks are
- * the authority on who belongs to it; a definition only says where to look, what is set, and where the pool was mounted last.
+ * Reads and writes pool definitions. NAME.json in the configuration directory lists the directories of a pool on this machine, a copy of
+ * its settings, and its last mount point. It only helps to find the disks: their superblocks decide which disks belong to the pool.
  */
 import { link, lstat, open, readFile, readdir, rename, rm } from 'node:fs/promises';
 import { basename, isAbsolute, join } from 'node:path';
@@ -28,11 +28,11 @@ const definitionSchema = v.strictObject({
   version: v.literal(1),
   name: v.string(),
   poolId: uuid,
-  /** The code of new blobs, for pools that are not mounted. */
+  /** The erasure code, for the status of a pool that is not mounted. */
   code: v.pipe(v.string(), v.regex(/^\d+\+\d+$/)),
   members: v.pipe(v.array(memberSchema), v.minLength(1), v.maxLength(POOL_DISKS_MAX)),
   settings: settingsSchema,
-  /** What the disks held when `settings` was last brought up to date: see pool-settings.ts. */
+  /** What the disks held when `settings` was last brought up to date: see pool/pool-settings.ts. */
   synced: v.optional(v.strictObject({ revision: integer(0), settings: settingsSchema })),
   lastMountpoint: v.nullable(path),
 });
@@ -41,22 +41,22 @@ export type PoolDefinition = v.InferOutput<typeof definitionSchema>;
 
 const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
 
-/** @throws OperatingError EINVAL unless `name` can be a pool's. */
+/** @throws OperatingError EINVAL unless `name` is a valid pool name */
 export function checkPoolName(name: string): void {
   if (!NAME.test(name))
-    throw new OperatingError('EINVAL', `"${name}" cannot be the name of a pool`, {
+    throw new OperatingError('EINVAL', `"${name}" is not a valid pool name`, {
       hint: 'Use 1 to 63 letters, digits, dots, dashes and underscores, beginning with a letter or digit.',
     });
 }
 
-/** Where the definition of a pool is, or would be. */
+/** Returns the path of a pool's definition, whether or not it exists. */
 export function definitionPath(folders: Folders, name: string): string {
   return join(folders.config, `${name}.json`);
 }
 
 /**
- * Reads the definition of a pool; undefined when this machine knows none of that name.
- * @throws OperatingError EINVAL when the file is damaged.
+ * Reads the definition of a pool, or returns undefined if there is none.
+ * @throws OperatingError EINVAL if the file is damaged
  */
 export async function findDefinition(folders: Folders, name: string): Promise<PoolDefinition | undefined> {
   checkPoolName(name);
@@ -68,7 +68,7 @@ export async function findDefinition(folders: Folders, name: string): Promise<Po
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
     throw asOperatingError(error, { path: file });
   }
-  const hint = 'Remove it and take the pool over again with "ostraka import --disk DIR…".';
+  const hint = 'Remove it, and import the pool again with "ostraka import --disk DIR…".';
   let json: unknown;
   try {
     // Some editors put a byte order mark in front.
@@ -81,7 +81,7 @@ export async function findDefinition(folders: Folders, name: string): Promise<Po
   if (!parsed.success)
     throw new OperatingError('EINVAL', `this pool definition is damaged: ${v.summarize(parsed.issues)}`, { path: file, hint });
   if (parsed.output.name !== name)
-    throw new OperatingError('EINVAL', `this pool definition is of "${parsed.output.name}"`, {
+    throw new OperatingError('EINVAL', `this file defines a pool with another name, "${parsed.output.name}"`, {
       path: file,
       hint: 'Name the file after its pool.',
     });
@@ -92,19 +92,19 @@ export async function findDefinition(folders: Folders, name: string): Promise<Po
 export async function readDefinition(folders: Folders, name: string): Promise<PoolDefinition> {
   const found = await findDefinition(folders, name);
   if (found !== undefined) return found;
-  throw new OperatingError('ENOENT', `no pool "${name}" is known here`, {
+  throw new OperatingError('ENOENT', `no pool "${name}" is defined on this machine`, {
     path: definitionPath(folders, name),
-    hint: '"ostraka list" shows the pools known; "ostraka import --disk DIR…" takes one over from its disks.',
+    hint: '"ostraka list" shows the defined pools. "ostraka import --disk DIR…" adds an existing one.',
   });
 }
 
 export function nameTaken(name: string): OperatingError {
-  return new OperatingError('EEXIST', `a pool "${name}" is known here already`, {
-    hint: 'Choose another name; "ostraka list" shows those taken.',
+  return new OperatingError('EEXIST', `a pool named "${name}" already exists`, {
+    hint: 'Choose another name. "ostraka list" shows the names in use.',
   });
 }
 
-/** Replaces or makes a definition: the old one or the new one is there after a crash, whole. `addDefinition` and `changeDefinition` say when that is safe. */
+/** Creates or replaces a definition atomically. It takes no lock: `addDefinition` and `changeDefinition` guard against other writers. */
 export async function writeDefinition(folders: Folders, definition: PoolDefinition, put = renameDurably): Promise<void> {
   checkPoolName(definition.name);
   await ensureFolder(folders.config, false);
@@ -131,8 +131,8 @@ export async function writeDefinition(folders: Folders, definition: PoolDefiniti
 const changing = new Mutex();
 
 /**
- * Writes the definition of a pool that is new here.
- * @throws OperatingError EEXIST another pool has got that name meanwhile. Whatever went wrong, nothing of it is left, unless that cannot be removed either
+ * Writes the definition of a pool that is new on this machine. After a failure the file is removed again, if possible.
+ * @throws OperatingError EEXIST if another pool has taken the name in the meantime
  */
 export function addDefinition(folders: Folders, definition: PoolDefinition): Promise<void> {
   const put = async (temporary: string, file: string): Promise<void> => {
@@ -147,14 +147,14 @@ export function addDefinition(folders: Folders, definition: PoolDefinition): Pro
   return changing.enqueue(() => writeDefinition(folders, definition, put));
 }
 
-/** Gives a file a name that nobody has, or fails with EEXIST. */
+/** Gives the temporary file its final name, or fails with EEXIST if that name exists. */
 async function claim(folders: Folders, temporary: string, file: string): Promise<void> {
   try {
     await link(temporary, file);
   } catch (error) {
     if (asOperatingError(error).code === 'EEXIST') throw error;
-    // Some file systems have no links (FAT, a few of the network): there the lock keeps others from the name. Whatever else is wrong the rename meets, too.
-    await alone(folders, async () => {
+    // FAT and some network file systems have no hard links, so the lock protects the name there. Any other error recurs in the rename.
+    await withConfigLock(folders, async () => {
       const there = await lstat(file).catch((missing: unknown) => {
         if (asOperatingError(missing).code !== 'ENOENT') throw missing;
       });
@@ -164,7 +164,7 @@ async function claim(folders: Folders, temporary: string, file: string): Promise
   }
 }
 
-/** Names of all pools known here, sorted. */
+/** Returns the names of all defined pools, sorted. */
 export async function definedPools(folders: Folders): Promise<string[]> {
   let names: string[];
   try {
@@ -180,7 +180,7 @@ export async function definedPools(folders: Folders): Promise<string[]> {
     .sort();
 }
 
-/** A definition that names the members of a pool as they are now; directories that it knows already stay. */
+/** Returns the definition with its members updated to `membership`. Members that it already lists keep their directories. */
 export function following(definition: PoolDefinition, membership: Membership): PoolDefinition {
   const members = membership.members.map(({ number, id, role, directory }) => {
     const known = definition.members.find((member) => member.id === id);
@@ -189,7 +189,7 @@ export function following(definition: PoolDefinition, membership: Membership): P
   return { ...definition, members };
 }
 
-/** Makes the definition of a pool name its members as they are now. */
+/** Updates the members in a pool's definition file. */
 export async function followMembership(folders: Folders, name: string, membership: Membership): Promise<void> {
   await changeDefinition(folders, name, (definition) => following(definition, membership));
 }
@@ -199,8 +199,8 @@ const DEFINITION_LOCK_MS = 10_000;
 const LOCK_POLL_MS = 10;
 
 /**
- * Puts what `change` makes of a definition in its place, and resolves with that. One change at a time, in this process and in all others: none undoes another.
- * @throws what `change` throws: nothing is changed then
+ * Replaces a definition with the result of `change`, and resolves with it. Changes are serialised across all processes, so none is lost.
+ * @throws whatever `change` throws, in which case the file is unchanged
  */
 export function changeDefinition(
   folders: Folders,
@@ -208,7 +208,7 @@ export function changeDefinition(
   change: (definition: PoolDefinition) => PoolDefinition,
 ): Promise<PoolDefinition> {
   return changing.enqueue(() =>
-    alone(folders, async () => {
+    withConfigLock(folders, async () => {
       const definition = await readDefinition(folders, name);
       const next = change(definition);
       if (JSON.stringify(next) !== JSON.stringify(definition)) await writeDefinition(folders, next);
@@ -217,11 +217,14 @@ export function changeDefinition(
   );
 }
 
-/** Holds the lock of the configuration folder meanwhile. @throws OperatingError EBUSY another process has it, and keeps it */
-async function alone<T>(folders: Folders, action: () => Promise<T>): Promise<T> {
+/**
+ * Runs `action` with the configuration directory locked.
+ * @throws OperatingError EBUSY if another process keeps the lock too long
+ */
+async function withConfigLock<T>(folders: Folders, action: () => Promise<T>): Promise<T> {
   const folder = await openNativeDirectory(folders.config).catch(ignoreFailure);
   try {
-    // A folder that is not there, or cannot be written, needs none: the action says so if it matters.
+    // A missing or read-only directory needs no lock. The action reports the problem if it matters.
     if (folder !== undefined) await takeLock(folder);
     return await action();
   } finally {
@@ -240,7 +243,7 @@ async function takeLock(folder: NativeDirectory): Promise<void> {
       if (code === 'EROFS' || code === 'EACCES' || code === 'ENOLCK' || code === 'ENOSYS') return;
       if (code !== 'EBUSY') throw error;
       if (systemClock.monotonicMs() > endMs)
-        throw new OperatingError('EBUSY', 'another process is changing the definition of a pool, and does not end', {
+        throw new OperatingError('EBUSY', 'timed out waiting for another process that is changing a pool definition', {
           path: folder.directory,
           hint: 'Try again in a moment.',
         });

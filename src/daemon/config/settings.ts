@@ -1,6 +1,4 @@
-/**
- * What an operator can set for a pool: names, units, bounds and defaults. pool-settings.ts stores the values.
- */
+/** The settings of a pool: their names, units, bounds and defaults. pool/pool-settings.ts stores the values. */
 import * as v from 'valibot';
 import { OperatingError } from '../../base/errors.js';
 import { KiB, MiB, GiB } from '../../base/limits.js';
@@ -18,7 +16,7 @@ const BACKUP_INTERVAL_MS_MIN = HOUR_MS / 6;
 const BACKUP_INTERVAL_MS_MAX = 24 * 365 * HOUR_MS;
 const BACKUP_KEEP_MAX = 1000;
 
-/** As stored; what is not set has its default. Unknown keys of a newer version are refused, not dropped. */
+/** The settings as stored, where a missing one has its default. Unknown keys from a newer version are refused, not dropped. */
 export const settingsSchema = v.strictObject({
   durability: v.optional(v.picklist(['interval', 'close'])),
   commitIntervalMs: v.optional(integer(COMMIT_INTERVAL_MS_MIN, COMMIT_INTERVAL_MS_MAX)),
@@ -46,7 +44,10 @@ export function effectiveSettings(stored: StoredSettings): Settings {
   return { ...defaultSettings, ...stored };
 }
 
-/** What the namespace looks at, as it is in force. A class: V8 keeps an object that is written down with getters as a dictionary, and each look into it is a search. */
+/**
+ * The settings in force, as the namespace reads them. This is a class because V8 stores an object literal with getters as a dictionary,
+ * which makes every access a hash lookup.
+ */
 export class LiveSettings implements NamespaceSettings {
   readonly writeBackBytesMax: number;
   readonly #inForce: () => Settings;
@@ -89,7 +90,7 @@ const durationMs = (text: string): number | undefined => {
   );
 };
 
-/** A size as people give it: 512, 64K, 1.5GiB, 2tb. undefined: it is none. */
+/** Parses a size such as 512, 64K, 1.5GiB or 2tb into bytes. Returns undefined if the text is not a size. */
 export const sizeBytes = (text: string): number | undefined => {
   const match = /^(\d+(?:\.\d+)?)\s*(?:([kmgtp])(?:i?b)?|b)?$/i.exec(text);
   if (match === null) return undefined;
@@ -102,7 +103,7 @@ const formatSize = (bytes: number): string =>
   bytes % MiB === 0 ? `${bytes / MiB}MiB` : bytes % KiB === 0 ? `${bytes / KiB}KiB` : `${bytes}`;
 
 function refuse(key: SettingKey, text: string): never {
-  throw new OperatingError('EINVAL', `"${text}" is not a value of ${key.key}`, { hint: `Give ${key.values}.` });
+  throw new OperatingError('EINVAL', `"${text}" is not a valid value for ${key.key}`, { hint: `Give ${key.values}.` });
 }
 
 function checked(key: SettingKey, text: string, value: unknown): StoredSettings {
@@ -114,7 +115,7 @@ export const settingKeys: readonly SettingKey[] = [
   {
     key: 'durability',
     field: 'durability',
-    summary: 'when close and rename return: once safe from the death of the daemon (interval), or once on the disks (close)',
+    summary: 'whether close and rename wait for the disks (close), or only until a daemon crash loses nothing (interval)',
     values: 'interval or close',
     live: true,
     parse(text) {
@@ -125,7 +126,7 @@ export const settingKeys: readonly SettingKey[] = [
   {
     key: 'commit-interval',
     field: 'commitIntervalMs',
-    summary: 'how long what is committed may wait for the disks when nobody asks',
+    summary: 'how long a change may wait before it is synced to the disks',
     values: 'a time from 50ms to 60s, such as 500ms or 2s',
     live: true,
     parse(text) {
@@ -136,7 +137,7 @@ export const settingKeys: readonly SettingKey[] = [
   {
     key: 'read-cache',
     field: 'readCacheBytes',
-    summary: 'memory for file contents that were read or are read ahead',
+    summary: 'memory for cached and read-ahead file data',
     values: 'a size from 1MiB to 16GiB',
     live: true,
     parse(text) {
@@ -147,7 +148,7 @@ export const settingKeys: readonly SettingKey[] = [
   {
     key: 'upload-memory',
     field: 'uploadMemoryBytes',
-    summary: 'memory for written data that is not on the disks yet',
+    summary: 'memory for written data that is not yet on the disks',
     values: 'a size from 16MiB to 16GiB',
     live: false,
     parse(text) {
@@ -158,7 +159,7 @@ export const settingKeys: readonly SettingKey[] = [
   {
     key: 'snapshot-interval',
     field: 'snapshotIntervalMs',
-    summary: 'how often a snapshot of the index is put on the disks',
+    summary: 'how often an index backup is written to the disks',
     values: 'a time from 10min to 365d, such as 6h or 1d',
     live: true,
     parse(text) {
@@ -170,7 +171,7 @@ export const settingKeys: readonly SettingKey[] = [
   {
     key: 'snapshot-keep',
     field: 'snapshotKeep',
-    summary: 'how many snapshots of the index each disk keeps',
+    summary: 'how many index backups each disk keeps',
     values: 'a number from 1 to 1000',
     live: true,
     parse(text) {
@@ -180,7 +181,10 @@ export const settingKeys: readonly SettingKey[] = [
   },
 ];
 
-/** @throws OperatingError EINVAL that lists the keys there are. */
+/**
+ * Returns the setting with this name.
+ * @throws OperatingError EINVAL with a list of the valid names
+ */
 export function settingKey(name: string): SettingKey {
   const found = settingKeys.find((key) => key.key === name);
   if (found === undefined)

@@ -1,5 +1,5 @@
 /**
- * Names the files that a pool keeps in shared memory, where they outlive the daemon but not the boot. A pool and a copy of it have the same id, so
+ * Names the files that a pool keeps in shared memory, where they survive a daemon crash but not a reboot. A pool and a copy of it have the same id, so
  * each name also holds a key of the pool's definition: KIND-KEY-POOL.
  */
 import { Buffer } from 'node:buffer';

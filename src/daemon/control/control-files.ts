@@ -1,11 +1,11 @@
-/** What `/.ostraka` of a mount says: the daemon's reports, as text for people and simple scripts. `ostraka status --json` has all of it. */
+/** The contents of the files in a mount's `/.ostraka` directory: parts of the status, as text for people and simple scripts. */
 import type { ControlFile } from '../../frontend/fuse/session/control-directory.js';
 import { settingKeys, type Settings } from '../config/settings.js';
 import type { StatusReport } from './status-report.js';
 
 export interface ControlFilesOptions {
   readonly status: () => Promise<StatusReport>;
-  /** As they are now. */
+  /** Returns the settings in force. */
   readonly settings: () => Settings;
 }
 
@@ -17,7 +17,7 @@ export function controlFiles({ status, settings }: ControlFilesOptions): Control
   ];
 }
 
-/** What the pool is made of: JSON. */
+/** The pool's code, settings and disks, as JSON. */
 function configText({ pool, pool_id, code, mountpoint, disks, daemon_pid }: StatusReport, settings: Settings): string {
   const config = {
     pool,
@@ -31,7 +31,7 @@ function configText({ pool, pool_id, code, mountpoint, disks, daemon_pid }: Stat
   return `${JSON.stringify(config, undefined, 2)}\n`;
 }
 
-/** The first line is the health alone; then what is wrong, a line each. */
+/** The first line is the health. Each further line is one problem. */
 function healthText({ health, state, messages, disks, voters, troubles }: StatusReport): string {
   const lines = [
     health,
@@ -48,7 +48,7 @@ function because(reason: string | null): string {
   return reason === null ? '' : `, ${reason}`;
 }
 
-/** A name and a number a line. */
+/** Each line is a name and a number. */
 function statsText(report: StatusReport): string {
   const { log, front_end: frontEnd, disks } = report;
   const counters: [string, number][] = [

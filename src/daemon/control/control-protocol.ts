@@ -1,18 +1,18 @@
 /**
- * What the command and the daemon of a pool say to each other over the daemon's socket: one JSON object a line, one answer for each request, in
- * order. Also how an operating error travels between processes.
+ * The protocol between the command and a daemon. Each message on the socket is one line of JSON, and each request gets one answer, in
+ * order. The comment of each request names its answer after an arrow. This file also defines how errors are sent between processes.
  */
 import * as v from 'valibot';
 import { OperatingError, type ErrnoName } from '../../base/errors.js';
 import { integer } from '../../base/data/schemas.js';
 import { settingsSchema } from '../config/settings.js';
 
-/** A request or answer longer than this ends the connection. Status of 256 disks takes about 100 KiB. */
+/** A longer request or answer closes the connection. The status of 256 disks takes about 100 KiB. */
 export const CONTROL_LINE_BYTES_MAX = 1024 * 1024;
-/** Connections that one daemon serves at a time: commands by hand and a monitor or two. */
+/** The most connections that a daemon serves at once: enough for interactive commands and a few monitors. */
 export const CONTROL_CONNECTIONS_MAX = 32;
 
-/** Program, options of V8, main module. */
+/** The most words in a restart command: program, V8 options and main module. */
 const COMMAND_WORDS_MAX = 64;
 
 const inoSchema = integer(1);
@@ -21,54 +21,54 @@ const limitSchema = v.optional(v.nullable(integer(0, Number.MAX_SAFE_INTEGER - 1
 export const requestSchema = v.variant('verb', [
   /** → StatusReport */
   v.strictObject({ verb: v.literal('status') }),
-  /** → { paths }: files, by path below the mount point, whose writers may have unsaved pages in the kernel. */
+  /** Lists the files that are open for writing, which may have dirty pages in the kernel. → { mountpoint, paths } */
   v.strictObject({ verb: v.literal('writers') }),
-  /** Where an inode's content is. → WhereAnswer: a page from the offset `from` on. */
+  /** Locates an inode's data. → WhereAnswer: one page, starting at the offset `from` */
   v.strictObject({ verb: v.literal('where'), ino: inoSchema, from: integer(0) }),
   /** Commits and makes durable everything that has reached the daemon. → {} */
   v.strictObject({ verb: v.literal('sync') }),
-  /** Takes over changed settings. → { pending }: those that wait for the next mount. */
+  /** Stores changed settings. → { settings, pending }: all that are set, and those that take effect at the next mount */
   v.strictObject({ verb: v.literal('settings'), settings: settingsSchema }),
-  /** Of a pool that is open without a mount: its starter needs it no more. → { stays }: others are connected; it ends when they are gone. */
+  /** Tells a daemon without a mount that its command is finished. → { stays }: whether it stays up for other connections */
   v.strictObject({ verb: v.literal('release') }),
-  /** Long-running jobs: scrub, heal, drain and the like. → JobAnswer: how it stands after that. */
+  /** Controls a long-running job such as scrub, heal or drain. → JobAnswer: the job's state after the action */
   v.strictObject({
     verb: v.literal('job'),
     kind: v.string(),
     action: v.picklist(['start', 'pause', 'resume', 'cancel', 'status']),
     options: v.optional(v.record(v.string(), v.unknown())),
   }),
-  /** What the last check found. → { findings, total }: a page of the list from there on. */
+  /** Lists the findings of the last check. → { findings, total }: one page, starting at `from` */
   v.strictObject({ verb: v.literal('findings'), list: v.picklist(['found', 'steps', 'repaired', 'left']), from: integer(0) }),
-  /** Makes an empty directory one more disk. → DiskAnswer */
+  /** Adds an empty directory as a disk. → DiskAnswer */
   v.strictObject({ verb: v.literal('disk-add'), directory: v.string(), zone: v.nullable(v.string()) }),
-  /** Begins (`on`) to move what a disk holds to the others, or ends that. `disk`: its path, number or the beginning of its id. → DiskAnswer */
+  /** Starts (`on`) or cancels the drain of a disk. `disk` is its path, its number or a prefix of its id. → DiskAnswer */
   v.strictObject({ verb: v.literal('disk-drain'), disk: v.string(), on: v.boolean() }),
-  /** A new disk for an old one. → DiskAnswer: the new one */
+  /** Replaces a disk. → DiskAnswer for the new disk */
   v.strictObject({ verb: v.literal('disk-replace'), disk: v.string(), directory: v.string(), force: v.boolean() }),
-  /** Takes a disk out for good. → DiskAnswer */
+  /** Removes a disk permanently. → DiskAnswer */
   v.strictObject({ verb: v.literal('disk-remove'), disk: v.string(), force: v.boolean() }),
-  /** Limits what is below a directory; null: no limit, not given: as it is. → QuotaAnswer: as quota-show */
+  /** Sets a directory's quota. Null means no limit, and an omitted limit is unchanged. → QuotaAnswer, as for quota-show */
   v.strictObject({ verb: v.literal('quota-set'), ino: inoSchema, bytes: limitSchema, inodes: limitSchema }),
-  /** Takes a directory's own quota away. → QuotaAnswer: empty */
+  /** Removes a directory's own quota. → an empty QuotaAnswer */
   v.strictObject({ verb: v.literal('quota-clear'), ino: inoSchema }),
-  /** The quotas that something counts in, the innermost first. → QuotaAnswer */
+  /** Lists the quotas that apply to an inode, innermost first. → QuotaAnswer */
   v.strictObject({ verb: v.literal('quota-show'), ino: inoSchema }),
-  /** All quotas, a page of them from there on. → QuotaAnswer */
+  /** Lists all quotas. → QuotaAnswer: one page, starting at `from` */
   v.strictObject({ verb: v.literal('quota-list'), from: integer(0) }),
-  /** How far a stop is, while it goes on, over a connection that was there before. → StopProgress */
+  /** Reports the progress of a stop. Connect beforehand, because a closing daemon accepts no connections. → StopProgress */
   v.strictObject({ verb: v.literal('stop-progress') }),
-  /** Makes everything durable and becomes another process (`command`, then its own arguments), which goes on with the mount. → { pid } just before */
+  /** Makes everything durable, then executes `command` with the daemon's arguments to take over the mount. → { pid }, just before that */
   v.strictObject({ verb: v.literal('restart'), command: v.pipe(v.array(v.string()), v.minLength(2), v.maxLength(COMMAND_WORDS_MAX)) }),
-  /** Unmounts (`lazy`: also when busy), makes everything durable, ends. → {} just before the process exits. */
+  /** Unmounts (even when busy, if `lazy`), makes everything durable and exits. → { pid, stalled_disks, durable }, just before the exit */
   v.strictObject({ verb: v.literal('stop'), lazy: v.boolean() }),
 ]);
 
-/** A stop that is under way, and what is left to be written. */
+/** The progress of a stop, and what remains to be written. */
 export interface StopProgress {
-  /** serving: no stop was asked for; unmounting: the kernel writes back what it holds; closing: what was written is made durable. */
+  /** serving: no stop was requested; unmounting: the kernel is writing back its cache; closing: the data is being made durable. */
   readonly step: 'serving' | 'unmounting' | 'closing';
-  /** Written by programs, not stored yet. Of what the kernel holds nobody knows. */
+  /** Dirty data in the daemon that is not stored yet. The amount in the kernel's cache is unknown. */
   readonly dirty_bytes: number;
   /** Stored, and waiting for a sync. */
   readonly unsynced_bytes: number;
@@ -76,7 +76,7 @@ export interface StopProgress {
   readonly changes: number;
   /** Disks that have not answered for a while, by path. */
   readonly late_disks: readonly string[];
-  /** What the pool is open for: its mount, a command without one, or a command that wants nothing changed meanwhile. */
+  /** Why the pool is open: for a mount, for a command, or for a command that needs it read-only. */
   readonly opened_for: 'mount' | 'command' | 'reading';
 }
 
@@ -90,7 +90,7 @@ export const errorSchema = v.object({
   hint: v.optional(v.string()),
 });
 
-/** An operating error as it travels. */
+/** An operating error in the form in which it is sent. */
 export type ErrorMessage = v.InferOutput<typeof errorSchema>;
 
 export const answerSchema = v.union([v.object({ ok: v.unknown() }), v.object({ error: errorSchema })]);

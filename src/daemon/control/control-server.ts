@@ -1,6 +1,7 @@
 /**
- * The daemon's end of the control socket: accepts connections of our own user (mode 0600 in a folder of mode 0700), checks each request, and
- * answers it. Opened after the pool's disks are locked, so a socket file that is there belongs to a dead process and may be replaced (I9).
+ * The daemon's end of the control socket. Only the daemon's own user can connect (mode 0600 in a directory of mode 0700). Each request is
+ * validated and answered. The socket is opened after the pool's disks are locked, so an existing socket file is a dead process's and may be
+ * replaced (I9).
  */
 import { Buffer } from 'node:buffer';
 import { chmod, lstat, rm } from 'node:fs/promises';
@@ -21,12 +22,12 @@ import {
 import { ensureFolder } from '../config/folders.js';
 import { LineReader } from './line-reader.js';
 
-/** How long answers that are being worked on may take when the server closes. */
+/** How long a closing server waits for the requests in progress. */
 const LAST_ANSWERS_MS = 1000;
 /** sun_path's length on Linux, without the final zero. */
 const SOCKET_PATH_BYTES_MAX = 107;
 
-/** Does what a request asks; what it resolves with is the answer. */
+/** Carries out a request, and resolves with the answer. */
 export type ControlHandler = (request: ControlRequest) => Promise<unknown>;
 
 export class ControlServer {
@@ -34,7 +35,7 @@ export class ControlServer {
   #server: Server;
   #listening = true;
   readonly #connections = new Set<Socket>();
-  /** Answers that are being worked on. */
+  /** The requests in progress. */
   readonly #answering = new Set<Promise<void>>();
   readonly #handler: ControlHandler;
   #onIdle: (() => void)[] = [];
@@ -55,10 +56,10 @@ export class ControlServer {
     return server;
   }
 
-  /** @throws OperatingError ENAMETOOLONG, or why the socket cannot be made. */
+  /** @throws OperatingError ENAMETOOLONG, or the error that kept the socket from being created */
   static async open(path: string, handler: ControlHandler): Promise<ControlServer> {
     if (Buffer.byteLength(path) > SOCKET_PATH_BYTES_MAX)
-      throw new OperatingError('ENAMETOOLONG', `a socket's path has at most ${SOCKET_PATH_BYTES_MAX} bytes`, {
+      throw new OperatingError('ENAMETOOLONG', `the path of the control socket is longer than ${SOCKET_PATH_BYTES_MAX} bytes`, {
         path,
         hint: 'Set OSTRAKA_RUN_DIR to a shorter path.',
       });
@@ -81,12 +82,15 @@ export class ControlServer {
     }
   }
 
-  /** Listens anew where the socket's file is gone, with its folder perhaps; open connections stay. True: it was. @throws OperatingError as `open` */
+  /**
+   * Listens again if the socket file or its directory was deleted, and returns whether it did. Open connections are kept.
+   * @throws OperatingError as `open` does
+   */
   async restore(): Promise<boolean> {
     const there = (await lstat(this.#path).catch(ignoreFailure)) !== undefined;
     if (there || !this.#listening) return false;
     await ensureFolder(dirname(this.#path), true);
-    // First, for this removes whatever has the name.
+    // Close the old server first, because closing unlinks the path.
     this.#server.close();
     this.#server = this.#newServer();
     await this.#listen();
@@ -100,7 +104,7 @@ export class ControlServer {
       this.#connections.delete(socket);
       if (this.#connections.size === 0) for (const resolve of this.#onIdle.splice(0)) resolve();
     });
-    // The other side went away: nobody is left to tell.
+    // The client has disconnected, so there is nothing to report.
     socket.on('error', () => socket.destroy());
     socket.setEncoding('utf8');
     const reader = new LineReader(CONTROL_LINE_BYTES_MAX);
@@ -133,7 +137,7 @@ export class ControlServer {
       const request = v.safeParse(requestSchema, JSON.parse(line, refuseNul));
       if (!request.success)
         throw new OperatingError('EPROTO', 'the daemon does not understand this request', {
-          hint: 'Command and daemon are of different versions: "ostraka restart" has the installed one take over.',
+          hint: 'The command and the daemon are different versions. Run "ostraka restart" to switch to the installed one.',
         });
       return { ok: (await this.#handler(request.output)) ?? null };
     } catch (error) {
@@ -141,12 +145,12 @@ export class ControlServer {
     }
   }
 
-  /** Connections that are open. */
+  /** The number of open connections. */
   get connections(): number {
     return this.#connections.size;
   }
 
-  /** Resolves when no connection is open (any more). */
+  /** Resolves when no connection is open. */
   idle(): Promise<void> {
     return new Promise((resolve) => {
       if (this.#connections.size === 0) resolve();
@@ -154,13 +158,13 @@ export class ControlServer {
     });
   }
 
-  /** Takes no more requests. The socket's file goes. Connections that wait for an answer stay. */
+  /** Stops accepting connections and removes the socket file. Open connections are kept. */
   stopListening(): void {
     this.#listening = false;
     this.#server.close();
   }
 
-  /** Ends all connections, after what is about to be answered has been sent. */
+  /** Closes all connections, after a short wait for the pending answers. */
   async close(): Promise<void> {
     this.stopListening();
     await Promise.race([Promise.all(this.#answering), systemClock.sleep(LAST_ANSWERS_MS)]);

@@ -1,4 +1,4 @@
-/** What `ostraka status --json` says of the mount's connection to the kernel. The names are stable. */
+/** The part of `ostraka status --json` that describes the FUSE connection. The field names are stable. */
 import type { Durations } from '../../base/async/histogram.js';
 import type { Binding, Mount, OperationStats } from '../../frontend/api/mount.js';
 import type { LoopDelay } from '../process/loop-delay.js';
@@ -9,7 +9,7 @@ export interface DurationsReport {
   readonly p50_us: number;
   readonly p99_us: number;
   readonly max_us: number;
-  /** The i-th: how many took less than 2^i µs, and not less than half of it. */
+  /** Element i counts the durations from 2^(i-1) µs up to, but not including, 2^i µs. */
   readonly histogram: readonly number[];
 }
 
@@ -19,28 +19,28 @@ export interface OperationReport extends DurationsReport {
 }
 
 export interface FrontEndReport {
-  /** What carries requests between the kernel and the daemon. */
+  /** The FUSE binding, which carries requests between the kernel and the daemon. */
   readonly binding: Binding;
-  /** As agreed with the kernel; null where the binding does not tell. */
+  /** The negotiated protocol version, or null if the binding does not report it. */
   readonly protocol: string | null;
   readonly kernel_protocol: string | null;
-  /** Agreed with the kernel, or asked of the binding. */
+  /** The flags that were negotiated with the kernel, or requested from the binding. */
   readonly flags: readonly string[];
-  /** Offered by the kernel, and left alone. */
+  /** The flags that the kernel offered and the daemon does not use. */
   readonly flags_left: readonly string[];
   readonly requests: number;
   readonly under_way: number;
-  /** Answered EIO. */
+  /** The number of requests that failed with EIO. */
   readonly failures: number;
   readonly interrupts: number;
   readonly open_files: number;
-  /** Replies and notifications that the kernel refused: bugs. */
+  /** The replies and notifications that the kernel refused. Each one is a bug. */
   readonly refused_replies: number;
   readonly refused_notifications: number;
   readonly operations: readonly OperationReport[];
-  /** Turns of the event loop: a request that comes meanwhile waits so long. */
+  /** The durations of event-loop ticks. A request that arrives during a tick waits for its end. */
   readonly loop_delay: DurationsReport;
-  /** Those of over 20 ms; `own`: by work, not by waiting for a processor. A daemon of an earlier version does not tell. */
+  /** The ticks longer than 20 ms. `own` counts those spent working rather than waiting for a processor. Older daemons omit this. */
   readonly loop_stalls?: { readonly count: number; readonly own: number };
 }
 

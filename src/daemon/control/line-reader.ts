@@ -1,4 +1,4 @@
-/** Cuts a byte stream into lines, with a bound on their length. */
+/** Splits a stream of text into lines of limited length. */
 import { OperatingError } from '../../base/errors.js';
 
 export class LineReader {

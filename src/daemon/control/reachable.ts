@@ -14,7 +14,7 @@ export function stayReachable(control: ControlServer, folders: Folders, name: st
   const restore = async (): Promise<void> => {
     if (!(await control.restore())) return;
     await writePid(folders, name);
-    log('warn', 'the socket for commands was gone, and is there again', { path: poolPaths(folders, name).socket });
+    log('warn', 'the control socket had been deleted and was created again', { path: poolPaths(folders, name).socket });
   };
   return repeatEvery(systemClock, REACH_INTERVAL_MS, () => restore().catch(ignoreFailure));
 }

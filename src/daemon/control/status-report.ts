@@ -1,6 +1,6 @@
 /**
- * What `ostraka status --json` prints, for a pool that is mounted (the daemon fills it in) and for one that is not (superblocks tell). The names
- * are stable: scripts depend on them.
+ * The status that `ostraka status --json` prints. The daemon fills it in for an open pool, and the superblocks provide it for a closed one.
+ * The field names are stable, because scripts depend on them.
  */
 import type { DiskState } from '../../disk/disk-set.js';
 import type { MemberState } from '../../disk/identity/membership.js';
@@ -9,8 +9,8 @@ import type { VoterState } from '../../quorum/api/quorum-log.js';
 import type { FrontEndReport } from './front-end-report.js';
 
 /**
- * mounted; read-only (mounted without a majority of voters, or by `-o ro`); unmounted; dead: the daemon died and left its mount behind, the
- * next mount cleans up.
+ * read-only: mounted with `-o ro`, or unable to accept changes, for example without a majority of voters. dead: the daemon died and left
+ * its mount behind, which the next mount removes.
  */
 export type PoolState = 'mounted' | 'read-only' | 'unmounted' | 'dead';
 
@@ -54,8 +54,8 @@ export interface HealthProblem {
 }
 
 /**
- * online; suspect: it is in, but slow or failing now and then; offline; failed: given up by the operator; draining: what it holds is moved to others;
- * healing: it came (back) in this session and some blobs still lack shards. The diagram is in src/disk/README.md.
+ * suspect: in use, but slow or failing at times. failed: declared dead by the operator. draining: its shards are being moved to other
+ * disks. healing: it joined or returned in this session, and some blobs still lack shards. src/disk/README.md has the diagram.
  */
 export type ShownDiskState = 'online' | 'suspect' | 'offline' | 'failed' | 'draining' | 'healing';
 
@@ -67,29 +67,31 @@ export interface DiskReport {
   readonly zone: string | null;
   /** While unmounted, online means that the superblock can be read and names this pool. */
   readonly state: ShownDiskState;
-  /** Can it be read now? */
+  /** Whether the disk can be read now. */
   readonly present: boolean;
   /** Why it is offline. */
   readonly reason: string | null;
-  /** Does it vote on the index? */
+  /** Whether the disk is a voter. */
   readonly voter: boolean;
-  /** Of its file system. */
+  /** The size of the disk's file system. The used and free bytes also refer to the whole file system. */
   readonly size_bytes: number;
   readonly used_bytes: number;
   readonly free_bytes: number;
   /** Null if the number is unknown, or the file system has no fixed number of inodes. */
   readonly free_inodes: number | null;
   /**
-   * The pool's part of what is used. Shards that files, snapshots of them or heal need now, by the index as last counted (`counted_at`); null while that is not
-   * known, and while unmounted. What was deleted and is not given back yet does not count.
+   * The number of shards on the disk that are in use, according to the index at `counted_at`. Deleted shards that are not freed yet do not
+   * count. Null before the first count, and while the pool is closed.
    */
   readonly shards: number | null;
   readonly shard_bytes: number | null;
-  /** Kept free from other programs, for the time when the disk is full. */
+  /** Space that the pool has allocated for use when the disk is full. */
   readonly reserve_bytes: number;
-  /** All else: log, replica and snapshots of the index, what is about to be given back, what the file system takes, and other programs' files. */
+  /**
+   * All other used space: the index's log, replica and backups, space about to be freed, file-system overhead and other programs' files.
+   */
   readonly other_bytes: number | null;
-  /** 0 … 1: the part that shards take of what the disk has for them. Rebalance makes it even. */
+  /** The share, from 0 to 1, that shards take of the space available to them. Rebalance evens it out. */
   readonly level: number | null;
   /** Seconds since 1970. */
   readonly counted_at: number | null;
@@ -104,26 +106,26 @@ export interface VoterReport {
   readonly replica_position: number;
 }
 
-/** A long-running job: what it does, or how its last run ended. Times are seconds since 1970. */
+/** The progress of a long-running job, or the outcome of its last run. Times are seconds since 1970. */
 export interface JobReport {
   readonly kind: string;
   readonly state: JobState;
   readonly done_bytes: number;
-  /** 0: not known. */
+  /** 0 if the total is unknown. */
   readonly total_bytes: number;
   readonly done_items: number;
   readonly total_items: number;
-  /** Bytes; items where no bytes are counted. */
+  /** In bytes, or in items if the job counts no bytes. */
   readonly rate_per_second: number;
   readonly seconds_left: number | null;
   readonly started_at: number | null;
   readonly finished_at: number | null;
   readonly message: string | null;
-  /** What the last run that ended found. */
+  /** The result of the last finished run. */
   readonly result: unknown;
 }
 
-/** A job as scripts see it. */
+/** Converts a job to its JSON form. */
 export function jobReport(job: Job): JobReport {
   return {
     kind: job.kind,
@@ -141,7 +143,7 @@ export function jobReport(job: Job): JobReport {
   };
 }
 
-/** … and back. */
+/** Converts a job back from its JSON form. */
 export function jobOf(report: JobReport): Job {
   return {
     kind: report.kind,
@@ -159,22 +161,22 @@ export function jobOf(report: JobReport): Job {
   };
 }
 
-/** The last time that all blobs of the pool were counted. */
+/** The result of the last count of all blobs. */
 export interface CountReport {
-  /** Every blob had all its shards, each on a disk that was in. */
+  /** Every blob had all its shards, each on a disk that was online. */
   readonly whole: boolean;
   readonly blobs: number;
   readonly endangered_blobs: number;
-  /** Whole but for shards on disks that were out. */
+  /** The blobs that were intact except for shards on offline disks. */
   readonly out_blobs: number;
-  /** Rows about blobs that cannot be read: "ostraka check --repair" mends them. */
+  /** The blobs whose rows in the index cannot be read. "ostraka check --repair" repairs them. */
   readonly damaged_rows: number;
   /** Seconds since 1970. */
   readonly counted_at: number;
 }
 
 export interface TroubleReport {
-  /** What it was doing, in words. */
+  /** A description of the task that failed. */
   readonly service: string;
   readonly code: string;
   readonly message: string;
@@ -194,22 +196,22 @@ export interface StatusReport {
   /** K+M */
   readonly code: string;
   readonly mountpoint: string | null;
-  /** While unmounted: the verb of a command that has the pool open, null where there is none. */
+  /** While the pool is not mounted: the verb of the command that has it open, or null. */
   readonly work: string | null;
   readonly disks: readonly DiskReport[];
   readonly voters: readonly VoterReport[];
-  /** Space for user data under the code: all of it, used, free. 0 while unmounted. */
+  /** The total space for user data, after redundancy. This and the used and free bytes are 0 while the pool is closed. */
   readonly usable_bytes: number;
   readonly used_bytes: number;
   readonly free_bytes: number;
   readonly endangered_blobs: number;
-  /** Null: not counted yet, or not mounted. */
+  /** Null before the first count, and while the pool is closed. */
   readonly last_count: CountReport | null;
-  /** Background services that failed when they last ran, and try again. Nothing is deleted on suspicion: an error stops them. */
+  /** The background tasks that failed on their last run and will be retried. They stop on any error rather than risk deleting data. */
   readonly troubles: readonly TroubleReport[];
-  /** Long-running jobs that run, or ran; none while unmounted. */
+  /** The jobs that are running or have run. Empty while the pool is closed. */
   readonly jobs: readonly JobReport[];
-  /** Inodes. */
+  /** The number of inodes. */
   readonly objects: number;
   /** Null while unmounted. */
   readonly log: {
@@ -222,7 +224,7 @@ export interface StatusReport {
   readonly front_end: FrontEndReport | null;
 }
 
-/** What users see of a disk: what the operator wants with it counts for more than how the device answers. */
+/** Returns the state that is shown for a disk. It combines the operator's decision (failed, draining) with the device's condition. */
 export function shownState(device: DiskState, member: MemberState, healing: boolean): ShownDiskState {
   if (member === 'failed') return 'failed';
   if (device === 'offline') return 'offline';
@@ -231,7 +233,7 @@ export function shownState(device: DiskState, member: MemberState, healing: bool
   return healing ? 'healing' : 'online';
 }
 
-/** The pool in one line, for a service manager. */
+/** Summarises the status in one line, for a service manager. */
 export function summaryOf({ state, mountpoint, health, disks, messages }: StatusReport): string {
   const there = disks.filter(({ present }) => present).length;
   const where = `${state === 'read-only' ? 'Read-only' : 'Mounted'} at ${mountpoint ?? '?'}`;

@@ -49,7 +49,7 @@ export async function sharedDeviceWarnings(
   return [...warnings.values()];
 }
 
-/** Returns the names of the whole devices that hold a file system, or nothing if the kernel does not tell. */
+/** Returns the names of the whole devices that hold a file system, or nothing if the kernel does not report them. */
 async function physicalDevices(fileSystem: string, sysfs: string): Promise<string[]> {
   if (fileSystem.startsWith(BTRFS_PREFIX))
     return devicesBelow(await entries(join(sysfs, 'fs/btrfs', fileSystem.slice(BTRFS_PREFIX.length), 'devices')), 0);

@@ -1,4 +1,4 @@
-/** Asks disks how they are right now, for a status report. A probe changes nothing, and the disk set decides what a failure means. */
+/** Probes disks for a status report. A probe changes nothing, and the disk set decides what a failure means. */
 import { constants } from 'node:fs';
 import { access, statfs } from 'node:fs/promises';
 import { limitWait, systemClock, type Cancel } from '../../base/async/clock.js';
@@ -8,7 +8,7 @@ import type { Capacity, Disk } from '../../disk/device/disk.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import { PROBE_WAIT_MS } from '../limits.js';
 
-/** What the file system below a directory allows. */
+/** The free space and writability of the file system that holds a directory. */
 export interface FileSystemState {
   readonly freeBytes: number;
   /** Null if the file system has no fixed number of inodes, as btrfs. */
@@ -21,7 +21,7 @@ export type Probe =
   | { readonly outcome: 'failed'; readonly error: OperatingError }
   | { readonly outcome: 'late' };
 
-const LOOK_MS = 10;
+const POLL_MS = 10;
 
 /** Probes in progress. A disk that hangs gets one probe, however often the status is requested. */
 const inProgress = new WeakMap<Disk, Promise<Probe>>();
@@ -51,7 +51,7 @@ export async function takeOffline(diskSet: DiskSet, number: DiskNumber, error: O
   diskSet.reportFailure(number, error);
   // The disk set answers a missing directory with a probe of its own.
   const endMs = systemClock.monotonicMs() + (error.code === 'ENOENT' ? PROBE_WAIT_MS : 0);
-  while (disk !== undefined && diskSet.disk(number) === disk && systemClock.monotonicMs() < endMs) await systemClock.sleep(LOOK_MS);
+  while (disk !== undefined && diskSet.disk(number) === disk && systemClock.monotonicMs() < endMs) await systemClock.sleep(POLL_MS);
 }
 
 async function ask(disk: Disk): Promise<Probe> {

@@ -17,7 +17,7 @@ export interface DiskFacts {
   readonly emptied: boolean;
 }
 
-/** What only an open pool can tell. */
+/** The facts that are known only while the pool is open. */
 export interface OpenPoolFacts {
   /** Why the pool refuses changes, apart from a read-only mount that the operator asked for. */
   readonly readOnlyReason: string | undefined;
@@ -71,7 +71,7 @@ function problem(code: ProblemCode, health: HealthProblem['health'], message: st
 
 const counted = (count: number, one: string, many: string): string => `${count} ${count === 1 ? one : many}`;
 const named = ({ report }: DiskFacts): string => `${report.role === 'data' ? 'Disk' : 'Witness'} ${report.number} (${report.path})`;
-const isOut = ({ report }: DiskFacts): boolean => report.state === 'offline' || report.state === 'failed';
+const isUnavailable = ({ report }: DiskFacts): boolean => report.state === 'offline' || report.state === 'failed';
 const holdsData = ({ report, emptied }: DiskFacts): boolean => report.role === 'data' && !emptied;
 const lacksInodes = (freeInodes: number | null): boolean => freeInodes !== null && freeInodes < FREE_INODES_MIN;
 
@@ -79,15 +79,15 @@ function* writeProblems({ open, deadMount }: HealthFacts): Generator<HealthProbl
   if (deadMount !== undefined)
     yield problem('daemon-dead', 'failing', `The daemon died, and the mount at ${deadMount} does not work. Run "ostraka mount" again`);
   if (open?.readOnlyReason !== undefined) yield problem('read-only', 'failing', `The pool is read-only: ${open.readOnlyReason}`);
-  if (open?.syncFailure !== undefined) yield problem('sync-failed', 'failing', `No change becomes durable: ${open.syncFailure}`);
+  if (open?.syncFailure !== undefined) yield problem('sync-failed', 'failing', `Changes cannot be made durable: ${open.syncFailure}`);
   if (open?.writeRefusal !== undefined) yield problem('too-few-disks', 'failing', `The pool cannot store new data: ${open.writeRefusal}`);
 }
 
 function* diskProblems({ disks, code: { k, m } }: HealthFacts): Generator<HealthProblem> {
-  const out = disks.filter((disk) => holdsData(disk) && isOut(disk)).length;
-  const tally = `${counted(out, 'disk is', 'disks are')} unavailable, and the code tolerates ${m}`;
-  if (out > m) yield problem('disks-missing', 'failing', `${tally}. Some files cannot be read until disks return`);
-  else if (out > 0) yield problem('disks-missing', 'degraded', `${tally}. Reconnect or replace ${out === 1 ? 'it' : 'them'}`);
+  const offline = disks.filter((disk) => holdsData(disk) && isUnavailable(disk)).length;
+  const tally = `${counted(offline, 'disk is', 'disks are')} unavailable, and the code tolerates ${m}`;
+  if (offline > m) yield problem('disks-missing', 'failing', `${tally}. Some files cannot be read until disks return`);
+  else if (offline > 0) yield problem('disks-missing', 'degraded', `${tally}. Reconnect or replace ${offline === 1 ? 'it' : 'them'}`);
   const members = disks.filter(({ report }) => report.role === 'data').length;
   if (members < k + m)
     yield problem('too-few-disks', 'degraded', `The code needs ${k + m} disks, and the pool has ${members}. Run "ostraka disk add"`);
@@ -108,10 +108,10 @@ function* voterProblems({ voters, votersNeeded, disks, open }: HealthFacts): Gen
   let usable = 0;
   for (const { path, state, reason } of voters) {
     const disk = disks.find(({ report }) => report.path === path);
-    const diskOut = disk !== undefined && isOut(disk);
-    if (!diskOut && disk?.readOnly !== true && state !== 'absent' && state !== 'broken') usable++;
+    const diskUnavailable = disk !== undefined && isUnavailable(disk);
+    if (!diskUnavailable && disk?.readOnly !== true && state !== 'absent' && state !== 'broken') usable++;
     // The disk's own problem already explains why such a voter is missing.
-    if ((diskOut && !disk.emptied) || state === 'online' || state === 'unknown') continue;
+    if ((diskUnavailable && !disk.emptied) || state === 'online' || state === 'unknown') continue;
     yield problem('voter', 'degraded', `The copy of the index on ${path} is ${state}${reason === null ? '' : `: ${reason}`}`);
   }
   if (voters.length > 0 && usable < votersNeeded && open?.readOnlyReason === undefined)
@@ -119,7 +119,7 @@ function* voterProblems({ voters, votersNeeded, disks, open }: HealthFacts): Gen
 }
 
 function* spaceProblems({ disks, code: { k, m }, open, stateFolder }: HealthFacts): Generator<HealthProblem> {
-  const measured = disks.filter((disk) => !isOut(disk) && disk.unanswered === undefined && !disk.readOnly && !disk.emptied);
+  const measured = disks.filter((disk) => !isUnavailable(disk) && disk.unanswered === undefined && !disk.readOnly && !disk.emptied);
   const exhausted = new Set<DiskFacts>();
   for (const disk of measured) {
     const { free_bytes: freeBytes, reserve_bytes: reserveBytes, free_inodes: freeInodes } = disk.report;
@@ -145,7 +145,11 @@ function* spaceProblems({ disks, code: { k, m }, open, stateFolder }: HealthFact
         ? 'is out of inodes'
         : '';
   if (fault !== '')
-    yield problem('state-folder', 'degraded', `The file system of ${path} ${fault}. The daemon keeps its working index there`);
+    yield problem(
+      'state-folder',
+      'degraded',
+      `The file system of ${path} ${fault}. The daemon keeps its working replica of the index there`,
+    );
 }
 
 function* dataProblems(open: OpenPoolFacts): Generator<HealthProblem> {
@@ -161,7 +165,11 @@ function* dataProblems(open: OpenPoolFacts): Generator<HealthProblem> {
     yield problem('index-damaged', 'endangered', `${rows} damaged. Unmount the pool and run "ostraka check --repair"`);
   }
   if (scrubDamage !== undefined)
-    yield problem('scrub-damage', 'endangered', `A scrub left damage, which counts until a scrub ends clean: ${scrubDamage}`);
+    yield problem(
+      'scrub-damage',
+      'endangered',
+      `A scrub left damage unrepaired, which is reported until a scrub finds none: ${scrubDamage}`,
+    );
   if (checkFindings > 0) {
     const faults = counted(checkFindings, 'fault that was', 'faults that were');
     yield problem(
@@ -171,5 +179,5 @@ function* dataProblems(open: OpenPoolFacts): Generator<HealthProblem> {
     );
   }
   for (const { service, message, code } of troubles)
-    yield problem('service', 'degraded', `In the background, ${service} stopped and is tried again: ${message} (${code})`);
+    yield problem('service', 'degraded', `A background task failed and will be retried: ${service}: ${message} (${code})`);
 }

@@ -1,6 +1,7 @@
 /**
- * Snapshots and exports of an open pool's index, as jobs. A snapshot is taken by itself when the newest one is old enough, when the operator asks for one, and
- * before what might go wrong. Both read a view of the index at one position; commits go on meanwhile.
+ * The jobs that back up and export the index of an open pool. A backup is written when the newest one is old enough, on request, and before
+ * a repair or an import. Both jobs read a view of the index at one log position, so commits continue while they run. The backup job's kind
+ * is `snapshot`.
  */
 import { open, readdir, rm, stat } from 'node:fs/promises';
 import { basename, dirname, isAbsolute, join } from 'node:path';
@@ -29,13 +30,13 @@ export interface BackupJobsOptions {
   readonly settings: () => Pick<Settings, 'snapshotIntervalMs' | 'snapshotKeep'>;
 }
 
-/** What a run leaves: an object of the job's own. */
+/** The result of a backup job. */
 export interface BackupResult {
   readonly name: string;
   readonly position: number;
   readonly rows: number;
   readonly bytes: number;
-  /** Directories of the disks that have it. */
+  /** The directories of the disks that hold a copy. */
   readonly disks: readonly string[];
 }
 
@@ -46,7 +47,7 @@ export interface ExportResult {
   readonly bytes: number;
 }
 
-/** How an export describes this pool at this position. */
+/** Returns the header of an export of this view. */
 export function aboutView(view: IndexView, { membership }: DiskSet, clock: Pick<Clock, 'now'>): ExportAbout {
   const { poolId, poolName } = membership;
   const created = new Date(clock.now().seconds * 1000).toISOString();
@@ -73,17 +74,17 @@ export class BackupJobs {
         check: (options, running) => {
           const path = exportPath(options);
           if (running !== undefined && exportPath(running) !== path)
-            throw new OperatingError('EBUSY', 'another export is under way, to another file', { hint: 'Try again when it has ended.' });
+            throw new OperatingError('EBUSY', 'an export to another file is already running', { hint: 'Try again when it has ended.' });
         },
         run: (context) => this.#export(context),
       },
     ];
   }
 
-  /** Takes one when it is time, from now on. */
+  /** Starts the periodic backups. */
   start(jobs: JobRunner): void {
     if (this.#stopped) return;
-    this.#timer = repeatEvery(this.#options.clock, BACKUP_POLL_MS, () => this.#look(jobs));
+    this.#timer = repeatEvery(this.#options.clock, BACKUP_POLL_MS, () => this.#backUpIfDue(jobs));
   }
 
   stop(): void {
@@ -91,7 +92,7 @@ export class BackupJobs {
     this.#timer?.();
   }
 
-  async #look(jobs: JobRunner): Promise<void> {
+  async #backUpIfDue(jobs: JobRunner): Promise<void> {
     const { clock, log, settings } = this.#options;
     try {
       let newest = -Infinity;
@@ -101,11 +102,11 @@ export class BackupJobs {
       if (this.#stopped || (now - newest) * 1000 < settings().snapshotIntervalMs) return;
       await jobs.start('snapshot');
     } catch (error) {
-      log('warn', `no snapshot of the index was taken: ${asOperatingError(error).message}`);
+      log('warn', `the periodic index backup could not be started: ${asOperatingError(error).message}`);
     }
   }
 
-  /** Data disks that can be written and stay; those that do not vote first, so that a snapshot survives where the log was lost. */
+  /** Returns the active, writable data disks. Non-voters come first, so that a backup survives the loss of all voters. */
   #candidates(): Disk[] {
     const there = this.#options.diskSet
       .members()
@@ -113,13 +114,16 @@ export class BackupJobs {
     return there.sort((a, b) => Number(a.member.voter) - Number(b.member.voter)).flatMap(({ disk }) => disk ?? []);
   }
 
-  /** Puts one on the disks now. @throws OperatingError when not one disk could take it */
+  /**
+   * Writes a backup now.
+   * @throws OperatingError if no disk could store it
+   */
   async take(context?: JobContext): Promise<BackupResult> {
     const { index, diskSet, clock, log, settings } = this.#options;
     const view = index.view();
     try {
       const about = aboutView(view, diskSet, clock);
-      // It must not tell of what a power cut may undo.
+      // A backup must not contain changes that a power cut could undo.
       await index.durable(view.position);
       const name = backupName(clock.now().seconds, view.position);
       const counted = new Counted(context, clock);
@@ -129,13 +133,13 @@ export class BackupJobs {
         name,
         pieces: counted.pieces(exportRows(view, about, (rows) => counted.pause(rows))),
         onFailure: (disk, error) => {
-          log('warn', `the snapshot of the index could not be put on a disk: ${error.message}`, { disk: disk.directory });
+          log('warn', `the index backup could not be written to a disk: ${error.message}`, { disk: disk.directory });
         },
       });
       if (disks.length <= diskSet.membership.m)
-        log('warn', `the snapshot of the index is on ${disks.length} disks, ${diskSet.membership.m + 1} should have it`);
+        log('warn', `the index backup is on only ${disks.length} of ${diskSet.membership.m + 1} disks`);
       await this.#expire(settings().snapshotKeep);
-      log('info', 'took a snapshot of the index', { name, rows: counted.rows, bytes: counted.bytes });
+      log('info', 'wrote an index backup', { name, rows: counted.rows, bytes: counted.bytes });
       return { name, position: view.position, rows: counted.rows, bytes: counted.bytes, disks: disks.map(({ directory }) => directory) };
     } finally {
       view.close();
@@ -155,7 +159,7 @@ export class BackupJobs {
       try {
         await expireBackups(disk, keep, this.#options.clock.now().seconds);
       } catch (error) {
-        this.#options.log('warn', `old snapshots of the index stay: ${asOperatingError(error).message}`, { disk: disk.directory });
+        this.#options.log('warn', `old index backups could not be deleted: ${asOperatingError(error).message}`, { disk: disk.directory });
       }
   }
 
@@ -181,14 +185,17 @@ function exportPath({ path }: JobOptions): string {
   throw new OperatingError('EINVAL', 'an export needs the absolute path of a file');
 }
 
-/** What is there is replaced: a device, say, must not be. @throws OperatingError EINVAL */
+/**
+ * An export replaces the file at its path, so the path must not name a device or a directory.
+ * @throws OperatingError EINVAL
+ */
 async function checkReplaceable(path: string): Promise<void> {
   const found = await stat(path).catch(ignoreFailure);
   if (found !== undefined && !found.isFile())
-    throw new OperatingError('EINVAL', `${path} is there and is no file: give the name of one, or "-" for standard output`, { path });
+    throw new OperatingError('EINVAL', `${path} is not a regular file: give a file name, or "-" for standard output`, { path });
 }
 
-/** Counts what goes by, and gives others their turn. */
+/** Counts the rows and bytes of an export, and yields to the event loop between pages. */
 class Counted {
   rows = 0;
   bytes = 0;
@@ -218,11 +225,11 @@ class Counted {
   }
 }
 
-/** What processes that were killed had begun to write for this path. */
+/** Removes the temporary files that killed processes left for this path. */
 async function removeLeftovers(path: string): Promise<void> {
   const folder = dirname(path);
   const begun = `${basename(path)}.`;
-  // A folder that cannot be listed may take the file all the same.
+  // A directory that cannot be listed may still be writable.
   for (const name of await readdir(folder).catch(orElse<string[]>([]))) {
     const pid = name.startsWith(begun) ? /^([1-9]\d{0,9})\.new$/.exec(name.slice(begun.length))?.[1] : undefined;
     if (pid !== undefined && !lives(Number(pid))) await rm(join(folder, name), { force: true });
@@ -238,12 +245,12 @@ function lives(pid: number): boolean {
   }
 }
 
-/** The file is there whole, and durable, or not at all; it is for its owner alone, since names and small files stand in it. */
+/** Writes a file atomically and durably. Only its owner can read it, because it contains file names and small files. */
 export async function writeFileDurably(path: string, pieces: AsyncIterable<Uint8Array>): Promise<void> {
   await removeLeftovers(path);
   const temporary = `${path}.${process.pid}.new`;
   try {
-    // Anybody may know this name: in a folder of others it may be a link by now, or a file that its owner can read.
+    // The name is predictable. In a shared directory, another user may have put a symbolic link or a readable file there.
     await rm(temporary, { force: true });
     const file = await open(temporary, 'wx', 0o600);
     try {

@@ -1,6 +1,6 @@
 /**
- * The check of an open pool as a job, and what it found: findings stay in memory, with the paths of the files that they are about, until the next check; the
- * command asks for them a page at a time. Repairs are made only where nobody uses the pool and no service runs: opened read-only, without a mount.
+ * Runs the check of an open pool as a job. The findings stay in memory until the next check, with the paths of the affected files, and the
+ * command fetches them a page at a time. Repairs are allowed only while the pool is open without a mount and without services.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
@@ -18,46 +18,46 @@ import type { Storage } from '../../storage/api/storage.js';
 import { checkMetadata, type CheckedMetadata } from './check-metadata.js';
 import { pathsByInode } from './inode-paths.js';
 
-/** What of the records is read: nothing, their headers, or everything. */
+/** How much of each record is read: nothing, its header, or all of it. */
 export type CheckDepth = 'none' | 'headers' | 'frames';
 
 /** A finding as the command shows it. */
 export interface FindingReport extends Omit<Finding, 'code'> {
   readonly code: FindingCode | 'metadata';
-  /** Below the mount point, one character a byte; several where a blob is in several files. */
+  /** The affected files, relative to the mount point, with one character for each byte. A blob can belong to several files. */
   readonly paths: readonly string[];
 }
 
-/** The result of a check: an object of the job's own. */
+/** The result of a check job. */
 export interface CheckResult {
   readonly position: number;
   readonly rows: number;
   readonly records: CheckReport['records'] | null;
-  /** How much was found at first, by its code. */
+  /** The number of findings before any repair, by code. */
   readonly counts: Readonly<Partial<Record<FindingReport['code'], number>>>;
   readonly total: number;
   readonly repaired: number;
-  /** What is left after a repair; without one, `total`. */
+  /** The number of findings left after the repair. Without a repair it equals `total`. */
   readonly left: number;
   /** Missing in the runs of format version 1. */
   readonly metadata?: MetadataReport;
 }
 
-/** found: by the check; steps: repairs that are about to be made, or were; repaired: done, in order; left: what the repair could not do. */
+/** found: all findings; steps: the announced repairs; repaired: the completed repairs, in order; left: the findings that remain. */
 export type FindingList = 'found' | 'steps' | 'repaired' | 'left';
 
-/** Findings in one answer: each has a few hundred bytes, and a line of the control socket 1 MiB. */
+/** The findings in one answer. Each takes a few hundred bytes, and an answer is limited to 1 MiB. */
 const PAGE_FINDINGS = 100;
-/** Files that are named for one finding. */
+/** The most paths that one finding lists. */
 const PATHS_MAX = 8;
-/** So long a repair waits for a command that wants to say its steps before they are made; one that is gone does not hold it up. */
-const SAID_LIMIT_MS = 10_000;
-const SAID_LOOK_MS = 20;
+/** How long a repair waits for the command to fetch its steps. The limit keeps a command that has exited from blocking it. */
+const FETCH_LIMIT_MS = 10_000;
+const FETCH_POLL_MS = 20;
 
 const PHASES: Readonly<Record<CheckPhase, string>> = {
   rows: 'reading every row of the index',
   names: 'names, directories and links',
-  contents: "files' contents",
+  contents: 'file contents',
   blobs: 'blobs and their references',
   quotas: 'quotas',
   records: 'records on the disks',
@@ -71,23 +71,23 @@ export interface CheckJobOptions {
   readonly metadata: Pick<MetadataAudit, 'run'>;
   readonly clock: Clock;
   readonly log: Log;
-  /** Puts a snapshot of the index on the disks: before repairs. */
+  /** Writes an index backup. It is called before repairs. */
   readonly backUp: () => Promise<unknown>;
-  /** No service runs and nobody can write: repairs may be made. */
+  /** The pool has no services and no writers, so repairs are allowed. */
   readonly quiet: boolean;
 }
 
 export class CheckJob {
   readonly #options: CheckJobOptions;
   readonly #lists: Record<FindingList, readonly FindingReport[]> = { found: [], steps: [], repaired: [], left: [] };
-  /** Steps that somebody has asked for. */
-  #saidSteps = 0;
+  /** The number of steps that a command has fetched. */
+  #fetchedSteps = 0;
 
   constructor(options: CheckJobOptions) {
     this.#options = options;
   }
 
-  /** For the runner of jobs. */
+  /** The job's description for the `JobRunner`. */
   get kind(): JobKind {
     return {
       kind: 'check',
@@ -95,44 +95,44 @@ export class CheckJob {
       readsOnly: true,
       alwaysRecorded: true,
       check: (options, running) => {
-        const { depth, repair: mends } = this.#checkOptions(options);
+        const { depth, repair: wantsRepair } = this.#checkOptions(options);
         if (running === undefined) return;
         const other = this.#checkOptions(running);
-        if (depth !== other.depth || mends !== other.repair)
-          throw new OperatingError('EBUSY', 'another check is under way, which looks at something else', {
-            hint: 'Wait until it has ended: "ostraka status" shows how far it is.',
+        if (depth !== other.depth || wantsRepair !== other.repair)
+          throw new OperatingError('EBUSY', 'a check with different options is already running', {
+            hint: 'Wait until it ends. "ostraka status" shows its progress.',
           });
       },
       run: (context) => this.#run(context),
     };
   }
 
-  /** Findings of the last check, in pages. */
+  /** Returns one page of the findings of the last check. */
   findings(list: FindingList, from: number): { findings: readonly FindingReport[]; total: number } {
     const all = this.#lists[list];
     const findings = all.slice(from, from + PAGE_FINDINGS);
-    if (list === 'steps') this.#saidSteps = Math.max(this.#saidSteps, from + findings.length);
+    if (list === 'steps') this.#fetchedSteps = Math.max(this.#fetchedSteps, from + findings.length);
     return { findings, total: all.length };
   }
 
   #checkOptions(options: JobOptions): { depth: CheckDepth; repair: boolean; says: boolean } {
-    const { depth = 'headers', repair: mends = false, says = false } = options;
-    if ((depth !== 'none' && depth !== 'headers' && depth !== 'frames') || typeof mends !== 'boolean')
-      throw new OperatingError('EINVAL', 'a check has a depth (none, headers, frames) and may repair');
+    const { depth = 'headers', repair: wantsRepair = false, says = false } = options;
+    if ((depth !== 'none' && depth !== 'headers' && depth !== 'frames') || typeof wantsRepair !== 'boolean')
+      throw new OperatingError('EINVAL', 'invalid check options: depth must be none, headers or frames, and repair must be a boolean');
     const { quiet, index } = this.#options;
-    if (mends && !quiet)
-      throw new OperatingError('EBUSY', 'a pool in use is not repaired', {
-        hint: 'Unmount it first; "check" without --repair works at any time.',
+    if (wantsRepair && !quiet)
+      throw new OperatingError('EBUSY', 'a pool cannot be repaired while it is in use', {
+        hint: 'Unmount it first. A check without --repair works at any time.',
       });
-    if (mends && !index.writable)
-      throw new OperatingError('EROFS', 'the pool is read-only: without a majority of its voters nothing can be repaired', {
+    if (wantsRepair && !index.writable)
+      throw new OperatingError('EROFS', 'the pool cannot be repaired, because it is read-only without a majority of its voters', {
         hint: 'Bring back its disks, or see "ostraka recover --help".',
       });
-    return { depth, repair: mends, says: says === true };
+    return { depth, repair: wantsRepair, says: says === true };
   }
 
   async #run(context: JobContext): Promise<CheckResult> {
-    const { depth, repair: mends, says } = this.#checkOptions(context.options);
+    const { depth, repair: wantsRepair, says } = this.#checkOptions(context.options);
     const { index, storage, metadataStore, diskSet, clock } = this.#options;
     const { progress } = context;
     const { members } = diskSet.membership;
@@ -150,21 +150,21 @@ export class CheckJob {
       checkpoint: () => context.checkpoint(),
     };
     this.#lists.found = this.#lists.steps = this.#lists.repaired = this.#lists.left = [];
-    this.#saidSteps = 0;
+    this.#fetchedSteps = 0;
     const announce = async (steps: readonly FindingReport[]): Promise<void> => {
       for (const { code, message, repair: what } of steps) this.#options.log('warn', `repair: ${message}: ${what ?? ''}`, { code });
       this.#lists.steps = [...this.#lists.steps, ...steps];
-      if (says) await this.#said();
+      if (says) await this.#untilStepsFetched();
     };
-    const metadata = await checkMetadata(this.#options.metadata, context, mends ? announce : undefined);
-    if (!mends) {
+    const metadata = await checkMetadata(this.#options.metadata, context, wantsRepair ? announce : undefined);
+    if (!wantsRepair) {
       const report = await check(options);
       this.#lists.found = [...metadata.found, ...(await this.#withPaths(report.findings))];
       return result(report, metadata, 0, report.total);
     }
     const told = async (steps: readonly Finding[]): Promise<void> => announce(await this.#withPaths(steps));
-    // What a repair does can be taken back by a recovery from it.
-    progress.message = 'taking a snapshot of the index';
+    // Restoring this backup undoes the repair.
+    progress.message = 'backing up the index';
     await this.#options.backUp();
     const { before, repaired, after } = await repair({ ...options, metadataStore, told });
     this.#lists.found = [...metadata.found, ...(await this.#withPaths(before.findings))];
@@ -173,14 +173,14 @@ export class CheckJob {
     return result(before, metadata, repaired.length, after.total);
   }
 
-  /** Resolves when the command has all steps, or does not come for them. */
-  async #said(): Promise<void> {
+  /** Resolves when the command has fetched all steps, or after a timeout. */
+  async #untilStepsFetched(): Promise<void> {
     const { clock } = this.#options;
-    const end = clock.monotonicMs() + SAID_LIMIT_MS;
-    while (this.#saidSteps < this.#lists.steps.length && clock.monotonicMs() < end) await clock.sleep(SAID_LOOK_MS);
+    const end = clock.monotonicMs() + FETCH_LIMIT_MS;
+    while (this.#fetchedSteps < this.#lists.steps.length && clock.monotonicMs() < end) await clock.sleep(FETCH_POLL_MS);
   }
 
-  /** Names for the files that findings are about. What has none now is told without. */
+  /** Adds the paths of the affected files to findings. A file without a name adds none. */
   async #withPaths(findings: readonly Finding[]): Promise<FindingReport[]> {
     const { index, clock } = this.#options;
     const blobs = new Set(findings.flatMap(({ blob, ino }) => (blob !== undefined && ino === undefined ? [blob] : [])));

@@ -1,6 +1,6 @@
 /**
- * What of the blobs lies on each disk, for `status` and `disk list`: counted from the index's rows, which takes a walk over all of them. So it is counted when
- * somebody asks and the last count is old, in the background, and who asks waits a moment for it, but not longer. Read-only; made for each open pool.
+ * Counts the shards on each disk, for `status` and `disk list`. That takes a pass over all blob rows of the index, so it runs in the
+ * background, and only when a caller finds the last count too old. The caller waits a limited time for it. Nothing is written.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError } from '../../base/errors.js';
@@ -12,17 +12,17 @@ import { DISK_CONTENTS_AGE_MS, DISK_CONTENTS_SHARE, DISK_CONTENTS_WAIT_MS } from
 
 export interface CountedContents {
   readonly disks: ReadonlyMap<DiskNumber, DiskContent>;
-  /** Rows that cannot be read: these blobs may be on any disk. */
+  /** The number of rows that cannot be read. Their blobs may be on any disk. */
   readonly damagedRows: number;
-  /** Were out when it began: nothing came to them while it was under way. */
-  readonly outDisks: ReadonlySet<DiskNumber>;
-  /** Seconds since 1970: what came or went since then may not be in it. */
+  /** The disks that were offline when the count began, and so received no shards during it. */
+  readonly offlineDisks: ReadonlySet<DiskNumber>;
+  /** When the count began, in seconds since 1970. It may miss later changes. */
   readonly beganAt: number;
   /** Seconds since 1970. */
   readonly countedAt: number;
 }
 
-/** Ends a count: nothing was wrong. */
+/** Aborts a count when the pool closes. It is not a failure. */
 class Stopped extends Error {}
 
 export class DiskContents {
@@ -42,7 +42,7 @@ export class DiskContents {
     this.#log = log;
   }
 
-  /** As last counted; undefined where it was never counted to the end. */
+  /** Returns the latest complete count, or undefined if there is none yet. Starts a new count if that one is old. */
   async current(): Promise<CountedContents | undefined> {
     if (!this.#stopped && this.#clock.monotonicMs() >= this.#freshUntilMs)
       this.#counting ??= this.#count().finally(() => {
@@ -65,22 +65,22 @@ export class DiskContents {
   async #count(): Promise<void> {
     const startMs = this.#clock.monotonicMs();
     const beganAt = this.#clock.now().seconds;
-    const outDisks = new Set(this.#disks.members().flatMap(({ member, disk }) => (disk === undefined ? [member.number] : [])));
+    const offlineDisks = new Set(this.#disks.members().flatMap(({ member, disk }) => (disk === undefined ? [member.number] : [])));
     try {
       const { contents, damagedRows } = await measureDisks(this.#index, this.#clock, () => {
         if (this.#stopped) throw new Stopped();
       });
-      this.#known = { disks: contents, damagedRows, outDisks, beganAt, countedAt: this.#clock.now().seconds };
+      this.#known = { disks: contents, damagedRows, offlineDisks, beganAt, countedAt: this.#clock.now().seconds };
     } catch (thrown) {
       if (thrown instanceof Stopped) return;
       const { code, message } = asOperatingError(thrown);
-      this.#log('warn', `what is on each disk could not be counted: ${message}`, { code });
+      this.#log('warn', `the shards on each disk could not be counted: ${message}`, { code });
     }
     const nowMs = this.#clock.monotonicMs();
     this.#freshUntilMs = nowMs + Math.max(DISK_CONTENTS_AGE_MS, (nowMs - startMs) / DISK_CONTENTS_SHARE);
   }
 
-  /** Resolves when no count is under way any more. */
+  /** Aborts the count in progress, and resolves when it has ended. */
   async stop(): Promise<void> {
     this.#stopped = true;
     await this.#counting;

@@ -1,6 +1,6 @@
 /**
- * Names for inodes, found in the index: `ostraka sync` needs a path to fsync a file through the mount. Directories' rows lead up; the name of a
- * file is looked for in one pass over all names, a page at a time, so that the event loop goes on in between.
+ * Finds the paths of inodes in the index, for `ostraka sync` and for reports. A directory's row names its parent. A file's row does not, so
+ * its name is found by a scan of all directory entries, which yields to the event loop after each page.
  */
 import type { Clock } from '../../base/async/clock.js';
 import type { IndexStore, Range } from '../../index/api/index-store.js';
@@ -47,7 +47,7 @@ async function parentOf(index: Readable, directory: number): Promise<number | un
   return row === undefined ? undefined : decodeInode(directory, row).parent;
 }
 
-/** Path of a directory below the mount point, '' for the root; undefined when it is gone. */
+/** Returns a directory's path relative to the mount point: '' for the root, and undefined if the directory no longer exists. */
 async function directoryPath(index: Readable, clock: Pick<Clock, 'yield'>, ino: number): Promise<string | undefined> {
   const names: string[] = [];
   for (let at = ino; at !== ROOT_INO;) {
@@ -62,7 +62,7 @@ async function directoryPath(index: Readable, clock: Pick<Clock, 'yield'>, ino: 
   return names.join('/');
 }
 
-/** The same of several. Each directory above them is read once, whatever it has of them. */
+/** Returns the paths of several directories. Those that share a parent are found in one scan of it. */
 export async function directoryPaths(
   index: Readable,
   clock: Pick<Clock, 'yield'>,
@@ -92,14 +92,14 @@ export async function directoryPaths(
 }
 
 /**
- * One path below the mount point for each of the files, one character a byte. Files without a name (any more) have none.
+ * Returns one path for each file that has a name, relative to the mount point, with one character for each byte.
  * @param inos at most a few thousand
  */
 export async function pathsOf(index: Readable, clock: Pick<Clock, 'yield'>, inos: readonly number[]): Promise<string[]> {
   return [...(await pathsByInode(index, clock, inos)).values()];
 }
 
-/** The same, by inode. The root is ''. */
+/** Like `pathsOf`, but keyed by inode. The root's path is ''. */
 export async function pathsByInode(index: Readable, clock: Pick<Clock, 'yield'>, inos: readonly number[]): Promise<Map<number, string>> {
   const paths = new Map<number, string>();
   if (inos.length === 0) return paths;

@@ -1,9 +1,9 @@
 /**
- * Whose turn it is among the jobs that move data: one at a time, the one with the highest number first, then first come first served. A job gives its turn
- * up at a checkpoint when somebody more important waits. Used by jobs.ts alone.
+ * The lock that lets only one job move data at a time. The waiter with the highest priority gets it first, and equal priorities go in order
+ * of arrival. A job releases it at a checkpoint if a job of higher priority waits. Only jobs.ts uses it.
  */
 interface Waiter {
-  readonly turn: number;
+  readonly priority: number;
   readonly wake: (got: boolean) => void;
 }
 
@@ -13,16 +13,16 @@ export class JobQueue {
   readonly #waiting: Waiter[] = [];
 
   /**
-   * Resolves true with the turn, false when `abandon` was called before.
-   * @param waits told that it is not free, with what gives up waiting
+   * Resolves true when the caller holds the lock, or false if it abandoned the wait.
+   * @param waits is called if the lock is not free, with the function that abandons the wait
    */
-  async take(turn: number, waits: (abandon: () => void) => void): Promise<boolean> {
-    if (!this.#taken && this.#waiting.every((other) => other.turn <= turn)) {
+  async take(priority: number, waits: (abandon: () => void) => void): Promise<boolean> {
+    if (!this.#taken && this.#waiting.every((other) => other.priority <= priority)) {
       this.#taken = true;
       return true;
     }
     return new Promise((resolve) => {
-      const waiter: Waiter = { turn, wake: resolve };
+      const waiter: Waiter = { priority, wake: resolve };
       this.#waiting.push(waiter);
       waits(() => {
         const at = this.#waiting.indexOf(waiter);
@@ -33,19 +33,19 @@ export class JobQueue {
     });
   }
 
-  /** Does somebody more important wait? */
-  isWantedBefore(turn: number): boolean {
-    return this.#waiting.some((other) => other.turn > turn);
+  /** Returns whether a job of higher priority is waiting. */
+  isWantedBefore(priority: number): boolean {
+    return this.#waiting.some((other) => other.priority > priority);
   }
 
-  give(): void {
+  release(): void {
     let best: Waiter | undefined;
-    for (const waiter of this.#waiting) if (best === undefined || waiter.turn > best.turn) best = waiter;
+    for (const waiter of this.#waiting) if (best === undefined || waiter.priority > best.priority) best = waiter;
     if (best === undefined) {
       this.#taken = false;
       return;
     }
-    // It goes straight to the next one, so that nobody slips in between.
+    // The lock passes directly to the next waiter, so that no other job can take it in between.
     this.#waiting.splice(this.#waiting.indexOf(best), 1);
     best.wake(true);
   }

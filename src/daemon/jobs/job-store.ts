@@ -1,6 +1,6 @@
 /**
- * What the index remembers of jobs: the run under way of each kind, and its last runs. Transactions touch rows of the table alone, so they need no turn of the
- * namespace. On a pool that is read-only runs are remembered as long as the process lives.
+ * Stores jobs in the index: for each kind, the run in progress and the last finished runs. Its transactions touch only the job table, so
+ * they need no namespace lock. On a read-only pool, runs are kept only in memory.
  */
 import { asOperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
@@ -19,7 +19,7 @@ import {
 } from '../../index/schema/job-rows.js';
 import { JOB_KINDS_MAX, JOB_RUNS_KEPT } from '../limits.js';
 
-/** A run under way as it was saved. */
+/** The saved state of a run in progress. */
 export interface SavedJob extends Omit<JobRow, 'options' | 'cursor'> {
   readonly options: Readonly<Record<string, unknown>>;
   readonly cursor: unknown;
@@ -42,7 +42,7 @@ export class JobStore {
     this.#log = log;
   }
 
-  /** Reads what is there. A row that cannot be read costs what it says, nothing else. */
+  /** Loads the job rows. A row that cannot be read is skipped with a warning. */
   async load(): Promise<void> {
     for (const { key, value } of await this.#index.scan(jobRange(JOB_KINDS_MAX * (JOB_RUNS_KEPT + 1)))) {
       try {
@@ -52,7 +52,7 @@ export class JobStore {
           this.#saved.set(kind, { ...row, options: objectOf(parse(row.options)), cursor: parse(row.cursor) });
         } else this.#keep(kind, { number: run, run: fromRow(decodeJobRun(value)) });
       } catch (error) {
-        this.#log('warn', `a row about a job cannot be read: ${asOperatingError(error).message}`);
+        this.#log('warn', `a job's row in the index cannot be read: ${asOperatingError(error).message}`);
       }
     }
   }
@@ -64,7 +64,7 @@ export class JobStore {
     return runs.length > JOB_RUNS_KEPT ? runs.shift() : undefined;
   }
 
-  /** Runs that were under way when the last process ended. */
+  /** Returns the runs that were in progress when the last daemon stopped. */
   saved(): ReadonlyMap<string, SavedJob> {
     return this.#saved;
   }
@@ -74,7 +74,10 @@ export class JobStore {
     return [...(this.#runs.get(kind) ?? [])].reverse().map(({ run }) => run);
   }
 
-  /** Writes down where a run stands. @throws OperatingError EROFS */
+  /**
+   * Saves the position of a run.
+   * @throws OperatingError EROFS
+   */
   async save(kind: string, job: SavedJob): Promise<void> {
     const row = encodeJob({
       ...job,
@@ -86,7 +89,10 @@ export class JobStore {
     });
   }
 
-  /** A run has ended: its row becomes one of the last runs, the oldest of which goes. @param persistently false: in memory alone */
+  /**
+   * Moves a finished run into the history, and drops the oldest one if the history is full.
+   * @param persistently if false, the index is not changed
+   */
   async end(kind: string, run: JobRun, persistently: boolean): Promise<void> {
     const number = (this.#runs.get(kind)?.at(-1)?.number ?? 0) + 1;
     const oldest = this.#keep(kind, { number, run });

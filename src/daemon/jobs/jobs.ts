@@ -1,16 +1,16 @@
 /**
- * The runner of long jobs: scrub, heal, drain and the like. One run of each kind at a time; of those that move data one at all, the others wait at their
- * checkpoints. A run survives the process: its row says what was asked for and where it stood, and `begin` carries it on.
+ * Runs long jobs such as scrub, heal and drain. Each kind has at most one run. Only one job moves data at a time, and the others wait at
+ * their checkpoints. A run survives the process: its row holds its options and position, and `begin` resumes it.
  *
- *            start                    checkpoint: somebody more important waits
- *   idle ───────────▶ waiting ─turn─▶ running ────────────────────────────────▶ waiting
+ *            start                    checkpoint: a job of higher priority waits
+ *   idle ───────────▶ waiting ─lock─▶ running ────────────────────────────────▶ waiting
  *                        │               │ pause (at a checkpoint)
  *                        │               ▼
  *                        │            paused ──resume, start──▶ waiting
  *                        ▼               ▼
  *                     cancelled, done, failed (with its message) ──start──▶ waiting …
  *
- * The daemon makes one for each open pool and stops it before the services' ground is taken away.
+ * Each open pool has one runner, which is stopped before the layers below it are closed.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, crashOnBug, OperatingError } from '../../base/errors.js';
@@ -24,14 +24,14 @@ import { JobQueue } from './job-queue.js';
 
 export type JobAction = 'start' | 'pause' | 'resume' | 'cancel' | 'status';
 
-/** What a control request about a job is answered with. */
+/** The answer to a `job` request. */
 export interface JobAnswer {
   readonly job: Job;
   /** Newest first. */
   readonly history: readonly JobRun[];
 }
 
-/** A run under way. */
+/** A run in progress. */
 interface Run {
   readonly kind: JobKind;
   readonly progress: Progress;
@@ -40,15 +40,15 @@ interface Run {
   cursor: unknown;
   state: 'waiting' | 'running' | 'paused';
   pausing: boolean;
-  /** Why it shall end. stop: the process ends, the run goes on with the next one. */
+  /** Why the run must end. After `stop`, the next daemon resumes it. */
   ending: 'cancel' | 'stop' | undefined;
   savedMs: number;
-  /** How it ended is being written down. */
+  /** The run's outcome is being recorded. */
   finished: boolean;
-  /** Ends what it waits for at a checkpoint. */
+  /** Ends the run's wait at a checkpoint. */
   wake: () => void;
   ended: Promise<void>;
-  /** Several parts of a job may come to a checkpoint at one time: they pass it together. */
+  /** Concurrent parts of a job that reach a checkpoint share this promise. */
   passing: Promise<void> | undefined;
 }
 
@@ -56,7 +56,7 @@ export interface JobRunnerOptions {
   readonly index: IndexStore;
   readonly clock: Clock;
   readonly log: Log;
-  /** Mounted read-only because the operator wanted it so: nothing is started that writes. */
+  /** The pool was opened read-only, so no job that writes may start. */
   readonly readOnly: boolean;
 }
 
@@ -64,7 +64,7 @@ export class JobRunner {
   readonly #options: JobRunnerOptions;
   readonly #kinds = new Map<string, JobKind>();
   readonly #runs = new Map<string, Run>();
-  readonly #turns = new JobQueue();
+  readonly #queue = new JobQueue();
   readonly #store: JobStore;
   #stopping = false;
 
@@ -73,12 +73,12 @@ export class JobRunner {
     this.#store = new JobStore(options.index, options.log);
   }
 
-  /** Before `begin`. */
+  /** Registers a kind of job. Call it before `begin`. */
   register(kind: JobKind): void {
     this.#kinds.set(kind.kind, kind);
   }
 
-  /** Reads what is remembered, and carries on what was under way. */
+  /** Loads the saved jobs, and resumes those that were in progress. */
   async begin(): Promise<void> {
     await this.#store.load();
     for (const [name, saved] of this.#store.saved()) {
@@ -96,7 +96,10 @@ export class JobRunner {
     return !this.#options.readOnly && this.#options.index.writable;
   }
 
-  /** Does what a control request asks. @throws OperatingError EINVAL no such kind, or options that make no sense; EROFS; EALREADY; ENOENT nothing is under way */
+  /**
+   * Carries out a `job` request.
+   * @throws OperatingError EINVAL for an unknown kind or invalid options; EROFS; EALREADY; ENOENT if there is no run to pause or resume
+   */
   async request(kind: string, action: JobAction, options: JobOptions = {}): Promise<JobAnswer> {
     if (action === 'start') await this.start(kind, options);
     else if (action === 'pause') await this.#pause(kind);
@@ -105,18 +108,18 @@ export class JobRunner {
     return { job: this.status(kind), history: this.#store.runs(kind) };
   }
 
-  /** Starts a run; one that is under way already takes over the options, and goes on if it was paused. Resolves when that will survive the process. */
+  /** Starts a run. If one is in progress, it takes the new options and resumes if paused. Resolves when the run is saved. */
   async start(name: string, options: JobOptions = {}): Promise<void> {
     const kind = this.#kind(name);
     kind.check?.(options);
     if (kind.readsOnly !== true && !this.#mayWrite) throw readOnlyError('EROFS');
     let run = this.#runs.get(name);
-    // One that is being cancelled takes nothing over any more.
+    // A run that is ending cannot take new options, so wait and start another.
     while (run !== undefined && (run.finished || run.ending === 'cancel')) {
       await run.ended;
       run = this.#runs.get(name);
     }
-    if (this.#stopping) throw new OperatingError('ECONNRESET', 'the daemon is about to end');
+    if (this.#stopping) throw new OperatingError('ECONNRESET', 'the daemon is shutting down');
     if (run === undefined) {
       run = this.#newRun(kind, options, this.#options.clock.now().seconds);
       this.#go(run);
@@ -130,21 +133,21 @@ export class JobRunner {
   }
 
   async #pause(name: string): Promise<void> {
-    const run = this.#underWay(name);
+    const run = this.#activeRun(name);
     run.pausing = true;
-    // One that waits for its turn waits for nothing now.
+    // A run that is waiting for the lock leaves the queue.
     if (run.state === 'waiting') run.wake();
     await this.#save(run);
   }
 
   async #resume(name: string): Promise<void> {
-    const run = this.#underWay(name);
+    const run = this.#activeRun(name);
     run.pausing = false;
     run.wake();
     await this.#save(run);
   }
 
-  /** Ends a run before its time, and waits until it has ended. Nothing to do where none is under way. */
+  /** Cancels the run of this kind, if there is one, and waits until it has ended. */
   async cancel(name: string): Promise<void> {
     this.#kind(name);
     const run = this.#runs.get(name);
@@ -187,7 +190,7 @@ export class JobRunner {
     return this.#store.runs(name);
   }
 
-  /** Ends all runs at their next checkpoint; they go on with the next process. */
+  /** Stops all runs at their next checkpoints. The next daemon resumes them. */
   async stop(): Promise<void> {
     this.#stopping = true;
     const runs = [...this.#runs.values()];
@@ -201,14 +204,14 @@ export class JobRunner {
   #kind(name: string): JobKind {
     const kind = this.#kinds.get(name);
     if (kind === undefined && !this.#mayWrite) throw readOnlyError('EROFS');
-    if (kind === undefined) throw new OperatingError('EINVAL', `there is no job called "${name}" here`);
+    if (kind === undefined) throw new OperatingError('EINVAL', `there is no job called "${name}"`);
     return kind;
   }
 
-  #underWay(name: string): Run {
+  #activeRun(name: string): Run {
     this.#kind(name);
     const run = this.#runs.get(name);
-    if (run === undefined) throw new OperatingError('ENOENT', `no ${name} is under way`, { hint: `Start one first: ostraka ${name} NAME` });
+    if (run === undefined) throw new OperatingError('ENOENT', `no ${name} is running`, { hint: `Start one first: ostraka ${name} NAME` });
     return run;
   }
 
@@ -253,9 +256,9 @@ export class JobRunner {
     };
     let ended: Pick<JobRun, 'outcome' | 'message' | 'result'>;
     try {
-      // Whoever started it is answered first.
+      // Let the request that started the job be answered first.
       await clock.yield();
-      ended = { outcome: 'done', message: null, result: (await this.#inTurn(run, () => run.kind.run(context))) ?? null };
+      ended = { outcome: 'done', message: null, result: (await this.#withQueueLock(run, () => run.kind.run(context))) ?? null };
     } catch (thrown) {
       crashOnBug(thrown);
       const { code, message } = asOperatingError(thrown);
@@ -271,7 +274,7 @@ export class JobRunner {
     const { kind } = run.kind;
     const { doneBytes, doneItems } = run.progress;
     try {
-      // The next process carries it on from where it stands now.
+      // The next daemon resumes the run from this position.
       if (ended.outcome === 'cancelled' && run.ending === 'stop') await this.#save(run);
       else {
         run.finished = true;
@@ -280,14 +283,14 @@ export class JobRunner {
         await this.#store.end(kind, { ...ended, ...times, doneBytes, doneItems }, recorded);
       }
     } catch (thrown) {
-      log('warn', `how ${kind} ended could not be written down: ${asOperatingError(thrown).message}`);
+      log('warn', `the outcome of the ${kind} job could not be recorded: ${asOperatingError(thrown).message}`);
     } finally {
       this.#runs.delete(kind);
     }
   }
 
-  /** Runs `work` in the turn of those that move data, if it is one of them. */
-  async #inTurn(run: Run, work: () => Promise<unknown>): Promise<unknown> {
+  /** Runs `work`, and holds the queue's lock if the job moves data. */
+  async #withQueueLock(run: Run, work: () => Promise<unknown>): Promise<unknown> {
     if (run.kind.turn === undefined) {
       await this.#checkpoint(run);
       return work();
@@ -296,12 +299,12 @@ export class JobRunner {
       await this.#checkpoint(run);
       return await work();
     } finally {
-      if (run.state === 'running') this.#turns.give();
+      if (run.state === 'running') this.#queue.release();
     }
   }
 
   #isWantedBefore({ kind }: Run): boolean {
-    return kind.turn !== undefined && this.#turns.isWantedBefore(kind.turn);
+    return kind.turn !== undefined && this.#queue.isWantedBefore(kind.turn);
   }
 
   #pass(run: Run): Promise<void> {
@@ -309,18 +312,21 @@ export class JobRunner {
     return run.passing;
   }
 
-  /** The state is `running` when this resolves, and only then does the run have the turn. @throws JobEnded */
+  /**
+   * When this resolves the state is `running`. The run holds the lock only in that state.
+   * @throws JobEnded
+   */
   async #checkpoint(run: Run): Promise<void> {
     const { turn } = run.kind;
     for (;;) {
       if (run.ending !== undefined) throw new JobEnded();
       if (!run.pausing && run.state === 'running' && !this.#isWantedBefore(run)) return;
-      if (run.state === 'running' && turn !== undefined) this.#turns.give();
+      if (run.state === 'running' && turn !== undefined) this.#queue.release();
       run.state = run.pausing ? 'paused' : 'waiting';
       if (run.pausing) {
         await new Promise<void>((resolve) => (run.wake = resolve));
         run.wake = () => undefined;
-      } else if (turn === undefined || (await this.#turns.take(turn, (abandon) => (run.wake = abandon)))) {
+      } else if (turn === undefined || (await this.#queue.take(turn, (abandon) => (run.wake = abandon)))) {
         run.state = 'running';
         run.wake = () => undefined;
       }
@@ -337,7 +343,7 @@ export class JobRunner {
     await this.#store.save(run.kind.kind, { paused: run.pausing, startedAt, doneBytes, doneItems, options, cursor });
   }
 
-  /** The last run of a kind that found something, for the status of the pool. */
+  /** Returns the last run of a kind that has a result, for the pool's status. */
   lastResult(name: string): JobRun | undefined {
     return this.#store.runs(name).find(({ result }) => result !== null);
   }

@@ -1,7 +1,7 @@
 /**
- * What goes on in the background of a writable pool: once after an unclean stop the search for stranded records (I10); recording the damage that readers
- * find; starting heal, drain and the like when there is something for them to do (they run as jobs, see jobs.ts); and always collector and compactor. A disk that
- * comes or goes, a change of the membership and found damage wake it. Started when the pool is open, stopped before it closes.
+ * The background services of a writable pool. They search for stranded records after an unclean stop (I10), record the damage that readers
+ * find, start heal and drain as jobs (jobs.ts) when needed, and run the collector and the compactor. They wake when a disk returns or
+ * damage is found, and poll for membership changes. They start when the pool is open, and stop before it closes.
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { asOperatingError, type OperatingError } from '../../base/errors.js';
@@ -27,24 +27,24 @@ import type { DamageReport, Storage } from '../../storage/api/storage.js';
 import { pathsOfBlobs } from './blob-paths.js';
 import type { JobRunner } from './jobs.js';
 
-/** Mounting and the first reads come first. */
+/** The initial delay, which lets the mount and the first reads go first. */
 const FIRST_PAUSE_MS = 3000;
-/** What came meanwhile is handled together. */
+/** Events within this time are handled together. */
 const GATHER_MS = 1000;
-/** How often a look is taken when nothing wakes it: changes of the membership have no listeners of ours. */
-const LOOK_MS = 5000;
-/** Endangered blobs that could be rebuilt are tried again so often when no disk came or went. */
+/** The polling interval. Membership changes do not wake the services. */
+const POLL_MS = 5000;
+/** How often heal is retried for endangered blobs when no disk has changed state. */
 const HEAL_RETRY_MS = 600_000;
-/** While scrub runs, heal waits so long between two runs: each ends with a count of all blobs. */
+/** The shortest interval between heal runs during a scrub. Each run ends with a count of all blobs. */
 const HEAL_IN_SCRUB_MS = 60_000;
-/** All blobs are counted after each start, and then so often: files may go from a disk without anybody reading them. */
+/** All blobs are counted after each start and then at this interval, because segment files can vanish without any read noticing. */
 const COUNT_INTERVAL_MS = 24 * 3_600_000;
-/** The search for stranded records, if it failed, is tried again so often: it reads through all segments. */
+/** The delay before a failed search for stranded records is retried. The search reads all segments. */
 const SWEEP_RETRY_MS = 600_000;
-/** Damaged blobs that wait for being recorded. What does not fit is found by the next reader. */
+/** The most damaged blobs that wait to be recorded. Further damage is dropped, and the next read finds it again. */
 const DAMAGED_BLOBS_MAX = 4096;
 
-/** The record itself is bad, or cannot be read (a bad sector). Other codes say that the disk is, which takes it out as a whole. */
+/** The errors that concern one record, such as a bad sector. Other errors concern the whole disk, and take it offline. */
 const BAD_RECORD: ReadonlySet<string> = new Set(['EBADMSG', 'ENODATA', 'EIO']);
 
 export interface ServicesOptions {
@@ -76,24 +76,26 @@ export class Services {
   readonly #damaged = new Map<BlobId, Set<number>>();
   #membership: Membership;
   #strandedPossible: boolean;
-  /** A disk left in this session: what was freed meanwhile lies in segments of this epoch, which only the next one searches. */
+  /**
+   * A disk went offline in this session. Records freed in the meantime are in segments of this epoch, which only the next epoch searches.
+   */
   #diskLeft = false;
-  /** The search for stranded records shall run again, not before this time. */
+  /** The search for stranded records must run again, but not before `#sweepFromMs`. */
   #sweepWanted: boolean;
   #sweepFromMs = -Infinity;
   /** What failed when it was last tried, by name. */
   readonly #failures = new Map<string, OperatingError>();
   #healWanted = true;
-  /** How often that was said: a disk may come back while it is looked whether there is something to heal. */
-  #healWishes = 0;
-  /** Also what was found bad so often that a rebuild takes luck. */
+  /** Counts the requests for a heal, to detect one that arrives while `#startHeal` is deciding. */
+  #healRequests = 0;
+  /** Heal should also retry blobs with so many bad shards that a rebuild is unlikely to succeed. */
   #doubtsWanted = true;
-  /** Also where the table of endangered blobs does not ask for it: a disk is back, and its file system may have been repaired meanwhile; or a member has gone. */
+  /** Count all blobs even if none is endangered: a member has left, or a disk has returned and its file system may have been repaired. */
   #countWanted = false;
   /** When all blobs are to be counted in any case. */
   #countAtMs = -Infinity;
   #healTriedMs = -Infinity;
-  /** When something lacked shards the last time. */
+  /** The last time that a blob was endangered. */
   #endangeredMs = -Infinity;
   #drainWanted = true;
   /** Scrub has come to its end and waits for the repair of what it found. */
@@ -118,13 +120,13 @@ export class Services {
     jobs.register(new Rebalance(movers));
     jobs.register(new FullScrub(this.#newScrub(), options.metadata));
     diskSet.onChange((_, disk) => {
-      // What was freed while a disk was out still lies on it.
+      // Records that were freed while a disk was offline are still on it.
       this.#strandedPossible = true;
       this.#diskLeft ||= disk === undefined;
       if (disk === undefined) return;
       this.#sweepWanted = true;
       this.#sweepFromMs = -Infinity;
-      // What was not there when it was read, a moment before the disk was known to be out, counts as bad until somebody looks again.
+      // A shard that was read just before its disk was known to be offline counts as bad until it is read again.
       this.#doubtsWanted = true;
       this.#drainWanted = true;
       this.#wantCount();
@@ -149,7 +151,7 @@ export class Services {
         return this.#healWanted || jobs.isActive('heal');
       },
       onStranded: () => {
-        // The search passes over what this epoch wrote: the next one has to look, too.
+        // The search skips what this epoch wrote, so the next epoch must search too.
         this.#options.storage.leave();
         this.#sweepWanted = true;
       },
@@ -164,7 +166,7 @@ export class Services {
     this.#loop = this.#run();
   }
 
-  /** A reader or scrub found a bad shard. */
+  /** Reports a bad shard that a reader or scrub found. */
   damaged({ blob, shard, code }: Pick<DamageReport, 'blob' | 'shard' | 'code'>): void {
     if (!BAD_RECORD.has(code)) return;
     const shards = this.#damaged.get(blob);
@@ -173,15 +175,15 @@ export class Services {
     this.#wake();
   }
 
-  /** A segment file is gone from a disk, nobody knows yet with what. */
+  /** Reports that a segment file has vanished from a disk. The affected blobs are not known yet. */
   fileGone(): void {
-    // An older copy of the disk may be there: then what was freed since lies on it again.
+    // The disk may have been replaced by an older copy, which still holds records that were freed since.
     this.#strandedPossible = true;
     this.#sweepWanted = true;
     this.#wantCount();
   }
 
-  /** Stops after the steps under way; jobs go on with the next process. */
+  /** Stops after the steps in progress. The next daemon resumes the jobs. */
   async stop(): Promise<void> {
     this.#stopped = true;
     this.#wake();
@@ -191,19 +193,19 @@ export class Services {
     await this.#loop;
   }
 
-  /** May there be records on the disks that nothing knows of? */
+  /** Whether the disks may hold records that the index does not list. */
   get strandedPossible(): boolean {
     return this.#strandedPossible || this.#diskLeft || this.#options.storage.leavesRecords || this.#offline() > 0;
   }
 
-  /** What does not go on as it should, for the operator (I8). */
+  /** Returns the background tasks that are failing, for the status (I8). */
   troubles(): Trouble[] {
     const found = [...this.#failures].map(([service, error]) => ({ service, error }));
     const { failure, waitingBlobs } = this.#collector.status();
-    const collection = waitingBlobs > 0 ? `giving back the space of ${waitingBlobs} deleted blobs` : 'collection of freed space';
+    const collection = waitingBlobs > 0 ? `freeing the space of ${waitingBlobs} deleted blobs` : 'collection of freed space';
     if (failure !== undefined) found.push({ service: collection, error: failure });
     const { trouble } = this.#options.working;
-    if (trouble !== undefined) found.push({ service: 'writing down the index', error: trouble });
+    if (trouble !== undefined) found.push({ service: 'writing the working replica', error: trouble });
     if (this.#compactor.failure !== undefined) found.push({ service: 'compaction', error: this.#compactor.failure });
     return found;
   }
@@ -218,17 +220,17 @@ export class Services {
       if (this.#sweepWanted && this.#options.clock.monotonicMs() >= this.#sweepFromMs)
         await this.#attempt('the search for stranded records', () => this.#sweep());
       await this.#attempt('recording damage', () => this.#recordDamage());
-      this.#lookAtMembership();
-      await this.#lookAtEndangered();
+      this.#checkMembership();
+      await this.#checkEndangered();
       await this.#attempt('starting heal', () => this.#startHeal());
       await this.#attempt('starting drain', () => this.#startDrain());
-      if (this.#damaged.size === 0) await this.#pause(LOOK_MS);
+      if (this.#damaged.size === 0) await this.#pause(POLL_MS);
       // Reports and disks come in bursts.
       await this.#pause(GATHER_MS);
     }
   }
 
-  /** Waits until something happens, at most so long. */
+  /** Waits until the services are woken, or for at most `ms`. */
   #pause(ms: number): Promise<void> {
     return new Promise((resolve) => {
       let cancel: Cancel = () => undefined;
@@ -242,7 +244,7 @@ export class Services {
     });
   }
 
-  /** A service that fails says so, and is tried again in its time. */
+  /** Runs one task. A failure is logged and kept for the status until a later attempt succeeds. */
   async #attempt(what: string, work: () => Promise<void>): Promise<void> {
     if (this.#stopped) return;
     try {
@@ -250,7 +252,7 @@ export class Services {
       this.#failures.delete(what);
     } catch (thrown) {
       const error = asOperatingError(thrown);
-      this.#options.log('warn', `${what} stopped: ${error.message}`, { code: error.code });
+      this.#options.log('warn', `${what} failed: ${error.message}`, { code: error.code });
       this.#failures.set(what, error);
     }
   }
@@ -262,13 +264,13 @@ export class Services {
     try {
       await freeStranded({ ...this.#options, stopped: () => this.#stopped });
     } catch (error) {
-      // Fails closed: what was not seen is not judged. A disk that comes back makes it begin at once.
+      // Nothing is freed after an incomplete search. A returning disk triggers the retry at once.
       this.#sweepWanted = true;
       this.#sweepFromMs = this.#options.clock.monotonicMs() + SWEEP_RETRY_MS;
       throw error;
     }
     const same = diskSet.members().every(({ disk }, index) => disk !== undefined && disk === before[index]);
-    // Where it is wanted again already, something came up behind it.
+    // If another search is already wanted, new records may have been stranded during this one.
     if (!this.#stopped && same && !this.#sweepWanted) this.#strandedPossible = false;
   }
 
@@ -280,8 +282,8 @@ export class Services {
     this.#wantHeal();
   }
 
-  /** Disks that were declared failed, or removed, take shards with them that no row speaks of yet. */
-  #lookAtMembership(): void {
+  /** When a disk is declared failed or removed, the blobs with shards on it are not yet recorded as endangered. */
+  #checkMembership(): void {
     const { membership } = this.#options.diskSet;
     if (membership === this.#membership) return;
     const staying = (number: number): boolean => membership.members.some((now) => now.number === number && now.state !== 'failed');
@@ -293,15 +295,18 @@ export class Services {
     this.#membership = membership;
   }
 
-  /** What lacks shards may have others on disks that can only be read. They stay for a while: files that come and go shall not bring them in and out, each time with a search and a count. */
-  async #lookAtEndangered(): Promise<void> {
+  /**
+   * Endangered blobs may need shards on read-only disks, so those disks are brought online. They stay online for a while, because each
+   * change of state causes a search and a count.
+   */
+  async #checkEndangered(): Promise<void> {
     const { diskSet, index, clock } = this.#options;
     try {
       const nowMs = clock.monotonicMs();
       if ((await index.scan(tableRange(TABLES.endangered, 1))).length > 0) this.#endangeredMs = nowMs;
       diskSet.endangered = nowMs - this.#endangeredMs < HEAL_RETRY_MS;
     } catch (thrown) {
-      // Whoever needs the index says so.
+      // Other users of the index report this error.
       asOperatingError(thrown);
     }
   }
@@ -315,13 +320,13 @@ export class Services {
     if (jobs.isActive('scrub') && !this.#scrubWaits && triedMs < HEAL_IN_SCRUB_MS) return;
     if (jobs.isActive('heal') || !(this.#healWanted || this.#countWanted || late)) return;
     this.#healTriedMs = nowMs;
-    const wishes = this.#healWishes;
+    const requests = this.#healRequests;
     const wanted = this.#countWanted || (await this.#heal.canHelp(this.#doubtsWanted));
     if (wanted && !this.#stopped) {
       await jobs.start('heal');
       this.#countAtMs = nowMs + COUNT_INTERVAL_MS;
     }
-    if (wishes === this.#healWishes) this.#healWanted = this.#countWanted = this.#doubtsWanted = false;
+    if (requests === this.#healRequests) this.#healWanted = this.#countWanted = this.#doubtsWanted = false;
   }
 
   #wantCount(): void {
@@ -332,10 +337,10 @@ export class Services {
 
   #wantHeal(): void {
     this.#healWanted = true;
-    this.#healWishes++;
+    this.#healRequests++;
   }
 
-  /** Also where the last run found them empty: they may have been taken back, and filled, since. */
+  /** Starts a drain even if the last one emptied the disks, because they may have been reactivated and filled since. */
   async #startDrain(): Promise<void> {
     const { jobs } = this.#options;
     if (!this.#drainWanted || jobs.isActive('drain')) return;

@@ -1,4 +1,4 @@
-/** Directories that are to become disks or witnesses: what can be said of each before anything is written. For `init` and `disk add`. */
+/** Checks the directories that are to become disks or witnesses, before they are initialised. `init` and `disk add` use it. */
 import { constants } from 'node:fs';
 import { access, stat, statfs } from 'node:fs/promises';
 import { resolve } from 'node:path';
@@ -10,7 +10,7 @@ import { sourceOfDevice } from '../../frontend/fuse/mount-table.js';
 import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
 import { TMPFS_MAGIC } from '../config/folders.js';
 
-/** A disk with less free space is full: segments and logs could not even begin. */
+/** A disk with less free space could not even start a segment and a log. */
 const DISK_FREE_BYTES_MIN = 32 * MiB;
 const WITNESS_FREE_BYTES_MIN = 16 * MiB;
 const ZONE_LABEL = /^[\w.:-]{1,64}$/;
@@ -24,21 +24,21 @@ export interface Candidate {
   readonly inode: number;
   /** As `Capacity.fileSystem` names it. */
   readonly fileSystem: string | undefined;
-  /** Its file system gives back a part of a file. Not looked at on a witness, which deletes whole files. */
+  /** Its file system can free part of a file. This is not tested on a witness, which deletes only whole files. */
   readonly freesParts: boolean;
-  /** It is gone after a reboot. */
+  /** It is on tmpfs, and does not survive a reboot. */
   readonly inMemory: boolean;
 }
 
 /** @throws OperatingError EINVAL unless `label` can name a zone. */
 export function checkZone(label: string): void {
   if (ZONE_LABEL.test(label)) return;
-  throw new OperatingError('EINVAL', `"${label}" cannot be the name of a zone`, {
+  throw new OperatingError('EINVAL', `"${label}" is not a valid zone name`, {
     hint: 'Use letters, digits, dots, dashes, colons and underscores.',
   });
 }
 
-/** It is there, a directory, ours to write to, with room. */
+/** Checks that the path is a writable directory with enough free space, and is not inside a pool. */
 export async function checkCandidate(path: string, role: 'data' | 'witness'): Promise<Candidate> {
   const directory = resolve(path);
   const word = role === 'data' ? 'disk' : 'witness';
@@ -50,12 +50,12 @@ export async function checkCandidate(path: string, role: 'data' | 'witness'): Pr
         ...where,
         hint: 'Give the directory on which the disk is mounted.',
       });
-    // A daemon that writes through its own mount, be it by way of another pool's, waits for itself.
+    // A daemon that wrote through its own mount, even by way of another pool, would deadlock.
     const pool = await sourceOfDevice(MOUNT_TYPE, found.dev);
     if (pool !== undefined)
       throw new OperatingError('EINVAL', `${word} ${directory} is in the mounted pool "${pool}", not on a disk`, {
         ...where,
-        hint: 'Give a directory outside of all pools.',
+        hint: 'Give a directory that is not inside a pool.',
       });
     await access(directory, constants.R_OK | constants.W_OK | constants.X_OK);
     const space = await statfs(directory);
@@ -77,14 +77,14 @@ export async function checkCandidate(path: string, role: 'data' | 'witness'): Pr
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     if (code === 'ENOENT' && !(error instanceof OperatingError))
-      throw new OperatingError('ENOENT', `${word} ${directory} is not there`, {
+      throw new OperatingError('ENOENT', `${word} ${directory} does not exist`, {
         ...where,
-        hint: 'Mount the disk, or make the directory first.',
+        hint: 'Mount the disk, or create the directory first.',
       });
     if (code === 'EACCES' && !(error instanceof OperatingError))
       throw new OperatingError('EACCES', `${word} ${directory} cannot be read and written by this user`, {
         ...where,
-        hint: 'Give the directory to this user (chown), or run this as root.',
+        hint: "Change the directory's owner with chown, or run the command as root.",
       });
     throw asOperatingError(error, where);
   }
@@ -99,7 +99,7 @@ async function fileSystemOf(path: string): Promise<string | undefined> {
   }
 }
 
-/** What fails at it is told by whoever makes it a disk. */
+/** Errors are ignored here, because initialising the disk reports them. */
 async function tryParts(path: string): Promise<boolean> {
   try {
     const directory = await openNativeDirectory(path);
@@ -114,7 +114,7 @@ async function tryParts(path: string): Promise<boolean> {
   }
 }
 
-/** What an operator should know of the file systems that these are on. */
+/** Returns warnings about the candidates' file systems. */
 export function fileSystemWarnings(candidates: readonly Pick<Candidate, 'directory' | 'freesParts' | 'inMemory'>[]): string[] {
   const named = (chosen: (candidate: (typeof candidates)[number]) => boolean): string =>
     candidates
@@ -123,16 +123,16 @@ export function fileSystemWarnings(candidates: readonly Pick<Candidate, 'directo
       .join(', ');
   const warnings: string[] = [];
   const inMemory = named((candidate) => candidate.inMemory);
-  if (inMemory !== '') warnings.push(`these are in memory (tmpfs), and gone after a reboot with all that is in them: ${inMemory}.`);
+  if (inMemory !== '') warnings.push(`these disks are in memory (tmpfs), and lose all their data at a reboot: ${inMemory}.`);
   const keeping = named(({ freesParts }) => !freesParts);
   if (keeping !== '')
     warnings.push(
-      `the file system of ${keeping} gives back whole files alone: deleted files make room there only when most of what was written with them is deleted too. Use ext4, xfs or btrfs.`,
+      `the file system of ${keeping} cannot free part of a file, so deleting a file frees its space only when most data written at the same time is deleted too. Use ext4, xfs or btrfs.`,
     );
   return warnings;
 }
 
-/** The same directory under two names (links, bind mounts) has one device and inode. */
+/** Refuses a directory that is given twice. It compares device and inode, to see through links and bind mounts. */
 export function refuseTwice(candidates: readonly Candidate[]): void {
   const seen = new Map<string, Candidate>();
   for (const each of candidates) {

@@ -1,4 +1,4 @@
-/** Looks at directories that are or may be disks, without locking or changing anything. Called while the pool need not be open. */
+/** Reads the superblocks of directories without locking or changing anything. The pool need not be open. */
 import { readFile } from 'node:fs/promises';
 import { asOperatingError, ignoreFailure, type OperatingError } from '../../base/errors.js';
 import type { Capacity } from '../../disk/device/disk.js';
@@ -13,7 +13,7 @@ export interface Inspected {
   readonly capacity: Capacity;
 }
 
-/** @throws OperatingError ENOENT: no disk there; EBADMSG: damaged superblock; or what opening and reading gave. */
+/** @throws OperatingError ENOENT if the directory holds no disk; EBADMSG if its superblock is damaged; and any I/O error */
 export async function inspectDisk(directory: string): Promise<Inspected> {
   const opened = await openNativeDirectory(directory);
   try {
@@ -23,28 +23,28 @@ export async function inspectDisk(directory: string): Promise<Inspected> {
   }
 }
 
-/** The same for several at a time; what could not be read stands as its error. */
+/** Inspects several directories concurrently. The result has an error in place of each one that could not be read. */
 export async function inspectDisks(directories: readonly string[]): Promise<(Inspected | OperatingError)[]> {
   return Promise.all(
     directories.map((directory) => inspectDisk(directory).catch((error: unknown) => asOperatingError(error, { disk: directory }))),
   );
 }
 
-/** Of several copies the newest is right; undefined where there is none. */
+/** Returns the newest membership in the superblocks, or undefined if there are none. */
 export function newestMembership(found: readonly Inspected[]): Membership | undefined {
   let newest: Membership | undefined;
   for (const { superblock } of found) if (isNewer(superblock.membership, newest)) newest = superblock.membership;
   return newest;
 }
 
-/** The process that has this disk of a pool locked, as far as that can be seen without trying. Undefined: none, or no such disk is there. */
+/** Returns the pid that holds the lock of a pool's disk, without trying to lock it. Undefined if the disk is unlocked or absent. */
 export async function lockOwner(directory: string, poolId: string): Promise<number | undefined> {
   const opened = await openNativeDirectory(directory).catch(ignoreFailure);
   try {
     if (opened === undefined || (await readSuperblock(opened)).membership.poolId !== poolId) return undefined;
     const file = await opened.open(LOCK_FILE);
     const pid = Number((await file.read(0, 32).finally(() => file.close())).toString('latin1'));
-    // The file names the last one that had it; proc(5) who has locks now.
+    // The file names the last holder, and /proc/locks shows whether that process still holds a lock.
     return new RegExp(`FLOCK +ADVISORY +WRITE +${pid} `).test(await readFile('/proc/locks', 'latin1')) ? pid : undefined;
   } catch (thrown) {
     asOperatingError(thrown);

@@ -1,13 +1,14 @@
 /**
- * Changes who belongs to an open pool, for the operator and by itself: disks are added, drained, replaced and removed, and votes move to where they are
- * safe. One change at a time, each in the order of quorum/change-membership.ts, so the daemon may die between any two; what a membership says and what
- * is not so yet (a voter that failed, a failed disk that nothing names any more) is finished at the next start.
+ * Changes the membership of an open pool, on request and automatically. It adds, drains, replaces and removes disks, and moves votes to
+ * suitable disks. Changes run one at a time, in the order that the quorum's `changeMembers` prescribes, so the daemon may die between any
+ * two steps. The next start finishes what is left, such as moving the vote of a failed disk or removing an empty one.
  *
- *   active ──drain──▶ draining ──remove (nothing names it)──▶ gone
- *     │  ▲────cancel────┘                                       ▲
- *     └──replace, remove --force (it is out)──▶ failed ──nothing names it any more: by itself
+ *   active ──drain──▶ draining ──remove (it has no shards)──▶ gone
+ *     │  ▲────cancel────┘
+ *     └──replace, remove --force (if it is offline)──▶ failed ──automatically, once it has no shards──▶ gone
  *
- * Keeps I7: a vote moves before its disk goes, and a disk goes only when no blob has a shard on it. Made with the pool, stopped before the log closes.
+ * It keeps I7: a vote moves before its disk leaves, and a disk leaves only when no blob has a shard on it. It is created with the pool, and
+ * stopped before the log closes.
  */
 import { must } from '../../base/assert.js';
 import type { Cancel, Clock, Random } from '../../base/async/clock.js';
@@ -30,20 +31,20 @@ export interface MembershipChangerOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
-  /** Does any blob have a shard on this disk? */
+  /** Returns whether any blob has a shard on this disk. */
   readonly namesDisk: (disk: DiskNumber) => Promise<boolean>;
-  /** How many blobs could not be read without this disk? */
+  /** Returns the number of blobs that could not be read without this disk. */
   readonly blobsThatNeed: (disk: DiskNumber) => Promise<number>;
-  /** Makes an empty directory for one more witness; undefined: none can be made here. */
+  /** Creates an empty directory for a new witness. Undefined if the environment has no place for one. */
   readonly makeWitness: ((number: DiskNumber) => Promise<string>) | undefined;
-  /** The membership in force is this one; told at the start and after each change. */
+  /** Called with the current membership at the start and after each change. */
   readonly changed: (membership: Membership) => Promise<void>;
-  /** A member has left for good. */
+  /** Called when a member has left the pool. */
   readonly left: (number: DiskNumber) => Promise<void>;
 }
 
 export interface NewDisk {
-  /** Absolute. */
+  /** An absolute path. */
   readonly directory: string;
   readonly zone: string | undefined;
 }
@@ -57,7 +58,7 @@ export class MembershipChanger {
   constructor(options: MembershipChangerOptions) {
     this.#options = options;
     options.diskSet.onChange(() => {
-      // It may take a vote, or be what a change waited for.
+      // A returning disk may be able to take a vote, or may unblock a pending change.
       this.#settleLater(0);
     });
   }
@@ -66,7 +67,7 @@ export class MembershipChanger {
     return this.#options.diskSet.membership;
   }
 
-  /** Finishes what an earlier process left. */
+  /** Finishes the changes that an earlier daemon left incomplete. */
   async start(): Promise<void> {
     await this.#options.changed(this.membership);
     this.#settleLater(0);
@@ -78,7 +79,10 @@ export class MembershipChanger {
     await this.#changing.idle();
   }
 
-  /** Adds an empty directory as a disk. @throws OperatingError EEXIST, ENOTEMPTY, …: what is wrong with it; EROFS */
+  /**
+   * Adds an empty directory as a disk.
+   * @throws OperatingError EROFS; EEXIST, ENOTEMPTY and others if the directory is unsuitable
+   */
   add(disk: NewDisk): Promise<Member> {
     return this.#exclusively(async () => {
       const member = this.#newMember(disk);
@@ -88,7 +92,10 @@ export class MembershipChanger {
     });
   }
 
-  /** Begins or ends the draining of a disk; the drain job does the rest. @throws OperatingError EINVAL: the others are too few for the code */
+  /**
+   * Marks a disk as draining or active. The drain job moves the shards.
+   * @throws OperatingError EINVAL if too few disks would be left for the code
+   */
   setDraining(number: DiskNumber, on: boolean): Promise<Member> {
     return this.#exclusively(async () => {
       const { state, role } = this.member(number);
@@ -101,15 +108,15 @@ export class MembershipChanger {
   }
 
   /**
-   * Adds `disk` for `old`, which is drained if it can be read, and given up if it cannot.
-   * @param force also when blobs are lost with it
-   * @throws OperatingError EEXIST it is a disk already, also by an earlier call that a crash left without an answer; and as `add`
+   * Adds `disk` in place of `old`. The old disk is drained if it can be read, and is otherwise declared failed.
+   * @param force proceed even if blobs become unreadable
+   * @throws OperatingError EEXIST if `disk` is already a member, possibly from a call that a crash interrupted; and as `add` does
    */
   replace(old: DiskNumber, disk: NewDisk, force: boolean): Promise<Member> {
     return this.#exclusively(async () => {
       const { members } = this.membership;
       const { role, state, zone } = this.member(old);
-      if (role === 'witness') throw new OperatingError('EINVAL', `disk ${old} is a witness: it holds no data that could be replaced`);
+      if (role === 'witness') throw new OperatingError('EINVAL', `disk ${old} is a witness, and only data disks can be replaced`);
       const next: MemberState = state === 'active' ? (this.#canBeRead(old) ? 'draining' : 'failed') : state;
       if (next === 'failed' && !force) await this.#refuseLoss(old);
       const member = this.#newMember({ ...disk, zone: disk.zone ?? zone });
@@ -120,8 +127,8 @@ export class MembershipChanger {
   }
 
   /**
-   * Takes a disk out of the pool for good: one that was drained, or, with `force`, one that is out. Of the latter the rest is rebuilt elsewhere first.
-   * @returns whether it has left already
+   * Removes a drained disk or, with `force`, an offline one. An offline disk leaves only after its shards are rebuilt elsewhere.
+   * @returns whether the disk has already left
    */
   remove(number: DiskNumber, force: boolean): Promise<boolean> {
     return this.#whileLeaving(number, async () => {
@@ -129,12 +136,12 @@ export class MembershipChanger {
       if (role === 'data' && state === 'draining') this.#refuseNeeded(number);
       if (role === 'data' && state === 'active') {
         if (!force)
-          throw new OperatingError('EBUSY', `disk ${number} is in use: its data must be moved to the others first`, {
+          throw new OperatingError('EBUSY', `disk ${number} is in use: its data must be moved to the other disks first`, {
             hint: 'Drain it with "ostraka disk drain"; if it is dead, replace it with "ostraka disk replace", or use --force.',
           });
         if (this.#canBeRead(number))
-          throw new OperatingError('EBUSY', `disk ${number} is alive: drain it, so that nothing is without protection meanwhile`, {
-            hint: 'ostraka disk drain NAME DISK',
+          throw new OperatingError('EBUSY', `disk ${number} can still be read: drain it instead, so that redundancy is not reduced`, {
+            hint: 'Run "ostraka disk drain NAME DISK", then remove the disk.',
           });
         this.#refuseTooFew(number);
         await this.#refuseLoss(number);
@@ -153,7 +160,7 @@ export class MembershipChanger {
         await this.#settle();
         await this.#removeIfEmpty(number);
       } catch (error) {
-        // It stays, as it was. What fails now is told by what failed first.
+        // Restore the witness's state. If that fails too, the first error is the one to report.
         if (inUse) await this.#setState(number, 'active').catch(ignoreFailure);
         throw error;
       }
@@ -172,7 +179,7 @@ export class MembershipChanger {
     return this.#options.diskSet.members().find(({ member }) => member.number === number);
   }
 
-  /** One that is out only because it takes no writes is brought in to be drained: it may have the one good copy of something. */
+  /** A disk that is offline only because it is read-only is brought online for a drain: it may hold the only good copy of a shard. */
   #canBeRead(number: DiskNumber): boolean {
     const found = this.#setMember(number);
     return found?.disk !== undefined || found?.reason?.code === 'EROFS';
@@ -200,7 +207,7 @@ export class MembershipChanger {
     });
   }
 
-  /** Draining or not, new data goes to it when it could not be stored otherwise. */
+  /** A draining disk still receives new data if too few other disks are online, and cannot be removed then. */
   #refuseNeeded(number: DiskNumber): void {
     const { diskSet } = this.#options;
     const { k, members } = this.membership;
@@ -208,15 +215,19 @@ export class MembershipChanger {
       (member) => member.role === 'data' && member.state === 'active' && diskSet.disk(member.number) !== undefined,
     );
     if (others.length >= k || diskSet.disk(number) === undefined) return;
-    throw new OperatingError('EBUSY', `disk ${number} is needed: new data takes ${k} disks, and ${others.length} others are there`, {
-      hint: 'Bring back the others first: "ostraka disk list" names them.',
-    });
+    throw new OperatingError(
+      'EBUSY',
+      `disk ${number} is needed: new data requires ${k} disks, and only ${others.length} others are online`,
+      {
+        hint: 'Bring back the offline disks first. "ostraka disk list" shows them.',
+      },
+    );
   }
 
   async #refuseLoss(number: DiskNumber): Promise<void> {
     const lost = await this.#options.blobsThatNeed(number);
     if (lost === 0) return;
-    throw new OperatingError('EIO', `${lost} blobs cannot be read without disk ${number}, since other disks are out or damaged`, {
+    throw new OperatingError('EIO', `${lost} blobs cannot be read without disk ${number}, because other disks are offline or damaged`, {
       hint: 'Bring back this disk or the other ones.',
     });
   }
@@ -232,7 +243,7 @@ export class MembershipChanger {
     await changed(diskSet.membership);
   }
 
-  /** Brings votes to where they belong, and lets go of failed disks that nothing names any more. */
+  /** Moves votes to where they belong, and removes the failed disks that have no shards left. */
   async #settle(): Promise<void> {
     const { log } = this.#options;
     // Each step brings it nearer to 2m + 1 good voters.
@@ -245,7 +256,7 @@ export class MembershipChanger {
         log('info', `disk ${next.add} becomes a voter`, { disk: next.add });
         await this.#setVoter(next.add, true);
       } else {
-        log('info', `disk ${next.remove} votes no more`, { disk: next.remove });
+        log('info', `disk ${next.remove} is no longer a voter`, { disk: next.remove });
         await this.#setVoter(next.remove, false);
       }
     }
@@ -263,7 +274,7 @@ export class MembershipChanger {
     if (directory === undefined) return false;
     const id = newUuid(this.#options.random);
     const witness: Member = { number: lastNumber + 1, id, role: 'witness', state: 'active', voter: false, zone: undefined, directory };
-    this.#options.log('info', `a witness is made at ${directory}, since the disks alone are an even number of voters`);
+    this.#options.log('info', `creating a witness at ${directory}, because the number of voters is even`);
     await this.#change([...members, witness]);
     return true;
   }
@@ -287,13 +298,13 @@ export class MembershipChanger {
       this.#retry = undefined;
       if (!quorum.writable) return;
       this.#exclusively(() => this.#settle()).catch((thrown: unknown) => {
-        log('warn', `votes could not be moved now: ${asOperatingError(thrown).message}`);
+        log('warn', `the voters could not be changed yet: ${asOperatingError(thrown).message}`);
         this.#settleLater(MEMBERS_RETRY_MS);
       });
     });
   }
 
-  /** As `#exclusively`. Meanwhile the disk takes no new shards: what is found empty stays so. */
+  /** Like `#exclusively`, and keeps new shards off the disk, so that a disk that is found empty stays empty. */
   #whileLeaving<T>(number: DiskNumber, work: () => Promise<T>): Promise<T> {
     const { diskSet } = this.#options;
     return this.#exclusively(async () => {
@@ -308,13 +319,16 @@ export class MembershipChanger {
 
   #exclusively<T>(work: () => Promise<T>): Promise<T> {
     return this.#changing.enqueue(() => {
-      if (this.#stopped) throw new OperatingError('ECONNRESET', 'the daemon is about to end');
+      if (this.#stopped) throw new OperatingError('ECONNRESET', 'the daemon is shutting down');
       return work();
     });
   }
 }
 
-/** The member that an operator means by a path, a number or the beginning of an id. @throws OperatingError ENOENT, EINVAL */
+/**
+ * Finds a member by its path, its number or a prefix of its id.
+ * @throws OperatingError ENOENT if none matches; EINVAL if several do
+ */
 export function findMember(membership: Membership, text: string, directoryOf: (number: DiskNumber) => string | undefined): Member {
   const { members } = membership;
   const byPath = members.filter(({ number, directory }) => directory === text || directoryOf(number) === text);
@@ -322,7 +336,7 @@ export function findMember(membership: Membership, text: string, directoryOf: (n
   const byId = /^[0-9a-f]{4,}$/.test(text) ? members.filter(({ id }) => id.startsWith(text)) : [];
   const found = [byPath, byNumber, byId].find((some) => some.length > 0) ?? [];
   if (found.length === 1) return must(found[0], 'there is one');
-  const hint = 'Name it by its path, its number, or the beginning of its id: "ostraka disk list" shows them.';
+  const hint = 'Give the disk\'s path, its number, or a prefix of its id. "ostraka disk list" shows them.';
   if (found.length === 0) throw new OperatingError('ENOENT', `the pool has no disk "${text}"`, { hint });
-  throw new OperatingError('EINVAL', `"${text}" means several disks`, { hint });
+  throw new OperatingError('EINVAL', `"${text}" matches several disks`, { hint });
 }

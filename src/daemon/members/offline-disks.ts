@@ -1,8 +1,8 @@
 /**
- * Disks that are out, as rows of the index (I2): a shard is left out because of a disk only after a row says that the disk is out; the row goes when
- * the disk is back. What its absence left without a shard stays recorded as endangered.
+ * Records offline disks in the index (I2). A write may omit a disk's shard only after a row records that the disk is offline. The row is
+ * deleted when the disk returns, but the blobs that lack shards stay recorded as endangered.
  *
- * Its transactions touch rows of its own alone, so it may commit from within a flush, as the data plane does when a sync fails.
+ * These transactions touch only their own rows, so they may commit during a flush, as they do when a sync of shards fails.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError } from '../../base/errors.js';
@@ -12,9 +12,9 @@ import type { Log } from '../../base/log.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { diskOutKey, diskOutRange, encodeDiskOut, parseDiskOutKey } from '../../index/schema/pool-rows.js';
 
-export class OutDisks {
-  /** As the index has it. */
-  readonly #out = new Set<DiskNumber>();
+export class OfflineDisks {
+  /** The disks that the index lists as offline. */
+  readonly #offline = new Set<DiskNumber>();
 
   constructor(
     private readonly index: IndexStore,
@@ -23,40 +23,46 @@ export class OutDisks {
     private readonly log: Log,
   ) {}
 
-  /** Reads the rows, and drops those of disks that are in. @param isIn says whether a disk is in now. */
+  /**
+   * Loads the rows, and deletes those of disks that are online.
+   * @param isIn returns whether a disk is online now
+   */
   async recover(isIn: (disk: DiskNumber) => boolean): Promise<void> {
     for (const { key } of await this.index.scan(diskOutRange(POOL_DISKS_MAX)))
       try {
-        this.#out.add(parseDiskOutKey(key));
+        this.#offline.add(parseDiskOutKey(key));
       } catch (error) {
-        // Which disk it was shows by itself; a check drops the row.
-        this.log('warn', `a row about a disk that is out cannot be read: ${asOperatingError(error).message}`);
+        // The disk's state shows without the row, and a repair deletes the row.
+        this.log('warn', `the row of an offline disk cannot be read: ${asOperatingError(error).message}`);
       }
     if (!this.index.writable) return;
-    for (const disk of [...this.#out]) if (isIn(disk)) await this.returned(disk);
+    for (const disk of [...this.#offline]) if (isIn(disk)) await this.returned(disk);
   }
 
-  /** Resolves when the index says that the disk is out. @throws OperatingError EROFS when nothing can be committed. */
+  /**
+   * Records that a disk is offline.
+   * @throws OperatingError EROFS if nothing can be committed
+   */
   async declare(disk: DiskNumber): Promise<void> {
-    if (this.#out.has(disk)) return;
+    if (this.#offline.has(disk)) return;
     const row = encodeDiskOut({ epoch: this.epoch, seconds: this.clock.now().seconds });
     await this.index.transact(async (tx) => {
       tx.put(diskOutKey(disk), row);
     });
-    this.#out.add(disk);
-    this.log('warn', `disk ${disk} is declared out`, { disk });
+    this.#offline.add(disk);
+    this.log('warn', `disk ${disk} was recorded as offline`, { disk });
   }
 
-  /** The disk is in again. Never rejects: a row too many does no harm, and the next start drops it. */
+  /** Records that a disk is online again. It never rejects: a stale row is harmless, and the next start deletes it. */
   async returned(disk: DiskNumber): Promise<void> {
-    if (!this.#out.delete(disk)) return;
+    if (!this.#offline.delete(disk)) return;
     try {
       await this.index.transact(async (tx) => {
         tx.delete(diskOutKey(disk));
       });
     } catch (error) {
-      this.#out.add(disk);
-      this.log('warn', `disk ${disk} is back, which could not be recorded: ${asOperatingError(error).message}`, { disk });
+      this.#offline.add(disk);
+      this.log('warn', `the return of disk ${disk} could not be recorded: ${asOperatingError(error).message}`, { disk });
     }
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Which member shall vote next, or no more: 2m + 1 voters where there are so many, spread over zones. A voter that is drained or failed gives its vote
- * to another one first. Pure functions; `membership-changer.ts` takes one step after the other.
+ * Decides which member gains or loses a vote next. The goal is 2m + 1 voters, if there are enough members, spread over the zones. A
+ * draining or failed voter first passes its vote to another member. These are pure functions; `membership-changer.ts` applies the steps.
  */
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Member, Membership } from '../../disk/identity/membership.js';
@@ -8,8 +8,8 @@ import type { Member, Membership } from '../../disk/identity/membership.js';
 export type VoterStep = { readonly add: DiskNumber } | { readonly remove: DiskNumber } | { readonly witness: true };
 
 /**
- * The next step; undefined when all is as it should be, or cannot be better now. Repeated, it comes to an end.
- * @param isIn whether a member's disk is in
+ * Returns the next step, or undefined if the voters cannot be improved now. Applying the steps in order always terminates.
+ * @param isIn returns whether a member's disk is online
  */
 export function nextVoterStep(membership: Membership, isIn: (number: DiskNumber) => boolean): VoterStep | undefined {
   const { members, m } = membership;
@@ -23,7 +23,7 @@ export function nextVoterStep(membership: Membership, isIn: (number: DiskNumber)
   }
   const spare = bestSpare(members, good, isIn);
   if (good.length < wanted && spare !== undefined) return { add: spare.number };
-  // The dead need no successor to stop counting: a majority of the others is no larger without them.
+  // A failed voter can be dropped without a replacement, because that never makes a majority harder to reach.
   const dead = bad.find(({ state }) => state === 'failed');
   if (dead !== undefined && voters.length > 1) return { remove: dead.number };
   const witnesses = members.filter(({ role }) => role === 'witness').length;
@@ -31,7 +31,7 @@ export function nextVoterStep(membership: Membership, isIn: (number: DiskNumber)
   return even && good.length < wanted && witnesses < m ? { witness: true } : undefined;
 }
 
-/** The member that should vote next: of the zone with the fewest voters, data disks before witnesses. */
+/** Returns the best new voter: from the zone with the fewest voters, and a data disk rather than a witness. */
 function bestSpare(members: readonly Member[], voters: readonly Member[], isIn: (number: DiskNumber) => boolean): Member | undefined {
   const crowd = ({ zone }: Member): number => (zone === undefined ? 0 : voters.filter((voter) => voter.zone === zone).length);
   const rank = ({ role }: Member): number => (role === 'data' ? 0 : 1);

@@ -1,6 +1,6 @@
 /**
- * `ostraka init`: makes a pool of directories. Everything is checked on all of them before anything is written; if it fails half way, what it
- * made (and only that) is removed again.
+ * Creates a pool, for `ostraka init`. All directories are checked before any is initialised. After a failure, it removes what it had
+ * created and nothing else.
  */
 import { lstat, mkdir, rm, rmdir } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
@@ -18,7 +18,7 @@ import { SUPERBLOCK_FILE } from '../../disk/identity/superblock.js';
 import { QUORUM_DIRECTORY } from '../../quorum/format/voter-format.js';
 import { checkCandidate, checkZone, fileSystemWarnings, refuseTwice, type Candidate } from '../members/candidates.js';
 import { checkCode, defaultCode, formatCode, planVoters, type Code, type VoterPlan } from '../config/code.js';
-import { makingEnvironment, type MakingEnvironment } from '../pool/environment.js';
+import { creationEnvironment, type CreationEnvironment } from '../pool/environment.js';
 import { ensureFolder, poolPaths, type Folders } from '../config/folders.js';
 import { sharedDeviceWarnings } from '../health/devices.js';
 import { initialisePool } from './initialise-pool.js';
@@ -28,7 +28,7 @@ export interface CreateOptions {
   readonly folders: Folders;
   readonly name: string;
   readonly disks: readonly string[];
-  /** By the number of disks unless given. */
+  /** If undefined, the code is chosen by the number of disks. */
   readonly code: Code | undefined;
   readonly witnesses: readonly string[];
   /** DIR=LABEL */
@@ -38,19 +38,19 @@ export interface CreateOptions {
 export interface Created {
   readonly definition: PoolDefinition;
   readonly membership: Membership;
-  /** What the operator should know. */
+  /** Risks in the pool's layout. */
   readonly warnings: readonly string[];
-  /** What was done by itself. */
+  /** What was done automatically, such as creating a witness. */
   readonly notes: readonly string[];
 }
 
-/** @throws OperatingError: what is wrong with which directory; nothing has changed then. */
+/** @throws OperatingError with the directory at fault; no pool was created then */
 export async function createPool(options: CreateOptions): Promise<Created> {
   const { folders, name } = options;
   checkPoolName(name);
   if ((await findDefinition(folders, name)) !== undefined) throw nameTaken(name);
   if (options.disks.length + options.witnesses.length > POOL_DISKS_MAX)
-    throw new OperatingError('EINVAL', `a pool has at most ${POOL_DISKS_MAX} disks`, { hint: 'Make two pools.' });
+    throw new OperatingError('EINVAL', `a pool has at most ${POOL_DISKS_MAX} disks`, { hint: 'Create two pools.' });
   const candidates: Candidate[] = [];
   for (const path of options.disks) candidates.push(await checkCandidate(path, 'data'));
   for (const path of options.witnesses) candidates.push(await checkCandidate(path, 'witness'));
@@ -61,7 +61,7 @@ export async function createPool(options: CreateOptions): Promise<Created> {
   const code = options.code ?? defaultCode(disks.length);
   checkCode(code, zoneOf);
   const plan = planVoters(code, zoneOf, options.witnesses.length);
-  const environment = makingEnvironment(() => undefined);
+  const environment = creationEnvironment(() => undefined);
   const removed = await removeUnfinished(environment, candidates);
   for (const { directory } of candidates) await withDirectory(environment.opener, directory, checkUnused);
   const own = poolPaths(folders, name).witness;
@@ -79,15 +79,15 @@ export async function createPool(options: CreateOptions): Promise<Created> {
   await write(environment, membership, definition, folders, plan.ownWitness ? own : undefined);
   const { warnings, notes } = remarks(code, plan, disks, options.witnesses.length, own);
   warnings.push(...(await sharedDeviceWarnings(disks.map((disk) => ({ ...disk, zone: zones.get(disk.directory) })))));
-  if (removed.length > 0) notes.unshift(`Making a pool of ${removed.join(', ')} was cut off once; what that had left was removed.`);
+  if (removed.length > 0) notes.unshift(`Removed the remains of an interrupted "ostraka init" from ${removed.join(', ')}.`);
   return { definition, membership, warnings, notes };
 }
 
-/** Files of a disk that a pool gets when it is made, in the order in which they can go again. */
+/** The files that creating a pool puts on a disk, in a safe order for removal. */
 const MADE_FILES = [QUORUM_DIRECTORY, RESERVE_FILE, TRIAL_FILE, SUPERBLOCK_FILE, LOCK_FILE, UNFINISHED_MARK];
 
-/** Removes what an `init` that was cut off has left in these directories and in those that it was given beside them. Returns all of these. */
-async function removeUnfinished({ opener }: MakingEnvironment, candidates: readonly Candidate[]): Promise<string[]> {
+/** Removes the remains of an interrupted `init` from these directories and from the others that it was given. Returns all of them. */
+async function removeUnfinished({ opener }: CreationEnvironment, candidates: readonly Candidate[]): Promise<string[]> {
   const removed = new Set<string>();
   for (const { directory } of candidates)
     await withUnfinished(opener, directory, async (directories) => {
@@ -105,10 +105,11 @@ function parseZones(given: readonly string[], disks: readonly Candidate[]): Map<
     const at = text.lastIndexOf('=');
     const directory = at < 0 ? undefined : resolve(text.slice(0, at));
     const label = text.slice(at + 1);
-    if (directory === undefined) throw new OperatingError('EINVAL', `"${text}" is not a zone`, { hint: 'Give DIR=LABEL.' });
+    if (directory === undefined)
+      throw new OperatingError('EINVAL', `"${text}" is not a valid zone assignment`, { hint: 'Give DIR=LABEL.' });
     checkZone(label);
     if (!disks.some((disk) => disk.directory === directory))
-      throw new OperatingError('EINVAL', `zone "${label}" is given for a directory that is no disk of this pool`, {
+      throw new OperatingError('EINVAL', `zone "${label}" is given for a directory that is not a disk of this pool`, {
         path: directory,
         hint: 'Give zones for directories that are given with --disk.',
       });
@@ -117,19 +118,19 @@ function parseZones(given: readonly string[], disks: readonly Candidate[]): Map<
   return zones;
 }
 
-/** The witness of an earlier pool of this name that is no longer known here must not be taken over; an empty directory is none. */
+/** A new pool must not reuse the witness of an earlier pool with the same name. An empty directory is not a witness, and is removed. */
 async function checkOwnWitness(path: string): Promise<void> {
   await rmdir(path).catch(ignoreFailure);
   const there = await lstat(path).then(() => true, orElse(false));
   if (there)
-    throw new OperatingError('ENOTEMPTY', 'there is a witness of another pool of this name already', {
+    throw new OperatingError('ENOTEMPTY', 'a witness of another pool with this name already exists', {
       path,
-      hint: 'Choose another name, import that pool, or remove this directory if that pool is gone for good.',
+      hint: 'Choose another name, import that pool, or remove this directory if that pool no longer exists.',
     });
 }
 
 function formMembership(
-  { random }: MakingEnvironment,
+  { random }: CreationEnvironment,
   name: string,
   { k, m }: Code,
   plan: VoterPlan,
@@ -160,9 +161,9 @@ function formMembership(
   return { epoch: 0, version: 1, poolId: newUuid(random), poolName: name, k, m, lastNumber: members.length, members };
 }
 
-/** Writes superblocks, then the definition; takes back what it made when something fails. */
+/** Initialises the disks and then writes the definition. After a failure it removes what it created. */
 async function write(
-  environment: MakingEnvironment,
+  environment: CreationEnvironment,
   membership: Membership,
   definition: PoolDefinition,
   folders: Folders,
@@ -186,16 +187,16 @@ async function write(
     });
     await addDefinition(folders, definition);
   } catch (error) {
-    // All or nothing: a definition that could not be removed again keeps its disks.
+    // If the definition could not be removed again, its disks must stay too.
     const known = await findDefinition(folders, definition.name).catch(ignoreFailure);
     if (known?.poolId === definition.poolId) {
       const { code, message } = asOperatingError(error);
-      throw new OperatingError(code, `the pool was made, but its definition may be gone after a power cut: ${message}`, {
+      throw new OperatingError(code, `the pool was created, but its definition may not survive a power cut: ${message}`, {
         path: folders.config,
-        hint: 'Check the file system of that folder. "ostraka import --disk DIR…" brings the definition back.',
+        hint: 'Check the file system of that directory. "ostraka import --disk DIR…" restores a lost definition.',
       });
     }
-    // Last made, first removed. What cannot be removed is told by the error that came first.
+    // Undo in reverse order. If that fails too, the first error is the one to report.
     for (const action of undo.reverse()) await action().catch(ignoreFailure);
     throw error;
   }
@@ -210,16 +211,15 @@ function remarks(
 ): { warnings: string[]; notes: string[] } {
   const warnings: string[] = [];
   const notes: string[] = [];
-  if (code.m === 0) warnings.push(`code ${formatCode(code)} protects from nothing: losing one disk loses data. Use two disks or more.`);
+  if (code.m === 0)
+    warnings.push(`code ${formatCode(code)} has no redundancy: losing one disk loses data. Use at least two disks and one parity shard.`);
   warnings.push(...fileSystemWarnings(disks));
   if (plan.ownWitness)
-    notes.push(
-      `A witness was put at ${own}: it votes on the index together with the disks, since they are too few to be a majority system alone.`,
-    );
+    notes.push(`Created a witness at ${own}. It stores a copy of the index, because the disks alone are too few voters.`);
   const voters = plan.data.length + witnesses + (plan.ownWitness ? 1 : 0);
   if (plan.tolerated < code.m)
     warnings.push(
-      `with ${voters} voters, losing ${plan.tolerated + 1} of them makes the pool read-only; ${2 * code.m + 1 - voters} more --witness would avoid that.`,
+      `with ${voters} voters, losing ${plan.tolerated + 1} of them makes the pool read-only; ${2 * code.m + 1 - voters} more witnesses (--witness) would avoid that.`,
     );
   return { warnings, notes };
 }

@@ -1,6 +1,6 @@
 /**
- * The changes at the end of a pool's log that are given up when it goes on without the disks that are away: the first of them points to data that only these have, and
- * what came after it goes too, so that the history stays a prefix (I4). Told to the operator by name before anything is done.
+ * Collects the changes at the end of the log that a recovery discards, so that the operator sees the affected paths beforehand. The first
+ * of them points to data that only the missing disks hold. All later ones are discarded too, so that the history stays a prefix (I4).
  */
 import type { Clock } from '../../base/async/clock.js';
 import { visitWrites } from '../../index/kv/entry.js';
@@ -18,11 +18,11 @@ interface Name {
   readonly name: string;
 }
 
-export class GivenUp {
-  /** An entry may be told of more than once. */
+export class DiscardedChanges {
+  /** The same entry may be noted more than once. */
   readonly #positions = new Set<number>();
   readonly #names = new Map<string, Name>();
-  /** Directories that were made, or got their names, in these changes. */
+  /** The inodes that these changes created or renamed. */
   readonly #named = new Map<number, Name>();
   /** Files whose content or attributes changed. */
   readonly #files = new Set<number>();
@@ -47,7 +47,10 @@ export class GivenUp {
     });
   }
 
-  /** Names that were made, changed or deleted, one character a byte, sorted. @param index without these changes */
+  /**
+   * Returns the sorted paths that the changes created, modified or deleted, with one character for each byte.
+   * @param index the index without these changes
+   */
   async paths(index: Pick<IndexStore, 'get' | 'scan'>, clock: Pick<Clock, 'yield'>): Promise<string[]> {
     const known = await directoryPaths(index, clock, [...new Set([...this.#names.values()].map(({ parent }) => parent))]);
     const folder = (ino: number, depth = 0): string => {

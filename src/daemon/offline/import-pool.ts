@@ -1,4 +1,4 @@
-/** `ostraka import`: finds out from superblocks alone what pool some directories belong to, and writes its definition. Disks are not changed. */
+/** Writes the definition of an existing pool from its superblocks, for `ostraka import`. The disks are not changed. */
 import { resolve } from 'node:path';
 import { systemClock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
@@ -16,19 +16,19 @@ import { refuseMountedPool } from '../client/pool-status.js';
 export interface ImportOptions {
   readonly folders: Folders;
   readonly directories: readonly string[];
-  /** The pool's name here; its own name unless given. */
+  /** The pool's name on this machine. If undefined, the name stored on its disks is used. */
   readonly name: string | undefined;
 }
 
 export interface Imported {
   readonly definition: PoolDefinition;
-  /** Directories, as they were known last, of members that were not given. */
+  /** The last known directories of the members that were not given. */
   readonly missing: readonly string[];
 }
 
 /**
- * @throws OperatingError ENOENT/EBADMSG a directory is no disk, EINVAL disks of several pools, EIO too few disks, EEXIST the name is another
- * pool's here, EBUSY the pool is mounted, ESTALE a disk is from another history of the pool.
+ * @throws OperatingError ENOENT or EBADMSG if a directory is not a disk; EINVAL if the disks belong to several pools; EIO if there are too
+ * few; EEXIST if another pool has the name; EBUSY if the pool is mounted; ESTALE if a disk is from another history of the pool
  */
 export async function importPool({ folders, directories, name: chosen }: ImportOptions): Promise<Imported> {
   const wanted = [...new Set(directories.map((directory) => resolve(directory)))];
@@ -39,7 +39,7 @@ export async function importPool({ folders, directories, name: chosen }: ImportO
   if (pool === undefined || other !== undefined)
     throw new OperatingError(
       'EINVAL',
-      `the disks are of ${pools.length} pools: ${pools.map(({ membership }) => `"${membership.poolName}"`).join(', ')}`,
+      `the disks belong to ${pools.length} pools: ${pools.map(({ membership }) => `"${membership.poolName}"`).join(', ')}`,
       {
         hint: 'Import one pool at a time.',
       },
@@ -50,8 +50,8 @@ export async function importPool({ folders, directories, name: chosen }: ImportO
   const name = chosen ?? membership.poolName;
   const define = (known?: PoolDefinition): PoolDefinition => {
     if (known !== undefined && known.poolId !== membership.poolId)
-      throw new OperatingError('EEXIST', `another pool is known here as "${name}"`, {
-        hint: 'Give this one another name here: --name NAME.',
+      throw new OperatingError('EEXIST', `another pool is already named "${name}"`, {
+        hint: 'Import this pool under another name with --name NAME.',
       });
     return {
       version: 1,
@@ -84,24 +84,24 @@ async function refuseForeignDisks({ poolId }: Membership, directories: readonly 
     throw new OperatingError(code, message, { disk, hint: 'Import the pool without this disk.' });
 }
 
-/** One disk that is not marked tells that the pool was made to the end. */
+/** Refuses a pool whose creation was interrupted. One disk without the unfinished mark proves that it was completed. */
 async function checkFinished({ poolName }: Membership, directories: readonly string[]): Promise<void> {
   const marked = await Promise.all(directories.map((directory) => withDirectory(nativeOpener(systemClock), directory, isMarked)));
   if (!marked.every(Boolean)) return;
-  throw new OperatingError('EINVAL', `making pool "${poolName}" was cut off, and nothing is in it`, {
-    hint: 'Make it again with "ostraka init".',
+  throw new OperatingError('EINVAL', `the creation of pool "${poolName}" was interrupted, and it holds no data`, {
+    hint: 'Create it again with "ostraka init".',
   });
 }
 
-/** As many data disks must be there that every blob can be read: at most m are missing. Without a majority of voters it is read-only. */
+/** At most m data disks may be missing, so that every blob can be read. Missing voters only make the pool read-only. */
 function checkEnough(membership: Membership, missing: readonly Member[]): void {
   const absent = missing.filter(({ role }) => role === 'data');
   if (absent.length <= membership.m) return;
   throw new OperatingError(
     'EIO',
-    `pool "${membership.poolName}" is coded ${formatCode(membership)}, and ${absent.length} of its disks are not given`,
+    `pool "${membership.poolName}" has code ${formatCode(membership)}, and ${absent.length} of its disks were not given`,
     {
-      hint: `At most ${membership.m} may be missing. Give also those last seen at ${absent.map(({ directory }) => directory).join(', ')}.`,
+      hint: `At most ${membership.m} may be missing. Also give the disks that were last seen at ${absent.map(({ directory }) => directory).join(', ')}.`,
     },
   );
 }

@@ -1,6 +1,6 @@
 /**
- * Makes a pool of directories that were checked: superblocks on all, then an empty log and index on each voter; then the marks that it is unfinished go. Used by
- * `createPool`, and by the simulation for its pools.
+ * Initialises checked directories as a pool: it writes the superblocks, gives each voter an empty log and index, and then removes the marks
+ * of an unfinished pool. `createPool` and the simulation use it.
  */
 import { must } from '../../base/assert.js';
 import { OperatingError } from '../../base/errors.js';
@@ -9,14 +9,14 @@ import type { Membership } from '../../disk/identity/membership.js';
 import { clearMarks } from '../../disk/identity/unfinished.js';
 import { openWatchedDiskSet } from '../../disk/watched-disk-set.js';
 import { initialiseVoters } from '../../quorum/open.js';
-import type { MakingEnvironment } from '../pool/environment.js';
+import type { CreationEnvironment } from '../pool/environment.js';
 
 /**
- * @param onOurs called once the directories are known to be ours: from then on the caller takes back what a failure leaves. Before, superblocks
- * are taken back by who writes them.
- * @throws OperatingError as `initialiseDisks` and `initialiseVoters`
+ * @param onOurs is called once the superblocks are written. From then on the caller must clean up after a failure; before that,
+ * `initialiseDisks` does.
+ * @throws OperatingError as `initialiseDisks` and `initialiseVoters` do
  */
-export async function initialisePool(environment: MakingEnvironment, membership: Membership, onOurs: () => void): Promise<void> {
+export async function initialisePool(environment: CreationEnvironment, membership: Membership, onOurs: () => void): Promise<void> {
   const { clock, opener } = environment;
   const created = new Date(clock.now().seconds * 1000).toISOString();
   await initialiseDisks({ opener, membership, settings: {}, created });
@@ -26,12 +26,12 @@ export async function initialisePool(environment: MakingEnvironment, membership:
 }
 
 /** Gives each voter its empty log and index. */
-async function makeVoters({ clock, opener, replicas }: MakingEnvironment, membership: Membership): Promise<void> {
+async function makeVoters({ clock, opener, replicas }: CreationEnvironment, membership: Membership): Promise<void> {
   const diskSet = await openWatchedDiskSet({ opener, clock, membership, log: () => undefined });
   try {
     const voters = diskSet.members().filter(({ member }) => member.voter);
     for (const { disk, reason } of voters)
-      if (disk === undefined) throw reason ?? new OperatingError('EIO', 'a disk left while the pool was made');
+      if (disk === undefined) throw reason ?? new OperatingError('EIO', 'a disk went offline while the pool was being created');
     await initialiseVoters({
       poolId: membership.poolId,
       voters: voters.map(({ member, disk }) => ({ number: member.number, disk: must(disk, 'checked above') })),

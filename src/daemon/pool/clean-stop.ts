@@ -1,10 +1,10 @@
 /**
- * The mark of a clean stop: while it stands nothing can be stranded on the disks, and a start need not search them (I10).
+ * The mark of a clean stop. While it is present, no records can be stranded on the disks, and a start need not search for them (I10).
  *
- *   unclean ──clean stop──▶ search again ──clean stop──▶ clean ──▶ clean …      (whatever is not a clean stop ──▶ unclean)
+ *   unclean ──clean stop──▶ search again ──clean stop──▶ clean ──▶ clean …      (any other stop ──▶ unclean)
  *
- * Two in a row: a process that was taken over from another host may have gone on for a while, and written records after its successor's search. The next
- * start finds these.
+ * It takes two clean stops in a row. When another host takes the pool over, the old process may keep running for a while and write records
+ * after the new owner's search. The next start finds those.
  */
 import { OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
@@ -18,11 +18,11 @@ export type LastStop = 'unclean' | 'search again' | 'clean';
 const CLEAN = encodeSetting('yes');
 const SEARCH_AGAIN = encodeSetting('search again');
 
-/** How did the last session end? Its mark is gone, durably, before anything is written that a crash could strand. */
+/** Returns how the last session ended. It durably removes the mark before anything is written that a crash could strand. */
 export async function takeCleanStop(index: IndexStore, readOnly: boolean): Promise<LastStop> {
   const mark = await index.get(cleanStopKey());
   if (mark === undefined) return 'unclean';
-  // Who writes no data strands none.
+  // A read-only session cannot strand records.
   if (!readOnly && index.writable) {
     const { position } = await index.transact(async (tx) => {
       tx.delete(cleanStopKey());
@@ -33,8 +33,8 @@ export async function takeCleanStop(index: IndexStore, readOnly: boolean): Promi
 }
 
 /**
- * Called after the namespace has written its last. A mark that the index refuses costs the next start a search and loses nothing, so the stop does not fail by it.
- * @param last how the session before this one ended
+ * Writes the mark, after the namespace's last write. A failure is only logged, because it merely costs the next start a search.
+ * @param last how the previous session ended
  */
 export async function markCleanStop(
   services: Pick<Services, 'strandedPossible'> | undefined,

@@ -1,7 +1,6 @@
 /**
- * Everything real that a pool stands on: clock, randomness, disks, stripes, replicas, journal, and who owns what is new. `openPool` takes it from
- * here alone, so that the same pool runs on a machine (`nativeEnvironment`, what the daemon and the command use) and in simulation, from one seed
- * (test/simulation).
+ * Everything that a pool needs from the outside: clock, randomness, disks, stripe I/O, replicas, journal and process identity. `openPool`
+ * gets these only from here, so the same code runs on a real machine (`nativeEnvironment`) and in a seeded simulation (test/simulation).
  */
 import { mkdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -30,10 +29,10 @@ import { changeDefinition, type PoolDefinition } from '../config/pool-definition
 import { adoptSharedPath } from '../config/shared-files.js';
 import { JOURNAL_BYTES } from '../limits.js';
 
-/** Beside the ring (src/quorum/README.md). */
+/** The size of the journal's header, which precedes its ring buffer (src/quorum/README.md). */
 const JOURNAL_HEADER_BYTES = 4 * KiB;
 
-/** Who a process runs as. */
+/** The identity of a process. */
 export interface Owner {
   readonly uid: number;
   readonly gid: number;
@@ -43,28 +42,28 @@ export interface Owner {
 export interface PoolEnvironment {
   readonly clock: Clock;
   readonly random: Random;
-  /** How the directories of disks are opened. */
+  /** Opens the directories of disks. */
   readonly opener: DiskOpener;
   readonly stripeIo: StripeIo;
   /** Opens the voters' durable replicas. */
   readonly replicas: ReplicaStore;
-  /** Who mounts a pool first owns its root directory. */
+  /** The user who first mounts a pool becomes the owner of its root directory. */
   readonly owner: Owner;
-  /** Opens the replica that serves reads, as an earlier process of this boot left it; of another boot it has no point. */
+  /** Opens the working replica as the last process left it. After a reboot it has no log point, and must be rebuilt. */
   openWorkingReplica(): Promise<ReadableReplica>;
-  /** Opens the journal; `recover` gives what an earlier process of this boot left in it. */
+  /** Opens the journal. Its `recover` returns the entries that an earlier process left since the last reboot. */
   openJournal(): Promise<Journal>;
-  /** Makes an empty directory for a witness beside those of the disks; undefined: there is no place for one. */
+  /** Creates an empty directory for an extra witness. Undefined if there is no place for one. */
   readonly makeWitness: ((number: DiskNumber) => Promise<string>) | undefined;
-  /** The journal was closed, and the disks have all that is in it: its memory is given back. */
+  /** Frees the journal's memory. Call it after the journal is closed and all its entries are on the disks. */
   removeJournal(): Promise<void>;
   /** Changes the pool's definition on this machine. A simulated pool has no such file. */
   readonly changeDefinition?: (change: (definition: PoolDefinition) => PoolDefinition) => Promise<unknown>;
-  /** Simulation puts something between the floors here, or makes them smaller; each defaults to the real one. */
+  /** Lets the simulation wrap or shrink layers. Each defaults to the real one. */
   readonly layers?: Partial<Layers>;
 }
 
-/** How the floors of a pool are made. */
+/** The functions that create the layers of a pool. */
 export interface Layers {
   readonly openQuorumLog: OpenQuorumLog;
   readonly createIndexStore: typeof createIndexStore;
@@ -72,16 +71,16 @@ export interface Layers {
   readonly createNamespace: typeof createNamespace;
 }
 
-/** The floors of this environment. */
+/** Returns the environment's layers, with the defaults filled in. */
 export function layersOf({ layers }: PoolEnvironment): Layers {
   return { openQuorumLog, createIndexStore, createStorage, createNamespace, ...layers };
 }
 
-/** The part of it that making a pool needs. */
-export type MakingEnvironment = Pick<PoolEnvironment, 'clock' | 'random' | 'opener' | 'replicas'>;
+/** The part of the environment that creating a pool needs. */
+export type CreationEnvironment = Pick<PoolEnvironment, 'clock' | 'random' | 'opener' | 'replicas'>;
 
-/** This machine, for making a pool. */
-export function makingEnvironment(log: Log, threads = new ReplicaThreads(systemClock)): MakingEnvironment {
+/** Returns the real environment for creating a pool. */
+export function creationEnvironment(log: Log, threads = new ReplicaThreads(systemClock)): CreationEnvironment {
   return {
     clock: systemClock,
     random: systemRandom,
@@ -90,7 +89,10 @@ export function makingEnvironment(log: Log, threads = new ReplicaThreads(systemC
   };
 }
 
-/** This machine, for one pool. @param workingFailed the working index cannot be used any more; a new process makes a new one */
+/**
+ * Returns the real environment for a pool.
+ * @param workingFailed is called if the working replica fails; the next process builds a new one
+ */
 export function nativeEnvironment(
   folders: Folders,
   { name, poolId, code }: PoolDefinition,
@@ -100,7 +102,7 @@ export function nativeEnvironment(
   const journalPath = (): Promise<string> => adoptSharedPath(folders, { name, poolId }, 'journal');
   const threads = new ReplicaThreads(systemClock);
   return {
-    ...makingEnvironment(log, threads),
+    ...creationEnvironment(log, threads),
     stripeIo: new NativeStripeIo(code),
     owner: { uid: process.geteuid?.() ?? 0, gid: process.getegid?.() ?? 0, pid: process.pid },
     changeDefinition: (change) => changeDefinition(folders, name, change),
@@ -116,7 +118,7 @@ export function nativeEnvironment(
       return openWorkingReplica({ directory, bootId: await currentBootId(), clock: systemClock, log, onFailed: workingFailed });
     },
     async openJournal() {
-      // A daemon of another version may have died with a journal of another size: what is in it counts.
+      // A daemon of another version may have left a journal of another size, whose entries must be kept.
       const path = await journalPath();
       const found = await stat(path).catch(ignoreFailure);
       const foundBytes = (found?.size ?? 0) - JOURNAL_HEADER_BYTES;

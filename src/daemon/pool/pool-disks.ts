@@ -1,4 +1,4 @@
-/** Finds and opens the disks of a pool that this machine knows. Disks from another history of the pool have no say in its membership, and stay closed. */
+/** Finds and opens the disks of a pool that this machine knows. Disks from another history of the pool do not affect its membership, and stay closed. */
 import { OperatingError } from '../../base/errors.js';
 import type { Uuid } from '../../base/data/ids.js';
 import { MEMBERSHIP_TRIES_MAX } from '../../base/limits.js';
@@ -9,7 +9,7 @@ import { findPools } from '../../disk/identity/find-pools.js';
 import type { Membership } from '../../disk/identity/membership.js';
 import { openWatchedDiskSet } from '../../disk/watched-disk-set.js';
 import { Lineage } from '../../quorum/lineage/lineage.js';
-import type { MakingEnvironment } from './environment.js';
+import type { CreationEnvironment } from './environment.js';
 import type { PoolDefinition } from '../config/pool-definition.js';
 
 export interface PoolDisks {
@@ -35,9 +35,9 @@ export async function findForeignDisks(
 }
 
 /**
- * Returns the newest membership on the disks of the pool's own history. Members are looked for where the definition has them: where a superblock
- * says that a disk was once, there may be the one that it was copied from.
- * @throws OperatingError ENXIO if no disk is found; ENOTSUP if a disk needs a newer release.
+ * Returns the newest membership on the disks of the pool's own history. Members are searched for in the definition's directories, because
+ * the directory that a superblock records may hold the disk from which this one was copied.
+ * @throws OperatingError ENXIO if no disk is found; ENOTSUP if a disk needs a newer release
  */
 export async function findMembership(opener: DiskOpener, definition: PoolDefinition, lineage = new Lineage()): Promise<Membership> {
   const directories = definition.members.map(({ directory }) => directory);
@@ -57,7 +57,7 @@ export async function findMembership(opener: DiskOpener, definition: PoolDefinit
   }
   throw new OperatingError('ENXIO', `none of the ${directories.length} disks of pool "${definition.name}" can be found`, {
     path: directories[0],
-    hint: `Mount them, or take the pool over from where they are now: ostraka import --disk DIR…${failures[0] === undefined ? '' : ` (${failures[0].error.message})`}`,
+    hint: `Mount them. If they have moved, import the pool again: ostraka import --disk DIR…${failures[0] === undefined ? '' : ` (${failures[0].error.message})`}`,
   });
 }
 
@@ -67,7 +67,7 @@ export async function findMembership(opener: DiskOpener, definition: PoolDefinit
  * @throws OperatingError as `findMembership`; EBUSY if another process owns a disk.
  */
 export async function openPoolDisks(
-  { opener, clock, random }: Pick<MakingEnvironment, 'opener' | 'clock' | 'random'>,
+  { opener, clock, random }: Pick<CreationEnvironment, 'opener' | 'clock' | 'random'>,
   definition: PoolDefinition,
   log: Log,
   wanted?: Membership,
@@ -77,7 +77,7 @@ export async function openPoolDisks(
   for (let tries = 0; ; tries++) {
     const found = await findMembership(opener, definition, lineage);
     const diskSet = await openWatchedDiskSet({ opener, clock, membership: wanted ?? found, searchDirectories, gate: lineage, log });
-    // Disks that could not be read at first may have outvoted one that is open by now. If that goes on, the pool opens read-only.
+    // Disks that could not be read at first may have outvoted one that is open by now. If that keeps happening, the pool opens read-only.
     if (!lineage.admittedForeign || tries >= MEMBERSHIP_TRIES_MAX) {
       lineage.attach(diskSet, random);
       return { diskSet, lineage };

@@ -9,7 +9,7 @@
  *   the disks have an older revision than `synced`    the definition's: a recovery has gone back in time
  *   the disks have no revision                        the definition's: only older versions have opened the pool
  *
- * Whenever one value replaces another, the operator is told.
+ * Whenever one value replaces another, the operator gets a notice.
  */
 import { Mutex } from '../../base/async/mutex.js';
 import { asOperatingError } from '../../base/errors.js';
@@ -115,11 +115,11 @@ function merge(disks: Revised, { settings: local, synced }: PoolDefinition): { m
     if (here === undefined || here === there) continue;
     const [ours, theirs] = [key.format(effectiveSettings(local)), key.format(effectiveSettings(disks.settings))];
     if (there !== undefined && there !== before && !disksAreOlder) {
-      notices.push(`The setting ${key.key} is ${theirs}, as stored on the disks. This machine's pool definition said ${ours}.`);
+      notices.push(`The setting ${key.key} is ${theirs}, as stored on the disks. This machine's pool definition had ${ours}.`);
       continue;
     }
     if (there !== undefined)
-      notices.push(`The setting ${key.key} is ${ours}, as in this machine's pool definition. The disks said ${theirs}.`);
+      notices.push(`The setting ${key.key} is ${ours}, as in this machine's pool definition. The disks had ${theirs}.`);
     Object.assign(settings, { [key.field]: here });
     edited ||= here !== before;
   }

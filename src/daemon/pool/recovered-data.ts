@@ -1,6 +1,6 @@
 /**
- * Recovery's question to the data plane: is all data there that this entry of the log points to (I4)? Asked before the pool's epoch is won, so it uses a
- * data plane of its own that only reads.
+ * Verifies, during the recovery of the log, that the data which an entry points to is on the disks (I4). This happens before the pool has
+ * its new epoch, so it uses a separate, read-only instance of the storage layer.
  */
 import { OperatingError } from '../../base/errors.js';
 import type { BlobId } from '../../base/data/ids.js';
@@ -14,17 +14,17 @@ import { createStorage } from '../../storage/create-storage.js';
 import { decodeLocation } from '../../storage/format/location-codec.js';
 import type { PoolEnvironment } from './environment.js';
 
-/** An epoch for a data plane that makes nothing. */
+/** A placeholder epoch for a storage instance that writes nothing. */
 const READING_EPOCH = 1;
 
 export interface RecoveredData {
   /**
-   * Shards that nobody can vouch for, of blobs that stay all the same: they were not synced when the power went, and are damaged, gone, or on a disk that is
-   * out. They have to be recorded as endangered before a barrier covers their entries (I2).
+   * Returns the unverified shards of the blobs that are kept. They were not synced before the power cut, and are damaged, missing or on an
+   * offline disk. They must be recorded as endangered before a barrier covers their entries (I2).
    */
   doubtful(): ReadonlyMap<BlobId, readonly number[]>;
   verifyEntry(entry: LogEntry): Promise<boolean>;
-  /** More than m disks are away, and have what some entry lacks, perhaps: why the pool has to wait for them. */
+  /** Returns why the pool must wait, if more than m disks are offline and may hold data that an entry needs. Otherwise undefined. */
   mayReturn(): string | undefined;
   close(): Promise<void>;
 }
@@ -51,7 +51,7 @@ export async function openRecoveredData(diskSet: DiskSet, environment: PoolEnvir
     onFileGone: () => undefined,
   });
   const doubtful = new Map<BlobId, { readonly position: number; readonly shards: readonly number[] }>();
-  /** Shards that have a place and were not found good there. */
+  /** Returns the shards that have a location but could not be verified there. */
   const missing = async (location: Location): Promise<number[]> => {
     const damaged = new Set((await storage.inspect(location, 'frames')).map(({ shard }) => shard));
     return location.shards.flatMap(({ disk }, shard) =>
@@ -64,8 +64,8 @@ export async function openRecoveredData(diskSet: DiskSet, environment: PoolEnvir
   return {
     mayReturn: () =>
       undecided && away() > m
-        ? `${away()} disks are away and may hold the last changes. Bring them back, and a mounted pool becomes writable by itself; ` +
-          'if they are lost, "ostraka recover" goes on without these changes'
+        ? `${away()} disks are offline and may hold the latest changes. When they return, a mounted pool becomes writable automatically; ` +
+          'if they are lost, "ostraka recover" discards these changes'
         : undefined,
     doubtful: () => new Map([...doubtful].flatMap(([blob, { shards }]) => (shards.length > 0 ? [[blob, shards]] : []))),
     async verifyEntry(entry) {
@@ -86,7 +86,7 @@ export async function openRecoveredData(diskSet: DiskSet, environment: PoolEnvir
           ({ disk }, shard) => disk !== 0 && (diskSet.disk(disk) === undefined || !shards.includes(shard)),
         );
         undecided ||= there.length >= location.k;
-        log('warn', `entry ${position} points to data that is not there`, { position });
+        log('warn', `log entry ${position} points to missing data`, { position });
         return false;
       }
       return true;

@@ -1,10 +1,10 @@
 /**
- * Signs of life for the service manager's watchdog, begun by the daemon's process when the pool is mounted. A timer alone would go on while requests
- * hang: a sign is sent only after a statfs(2) has gone through the mount, that is through the kernel, the FUSE channel, this event loop, the namespace and
- * back. Without a sign for long enough the service manager kills the daemon and starts it again, which recovery makes safe.
+ * Pings the service manager's watchdog while the pool is mounted. A plain timer would keep pinging while requests hang, so a ping is sent
+ * only after a statfs(2) has passed through the kernel, the FUSE channel, the event loop and the namespace. If the pings stop, the service
+ * manager kills and restarts the daemon, which is safe because the next one recovers the pool.
  *
- *   waiting ──interval──▶ probing ──answered──▶ sign sent ──▶ waiting
- *                            └──no answer: it stays here, no sign is sent, and no second probe is started
+ *   waiting ──interval──▶ probing ──answered──▶ ping sent ──▶ waiting
+ *                            └──no answer: it stays here, no ping is sent, and no second probe is started
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeater.js';
@@ -12,19 +12,19 @@ import { ignoreFailure } from '../../base/errors.js';
 import { SERVICE_STATUS_INTERVAL_MS, SIGNS_OF_LIFE_PER_LIMIT } from '../limits.js';
 import type { ServiceManager } from './service-manager.js';
 
-/** What is watched. */
+/** The daemon, as the watchdog sees it. */
 export interface Watched {
-  /** Resolves when a request has gone all the way through; stays open as long as it hangs. */
+  /** Resolves when a request has passed through the mount. It stays pending while the request hangs. */
   probe(): Promise<void>;
-  /** Health in a line. */
+  /** Returns the pool's health in one line. */
   summary(): Promise<string>;
 }
 
-/** Begins; the result ends it. Signs are sent where the service manager has asked for them. */
-export function showLife(watched: Watched, manager: Pick<ServiceManager, 'watchdogMs' | 'alive' | 'status'>, clock: Clock): Cancel {
+/** Starts the status updates and, if the service manager wants them, the watchdog pings. Returns the function that stops both. */
+export function startWatchdog(watched: Watched, manager: Pick<ServiceManager, 'watchdogMs' | 'alive' | 'status'>, clock: Clock): Cancel {
   const { watchdogMs } = manager;
   const status = async (): Promise<void> => {
-    // What cannot be told now is told next time.
+    // If the status cannot be read now, the next update tries again.
     const summary = await watched.summary().catch(ignoreFailure);
     if (summary !== undefined) manager.status(summary);
   };

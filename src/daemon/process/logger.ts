@@ -1,4 +1,4 @@
-/** Log lines on standard error: one JSON object each for the daemon's log file or a terminal, words with a priority for the system's journal. */
+/** Writes log lines to standard error: as JSON for a log file or a terminal, and as text with a priority for the systemd journal. */
 import { Buffer } from 'node:buffer';
 import { closeSync, fstatSync, ftruncateSync, openSync, readSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { stat } from 'node:fs/promises';
@@ -8,12 +8,15 @@ import { crashOnBug, ignoreFailure } from '../../base/errors.js';
 import { KiB, MiB } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
 
-/** The same message is written at most so often; the next line says how many were left out. A failing disk fails thousands of times a second. */
+/** The shortest interval between identical messages. A failing disk can fail thousands of times a second. */
 const REPEAT_MS = 1000;
-/** Messages that are remembered for that. */
+/** How many different messages are tracked for repeats. */
 const REMEMBERED_MAX = 256;
 
-/** Wraps a log so that a message that comes again and again is written once in a while. @param nowMs monotonic */
+/**
+ * Wraps a log so that repeats of a message are dropped. The next line that is written counts them in `leftOut`.
+ * @param nowMs a monotonic clock
+ */
 export function withoutRepeats(log: Log, nowMs: () => number): Log {
   const seen = new Map<string, { writtenMs: number; left: number }>();
   return (level, message, detail) => {
@@ -33,7 +36,7 @@ export function withoutRepeats(log: Log, nowMs: () => number): Log {
   };
 }
 
-/** What cannot be written, since the log file's disk is full, comes with a later line, or never: nobody stops working for that. */
+/** If the log's disk is full, this much output is kept for a later write and the rest is dropped. The daemon keeps working. */
 const LATE_BYTES_MAX = 64 * KiB;
 
 function toStandardError(): pino.DestinationStream {
@@ -42,29 +45,29 @@ function toStandardError(): pino.DestinationStream {
   return stream;
 }
 
-/** syslog(3)'s priorities, as sd-daemon(3) has them at the beginning of a line. */
+/** The priorities of syslog(3), as the line prefixes of sd-daemon(3). */
 const PRIORITIES = { error: '<3>', warn: '<4>', info: '<6>' } as const;
 
-/** A line for the journal, which adds time and process by itself: the message, and what belongs to it as JSON. */
+/** Formats a line for the systemd journal, which adds the time and the process: the message, then its details as JSON. */
 export function journalLine(level: keyof typeof PRIORITIES, message: string, detail: Readonly<Record<string, unknown>> = {}): string {
-  const said = Object.values(detail).some((value) => value !== undefined);
-  // A line feed would begin an entry of its own, without a priority; JSON has none.
-  return `${PRIORITIES[level]}${message.replaceAll('\n', ' ')}${said ? ` ${JSON.stringify(detail)}` : ''}\n`;
+  const hasDetail = Object.values(detail).some((value) => value !== undefined);
+  // A line feed would start a new entry without a priority. The JSON contains none.
+  return `${PRIORITIES[level]}${message.replaceAll('\n', ' ')}${hasDetail ? ` ${JSON.stringify(detail)}` : ''}\n`;
 }
 
-/** Does standard error lead into the journal? $JOURNAL_STREAM is device:inode of the stream that the service manager made. */
+/** Returns whether standard error goes to the systemd journal. $JOURNAL_STREAM is the device:inode of the journal's stream. */
 async function isJournal(env: NodeJS.ProcessEnv): Promise<boolean> {
   if (env.JOURNAL_STREAM === undefined) return false;
   const found = await stat('/proc/self/fd/2').catch(ignoreFailure);
   return found !== undefined && env.JOURNAL_STREAM === `${found.dev}:${found.ino}`;
 }
 
-/** A log file longer than this is put aside (as .1). */
+/** A longer log file is rotated to NAME.log.1. */
 const LOG_BYTES_MAX = 8 * MiB;
-/** Its length is looked at with the first line, and each time that so many more were written. */
-const LINES_A_LOOK = 256;
+/** The file's size is checked at the first line, and then after each run of this many lines. */
+const LINES_PER_SIZE_CHECK = 256;
 
-/** As much as a log file holds: one that an earlier version let grow may be larger than what is free, and everybody waits meanwhile. */
+/** Reads a bounded tail of the log. An earlier version may have let it outgrow the free space, and the copy blocks the event loop. */
 function lastBytes(path: string, size: number): Buffer {
   const file = openSync(path, 'r');
   try {
@@ -75,8 +78,8 @@ function lastBytes(path: string, size: number): Buffer {
   }
 }
 
-/** Puts aside what is in the log file if standard error leads there. It is copied and cut, since whoever starts the next daemon has it open, too. */
-function keepShort(path: string): void {
+/** Rotates the log file if standard error goes to it. It is copied and truncated, not renamed, because the keeper has it open too. */
+function rotateIfLarge(path: string): void {
   try {
     const [written, found] = [fstatSync(2), statSync(path)];
     if (written.dev !== found.dev || written.ino !== found.ino || found.size <= LOG_BYTES_MAX) return;
@@ -85,14 +88,14 @@ function keepShort(path: string): void {
     ftruncateSync(2);
   } catch (thrown) {
     crashOnBug(thrown);
-    // It stays as it is until the next look.
+    // The next check tries again.
   }
 }
 
 /**
- * Lines are written at once: the last words of a dying process matter most.
- * @param pool stands in each line
- * @param path the daemon's log file, where it has one
+ * Creates the daemon's log. Lines are written synchronously, because the last lines before a crash matter most.
+ * @param pool is included in each JSON line
+ * @param path the daemon's log file, if it has one
  */
 export async function stderrLog(pool: string, path?: string, env: NodeJS.ProcessEnv = process.env): Promise<Log> {
   return withoutRepeats((await isJournal(env)) ? journalLog() : jsonLog(pool, path), () => systemClock.monotonicMs());
@@ -113,6 +116,6 @@ function jsonLog(pool: string, path: string | undefined): Log {
   let lines = 0;
   return (level, message, detail = {}) => {
     logger[level](detail, message);
-    if (path !== undefined && lines++ % LINES_A_LOOK === 0) keepShort(path);
+    if (path !== undefined && lines++ % LINES_PER_SIZE_CHECK === 0) rotateIfLarge(path);
   };
 }

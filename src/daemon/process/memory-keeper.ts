@@ -1,7 +1,7 @@
 /**
- * Keeps the daemon small. Buffers of the log and of packed files live long enough to leave V8's young generation and die soon after; V8 lets 64 MiB and
- * more of such memory pile up before it looks, since it counts little of what lies outside of its heap. This has it look earlier; not by a collection that
- * stops everything, which took 20 to 100 ms. And what a busy time left behind in both heaps goes back to the system once the daemon is quiet.
+ * Keeps the daemon's memory use low. Buffers of the log and of packed files live just long enough to leave V8's young generation. V8 gives
+ * little weight to memory outside its heap, and lets 64 MiB or more of them pile up. This file starts an incremental collection earlier; a
+ * blocking one took 20 to 100 ms. Once the daemon is idle, it also returns the free memory of the V8 and C heaps to the system.
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { isDescriptorShortage } from '../../base/async/descriptors.js';
@@ -10,30 +10,33 @@ import { MiB } from '../../base/limits.js';
 import { nativeIo } from '../../base/native/native-io.js';
 import { MEMORY_CHECK_INTERVAL_MS, MEMORY_GARBAGE_BYTES_MAX } from '../limits.js';
 
-/** What V8 waits for, at most (its soft limit for external memory). */
-const LOOK_BYTES = 64 * MiB;
-/** The processor time of the last second says whether the daemon is quiet. A collection of ours takes less. */
-const QUIET_LOOK_MS = 1000;
+/** V8's soft limit for external memory, at which it starts a collection. */
+const EXTERNAL_BYTES_LIMIT = 64 * MiB;
+/** The daemon is idle if it used little processor time in the last second. A collection alone stays below that threshold. */
+const QUIET_POLL_MS = 1000;
 const QUIET_CPU_MS = 200;
-/** What is done after so long a quiet, from the step before. A collection ends within a second or two; what it freed of the C heap, and of V8's own pages, a second one and a second trim find. */
+/**
+ * The steps that shrink an idle daemon, each with its delay after the previous one. A collection ends within two seconds. The second
+ * collection and trim release the C memory and the V8 pages that the first one freed.
+ */
 const REST: readonly { readonly afterMs: number; readonly what: 'beginCollection' | 'trim' }[] = [
   { afterMs: 5000, what: 'beginCollection' },
   { afterMs: 3000, what: 'trim' },
   { afterMs: 12_000, what: 'beginCollection' },
   { afterMs: 3000, what: 'trim' },
 ];
-/** From one rest to the next, so that work that comes and goes is not interrupted each time. */
+/** The shortest interval between two runs of these steps, so that bursty work is not slowed after every pause. */
 const REST_INTERVAL_MS = 60_000;
 
-/** What is watched and done. */
+/** The operations on the process's memory. Tests replace them. */
 export interface ProcessMemory {
   /** Bytes of buffers outside of V8's heap; undefined if that cannot be measured now. */
   bufferBytes(): number | undefined;
   /** Processor time of all threads since the start. */
   cpuMs(): number;
-  /** Has V8 mark in steps, and on its own threads, what is in use; then it frees the rest. */
+  /** Starts an incremental garbage collection, which marks on V8's own threads. */
   beginCollection(): void;
-  /** Gives free pages of the C heap back. Takes some milliseconds. */
+  /** Returns the free pages of the C heap to the system. This takes a few milliseconds. */
   trim(): void;
 }
 
@@ -42,7 +45,7 @@ const ownMemory: ProcessMemory = {
     try {
       return process.memoryUsage().arrayBuffers;
     } catch (thrown) {
-      // It opens a file in /proc. The next look may have a descriptor for that.
+      // The call opens a file in /proc. A descriptor may be free at the next check.
       if (isDescriptorShortage(thrown)) return undefined;
       throw thrown;
     }
@@ -52,22 +55,22 @@ const ownMemory: ProcessMemory = {
     return (user + system) / 1000;
   },
   beginCollection: () => {
-    nativeIo().beginCollection(LOOK_BYTES);
+    nativeIo().beginCollection(EXTERNAL_BYTES_LIMIT);
   },
   trim: () => {
     nativeIo().trimMemory();
   },
 };
 
-/** Starts looking; the result ends it. */
+/** Starts watching the memory. Returns the function that stops it. */
 export function keepMemory(clock: Clock, memory: ProcessMemory = ownMemory): Cancel {
-  const cancels = [lookForGarbage(clock, memory), restWhenQuiet(clock, memory)];
+  const cancels = [watchBuffers(clock, memory), restWhenQuiet(clock, memory)];
   return () => {
     for (const cancel of cancels) cancel();
   };
 }
 
-function lookForGarbage(clock: Clock, memory: ProcessMemory): Cancel {
+function watchBuffers(clock: Clock, memory: ProcessMemory): Cancel {
   let base = memory.bufferBytes() ?? Infinity;
   return repeatEvery(clock, MEMORY_CHECK_INTERVAL_MS, () => {
     const bytes = memory.bufferBytes();
@@ -75,7 +78,7 @@ function lookForGarbage(clock: Clock, memory: ProcessMemory): Cancel {
     base = Math.min(base, bytes);
     if (bytes <= base + MEMORY_GARBAGE_BYTES_MAX) return;
     memory.beginCollection();
-    // What it finds is gone when it has ended; what has come until now is no reason to begin anew.
+    // The collection frees the garbage so far, so only further growth should start another.
     base = bytes;
   });
 }
@@ -85,12 +88,12 @@ function restWhenQuiet(clock: Clock, memory: ProcessMemory): Cancel {
   let quietMs = 0; // since the last step
   let done = 0;
   let begunMs = -Infinity;
-  return repeatEvery(clock, QUIET_LOOK_MS, () => {
+  return repeatEvery(clock, QUIET_POLL_MS, () => {
     const now = memory.cpuMs();
     const busy = now - cpuMs > QUIET_CPU_MS;
     cpuMs = now;
     if (busy) quietMs = done = 0;
-    else quietMs += QUIET_LOOK_MS;
+    else quietMs += QUIET_POLL_MS;
     const next = REST[done];
     if (next === undefined || quietMs < next.afterMs) return;
     if (done === 0) {

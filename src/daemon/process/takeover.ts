@@ -1,7 +1,10 @@
 /**
- * How a mount outlives its daemon. The kernel keeps a mount for as long as anybody has its connection open, and lets programs there wait meanwhile. A daemon that is to be
- * replaced (`ostraka restart`) becomes the next one by execve(2) and leaves it the connection. One that dies has left it with what started it, systemd or our own keeper
- * (native/fuse/keeper.cc), which gives it to the next one (file descriptor store, sd_notify(3)). What that must know beside the pool lies in shared memory (frontend/fuse/session/mount-state.ts).
+ * Lets a mount outlive its daemon. The kernel keeps a mount while any process has its FUSE connection open, and programs that use the mount
+ * wait in the meantime.
+ *
+ * For `ostraka restart`, the daemon executes the next one with execve(2) and passes the connection along. For a crash, it has deposited the
+ * connection with systemd or the keeper (native/fuse/keeper.cc), which passes it to the next daemon (the descriptor store of sd_notify(3)).
+ * The state that the next daemon needs is in shared memory (frontend/fuse/session/mount-state.ts).
  */
 import { Buffer } from 'node:buffer';
 import { closeSync } from 'node:fs';
@@ -14,23 +17,23 @@ import type { LogPoint } from '../../quorum/api/state-machine.js';
 import type { Folders, PoolIdentity } from '../config/folders.js';
 import { adoptSharedPath, sharedPath } from '../config/shared-files.js';
 
-/** The connection's descriptor, for a process that this one became. */
+/** The environment variable that passes the connection's descriptor across execve(2). */
 const CONNECTION = 'OSTRAKA_CONNECTION';
-/** Not empty: somebody asked the last daemon for a stop when it could not do that any more. */
+/** The environment variable that is non-empty if the last daemon received a stop request during the handover. */
 const STOP = 'OSTRAKA_STOP';
-/** Its name in systemd's store. */
+/** The connection's name in systemd's descriptor store. */
 export const CONNECTION_NAME = 'ostraka-connection';
 /** sd_listen_fds(3): the first descriptor that systemd passes. */
 const LISTEN_FDS_START = 3;
 
-/** There are as many only for a moment, while very many files are deleted. */
+/** The most deleted inodes that are passed on. This many exist only briefly, during a mass deletion. */
 const GHOSTS_MAX = 10_000;
 
 /** What an earlier daemon left. */
 export interface Takeover {
   /** Its connection to the kernel. */
   readonly connection: number;
-  /** It ended in order, with nothing unsaved. */
+  /** It handed the mount over deliberately, with nothing unsaved. */
   readonly planned: boolean;
   /** It was asked to unmount. */
   readonly stop: boolean;
@@ -46,7 +49,7 @@ export interface RecoveredState {
   readonly lostChanges: boolean;
 }
 
-/** The mount that this process is to go on with; undefined: none. */
+/** Returns the mount that this process must take over, or undefined if there is none. */
 export function takeoverOf(env: NodeJS.ProcessEnv, pid: number): Takeover | undefined {
   if (env[CONNECTION] !== undefined) return { connection: Number(env[CONNECTION]), planned: true, stop: (env[STOP] ?? '') !== '' };
   if (env.LISTEN_PID !== String(pid)) return undefined;
@@ -54,15 +57,15 @@ export function takeoverOf(env: NodeJS.ProcessEnv, pid: number): Takeover | unde
   return place < 0 ? undefined : { connection: LISTEN_FDS_START + place, planned: false, stop: false };
 }
 
-/** An environment as execve(2) takes it. */
+/** Converts an environment to the form that execve(2) takes. */
 export function environmentWords(env: NodeJS.ProcessEnv): string[] {
   return Object.entries(env).map(([name, value = '']) => `${name}=${value}`);
 }
 
 /**
- * This process becomes the next daemon of the same mount. Comes back only with an error; the mount has ended then.
- * @param next without a connection the next daemon mounts the pool again
- * @param command program, options, main module
+ * Replaces this process with the next daemon. Returns only on failure, with the error, and the mount is then dead.
+ * @param next without a connection, the next daemon mounts the pool again
+ * @param command program, options and main module
  */
 export function execNextDaemon(
   next: { readonly connection: number | undefined; readonly stop: boolean },
@@ -73,19 +76,19 @@ export function execNextDaemon(
   const [program = ''] = command;
   const words = [...command, ...process.argv.slice(2)];
   const passed = connection === undefined ? {} : { [CONNECTION]: String(connection), [STOP]: stop ? '1' : '' };
-  // Priority stays across execve(2), and the next daemon goes before its own threads again.
+  // The priority survives execve(2). Reset it, because the next daemon raises its main thread above its other threads again.
   nativeIo().stayBehind();
   const status = nativeIo().become(program, words, environmentWords({ ...process.env, ...passed }), connection ?? -1);
-  // Also where this process cannot end, for a thread that hangs: who uses the mount must not wait for that.
+  // Close the connection now. A hung thread may keep this process from exiting, and programs on the mount must not wait for it.
   if (connection !== undefined) closeSync(connection);
-  return new OperatingError(errnoName(-status), 'this process cannot become the next daemon, and the mount ends', { path: program });
+  return new OperatingError(errnoName(-status), 'the next daemon could not be executed, so the mount ends', { path: program });
 }
 
 /**
- * The memory in which a mount keeps what its next daemon must know. The caller owns the pool.
- * @param inherited as the last daemon left it; otherwise it is new
+ * Maps the shared memory in which a mount keeps the state for its next daemon. The caller owns the pool.
+ * @param inherited use the state that the last daemon left, instead of a new one
  * @param recovered a pool without a majority records the point that it shows, because returning voters may hold later changes
- * @throws OperatingError ENOSPC, EPERM and others: there is none
+ * @throws OperatingError ENOSPC, EPERM and others, if the memory cannot be mapped
  */
 export async function openMountState(
   folders: Folders,
@@ -101,16 +104,16 @@ export async function openMountState(
   const map = (file: string, bytes: number, bytesMin = bytes): ArrayBuffer => {
     const memory = nativeIo().mapShared(file, bytes);
     if (typeof memory !== 'number') return memory;
-    // There is no room for all, or an earlier version made it.
+    // There is no room for the full size, or an earlier version created a smaller file.
     if (bytesMin < bytes) return map(file, bytesMin);
     throw new OperatingError(errnoName(-memory), 'the state of the mount cannot be mapped into memory', { path: file });
   };
-  // First what takes its room in any case.
+  // Map the fixed-size file first, because the other one can fall back to a smaller size.
   const written = map(await adoptSharedPath(folders, pool, 'written'), WRITTEN_BYTES);
   return new MountState(map(path, MOUNT_STATE_BYTES, MOUNT_STATE_BYTES_MIN), !inherited, written);
 }
 
-/** The mount is gone. */
+/** Deletes the shared state of a mount that has ended. */
 export async function removeMountState(folders: Folders, pool: PoolIdentity): Promise<void> {
   for (const kind of ['mount', 'written', 'ghosts', 'view'] as const) await rm(await adoptSharedPath(folders, pool, kind), { force: true });
 }
@@ -119,19 +122,22 @@ function viewText({ position, chain }: LogPoint): string {
   return `${position} ${Buffer.from(chain).toString('hex')}`;
 }
 
-/** Did the last daemon show another point of the history than this one, because it had no majority? */
+/** Returns whether the last daemon, lacking a majority, showed another point of the history than the recovered one. */
 export async function viewChanged(folders: Folders, pool: PoolIdentity, { point }: RecoveredState): Promise<boolean> {
   const shown = await readFile(await sharedPath(folders, pool, 'view'), 'latin1').catch(ignoreFailure);
   return shown !== undefined && shown !== viewText(point);
 }
 
-/** Writes down what somebody holds on to that is gone (`PoolNamespace.ghosts`): an inode's number and its row, in base64, a line. After a crash nobody knows of them: ESTALE. */
+/**
+ * Saves the deleted inodes that programs still refer to (`PoolNamespace.ghosts`). Each line has an inode number and its row in base64.
+ * After a crash there is no such file, and those inodes fail with ESTALE.
+ */
 export async function keepGhosts(folders: Folders, pool: PoolIdentity, ghosts: readonly InodeRow[]): Promise<void> {
   const lines = ghosts.slice(0, GHOSTS_MAX).map((row) => `${row.ino} ${encodeInode(row).toString('base64')}\n`);
   await writeFile(await sharedPath(folders, pool, 'ghosts'), lines.join(''), { mode: 0o600 }).catch(ignoreFailure);
 }
 
-/** What the last daemon wrote down, once. */
+/** Reads and deletes the file that `keepGhosts` wrote. */
 export async function takeGhosts(folders: Folders, pool: PoolIdentity): Promise<InodeRow[]> {
   const path = await adoptSharedPath(folders, pool, 'ghosts');
   const lines = (await readFile(path, 'latin1').catch(orElse(''))).split('\n').slice(0, -1);

@@ -1,4 +1,4 @@
-/** What `ostraka disk` asks of the daemon: checks of directories, the change itself, and the jobs that follow from it. */
+/** Handles the requests of `ostraka disk`: it checks new directories, changes the membership, and starts the jobs that must follow. */
 import { systemClock, type Clock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
 import type { Member } from '../../disk/identity/membership.js';
@@ -11,13 +11,13 @@ import type { Pool } from '../pool/pool.js';
 
 export type DiskRequest = Extract<ControlRequest, { verb: `disk-${string}` }>;
 
-/** A disk that hangs answers no look; what comes next does without it. */
-const LOOK_LIMIT_MS = 5000;
+/** How long a request waits for the probe of the disks. It proceeds without a disk that hangs. */
+const PROBE_LIMIT_MS = 5000;
 
-/** How a disk stands after a request. */
+/** The state of a disk after a request. */
 export interface DiskAnswer {
   readonly disk: Pick<Member, 'number' | 'id' | 'role' | 'state' | 'voter'> & { readonly path: string };
-  /** Of a removal: it has left the pool. Otherwise it does so by itself when nothing names it any more. */
+  /** For a removal: the disk has left the pool. Otherwise it leaves automatically once no blob has a shard on it. */
   readonly gone: boolean;
   readonly warnings: readonly string[];
 }
@@ -29,37 +29,40 @@ interface Joining {
   readonly replaces?: number;
 }
 
-/** What is real in a request: this machine, or a simulated one. */
-export interface DiskRequestGround {
+/** What a request needs from the machine. The simulation replaces it. */
+export interface DiskRequestEnvironment {
   readonly clock: Pick<Clock, 'sleep'>;
-  /** Looks at a directory that is to become a disk. Resolves with warnings. @throws OperatingError what is wrong with it */
+  /**
+   * Checks a directory that is to become a disk, and resolves with warnings.
+   * @throws OperatingError if it is unsuitable
+   */
   readonly checkNew: (pool: Pool, directory: string, joining: Joining) => Promise<readonly string[]>;
 }
 
-const thisMachine: DiskRequestGround = { clock: systemClock, checkNew };
+const thisMachine: DiskRequestEnvironment = { clock: systemClock, checkNew };
 
 /** @throws OperatingError as MembershipChanger does; EROFS while the pool is read-only */
-export async function handleDiskRequest(pool: Pool, request: DiskRequest, ground = thisMachine): Promise<DiskAnswer> {
+export async function handleDiskRequest(pool: Pool, request: DiskRequest, environment = thisMachine): Promise<DiskAnswer> {
   const { members, diskSet } = pool;
   if (members === undefined)
-    throw new OperatingError('EROFS', 'the disks of a pool change only while it can be written', {
+    throw new OperatingError('EROFS', 'the disks cannot be changed while the pool is read-only', {
       hint: pool.readOnlyReason ?? 'It was mounted read-only.',
     });
-  // Whoever replaces a disk has often just pulled it out: nothing shall be copied from there.
-  await lookAtDisks(pool, ground.clock);
-  if (request.verb === 'disk-add') return add(pool, members, request, ground);
+  // The operator has often just unplugged the old disk, and a drain must not try to copy from it.
+  await probeDisksNow(pool, environment.clock);
+  if (request.verb === 'disk-add') return add(pool, members, request, environment);
   const found = findMember(diskSet.membership, request.disk, (number) => diskSet.disk(number)?.directory);
   switch (request.verb) {
     case 'disk-drain': {
       const member = await members.setDraining(found.number, request.on);
-      if (member.role === 'data' && request.on) await startDrain(pool, ground);
+      if (member.role === 'data' && request.on) await startDrain(pool, environment);
       return answer(pool, member);
     }
     case 'disk-replace': {
-      const warnings = await ground.checkNew(pool, request.directory, { zone: found.zone, replaces: found.number });
+      const warnings = await environment.checkNew(pool, request.directory, { zone: found.zone, replaces: found.number });
       const member = await members.replace(found.number, { directory: request.directory, zone: undefined }, request.force);
       await startJob(pool, 'heal');
-      if (diskSet.membership.members.some(({ state }) => state === 'draining')) await startDrain(pool, ground);
+      if (diskSet.membership.members.some(({ state }) => state === 'draining')) await startDrain(pool, environment);
       return answer(pool, member, warnings);
     }
     case 'disk-remove': {
@@ -75,26 +78,26 @@ async function add(
   pool: Pool,
   members: MembershipChanger,
   { directory, zone }: Extract<DiskRequest, { verb: 'disk-add' }>,
-  ground: DiskRequestGround,
+  environment: DiskRequestEnvironment,
 ): Promise<DiskAnswer> {
   if (zone !== null) checkZone(zone);
-  const warnings = await ground.checkNew(pool, directory, { zone: zone ?? undefined });
+  const warnings = await environment.checkNew(pool, directory, { zone: zone ?? undefined });
   const member = await members.add({ directory, zone: zone ?? undefined });
-  // What found no place before finds one now.
+  // Shards that had no disk to go to can now be rebuilt.
   await startJob(pool, 'heal');
   return answer(pool, member, warnings);
 }
 
-/** Looks which disks are there now, since whoever asks for something has often just pulled one out, or put one back. */
-export async function lookAtDisks({ diskSet }: Pick<Pool, 'diskSet'>, clock: Pick<Clock, 'sleep'> = systemClock): Promise<void> {
-  await Promise.race([diskSet.probeNow(), clock.sleep(LOOK_LIMIT_MS)]);
+/** Probes the disks, because a request often comes right after the operator has unplugged or reconnected one. */
+export async function probeDisksNow({ diskSet }: Pick<Pool, 'diskSet'>, clock: Pick<Clock, 'sleep'> = systemClock): Promise<void> {
+  await Promise.race([diskSet.probeNow(), clock.sleep(PROBE_LIMIT_MS)]);
 }
 
 function answer(pool: Pool, { number, id, role, state, voter, directory }: Member, warnings: readonly string[] = []): DiskAnswer {
   return { disk: { number, id, role, state, voter, path: pool.diskSet.disk(number)?.directory ?? directory }, gone: false, warnings };
 }
 
-/** @throws OperatingError what is wrong with the directory */
+/** @throws OperatingError if the directory is unsuitable */
 async function checkNew(pool: Pool, path: string, { zone, replaces }: Joining): Promise<string[]> {
   const candidate = await checkCandidate(path, 'data');
   const staying = pool.diskSet.members().filter(({ member }) => member.role === 'data' && member.number !== replaces);
@@ -109,18 +112,18 @@ async function checkNew(pool: Pool, path: string, { zone, replaces }: Joining): 
   return [...fileSystemWarnings([candidate]), ...shared];
 }
 
-async function startDrain(pool: Pool, { clock }: DiskRequestGround): Promise<void> {
-  // One that takes no writes comes in for it, to be copied from.
-  await lookAtDisks(pool, clock);
+async function startDrain(pool: Pool, { clock }: DiskRequestEnvironment): Promise<void> {
+  // The probe brings a read-only disk online, so that the drain can copy from it.
+  await probeDisksNow(pool, clock);
   await startJob(pool, 'drain');
 }
 
-/** Starts a job if this daemon has that kind; one that is under way goes on. */
+/** Starts a job if this daemon has that kind. A run that is in progress continues. */
 async function startJob(pool: Pool, kind: string): Promise<void> {
   try {
     await pool.jobs.start(kind);
   } catch (error) {
-    // Heal and drain start by themselves as well, when there is something for them to do.
+    // The services also start heal and drain whenever there is work for them.
     if (!(error instanceof OperatingError)) throw error;
   }
 }

@@ -1,6 +1,6 @@
 /** Answers the control requests that concern only the open pool. The daemon answers those that concern its mount or its own life. */
 import type { ControlRequest } from '../control/control-protocol.js';
-import { handleDiskRequest, lookAtDisks } from './disk-requests.js';
+import { handleDiskRequest, probeDisksNow } from './disk-requests.js';
 import type { Pool } from '../pool/pool.js';
 import { handleQuotaRequest } from './quota-requests.js';
 import { whereIs } from './where.js';
@@ -18,7 +18,7 @@ export async function handlePoolRequest(pool: Pool, mountpoint: string | undefin
     case 'settings':
       return { pending: (await pool.changeSettings(request.settings)).map(({ key }) => key), settings: pool.settingsStore.stored };
     case 'job':
-      if (request.action === 'start') await lookAtDisks(pool);
+      if (request.action === 'start') await probeDisksNow(pool);
       return pool.jobs.request(request.kind, request.action, request.options);
     case 'findings':
       return pool.check.findings(request.list, request.from);

@@ -25,17 +25,17 @@ export interface ReportOptions {
   readonly pool: Pool;
   readonly name: string;
   readonly mountpoint: string | undefined;
-  /** Open without a mount for this verb. */
+  /** Without a mount: the verb of the command for which the pool is open. */
   readonly work?: string | undefined;
   /** The folder on this machine that holds the working replica. */
   readonly stateFolder?: string;
-  /** Mounted read-only because the operator wanted it so. */
+  /** The operator asked for a read-only mount. */
   readonly readOnly: boolean;
-  /** Until fewer files are open no other daemon can go on with the mount. */
+  /** So many files are open that no other daemon could take over the mount. */
   readonly tooManyFiles?: boolean | undefined;
-  /** Of the mount, where there is one. */
+  /** The report of the FUSE connection, if the pool is mounted. */
   readonly frontEnd?: FrontEndReport | null;
-  /** Why none ever can. */
+  /** Why no other daemon can ever take over this mount. */
   readonly endsBecause?: string | undefined;
 }
 
@@ -46,7 +46,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     probeMembers(pool),
     pool.namespace.space.capacity(),
     pool.contents.current(),
-    keepsUnknownSurely(pool.index),
+    mayKeepUnknown(pool.index),
     stateFolder === undefined ? undefined : fileSystemState(stateFolder).then((found) => found && { ...found, path: stateFolder }),
   ]);
   const { log, jobs } = pool;
@@ -162,7 +162,7 @@ function diskReport(each: ProbedMember, endangered: boolean, counted: CountedCon
   const { member, state, disk, reason, errors, returned, reservedBytes, probe } = each;
   const { capacity, fileSystem } = probe?.outcome === 'answered' ? probe : {};
   const usedBytes = capacity === undefined ? 0 : capacity.totalBytes - capacity.freeBytes;
-  // A witness has none, and a disk that is out keeps what it had.
+  // A witness has no shards. An offline disk still has those that the index lists.
   const content =
     member.role === 'data' && counted !== undefined ? (counted.disks.get(member.number) ?? { shards: 0, bytes: 0 }) : undefined;
   return {
@@ -216,24 +216,24 @@ function drainingDisks(pool: Pool): DiskNumber[] {
   return members.filter(({ role, state }) => role === 'data' && state === 'draining').map(({ number }) => number);
 }
 
-/** Disks that were drained, and wait only for being removed. */
+/** Returns the drained disks that only wait to be removed. */
 function emptiedDisks(pool: Pool, counted: CountedContents | undefined): ReadonlySet<DiskNumber> {
-  // Before the last run a disk may have been taken back, and filled.
+  // Only the last run counts, because a disk may have been reactivated and filled after an earlier one.
   const last = pool.jobs.isActive('drain') ? undefined : pool.jobs.history('drain')[0];
   const drained = new Set((last?.result as DrainResult | null | undefined)?.emptyDisks);
-  // Since then it may have got new data, which goes there while the others are too few.
+  // A draining disk still receives new data while too few other disks are online.
   const filledAgain = (number: DiskNumber): boolean => counted?.disks.has(number) === true && counted.beganAt > (last?.finishedAt ?? 0);
-  // One that is out is not being filled: there a count since then will do, also while others are drained.
+  // An offline disk receives nothing, so a count made since it went offline is enough, even while other disks are draining.
   const holdsNothing = (number: DiskNumber): boolean =>
     pool.diskSet.disk(number) === undefined &&
-    counted?.outDisks.has(number) === true &&
+    counted?.offlineDisks.has(number) === true &&
     !counted.disks.has(number) &&
     counted.damagedRows === 0;
   return new Set(drainingDisks(pool).filter((number) => (drained.has(number) && !filledAgain(number)) || holdsNothing(number)));
 }
 
-/** Nothing is given up while nobody can say. */
-async function keepsUnknownSurely(index: Pool['index']): Promise<boolean> {
+/** If the row cannot be read, assume that recovery kept data. */
+async function mayKeepUnknown(index: Pool['index']): Promise<boolean> {
   try {
     return await keepsUnknown(index);
   } catch (error) {
@@ -246,7 +246,7 @@ function drainMessages(pool: Pool, emptied: ReadonlySet<DiskNumber>): string[] {
   return drainingDisks(pool).map((number) =>
     emptied.has(number)
       ? `Disk ${number} is empty: remove it with "ostraka disk remove".`
-      : `Disk ${number} is being drained${pool.jobs.isActive('drain') ? '' : ', which is not under way now: "ostraka disk drain" goes on with it'}.`,
+      : `Disk ${number} is being drained${pool.jobs.isActive('drain') ? '' : ', but no drain is running. Resume it with "ostraka disk drain"'}.`,
   );
 }
 
@@ -259,18 +259,27 @@ function notes(
   const found = [...pool.settingsStore.notices];
   if (pool.readOnlyReason === undefined && wanted && mountpoint !== undefined) found.push('The pool was mounted read-only.');
   if (pool.readOnlyReason === undefined && pool.log.epoch > EPOCH_WARNED)
-    found.push(`The pool can be opened ${EPOCH_MAX - pool.log.epoch} times more, then only be read: copy its files to a new one in time.`);
+    found.push(
+      `The pool can be opened for writing only ${EPOCH_MAX - pool.log.epoch} more times. Copy its files to a new pool before then.`,
+    );
   if (tooManyFiles === true)
-    found.push('So many files are open that the mount would end with its daemon, and "ostraka restart" is refused, until fewer are.');
+    found.push(
+      'Too many files are open for a takeover. Until some are closed, a daemon crash ends the mount and "ostraka restart" is refused.',
+    );
   if (endsBecause !== undefined)
-    found.push(`The mount will end with its daemon: ${endsBecause}. Make room in /dev/shm, unmount the pool and mount it again.`);
+    found.push(
+      `The mount cannot survive a daemon crash or restart: ${endsBecause}. Free space in /dev/shm, then unmount the pool and mount it again.`,
+    );
   if (keptUnknown)
     found.push('Recovery kept data that belongs to no file. If no files are missing, delete it with "ostraka recover --discard-unknown".');
   found.push(...drainMessages(pool, emptied));
   return found;
 }
 
-/** What is left to do before a pool is closed; undefined: it is not open yet. */
+/**
+ * Reports what remains to be written before the pool is closed.
+ * @param pool undefined if it is not open yet
+ */
 export function reportStop(
   pool: Pool | undefined,
   step: StopProgress['step'],

@@ -1,4 +1,4 @@
-/** What `ostraka quota` asks of the daemon. */
+/** Handles the requests of `ostraka quota`. */
 import { Buffer } from 'node:buffer';
 import { systemClock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
@@ -9,15 +9,15 @@ import type { Pool } from '../pool/pool.js';
 
 type QuotaRequest = Extract<ControlRequest, { verb: `quota-${string}` }>;
 
-/** Quotas in one answer. */
+/** The most quotas in one answer. */
 const PAGE_QUOTAS = 500;
 
 /** A quota as `ostraka quota --json` prints it. */
 export interface QuotaReport {
-  /** Of its directory. */
+  /** The path of the quota's directory. */
   readonly path: string;
   readonly directory: number;
-  /** counting: what was there before is being counted; limits hold for what was counted so far. */
+  /** counting: the existing usage is still being counted, and the limits apply to what has been counted so far. */
   readonly state: 'active' | 'counting';
   readonly bytes_used: number;
   /** null: no limit. */
@@ -28,7 +28,7 @@ export interface QuotaReport {
 
 export interface QuotaAnswer {
   readonly quotas: readonly QuotaReport[];
-  /** What to pass as `from` for the next page; null: there is none. */
+  /** The value of `from` for the next page, or null after the last page. */
   readonly next: number | null;
 }
 
@@ -51,7 +51,7 @@ async function clear({ namespace }: Pool, ino: number): Promise<void> {
     await namespace.clearQuota(ino);
   } catch (error) {
     if (!(error instanceof OperatingError) || error.code !== 'ENODATA') throw error;
-    throw new OperatingError('ENOENT', error.message, { hint: '"ostraka quota show DIR" says which quotas a directory is below.' });
+    throw new OperatingError('ENOENT', error.message, { hint: '"ostraka quota show DIR" lists the quotas that apply to a directory.' });
   }
 }
 

@@ -1,18 +1,18 @@
-/** Where a file is: for `ostraka where`, a page at a time, and as extended attributes, each in one value. */
+/** Reports where a file's data is stored: in pages for `ostraka where`, and as the values of the `user.ostraka.*` extended attributes. */
 import { systemClock } from '../../base/async/clock.js';
 import { XATTR_VALUE_BYTES_MAX } from '../../base/limits.js';
 import type { Location } from '../../base/data/location.js';
 import { isRegular } from '../../namespace/api/modes.js';
 import type { Pool } from '../pool/pool.js';
 
-/** One blob of a file. Names as `ostraka where --json` prints them. */
+/** One blob of a file, as `ostraka where --json` prints it. */
 export interface BlobPlace {
   readonly blob: number;
   /** K+M */
   readonly code: string;
-  /** Bytes of the file that are in it. */
+  /** The number of the file's bytes in this blob. */
   readonly file_bytes: number;
-  /** The disk of each shard, by number: K of data, then M of parity; null: missing, and waits to be rebuilt. */
+  /** The disk number of each shard, the K data shards first. Null means that the shard is missing and waits to be rebuilt. */
   readonly shards: readonly (number | null)[];
 }
 
@@ -23,7 +23,7 @@ export interface WhereAnswer {
   readonly inline_bytes: number;
   readonly blobs: readonly BlobPlace[];
   readonly disks: readonly { readonly number: number; readonly path: string }[];
-  /** What to pass as `from` for the next page; null: there is none. */
+  /** The value of `from` for the next page, or null after the last page. */
   readonly next: number | null;
 }
 
@@ -59,13 +59,15 @@ export async function whereIs(pool: Pool, ino: number, from: number): Promise<Wh
 const ATTRIBUTES = ['code', 'extents', 'blobs', 'disks'] as const;
 type Attribute = (typeof ATTRIBUTES)[number];
 
-/** A list that fits into an attribute, and says when it is cut. */
+/** Joins values into a list that fits into an attribute. A truncated list ends with an ellipsis. */
 function listed(values: Iterable<string | number>): string {
   const text = [...values].join(',');
   return text.length < XATTR_VALUE_BYTES_MAX ? text : `${text.slice(0, text.lastIndexOf(',', XATTR_VALUE_BYTES_MAX - 5))},…`;
 }
 
-/** The value of `user.ostraka.NAME`; undefined: there is none. Of regular files, and of what is committed. */
+/**
+ * Returns the value of `user.ostraka.NAME`, or undefined if there is none. Only regular files have these, and only committed data counts.
+ */
 export async function describeInode(pool: Pool, ino: number, name: string): Promise<string | undefined> {
   const wanted = ATTRIBUTES.find((each) => each === name);
   if (wanted === undefined || !isRegular((await pool.namespace.getattr(ino)).mode)) return undefined;

@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { must } from '../../../src/base/assert.js';
 import { foldersOf } from '../../../src/daemon/config/folders.js';
 import { nativeEnvironment } from '../../../src/daemon/pool/environment.js';
-import { openPool } from '../../../src/daemon/pool/pool.js';
 import { readDefinition } from '../../../src/daemon/config/pool-definition.js';
+import { openPool } from '../../../src/daemon/pool/open-pool.js';
 import { decodeInode, encodeInode } from '../../../src/index/schema/inode-row.js';
 import { direntKey, inodeKey } from '../../../src/index/schema/tables.js';
 import { decodeDirent } from '../../../src/index/schema/dirent-row.js';
@@ -42,7 +42,7 @@ t.test('a sound pool, mounted and not; then one with broken rows and records', a
   t.match(mounted.stdout, /has no faults\. Checked \d+ rows of the index \(log position \d+\), \d blobs on the disks/);
   const refused = await pool.ostraka(['check', pool.name, '--repair'], { mayFail: true });
   t.equal(refused.code, 4);
-  t.match(refused.stderr, /a pool in use is not repaired/);
+  t.match(refused.stderr, /cannot be repaired while it is in use/);
   await pool.unmount();
   t.match((await pool.ostraka(['check', pool.name])).stdout, /has no faults/);
   t.match(

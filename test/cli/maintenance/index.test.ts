@@ -35,7 +35,7 @@ t.test('an export taken while the pool is used is imported again', async (t) => 
   const pipe = join(pool.root, 'pipe');
   await run('mkfifo', [pipe]);
   const other = await pool.ostraka(['index', 'export', pool.name, pipe], { mayFail: true });
-  t.match(other.stderr, /is there and is no file/);
+  t.match(other.stderr, /is not a regular file/);
   t.ok((await stat(pipe)).isFIFO(), 'it is still there');
 
   // Afterwards: one file goes, one changes its name, one comes.
@@ -44,7 +44,7 @@ t.test('an export taken while the pool is used is imported again', async (t) => 
   await writeFile(pool.at('new', 'later'), pattern(1_000_000, 2));
   const refused = await pool.ostraka(['index', 'import', pool.name, path, '--yes'], { mayFail: true });
   t.equal(refused.code, 4);
-  t.match(refused.stderr, /is mounted already/);
+  t.match(refused.stderr, /is already mounted/);
   await pool.unmount();
 
   const again = join(pool.root, 'again.ostraka');

@@ -37,10 +37,10 @@ t.test('other numbers of disks', async (t) => {
   const place = await Place.create(t);
   const one = await place.ostraka(['init', 'one', ...disks(await place.folders('a1'))]);
   t.equal(one.code, 0, one.stderr);
-  t.match(one.stderr, /1\+0 protects from nothing/);
+  t.match(one.stderr, /1\+0 has no redundancy/);
   const two = await place.ostraka(['init', 'two', ...disks(await place.folders('b1', 'b2'))]);
   t.equal(two.code, 0, two.stderr);
-  t.match(two.stdout, /A witness was put at .*state\/witness\/two/);
+  t.match(two.stdout, /Created a witness at .*state\/witness\/two/);
   t.match(two.stdout, /code 1\+1, 3 voters/);
   t.ok(await exists(place.at('state/witness/two/ostraka.superblock')));
   const [witness = ''] = await place.folders('w');
@@ -88,16 +88,16 @@ t.test('refusals', async (t) => {
   await refused(all(first), usage.code, /given twice/, /d1/);
   await refused(all(`${first}/../d1`), usage.code, /given twice/);
   await refused(all(place.at('link')), usage.code, /given twice: .*\/d1 and .*\/link/);
-  await refused(all(place.at('none')), missing.code, /none is not there/);
+  await refused(all(place.at('none')), missing.code, /none does not exist/);
   await refused(all(place.at('file')), missing.code, /file is not a directory/);
   await refused(['new', ...disks(paths), '--witness', first], usage.code, /given twice/);
   await refused(['new', ...disks(paths.slice(0, 3)), '--code', '4+2'], usage.code, /code 4\+2 needs 6 disks, and 3 are given/);
-  await refused(['new', ...disks(paths), '--code', 'most'], usage.code, /"most" is not a code/);
-  await refused(['new', ...disks(paths), '--zone', `${place.at('fresh')}=a`], usage.code, /no disk of this pool/);
-  await refused(['new', ...disks(paths), '--zone', 'a'], usage.code, /"a" is not a zone/);
+  await refused(['new', ...disks(paths), '--code', 'most'], usage.code, /"most" is not a valid code/);
+  await refused(['new', ...disks(paths), '--zone', `${place.at('fresh')}=a`], usage.code, /not a disk of this pool/);
+  await refused(['new', ...disks(paths), '--zone', 'a'], usage.code, /"a" is not a valid zone assignment/);
   await refused(['new', ...disks(paths), '--zone', ...paths.map((path) => `${path}=a`)], usage.code, /zones leave room for 2 of the 6/);
-  await refused(['../new', ...disks(paths)], usage.code, /cannot be the name/);
-  await refused(['old', ...disks(paths)], busy.code, /"old" is known here already/);
+  await refused(['../new', ...disks(paths)], usage.code, /is not a valid pool name/);
+  await refused(['old', ...disks(paths)], busy.code, /"old" already exists/);
   await refused(['new'], usage.code, /--disk/);
   await refused(['new', ...disks(paths), '--cod', '4+2'], usage.code, /unknown option '--cod'/);
   await refused(['two', ...disks([first, second]), '--witness', place.at('fresh'), place.at('full')], usage.code, /too many/);
@@ -140,7 +140,7 @@ t.test('two at one time do not get one name', async (t) => {
   const halves = [await place.folders('a1', 'a2', 'a3'), await place.folders('b1', 'b2', 'b3')];
   const made = await Promise.all(halves.map((paths) => place.ostraka(['init', 'photos', ...disks(paths)])));
   t.same(made.map(({ code }) => code).sort(), [0, exitCodes.refused.code]);
-  t.match(made.map(({ stderr }) => stderr).join(''), /a pool "photos" is known here already/);
+  t.match(made.map(({ stderr }) => stderr).join(''), /a pool named "photos" already exists/);
   for (const [i, paths] of halves.entries())
     for (const path of paths) t.equal((await readdir(path)).length > 0, made[i]?.code === 0, 'the other one left nothing');
   t.same(await readdir(place.at('config')), ['photos.json']);
@@ -181,7 +181,7 @@ t.test('cut off at any moment: init takes over what is provably unfinished, and 
       for (const path of paths) await rm(mark(path), { force: true });
       break;
     }
-    t.match(imported.stderr, /cut off|ENOENT|not a disk of a pool/, 'it is no pool');
+    t.match(imported.stderr, /was interrupted|ENOENT|not a disk of a pool/, 'it is no pool');
   }
   t.comment(`cut off after ${cutOffMs.join(', ')} ms`);
   t.equal(await marked(), 0, 'the one that got through has finished');
@@ -220,7 +220,7 @@ t.test('cut off at any moment: init takes over what is provably unfinished, and 
   await rm(place.at('config', 'new.json'));
   const over = await place.ostraka(['init', 'other', ...disks(paths)]);
   t.equal(over.code, 0, over.stderr);
-  t.match(over.stdout + over.stderr, /was cut off once/);
+  t.match(over.stdout + over.stderr, /remains of an interrupted "ostraka init"/);
   t.equal(await marked(), 0);
   // On a slow machine this init has made another one.
   const kept = await stat(reserve).catch(() => undefined);

@@ -33,7 +33,7 @@ t.test('settings of an unmounted pool travel with its disks', async (t) => {
   const stale = await readFile(definition, 'utf8');
   await settings('upload-memory=32M');
   await writeFile(definition, stale);
-  t.match(await settings('upload-memory'), { stdout: /^32MiB\n$/, stderr: /upload-memory is 32MiB, as stored on the disks.*said 64MiB/ });
+  t.match(await settings('upload-memory'), { stdout: /^32MiB\n$/, stderr: /upload-memory is 32MiB, as stored on the disks.*had 64MiB/ });
 
   await importAgain();
   t.match(JSON.parse((await settings('--json')).stdout), { durability: 'interval', 'upload-memory': '32MiB', 'snapshot-keep': '3' });

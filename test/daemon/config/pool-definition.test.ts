@@ -69,7 +69,7 @@ t.test('where the definition cannot be removed again, its disks stay as well', a
   failSync(t, {
     rm: (path, options) => (String(path).endsWith('/another.json') ? Promise.reject(failure('EROFS')) : rm(path, options)),
   });
-  await t.rejects(makeAnother(rig, 'new'), { code: 'EIO', message: /the pool was made, but/, hint: /ostraka import/ });
+  await t.rejects(makeAnother(rig, 'new'), { code: 'EIO', message: /the pool was created, but/, hint: /ostraka import/ });
   t.same(await definedPools(rig.folders), ['another', 'p']);
   t.match(await inspectDisk(join(rig.root, 'new')), { superblock: { membership: { poolName: 'another' } } });
 });
@@ -79,7 +79,7 @@ t.test('a file system without hard links: of two new pools with one name one is 
   replace(t, { link: () => Promise.reject(failure('EPERM')) });
   const made = await Promise.allSettled(['one', 'two'].map((folder) => makeAnother(rig, folder)));
   const refused = made.findIndex(({ status }) => status === 'rejected');
-  t.match(made[refused], { reason: { code: 'EEXIST', message: /"another" is known here already/ } });
+  t.match(made[refused], { reason: { code: 'EEXIST', message: /"another" already exists/ } });
   t.match(made[1 - refused], { status: 'fulfilled' });
   t.same(await definedPools(rig.folders), ['another', 'p']);
   t.same(await fs.readdir(join(rig.root, refused === 0 ? 'one' : 'two')), [], 'the other one left nothing');

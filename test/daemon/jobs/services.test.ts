@@ -74,7 +74,7 @@ t.test('the search for stranded records: a disk that cannot be listed is said, a
   await pass(4000);
   test.match(services.troubles(), [{ service: 'the search for stranded records', error: { code: 'EIO' } }]);
   test.equal(services.strandedPossible, true, 'a stop now is not a clean one');
-  test.equal(logged.filter((line) => line.startsWith('the search for stranded records stopped')).length, 1);
+  test.equal(logged.filter((line) => line.startsWith('the search for stranded records failed')).length, 1);
   await pass(60_000);
   test.equal(services.troubles().length, 1, 'not tried again at once');
   await pass(600_000);
@@ -115,7 +115,7 @@ t.test('the collector: a disk that gives nothing back, and an index that cannot 
   await rig.remove('f');
   await rig.index.durable();
   await pass(2000);
-  test.match(services.troubles(), [{ service: 'giving back the space of 1 deleted blobs', error: { code: 'ENOSPC' } }]);
+  test.match(services.troubles(), [{ service: 'freeing the space of 1 deleted blobs', error: { code: 'ENOSPC' } }]);
   await pass(5000);
   // The count at the start has written how it went.
   await rig.index.durable();

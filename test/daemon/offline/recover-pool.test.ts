@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url';
 import { must } from '../../../src/base/assert.js';
 import type { Pool } from '../../../src/daemon/pool/pool.js';
 import { readDefinition } from '../../../src/daemon/config/pool-definition.js';
-import { giveUpUnknown, Recovery, type RecoveryReport, type RecoverySource } from '../../../src/daemon/offline/recover-pool.js';
+import { discardUnknownData, Recovery, type RecoveryReport, type RecoverySource } from '../../../src/daemon/offline/recover-pool.js';
 import { aboutView, writeFileDurably } from '../../../src/daemon/jobs/backup-job.js';
 import { backupName } from '../../../src/durability/recover/index-backups.js';
 import { freeStranded, type StrandedReport } from '../../../src/durability/space/orphans.js';
@@ -97,14 +97,14 @@ t.test('new voters are made, and that is cut off at any step', async (t) => {
   await writeFile(pool, 'small', Buffer.from('small'));
   await rig.close(pool);
   await loseVoters(rig, 3);
-  t.equal(await look(rig), 'the most advanced voter that is left');
+  t.equal(await look(rig), 'the most up-to-date remaining voter');
 
   const isRefused = async (when: string): Promise<void> => {
-    await t.rejects(rig.open(), { code: 'EIO', message: /was being restored, and that was cut off/ }, `${when}: not served`);
-    t.equal(await look(rig), 'the copy that the recovery that was cut off had made', `${when}: looked at`);
+    await t.rejects(rig.open(), { code: 'EIO', message: /restoration of the index .* was interrupted/ }, `${when}: not served`);
+    t.equal(await look(rig), 'the copy that the interrupted recovery made', `${when}: looked at`);
   };
   // The first one after the voters are new, and before anything is in their index.
-  for (const step of ['Recovering the index', 'Putting rows in', 'Finding data again']) {
+  for (const step of ['Recovering the index', 'Restoring rows', 'Locating data']) {
     await t.rejects(recover(rig, { kind: 'survivor' }, before(step)), CUT);
     await isRefused(step);
   }
@@ -136,9 +136,9 @@ t.test('an import that was cut off does not go on from what somebody had looked 
   await exportTo(pool, path);
   await rig.close(pool);
 
-  await t.rejects(recover(rig, { kind: 'import', path }, before('Putting rows in')), CUT);
+  await t.rejects(recover(rig, { kind: 'import', path }, before('Restoring rows')), CUT);
   await t.rejects(rig.open(), { code: 'EIO' });
-  await t.rejects(look(rig), { code: 'EIO', message: /there is no copy of what it was from/ });
+  await t.rejects(look(rig), { code: 'EIO', message: /no copy of its source exists/ });
   await recover(rig, { kind: 'import', path });
   const again = await rig.open();
   t.ok((await readFile(again, 'late')).equals(big));
@@ -199,7 +199,7 @@ t.test('disks that were away during a recovery return with shards that had moved
   for (const disk of away) await rename(disk, `${disk}.away`);
   t.match(await recover(rig, { kind: 'import', path }), { lostFiles: [], movedShards: 6, waitingBlobs: 2 });
   const definition = await readDefinition(rig.folders, 'p');
-  await giveUpUnknown({ folders: rig.folders, definition, log: () => undefined, progress: () => undefined });
+  await discardUnknownData({ folders: rig.folders, definition, log: () => undefined, progress: () => undefined });
   for (const disk of away) await rename(`${disk}.away`, disk);
   pool = await rig.open();
   await search(pool);
@@ -215,7 +215,7 @@ t.test('disks that may have the last changes are lost: on without these', async 
   t.match(written.stdout, /^large small0 /);
   for (const at of [0, 1, 5]) await rename(join(rig.root, `disk${at}`), join(rig.root, `disk${at}.lost`));
   const before = await rig.open();
-  t.match(before.readOnlyReason, /3 disks are away/);
+  t.match(before.readOnlyReason, /3 disks are offline/);
   await rig.close(before);
   t.match(await recover(rig, { kind: 'survivor' }), { lostFiles: [] });
   const pool = await rig.open();
@@ -252,15 +252,15 @@ t.test('a recovery that came to nothing leaves nothing that a later one takes fo
   await rig.close(await rig.open());
   const away = (await votersOf(rig)).slice(0, 3);
   for (const disk of away) await rename(join(disk, 'quorum'), join(disk, 'away'));
-  await t.rejects(recover(rig, { kind: 'survivor' }, before('Making new voters')), CUT);
+  await t.rejects(recover(rig, { kind: 'survivor' }, before('Creating new voters')), CUT);
   // The others are found, and all is well for a year.
   for (const disk of away) await rename(join(disk, 'away'), join(disk, 'quorum'));
   const pool = await rig.open();
   const path = join(rig.root, 'export');
   await exportTo(pool, path);
   await rig.close(pool);
-  await t.rejects(recover(rig, { kind: 'import', path }, before('Putting rows in')), CUT);
-  await t.rejects(look(rig), { code: 'EIO', message: /there is no copy of what it was from/ });
+  await t.rejects(recover(rig, { kind: 'import', path }, before('Restoring rows')), CUT);
+  await t.rejects(look(rig), { code: 'EIO', message: /no copy of its source exists/ });
 });
 
 t.test('disks come back, and files are written, while a recovery reads its source: these are not given up', async (t) => {
@@ -276,7 +276,7 @@ t.test('disks come back, and files are written, while a recovery reads its sourc
   let pool = await rig.open();
   await writeFile(pool, 'big', big);
   await rig.close(pool);
-  await t.rejects(recovery.carryOut(), { code: 'EBUSY', message: /since its index was looked at/ });
+  await t.rejects(recovery.carryOut(), { code: 'EBUSY', message: /after its index was read/ });
   pool = await rig.open();
   t.ok((await readFile(pool, 'big')).equals(big));
   await rig.close(pool);
@@ -299,8 +299,8 @@ t.test('superblocks cannot be written when all else is done: it is begun again',
   await loseVoters(rig, 3);
   let locked = false;
   const lockLate = (step: string): boolean => {
-    if (!locked && step.startsWith('Finding data again')) lock('+i');
-    locked ||= step.startsWith('Finding data again');
+    if (!locked && step.startsWith('Locating data')) lock('+i');
+    locked ||= step.startsWith('Locating data');
     return false;
   };
   try {
@@ -312,7 +312,7 @@ t.test('superblocks cannot be written when all else is done: it is begun again',
   } finally {
     lock('-i');
   }
-  t.equal(await look(rig), 'the copy that the recovery that was cut off had made');
+  t.equal(await look(rig), 'the copy that the interrupted recovery made');
   await recover(rig, { kind: 'survivor' });
   const pool = await rig.open();
   t.equal(pool.readOnlyReason, undefined);
@@ -366,7 +366,7 @@ t.test(
       progress: () => undefined,
     });
     t.match((await recovery.plan()).about, { poolId: definition.poolId });
-    t.match(said.join('\n'), /something follows the export[^]*of another pool/);
+    t.match(said.join('\n'), /something follows the export[^]*belongs to another pool/);
     await recovery.forget();
     await run('dd', ['if=/dev/zero', `of=${join(rig.folders.state, 'filler')}`, 'bs=4k'], { mayFail: true });
     await t.rejects(recovery.plan(), { code: 'ENOSPC', hint: /--from-snapshot .*snapshots\/INDEX-/ });

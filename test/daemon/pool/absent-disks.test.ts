@@ -29,7 +29,7 @@ for (const away of [2, 3])
     const disks = [0, 5, 1].slice(0, away).map((at) => must(rig.disks()[at], 'a disk'));
     for (const disk of disks) await rename(disk, `${disk}.away`);
     const early = await rig.open();
-    if (away > 2) t.match(early.readOnlyReason, /3 disks are away and may hold the last changes/);
+    if (away > 2) t.match(early.readOnlyReason, /3 disks are offline and may hold the latest changes/);
     else t.equal(early.readOnlyReason, undefined);
     await rig.close(early);
     if (away > 2) t.same(await givenUp(rig), names.toSorted(), 'a recovery says what it would give up');

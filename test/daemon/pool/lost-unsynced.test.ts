@@ -76,7 +76,7 @@ t.test('they come back without the records', async (t) => {
   t.match(await report(pool), {
     state: 'read-only',
     health: 'failing',
-    messages: [/not synced yet.*mount the pool anew/, /^No change becomes durable: blob/],
+    messages: [/offline with unsynced data.*mount it again/, /^Changes cannot be made durable: blob/],
   });
   t.ok((await readFile(pool, 'durable')).equals(content));
   await t.rejects(rig.close(pool), { code: 'EIO' });
@@ -98,7 +98,7 @@ t.test('they come back with them', async (t) => {
   await unplug(pool, disks);
   release();
   await t.rejects(pool.index.durable(), { code: 'EIO' });
-  t.match(pool.readOnlyReason, /not synced yet/);
+  t.match(pool.readOnlyReason, /offline with unsynced data/);
   await plugIn(pool, disks);
   await until('it takes changes', async () => pool.readOnlyReason === undefined);
   await writeFile(pool, 'later', small);

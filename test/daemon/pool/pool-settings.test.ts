@@ -64,7 +64,7 @@ t.test('an older version changed the definition of the unmounted pool', async (t
     }),
   );
   await edit(rig, { durability: 'close' });
-  t.match(await inForce(rig), { durability: 'close', told: /The disks said interval/ });
+  t.match(await inForce(rig), { durability: 'close', told: /The disks had interval/ });
   await forgetDefinition(rig);
   t.match(await inForce(rig), { durability: 'close' });
 });

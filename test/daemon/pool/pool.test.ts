@@ -54,7 +54,7 @@ t.test('what was written is there after closing and opening', async (t) => {
     messages: [],
   });
   t.match((await reportPool({ pool, name: 'p', mountpoint: '/m', readOnly: false, tooManyFiles: true })).messages, [
-    /would end with its daemon/,
+    /a daemon crash ends the mount/,
   ]);
   t.equal(report.disks.length, 6);
   t.equal(report.voters.length, 5);
@@ -198,7 +198,7 @@ t.test('opened as often as can be: it warns, then it can be read', async (t) => 
     (await reportPool({ pool, name: 'p', mountpoint: '/m', readOnly: false })).messages;
   pool = await rig.open();
   t.equal(pool.log.epoch, EPOCH_MAX);
-  t.match(await report(), [/can be opened 0 times more/]);
+  t.match(await report(), [/can be opened for writing only 0 more times/]);
   await writeFile(pool, 'big', big);
   await rig.close(pool);
   pool = await rig.open();
@@ -250,7 +250,7 @@ t.test('an export is not answered with one to another file', async (t) => {
   const { jobs } = pool;
   const [one, other] = [join(rig.root, 'one'), join(rig.root, 'other')];
   await jobs.start('export', { path: one });
-  await t.rejects(jobs.start('export', { path: other }), { code: 'EBUSY', message: /^another export/ });
+  await t.rejects(jobs.start('export', { path: other }), { code: 'EBUSY', message: /^an export to another file/ });
   await until('it ends', async () => !jobs.isActive('export'));
   t.ok(await exists(one));
   await rig.close(pool);
@@ -262,7 +262,7 @@ t.test('whoever asks for another check than the one under way is not answered wi
   const { jobs } = pool;
   await jobs.start('check', { depth: 'none' });
   for (const options of [{ depth: 'frames' }, { depth: 'none', repair: true }])
-    await t.rejects(jobs.start('check', options), { code: 'EBUSY', message: /^another check/ });
+    await t.rejects(jobs.start('check', options), { code: 'EBUSY', message: /^a check with different options/ });
   await jobs.start('check', { depth: 'none' });
   await until('it ends', async () => !jobs.isActive('check'));
   await jobs.start('check', { depth: 'frames' });

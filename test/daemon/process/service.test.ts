@@ -7,7 +7,7 @@ import { createInterface } from 'node:readline';
 import { errnoNumber } from '../../../src/base/errors.js';
 import { nativeIo } from '../../../src/base/native/native-io.js';
 import { SERVICE_STATUS_CHARACTERS_MAX, SERVICE_STATUS_INTERVAL_MS } from '../../../src/daemon/limits.js';
-import { showLife } from '../../../src/daemon/process/liveness.js';
+import { startWatchdog } from '../../../src/daemon/process/liveness.js';
 import { journalLine } from '../../../src/daemon/process/logger.js';
 import { serviceManagerOf } from '../../../src/daemon/process/service-manager.js';
 import { ManualClock } from '../../disk/manual-clock.js';
@@ -104,7 +104,7 @@ t.test('unmounted from outside, and a start that fails', async (t) => {
   t.same(manager.fields('WATCHDOG'), [], 'nobody asked for them');
   const second = start(t, pool, { NOTIFY_SOCKET: socket });
   t.equal(await second.ended, 4);
-  t.match(second.errors(), /mounted already/);
+  t.match(second.errors(), /already mounted/);
   t.equal(manager.fields('READY').length, 1);
   await pool.unmount();
   t.equal(await first.ended, 0);
@@ -123,7 +123,7 @@ t.test('signs of life', async (t) => {
   let hang: Promise<void> | undefined;
   let go: () => void = () => undefined;
   let probes = 0;
-  const end = showLife(
+  const end = startWatchdog(
     {
       probe: async () => {
         probes++;

@@ -64,10 +64,10 @@ t.test('(f) an index snapshot restored after all voters were lost', async (t) =>
   const mount = await pool.ostraka(['mount', pool.name, pool.mountpoint], { mayFail: true });
   t.not(mount.code, 0, 'nothing is left to mount');
   const none = await pool.ostraka(['recover', pool.name], { mayFail: true });
-  t.match(none.stderr, /no voter is left to go on from/);
+  t.match(none.stderr, /no voter is left to recover from/);
   const asked = await pool.ostraka(['recover', pool.name, '--from-snapshot', 'latest'], { mayFail: true });
   t.equal(asked.code, 4, asked.stderr);
-  t.match(asked.stdout, /The index comes from the snapshot INDEX-.*\n(.*\n)*What may be lost:/);
+  t.match(asked.stdout, /The index comes from the index backup INDEX-.*\n(.*\n)*What may be lost:/);
   t.match(asked.stderr, /Nothing was changed/);
   t.same(await voting(pool), [], 'nothing was changed');
   const done = await pool.ostraka(['recover', pool.name, '--from-snapshot', 'latest', '--yes'], { limitMs: 300_000 });
@@ -113,7 +113,7 @@ t.test('a majority of the voters lost: on from the survivor, and what returns fo
   t.ok(content.equals(await readFile(pool.at('file'))));
   await pool.unmount();
   const done = await pool.ostraka(['recover', pool.name, '--yes'], { limitMs: 300_000 });
-  t.match(done.stdout, /The index comes from the most advanced voter that is left/);
+  t.match(done.stdout, /The index comes from the most up-to-date remaining voter/);
   t.match(done.stdout, /No file has lost data\./);
   await rm(path, { recursive: true, force: true });
   await rename(`${path}-taken`, path);

@@ -4,7 +4,7 @@ import { seededRandom, type Random } from '../../../src/base/async/clock.js';
 import type { DiskNumber } from '../../../src/base/data/ids.js';
 import { KiB, MiB } from '../../../src/base/limits.js';
 import type { PoolEnvironment } from '../../../src/daemon/pool/environment.js';
-import { openPool } from '../../../src/daemon/pool/pool.js';
+import { openPool } from '../../../src/daemon/pool/open-pool.js';
 import { SimulatedMachine } from '../../support/simulated/machine.js';
 import type { SimulatedMedium } from '../../support/simulated/medium.js';
 import { simulatedOpener } from '../../support/simulated/opener.js';

@@ -1,0 +1,222 @@
+/**
+ * A daemon's mount: creating it or taking it over from the last daemon (process/takeover.ts), probing it, and unmounting it. `Daemon` calls
+ * `openState` while the pool opens, and `mountAt` once it is open. A daemon without a mount point calls neither.
+ */
+import { closeSync } from 'node:fs';
+import { systemClock } from '../base/async/clock.js';
+import { asOperatingError, ignoreFailure } from '../base/errors.js';
+import type { Log } from '../base/log.js';
+import { probePath } from '../base/native/native-fuse.js';
+import { nativeIo } from '../base/native/native-io.js';
+import { mountBy } from '../frontend/bindings.js';
+import { takeOverFuse } from '../frontend/fuse/mount.js';
+import type { MountState } from '../frontend/fuse/session/mount-state.js';
+import { removeWaitingMount } from '../frontend/fuse/stale-mount.js';
+import type { Mount } from '../frontend/api/mount.js';
+import type { NamespaceOptions } from '../namespace/options.js';
+import { controlFiles } from './control/control-files.js';
+import type { Folders } from './config/folders.js';
+import type { MountOptions } from './config/mount-options.js';
+import type { Pool } from './pool/pool.js';
+import { changeDefinition, type PoolDefinition } from './config/pool-definition.js';
+import type { StatusReport } from './control/status-report.js';
+import { openMountState, takeGhosts, viewChanged, type RecoveredState, type Takeover } from './process/takeover.js';
+import { describeInode } from './requests/where.js';
+
+/** After a lazy unmount, programs that still have files open get this long to finish. */
+const LAZY_LIMIT_MS = 10_000;
+/** A daemon that has run this long has survived the requests that the kernel resent to it. */
+const SETTLED_MS = 1000;
+/** After this many daemons in a row died before `SETTLED_MS`, resent requests fail with EIO instead of being run again. */
+const HASTY_DEATHS_MAX = 2;
+
+export interface MountSessionOptions {
+  readonly folders: Folders;
+  readonly definition: PoolDefinition;
+  /** An absolute path, or undefined to open the pool without a mount. */
+  readonly mountpoint: string | undefined;
+  readonly mountOptions: MountOptions;
+  /** The mount that an earlier daemon left to this one, or undefined to create a new mount. */
+  readonly takeover?: Takeover | undefined;
+  /** Called if the mount of `takeover` cannot be continued, so that its connection is no longer kept. */
+  readonly mountLost?: () => void;
+  readonly log: Log;
+}
+
+export class MountSession {
+  readonly #options: MountSessionOptions;
+  #mount: Mount | undefined;
+  #probing: Promise<number> | undefined;
+  #state: MountState | undefined;
+  /** Why the mount state could not be created. */
+  #endsBecause: string | undefined;
+  /** The mount that this daemon takes over from an earlier one. */
+  #takeover: Takeover | undefined;
+  /** The inodes whose unsaved changes were lost with the earlier daemon. */
+  #lost: readonly number[] = [];
+
+  constructor(options: MountSessionOptions) {
+    this.#options = options;
+    this.#takeover = options.takeover;
+  }
+
+  /** Undefined until `mountAt` has mounted the pool. */
+  get mount(): Mount | undefined {
+    return this.#mount;
+  }
+
+  /** The shared state with which a later daemon can take over the mount. */
+  get state(): MountState | undefined {
+    return this.#state;
+  }
+
+  /** Why there is no shared state, in which case the mount ends with this daemon. */
+  get endsBecause(): string | undefined {
+    return this.#state === undefined ? this.#endsBecause : undefined;
+  }
+
+  /** Whether this daemon continues the mount of an earlier one. */
+  get takesOver(): boolean {
+    return this.#takeover !== undefined;
+  }
+
+  /** The probe in progress, if any. */
+  get probing(): Promise<unknown> | undefined {
+    return this.#probing;
+  }
+
+  /**
+   * Maps the mount's shared state, once the pool's log is recovered. An inherited mount that cannot be continued is removed here, so that
+   * `mountAt` creates a new one.
+   */
+  async openState(recovered: RecoveredState): Promise<Pick<NamespaceOptions, 'unsaved' | 'written' | 'inherited'>> {
+    const { folders, definition, log } = this.#options;
+    const outdated = recovered.lostChanges || (await viewChanged(folders, definition, recovered));
+    const open = (): Promise<MountState | undefined> =>
+      openMountState(folders, definition, this.#takeover !== undefined, recovered).catch((error: unknown) => {
+        this.#endsBecause = asOperatingError(error).message;
+        log('warn', `this mount will end with its daemon: ${this.#endsBecause}`);
+        return undefined;
+      });
+    this.#state = await open();
+    if (this.#takeover !== undefined && (this.#state?.complete !== true || outdated)) {
+      // The kernel would show its cached state for a week.
+      log('error', 'the mount of the last daemon cannot be continued, and the pool is mounted again', { outdated });
+      for (const path of new Set([this.#options.mountpoint, definition.lastMountpoint]))
+        if (typeof path === 'string') await removeWaitingMount(path, definition.name).catch(ignoreFailure);
+      closeSync(this.#takeover.connection);
+      this.#takeover = undefined;
+      this.#options.mountLost?.();
+      this.#state = await open();
+    }
+    if (this.#state === undefined) return {};
+    const { unsaved, written } = this.#state;
+    if (this.#takeover === undefined) return { unsaved, written };
+    const inherited = { ...this.#state.inherited(), ghosts: await takeGhosts(folders, definition) };
+    this.#lost = inherited.unsaved.map(({ ino }) => ino);
+    return { unsaved, written, inherited };
+  }
+
+  /**
+   * Takes over the inherited mount, or creates a new one.
+   * @param status provides the contents of `/.ostraka`
+   */
+  async mountAt(mountpoint: string, pool: Pool, status: () => Promise<StatusReport>): Promise<Mount> {
+    const { folders, definition, mountOptions, log } = this.#options;
+    const { binding, readOnly, allowOther, noExec, noAtime } = mountOptions;
+    const options = {
+      mountpoint,
+      namespace: pool.namespace,
+      source: definition.name,
+      // Without a majority the daemon refuses changes itself: the kernel's flag could not be cleared when the voters return.
+      readOnly: readOnly || pool.damage !== undefined,
+      noExec,
+      noAtime,
+      ...(allowOther !== undefined && { allowOther }),
+      busyWord: nativeIo().busyWord,
+      describe: (ino: number, attribute: string) => describeInode(pool, ino, attribute),
+      controlFiles: controlFiles({ status, settings: () => pool.settings }),
+      clock: systemClock,
+      log,
+      ...(this.#state !== undefined && { state: this.#state }),
+    };
+    const takeover = this.#takeover;
+    const state = this.#state;
+    const mount =
+      takeover !== undefined && state !== undefined
+        ? await takeOverFuse(takeover.connection, {
+            ...options,
+            state,
+            ...(state.hastyDeaths >= HASTY_DEATHS_MAX && {
+              loseWrite: (ino, end) => {
+                pool.namespace.takeover.loseWrite(ino, end);
+              },
+            }),
+            restore: async (cached) => {
+              const restored = new Set(await pool.namespace.takeover.restore(cached));
+              this.#lost = this.#lost.filter((ino) => !restored.has(ino));
+              // Count this daemon as an early death until it has run for `SETTLED_MS`.
+              if (!takeover.planned) state.hastyDeaths++;
+            },
+          })
+        : await mountBy(binding, options);
+    this.#mount = mount;
+    await warnUnlessWritten(
+      log,
+      changeDefinition(folders, definition.name, (known) => ({ ...known, lastMountpoint: mount.mountpoint })),
+    );
+    log('info', takeover !== undefined ? 'took over the mount of the last daemon' : 'mounted', {
+      mountpoint: mount.mountpoint,
+      binding,
+      epoch: pool.log.epoch,
+    });
+    if (state !== undefined) systemClock.after(SETTLED_MS, () => (state.hastyDeaths = 0));
+    // The kernel's cached data for these files is lost, even if they are still open.
+    for (const ino of this.#lost) mount.forget(ino);
+    return mount;
+  }
+
+  /** Sends a statfs(2) through the mount at `place`. Concurrent calls share one request. */
+  async probe(place: string): Promise<void> {
+    this.#probing ??= probePath(place).finally(() => {
+      this.#probing = undefined;
+    });
+    await this.#probing;
+  }
+
+  /**
+   * Unmounts, if anything is mounted.
+   * @param lazy detach a busy mount, and abort its connection if files stay open
+   * @param writers returns the inodes that are open for writing
+   * @throws OperatingError EBUSY if the mount is busy and `lazy` is false
+   */
+  async unmount(lazy: boolean, writers: () => readonly number[]): Promise<void> {
+    const mount = this.#mount;
+    if (mount === undefined) return;
+    // A probe in progress keeps the mount busy.
+    if (this.#probing !== undefined) await Promise.race([this.#probing, systemClock.sleep(LAZY_LIMIT_MS)]);
+    try {
+      await mount.unmount();
+      return;
+    } catch (error) {
+      if (!lazy || asOperatingError(error).code !== 'EBUSY') throw error;
+    }
+    this.#options.log('warn', 'the mount is in use and is detached', { mountpoint: mount.mountpoint });
+    const ended = mount.unmount({ lazy: true });
+    const late = systemClock.sleep(LAZY_LIMIT_MS).then(() => 'late' as const);
+    if ((await Promise.race([ended, late])) !== 'late') return;
+    // Have the kernel write back the files that stay open before the connection is aborted.
+    for (const ino of writers()) mount.forget(ino);
+    await Promise.race([mount.forgotten(), systemClock.sleep(LAZY_LIMIT_MS)]);
+    this.#options.log('warn', 'files are still open, so the FUSE connection is aborted', { mountpoint: mount.mountpoint });
+    mount.abort();
+    await mount.closed;
+  }
+}
+
+/** Only logs a failed update of the pool's definition: the disks hold the membership, and the definition just helps to find them. */
+export async function warnUnlessWritten(log: Log, written: Promise<unknown>): Promise<void> {
+  await written.catch((error: unknown) => {
+    log('warn', `the pool's definition could not be updated: ${asOperatingError(error).message}`);
+  });
+}
