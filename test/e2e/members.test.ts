@@ -47,7 +47,7 @@ t.test('a disk is added; killed when its superblock appears', async (t) => {
   await killAt(pool, join(added, 'ostraka.superblock'), ['disk', 'add', pool.name, added]);
   // It is there already, or is added now.
   const { code, stderr } = await pool.ostraka(['disk', 'add', pool.name, added], { mayFail: true });
-  if (code !== 0) t.match(stderr, /is disk \d+ of pool/);
+  if (code !== 0) t.match(stderr, /is already disk \d+ of pool/);
   const listed = await disks(pool);
   t.equal(listed.length, 7);
   t.match(
@@ -96,7 +96,7 @@ for (const [what, sign] of byTier(moments.slice(0, 1), [...moments]))
     await killAt(pool, join(pool.root, sign), ['disk', 'replace', pool.name, dead, added]);
     const { code, stderr } = await pool.ostraka(['disk', 'replace', pool.name, dead, added], { mayFail: true });
     // It is done already, and what was dead may have left meanwhile; or it is done now.
-    if (code !== 0) t.match(stderr, /is disk \d+ of pool|has no disk/);
+    if (code !== 0) t.match(stderr, /is already disk \d+ of pool|has no disk/);
     await until(
       'what the dead disk held is rebuilt, and it has left',
       async () => (await disks(pool)).every(({ path }) => path !== dead),

@@ -27,7 +27,7 @@ async function mounted(t: Test, diskBytes: number): Promise<TestPool> {
 
 async function noVoterRanOut(t: Test, pool: TestPool): Promise<void> {
   t.same(
-    (await pool.daemonLog()).filter((line) => /voter.* is out|read-only|not writable/.test(line)),
+    (await pool.daemonLog()).filter((line) => /voter.* is offline|read-only|not writable/.test(line)),
     [],
     'no voter ran out of space',
   );
