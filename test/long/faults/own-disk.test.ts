@@ -90,7 +90,8 @@ t.test('it turns read-only', async (t) => {
   t.same(differences(want, await digests(pool.at('tree'))), [], 'it can be read');
   // Another disk is there for the daemon's state.
   await pool.unmount();
-  await run('umount', [folder]);
+  // The keeper has the log file open, and may exit a moment after "unmount" has returned.
+  await until('the state disk is unmounted', async () => (await run('umount', [folder])).code === 0);
   await pool.mount();
   t.same(differences(want, await digests(pool.at('tree'))), []);
   t.equal((await readdir(pool.at('EROFS'))).length >= count, true, 'nothing is missing');
