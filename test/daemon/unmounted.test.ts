@@ -11,6 +11,7 @@ import { foldersOf, poolPaths, type Folders } from '../../src/daemon/config/fold
 import type { StatusReport } from '../../src/daemon/control/status-report.js';
 import { openNativeDirectory } from '../../src/disk/device/native-disk.js';
 import { exists, mainProgram, TestPool, until, type Teardown } from '../support/pool.js';
+import { longOnly } from '../support/tier.js';
 
 const silent = { write: () => true };
 
@@ -61,7 +62,7 @@ t.test('it stays for another command that is connected, and ends with the last o
   await until('the daemon ends', async () => !(await exists(`/proc/${pid ?? 0}`)));
 });
 
-t.test('it ends when its command fails, and when it is killed', async (t) => {
+t.test('it ends when its command fails, and when it is killed', { skip: longOnly }, async (t) => {
   const { pool, context } = await prepare(t);
   await t.rejects(
     withPool(context, pool.name, 'check', () => Promise.reject(new Error('the work failed'))),
@@ -104,7 +105,7 @@ t.test('commands that open the pool at one moment work together, and the next mo
   await pool.mount();
 });
 
-t.test('of commands that find the pool closed at one moment, one starts its daemon', async (t) => {
+t.test('of commands that find the pool closed at one moment, one starts its daemon', { skip: longOnly }, async (t) => {
   const { pool, context } = await prepare(t);
   let there = 0;
   const work = async (): Promise<void> => {
@@ -143,7 +144,7 @@ t.test('what changes the pool waits for a check, and says so; others may read me
   t.equal(heal.exitCode, 0);
 });
 
-t.test('a command that is killed while it waits for the disks leaves no daemon', async (t) => {
+t.test('a command that is killed while it waits for the disks leaves no daemon', { skip: longOnly }, async (t) => {
   const { pool, context } = await prepare(t);
   const disk = await openNativeDirectory(must(pool.disks[0], 'it has disks'));
   await disk.lock();

@@ -19,6 +19,7 @@ import { buildAgent, cannotRun, ext4 } from '../posix/targets.js';
 import { cannotResend } from '../support/place.js';
 import { mainProgram, sleep, TestPool, until } from '../support/pool.js';
 import { run } from '../support/run.js';
+import { longOnly } from '../support/tier.js';
 
 const program = (name: string): string => fileURLToPath(new URL(`../../../test/e2e/programs/${name}`, import.meta.url));
 /** Loaded by the daemon before anything else of it. */
@@ -93,7 +94,7 @@ t.test('ostraka restart', async (t) => {
 });
 
 /** The kernel waits for an answer to a write before it lets us answer such a program. */
-t.test('while programs ask where the data of their files begins', async (t) => {
+t.test('while programs ask where the data of their files begins', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t);
   await pool.mount();
   const asking = new Program(t, 'python3', [program('holes.py'), pool.mountpoint]);
@@ -106,7 +107,7 @@ t.test('while programs ask where the data of their files begins', async (t) => {
 
 const STOP_AFTER_MS = [100, 800, 1500];
 
-t.test('a stop in the middle of it', async (t) => {
+t.test('a stop in the middle of it', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t);
   for (const afterMs of STOP_AFTER_MS) {
     await pool.mount();
@@ -183,7 +184,7 @@ t.test('killed while a file is being written', { skip }, async (t) => {
 });
 
 /** It asked the kernel for what that has not written back, and waits for its own answers: nobody could end it. */
-t.test('killed while the kernel writes back for it', { skip }, async (t) => {
+t.test('killed while the kernel writes back for it', { skip: longOnly || skip }, async (t) => {
   const pool = await TestPool.create(t);
   await pool.mount();
   await writeFile(pool.at('f'), 'content');
@@ -209,7 +210,7 @@ async function service(t: Test, pool: TestPool): Promise<ChildProcess> {
   return child;
 }
 
-t.test('killed under a service manager', { skip }, async (t) => {
+t.test('killed under a service manager', { skip: longOnly || skip }, async (t) => {
   const pool = await TestPool.create(t);
   const manager = await service(t, pool);
   const holder = await holding(t, pool, 'held', 'saved');
@@ -249,7 +250,7 @@ t.test('killed under a service manager', { skip }, async (t) => {
   await pool.unmount();
 });
 
-t.test('what the last daemon left says nothing to the next one', { skip }, async (t) => {
+t.test('what the last daemon left says nothing to the next one', { skip: longOnly || skip }, async (t) => {
   const pool = await TestPool.create(t);
   const manager = await service(t, pool);
   await writeFile(pool.at('f'), 'content');
@@ -269,7 +270,7 @@ t.test('what the last daemon left says nothing to the next one', { skip }, async
 });
 
 /** A daemon that ends between its work and its answer: what the kernel sends again must not be done twice, or refused because it was done. */
-t.test('a bug in the daemon', { skip: skip || (await cannotRun()) }, async (t) => {
+t.test('a bug in the daemon', { skip: longOnly || skip || (await cannotRun()) }, async (t) => {
   const stress = await buildAgent(t, 'stress');
   const pool = await TestPool.create(t);
   await chmod(pool.root, 0o755);

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { exitCodes } from '../../../src/cli/shared/exit-codes.js';
 import { exists, mainProgram } from '../../support/pool.js';
 import { run } from '../../support/run.js';
+import { longOnly } from '../../support/tier.js';
 import { Place, disks } from '../place.js';
 
 const six = ['d1', 'd2', 'd3', 'd4', 'd5', 'd6'];
@@ -159,7 +160,7 @@ t.test('half way: what was made is taken back', async (t) => {
   t.equal((await place.ostraka(['init', 'new', ...disks(paths)])).code, 0, 'and it works once that is put right');
 });
 
-t.test('cut off at any moment: init takes over what is provably unfinished, and nothing else', async (t) => {
+t.test('cut off at any moment: init takes over what is provably unfinished, and nothing else', { skip: longOnly }, async (t) => {
   const place = await Place.create(t);
   const paths = await place.folders(...six);
   const mark = (path: string): string => join(path, 'ostraka.unfinished');

@@ -20,6 +20,7 @@ import { systemClock } from '../../../src/base/async/clock.js';
 import { pattern } from '../../namespace/fixture.js';
 import { until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
+import { longOnly } from '../../support/tier.js';
 import { PoolRig, readFile, writeFile } from '../pool-rig.js';
 
 const big = pattern(9_000_000, 3);
@@ -125,7 +126,7 @@ t.test('new voters are made, and that is cut off at any step', async (t) => {
   await t.rejects(recover(rig, { kind: 'survivor' }), { code: 'EALREADY' });
 });
 
-t.test('an import that was cut off does not go on from what somebody had looked at before', async (t) => {
+t.test('an import that was cut off does not go on from what somebody had looked at before', { skip: longOnly }, async (t) => {
   const rig = await PoolRig.create(t);
   const pool = await rig.open();
   await writeFile(pool, 'early', Buffer.from('early'));
@@ -224,7 +225,7 @@ t.test('disks that may have the last changes are lost: on without these', async 
   await rig.close(pool);
 });
 
-t.test('a majority of the voters can only be read: on with the disks that can be written', async (t) => {
+t.test('a majority of the voters can only be read: on with the disks that can be written', { skip: longOnly }, async (t) => {
   const rig = await PoolRig.create(t);
   let pool = await rig.open();
   await writeFile(pool, 'big', big);
@@ -247,7 +248,7 @@ t.test('a majority of the voters can only be read: on with the disks that can be
   await rig.close(pool);
 });
 
-t.test('a recovery that came to nothing leaves nothing that a later one takes for its source', async (t) => {
+t.test('a recovery that came to nothing leaves nothing that a later one takes for its source', { skip: longOnly }, async (t) => {
   const rig = await PoolRig.create(t);
   await rig.close(await rig.open());
   const away = (await votersOf(rig)).slice(0, 3);
@@ -282,7 +283,7 @@ t.test('disks come back, and files are written, while a recovery reads its sourc
   await rig.close(pool);
 });
 
-t.test('superblocks cannot be written when all else is done: it is begun again', async (t) => {
+t.test('superblocks cannot be written when all else is done: it is begun again', { skip: longOnly }, async (t) => {
   const rig = await PoolRig.create(t);
   await rig.close(await rig.open());
   const superblocks = rig.disks().map((disk) => join(disk, 'ostraka.superblock'));
