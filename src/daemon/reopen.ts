@@ -1,6 +1,6 @@
 /**
- * Makes a pool that was mounted without a majority writable when its voters return. Every layer needs the epoch of a new leadership for that, so the
- * daemon replaces itself as `ostraka restart` does. The mount stays unless the voters bring changes that it has not shown (process/takeover.ts).
+ * Makes a pool that was mounted without a majority writable when its voters return. Every layer needs a new epoch for that, so the daemon
+ * replaces itself as `ostraka restart` does. The mount stays unless the voters bring changes that it has not shown (process/takeover.ts).
  */
 import type { Clock } from '../base/async/clock.js';
 import { asOperatingError } from '../base/errors.js';

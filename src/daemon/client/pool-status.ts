@@ -119,7 +119,7 @@ export async function refuseOpenPool({ name, poolId, members }: PoolDefinition):
   });
 }
 
-/** A mount point whose folder is gone is not mounted. */
+/** A mount point whose directory is gone is not mounted. */
 function isStale(mountpoint: string): Promise<boolean> {
   return isStaleMount(mountpoint).catch(orElse(false));
 }

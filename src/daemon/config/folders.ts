@@ -61,7 +61,7 @@ export function foldersOf(env: NodeJS.ProcessEnv, uid: number): Folders {
   };
 }
 
-/** The folders of the user who runs this process. */
+/** Returns the directories of the user who runs this process. */
 export function ownFolders(): Folders {
   return foldersOf(process.env, ownUid());
 }
@@ -146,7 +146,7 @@ export async function journalFolder(folders: Folders): Promise<string> {
 export interface PoolPaths {
   readonly socket: string;
   readonly pid: string;
-  /** A folder that is locked by the command that is opening the pool without a mount. */
+  /** A directory that is locked by the command that is opening the pool without a mount. */
   readonly opening: string;
   /** The daemon's log. */
   readonly log: string;

@@ -1,6 +1,6 @@
 /**
- * Names the files that a pool keeps in shared memory, where they survive a daemon crash but not a reboot. A pool and a copy of it have the same id, so
- * each name also holds a key of the pool's definition: KIND-KEY-POOL.
+ * Names the files that a pool keeps in shared memory, where they survive a daemon crash but not a reboot. A pool and a copy of it have the
+ * same id, so each name also holds a key of the pool's definition: KIND-KEY-POOL.
  */
 import { Buffer } from 'node:buffer';
 import { readdir, readFile, realpath, rename } from 'node:fs/promises';
@@ -13,7 +13,7 @@ export type SharedKind = 'journal' | 'mount' | 'written' | 'ghosts' | 'view';
 
 const KEY_BYTES = 8;
 
-/** Returns the path of one of the pool's files, and creates the folder for it. */
+/** Returns the path of one of the pool's files, and creates its directory. */
 export async function sharedPath(folders: Folders, { name, poolId }: PoolIdentity, kind: SharedKind): Promise<string> {
   const definition = join(await realpath(folders.config).catch(orElse(folders.config)), name);
   const key = Buffer.from(checksum(Buffer.from(definition))).toString('hex', 0, KEY_BYTES);
@@ -21,8 +21,8 @@ export async function sharedPath(folders: Folders, { name, poolId }: PoolIdentit
 }
 
 /**
- * Like `sharedPath`, and first takes over the file that a daemon of format version 1 left as KIND-POOL. A file that is still mapped belongs to the
- * running daemon of a copy, and stays. The caller holds the locks of the pool's disks.
+ * Like `sharedPath`, and first adopts the file that a daemon of format version 1 left as KIND-POOL. A file that is still mapped belongs to
+ * the running daemon of a copy, and stays. The caller holds the locks of the pool's disks.
  */
 export async function adoptSharedPath(folders: Folders, pool: PoolIdentity, kind: SharedKind): Promise<string> {
   const path = await sharedPath(folders, pool, kind);

@@ -1,4 +1,7 @@
-/** Keeps a daemon reachable. A user's run folder is removed when they log out, while the mount stays, so the socket and the pid file are put back. */
+/**
+ * Keeps a daemon reachable. A user's run directory is removed at logout while the mount stays, so the socket and the pid file are created
+ * again.
+ */
 import { systemClock, type Cancel } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeater.js';
 import { ignoreFailure } from '../../base/errors.js';

@@ -42,7 +42,7 @@ export interface HealthFacts {
   readonly voters: readonly Pick<VoterReport, 'path' | 'state' | 'reason'>[];
   /** The number of voters that must store a change. */
   readonly votersNeeded: number;
-  /** The folder on this machine that holds the working replica. */
+  /** The directory on this machine that holds the working replica. */
   readonly stateFolder: (FileSystemState & { readonly path: string }) | undefined;
   /** The mount point that a dead daemon left behind. */
   readonly deadMount: string | undefined;

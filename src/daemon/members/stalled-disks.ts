@@ -1,7 +1,10 @@
 /** Finds out which disks a stop had to leave behind because they did not answer. */
 import type { DiskSet } from '../../disk/disk-set.js';
 
-/** Call it before the stop. The result, called after the stop, returns the directories of the disks that hung during it or were offline for that reason. */
+/**
+ * Call this before the stop, and call its result afterwards. That returns the directories of the disks that hung during the stop, or were
+ * already offline because they hung.
+ */
 export function watchStalls(diskSet: Pick<DiskSet, 'members'>): () => string[] {
   const before = diskSet.members().map((watched) => ({ watched, disk: watched.disk, stalls: watched.disk?.health.stalls ?? 0 }));
   return () =>

@@ -36,7 +36,10 @@ export class RecoveryDisks {
     this.#environment = environment;
   }
 
-  /** @throws OperatingError EINVAL if the disks hold conflicting histories: the operator must choose one, because a recovery discards the other. */
+  /**
+   * Reads the pool's membership from its disks.
+   * @throws OperatingError EINVAL if they hold conflicting histories; the operator must choose one, because a recovery discards the other
+   */
   async membership(): Promise<Membership> {
     const lineage = new Lineage();
     const membership = await findMembership(this.#environment.opener, this.#options.definition, lineage);

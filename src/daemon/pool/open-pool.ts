@@ -1,7 +1,8 @@
 /**
  * Opens a pool. This is the only place where the layers are wired together:
  *
- *   find, lock and sync the disks ─▶ recover the log (dropping entries whose data is missing) ─▶ index ─▶ storage ─▶ namespace ─▶ services
+ *   find, lock and sync the disks ─▶ recover the log (dropping entries whose data is missing)
+ *     ─▶ index ─▶ storage ─▶ namespace ─▶ services
  *
  * Closing goes in the reverse order. The disks are locked first and released last (I9). A disk is recorded as offline in the index before
  * the storage layer omits a shard for it (I2). Every change of a disk's state is passed on to the layers (I8).
@@ -61,7 +62,10 @@ export interface PoolOptions {
   readonly progress: (text: string) => void;
   /** Called when the kernel's cached state of an inode is no longer valid. */
   readonly onInvalidate: (ino: number) => void;
-  /** Returns what the namespace needs so that another process can continue its mount, and what an earlier one left. Called once the disks are locked. */
+  /**
+   * Returns the state with which a later daemon can take over the mount, and what an earlier one left. It is called once the disks are
+   * locked.
+   */
   readonly mountState?: (state: RecoveredState) => Promise<Pick<NamespaceOptions, 'unsaved' | 'inherited'>>;
   /** Called for each log entry that recovery discards. See `QuorumOptions`. */
   readonly onCut?: QuorumOptions['onCut'];

@@ -1,4 +1,4 @@
-/** Finds and opens the disks of a pool that this machine knows. Disks from another history of the pool do not affect its membership, and stay closed. */
+/** Finds and opens the disks of a defined pool. Disks from another history of the pool do not affect its membership, and stay closed. */
 import { OperatingError } from '../../base/errors.js';
 import type { Uuid } from '../../base/data/ids.js';
 import { MEMBERSHIP_TRIES_MAX } from '../../base/limits.js';

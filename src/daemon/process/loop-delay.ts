@@ -1,24 +1,24 @@
-/** How long the turns of the event loop take, on which all requests are served: one that comes meanwhile waits so long. Each turn counts (native/io/process/loop-meter.h). */
+/** Measures every tick of the event loop (native/io/loop-meter.h). All requests are served on that loop, so a long tick delays them. */
 import { BUCKETS, durationsOf, type Durations } from '../../base/async/histogram.js';
 import { nativeIo } from '../../base/native/native-io.js';
 
-/** A turn that takes longer is a stall. */
+/** A longer tick counts as a stall. */
 export const STALL_MS = 20;
 
-/** Turns of the loop. */
+/** The durations of the event loop's ticks. */
 export interface LoopDelay extends Durations {
-  /** So many took longer than `STALL_MS`. */
+  /** The number of ticks longer than `STALL_MS`. */
   readonly stalls: number;
-  /** So many of these worked that long. The others waited: for a processor, mostly. */
+  /** The number of stalls spent working. In the others the thread was waiting, mostly for a processor. */
   readonly ownStalls: number;
 }
 
-/** Counts anew, from the next turn of this thread's loop on. */
+/** Restarts the measurement at the next tick of this thread's loop. */
 export function measureLoop(): void {
   nativeIo().measureLoop(STALL_MS * 1000);
 }
 
-/** The turns that have ended since `measureLoop`. */
+/** Returns the figures for the ticks that have ended since `measureLoop`. */
 export function loopDelay(): LoopDelay {
   const figures = new Float64Array(3 + BUCKETS);
   nativeIo().loopFigures(new Uint8Array(figures.buffer));

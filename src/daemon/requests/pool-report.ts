@@ -27,7 +27,7 @@ export interface ReportOptions {
   readonly mountpoint: string | undefined;
   /** Without a mount: the verb of the command for which the pool is open. */
   readonly work?: string | undefined;
-  /** The folder on this machine that holds the working replica. */
+  /** The directory on this machine that holds the working replica. */
   readonly stateFolder?: string;
   /** The operator asked for a read-only mount. */
   readonly readOnly: boolean;
