@@ -57,7 +57,7 @@ t.test('heal makes all others whole', async (test) => {
   rig.disks.takeOut(2);
   rig.setState(2, 'failed');
   const { message, result } = await left(rig.heal().run(new TestContext()));
-  test.match(message, /^2 rows about blobs cannot be read \("ostraka check --repair"/);
+  test.match(message, /^the index has 2 damaged blob rows \(run "ostraka check --repair"/);
   test.match(result, { whole: false, blobs: FILES, damagedRows: 2, outBlobs: 0 });
   test.equal((await rig.shardsByDisk()).get(2), undefined);
   await mend();
@@ -73,7 +73,7 @@ t.test('drain empties the disk of all others, and does not call it empty', async
   rig.disks.takeOut(3);
   rig.setState(3, 'draining');
   const { message, result } = await left(new Drain(rig.options).run(new TestContext()));
-  test.match(message, /disk 3 may not be empty: a row about blobs cannot be read/);
+  test.match(message, /disk 3 may not be empty: the index has 1 damaged blob row /);
   test.match(result, { emptyDisks: [], leftShards: 0 });
   test.equal((await rig.shardsByDisk()).get(3), undefined);
   test.equal(await namesDisk(rig.index, systemClock, 3), true, 'it may not leave the pool');
@@ -98,7 +98,7 @@ t.test('scrub finds what rotted of all others, and takes no record for a stray o
     onStranded: () => test.fail('nothing is stranded'),
   });
   const { message, result } = await left(scrub.run(new TestContext()));
-  test.match(message, /a row about blobs cannot be read/);
+  test.match(message, /the index has 1 damaged blob row /);
   test.match(result, { records: 6 * FILES, badRecords: 1, missingRecords: 0, unreferencedRecords: 0, damagedRows: 1 });
   test.same(repairs, [others[0]]);
 });

@@ -66,10 +66,10 @@ export class BackupJobs {
 
   get kinds(): readonly JobKind[] {
     return [
-      { kind: 'snapshot', turn: undefined, readsOnly: true, run: (context) => this.take(context) },
+      { kind: 'snapshot', priority: undefined, readsOnly: true, run: (context) => this.take(context) },
       {
         kind: 'export',
-        turn: undefined,
+        priority: undefined,
         readsOnly: true,
         check: (options, running) => {
           const path = exportPath(options);

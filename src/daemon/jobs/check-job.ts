@@ -91,7 +91,7 @@ export class CheckJob {
   get kind(): JobKind {
     return {
       kind: 'check',
-      turn: undefined,
+      priority: undefined,
       readsOnly: true,
       alwaysRecorded: true,
       check: (options, running) => {
@@ -140,7 +140,7 @@ export class CheckJob {
       index,
       clock,
       disks: new Set(members.filter(({ role }) => role === 'data').map(({ number }) => number)),
-      givenUp: new Set(members.filter(({ state }) => state === 'failed').map(({ number }) => number)),
+      failedDisks: new Set(members.filter(({ state }) => state === 'failed').map(({ number }) => number)),
       ...(depth !== 'none' && { records: { storage, depth } }),
       progress: (phase, done, total) => {
         progress.message = PHASES[phase];
@@ -162,11 +162,11 @@ export class CheckJob {
       this.#lists.found = [...metadata.found, ...(await this.#withPaths(report.findings))];
       return result(report, metadata, 0, report.total);
     }
-    const told = async (steps: readonly Finding[]): Promise<void> => announce(await this.#withPaths(steps));
+    const announceSteps = async (steps: readonly Finding[]): Promise<void> => announce(await this.#withPaths(steps));
     // Restoring this backup undoes the repair.
     progress.message = 'backing up the index';
     await this.#options.backUp();
-    const { before, repaired, after } = await repair({ ...options, metadataStore, told });
+    const { before, repaired, after } = await repair({ ...options, metadataStore, announce: announceSteps });
     this.#lists.found = [...metadata.found, ...(await this.#withPaths(before.findings))];
     this.#lists.repaired = [...metadata.repaired, ...(await this.#withPaths(repaired))];
     this.#lists.left = [...metadata.left, ...(await this.#withPaths(after.findings))];

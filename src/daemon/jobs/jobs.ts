@@ -291,7 +291,7 @@ export class JobRunner {
 
   /** Runs `work`, and holds the queue's lock if the job moves data. */
   async #withQueueLock(run: Run, work: () => Promise<unknown>): Promise<unknown> {
-    if (run.kind.turn === undefined) {
+    if (run.kind.priority === undefined) {
       await this.#checkpoint(run);
       return work();
     }
@@ -304,7 +304,7 @@ export class JobRunner {
   }
 
   #isWantedBefore({ kind }: Run): boolean {
-    return kind.turn !== undefined && this.#queue.isWantedBefore(kind.turn);
+    return kind.priority !== undefined && this.#queue.isWantedBefore(kind.priority);
   }
 
   #pass(run: Run): Promise<void> {
@@ -317,16 +317,16 @@ export class JobRunner {
    * @throws JobEnded
    */
   async #checkpoint(run: Run): Promise<void> {
-    const { turn } = run.kind;
+    const { priority } = run.kind;
     for (;;) {
       if (run.ending !== undefined) throw new JobEnded();
       if (!run.pausing && run.state === 'running' && !this.#isWantedBefore(run)) return;
-      if (run.state === 'running' && turn !== undefined) this.#queue.release();
+      if (run.state === 'running' && priority !== undefined) this.#queue.release();
       run.state = run.pausing ? 'paused' : 'waiting';
       if (run.pausing) {
         await new Promise<void>((resolve) => (run.wake = resolve));
         run.wake = () => undefined;
-      } else if (turn === undefined || (await this.#queue.take(turn, (abandon) => (run.wake = abandon)))) {
+      } else if (priority === undefined || (await this.#queue.take(priority, (abandon) => (run.wake = abandon)))) {
         run.state = 'running';
         run.wake = () => undefined;
       }

@@ -1,6 +1,7 @@
 /**
- * The rules of blobs: a row for exactly those that something refers to, as many references as are counted, what is missing recorded, nothing both free and in
- * use. References are counted for a bounded run of blobs at a time, with a pass over all extents for each.
+ * Checks the rules for blobs: a blob has a row exactly if something refers to it, its reference count is right, its missing shards are
+ * recorded, and no space is both free and in use. References are counted for a bounded run of blobs at a time, with one pass over all
+ * extents for each run.
  */
 import type { BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
@@ -23,26 +24,26 @@ import type { Findings } from './finding.js';
 import { dropRow } from './repairs.js';
 import { attempt, blobs, extents, keysOf, locationIn, type Reading } from '../survey/rows.js';
 
-/** Others have their turn after so many rows that are asked for one by one. */
+/** The check yields to other work after this many single-row lookups. */
 const BLOBS_BETWEEN_PAUSES = 128;
 
-/** What is not in the index. */
+/** What the check of blobs needs to know besides the rows. */
 export interface BlobsOptions {
-  /** Disks that belong to the pool; undefined: not known, every disk counts. */
+  /** The pool's disks. If undefined, every disk number is accepted. */
   readonly disks: ReadonlySet<number> | undefined;
-  /** Rows that may refer to blobs are damaged: nothing is said to be unreferenced. */
+  /** Rows that may refer to blobs are damaged, so no blob is reported as unreferenced. */
   readonly doubtful: boolean;
 }
 
-/** Blobs in a run, ascending, and what was counted of each. */
+/** A run of blobs in ascending order, with the size and the counted references of each. */
 class Run {
   readonly ids = new Float64Array(CHECK_BLOBS_MAX);
   readonly bytes = new Float64Array(CHECK_BLOBS_MAX);
   readonly references = new Uint32Array(CHECK_BLOBS_MAX);
   size = 0;
-  /** Blobs up to this one belong to the run, also those without a row. */
+  /** The run covers the blob numbers up to and including this one, with or without a row. */
   end = Infinity;
-  /** … and behind this one. */
+  /** The run covers the blob numbers after this one. */
   start = -1;
 
   restart(): void {
@@ -56,7 +57,7 @@ class Run {
     return blob > this.start && blob <= this.end;
   }
 
-  /** -1: it has no row. */
+  /** Returns -1 if the blob has no row. */
   indexOf(blob: BlobId): number {
     let [low, high] = [0, this.size - 1];
     while (low <= high) {
@@ -106,12 +107,12 @@ async function countExtents(reading: Reading, findings: Findings, run: Run): Pro
     const at = run.indexOf(blob);
     const where = `${bytes} bytes of file ${ino} at offset ${offset}`;
     if (at < 0) {
-      findings.add('blob-missing', { ino, blob }, `${where} are in blob ${blob}, of which nothing is known: reading them gives EIO`);
+      findings.add('blob-missing', { ino, blob }, `${where} are in blob ${blob}, which is not in the index: reading them fails with EIO`);
       continue;
     }
     run.references[at] = (run.references[at] ?? 0) + 1;
     if (blobOffset + bytes > (run.bytes[at] ?? 0))
-      findings.add('extent-outside', { ino, blob }, `${where} are said to lie behind the end of blob ${blob}: reading them gives EIO`);
+      findings.add('extent-outside', { ino, blob }, `${where} are mapped past the end of blob ${blob}: reading them fails with EIO`);
   }
 }
 
@@ -119,8 +120,14 @@ async function countStagedBlobs(reading: Reading, findings: Findings, run: Run, 
   for await (const { writeBackId, blob } of keysOf(reading, TABLES.stagedBlob, parseStagedBlobKey)) {
     const stray = (await reading.view.get(writeBackKey(writeBackId))) === undefined;
     if (stray && report) {
-      const message = `blob ${blob} is part of upload ${writeBackId}, which is not there`;
-      findings.add('part-stray', { blob }, message, 'the part is dropped', dropRow(stagedBlobKey(writeBackId, blob)));
+      const message = `blob ${blob} is staged for write-back ${writeBackId}, which does not exist`;
+      findings.add(
+        'part-stray',
+        { blob },
+        message,
+        'the staged blob is removed from the write-back',
+        dropRow(stagedBlobKey(writeBackId, blob)),
+      );
     }
     if (!run.covers(blob)) continue;
     const at = run.indexOf(blob);
@@ -129,8 +136,8 @@ async function countStagedBlobs(reading: Reading, findings: Findings, run: Run, 
       findings.add(
         'blob-missing',
         { blob },
-        `upload ${writeBackId} has blob ${blob}, of which nothing is known`,
-        'the part is dropped',
+        `write-back ${writeBackId} has staged blob ${blob}, which is not in the index`,
+        'the staged blob is removed from the write-back',
         dropRow(stagedBlobKey(writeBackId, blob)),
       );
   }
@@ -144,11 +151,11 @@ async function checkReferences(
   counted: number,
 ): Promise<void> {
   const value = await reading.view.get(referencesKey(blob));
-  const said = value === undefined ? 1 : attempt(() => decodeReferences(value));
+  const stored = value === undefined ? 1 : attempt(() => decodeReferences(value));
   if (counted === 0) {
     if (doubtful) return;
-    const message = `nothing refers to blob ${blob}, and its space is not given back`;
-    findings.add('blob-unreferenced', { blob }, message, 'it is given to the collector', async (tx) => {
+    const message = `nothing refers to blob ${blob}, but its space has not been freed`;
+    findings.add('blob-unreferenced', { blob }, message, 'its space is freed', async (tx) => {
       const location = await tx.get(blobKey(blob));
       if (location === undefined) return false;
       for (const key of [blobKey(blob), referencesKey(blob), endangeredKey(blob)]) tx.delete(key);
@@ -157,9 +164,9 @@ async function checkReferences(
     });
     return;
   }
-  if (said === counted) return;
-  const message = `blob ${blob} says that ${said ?? '?'} refer to it, ${counted} do`;
-  findings.add('references', { blob }, message, 'the number is set right', async (tx) => {
+  if (stored === counted) return;
+  const message = `blob ${blob} has a reference count of ${stored ?? '?'}, but it should be ${counted}`;
+  findings.add('references', { blob }, message, 'the count is corrected', async (tx) => {
     if ((await tx.get(blobKey(blob))) === undefined) return false;
     if (counted > 1) tx.put(referencesKey(blob), encodeReferences(counted));
     else tx.delete(referencesKey(blob));
@@ -176,7 +183,7 @@ async function checkLocation(
 ): Promise<void> {
   if (location === undefined) return;
   if (location.blob !== blob) {
-    findings.add('location', { blob }, `the row of blob ${blob} has the location of blob ${location.blob}`);
+    findings.add('location', { blob }, `the index row of blob ${blob} holds the location of blob ${location.blob}`);
     return;
   }
   if (location.inconsistent) findings.add('blob-inconsistent', { blob }, inconsistentMessage(blob));
@@ -189,12 +196,12 @@ async function checkLocation(
     if (disk === 0) nowhere.push(shard);
     else if (disks?.has(disk) === false) gone.push(shard);
   }
-  const repair = 'they are recorded as missing, so that heal makes them anew';
+  const repair = 'the shards are recorded as missing, so that heal rebuilds them';
   if (nowhere.length > 0)
     findings.add(
       'endangered-missing',
       { blob },
-      `blob ${blob} lacks shards ${nowhere.join(', ')}, and heal does not know`,
+      `blob ${blob} lacks shards ${nowhere.join(', ')}, but they are not recorded as missing`,
       repair,
       recordMissing(blob, nowhere),
     );
@@ -202,7 +209,7 @@ async function checkLocation(
     findings.add(
       'blob-disk',
       { blob },
-      `shards ${gone.join(', ')} of blob ${blob} are on disks that are not of this pool`,
+      `shards ${gone.join(', ')} of blob ${blob} are on disks that do not belong to this pool`,
       repair,
       recordMissing(blob, gone),
     );
@@ -211,8 +218,8 @@ async function checkLocation(
     findings.add(
       'endangered-stray',
       { blob },
-      `blob ${blob} is recorded as lacking shards that it does not have`,
-      'the record is dropped',
+      `blob ${blob} has an invalid list of missing shards`,
+      'the list is removed',
       dropRow(endangeredKey(blob)),
     );
 }
@@ -221,7 +228,7 @@ export function inconsistentMessage(blob: BlobId): string {
   return `the parity of blob ${blob} disagrees with its data, and the wrong shards cannot be identified: restore its files from a backup`;
 }
 
-/** Adds shards to those that heal is to make anew. */
+/** Returns a repair that records shards as missing, so that heal rebuilds them. */
 export function recordMissing(blob: BlobId, shards: readonly number[]): ReturnType<typeof dropRow> {
   return async (tx) => {
     if ((await tx.get(blobKey(blob))) === undefined) return false;
@@ -232,15 +239,15 @@ export function recordMissing(blob: BlobId, shards: readonly number[]): ReturnTy
   };
 }
 
-/** Rows about blobs that have no row of their own. */
+/** Finds rows that describe a blob that does not exist. */
 async function checkStrays(reading: Reading, findings: Findings): Promise<void> {
   for await (const blob of keysOf(reading, TABLES.references, parseBlobKey)) {
     if ((await reading.view.get(blobKey(blob))) !== undefined) continue;
     findings.add(
       'references',
       { blob },
-      `references are counted of blob ${blob}, which is not there`,
-      'the row is dropped',
+      `there is a reference count for blob ${blob}, which does not exist`,
+      'the count is removed',
       dropRow(referencesKey(blob)),
     );
   }
@@ -249,14 +256,14 @@ async function checkStrays(reading: Reading, findings: Findings): Promise<void> 
     findings.add(
       'endangered-stray',
       { blob },
-      `blob ${blob} is recorded as lacking shards, and is not there`,
-      'the record is dropped',
+      `there is a list of missing shards for blob ${blob}, which does not exist`,
+      'the list is removed',
       dropRow(endangeredKey(blob)),
     );
   }
 }
 
-/** What waits to be given back must be nobody's. */
+/** Checks that no space that waits to be freed is in use. */
 async function checkFree(reading: Reading, findings: Findings): Promise<void> {
   for await (const { blob, serial } of keysOf(reading, TABLES.free, parseFreeKey)) {
     const inUse = await reading.view.get(blobKey(blob));
@@ -266,8 +273,8 @@ async function checkFree(reading: Reading, findings: Findings): Promise<void> {
     const free = locationIn(value);
     const shared = serial === 0 || now?.shards.some((place, shard) => place.disk !== 0 && free !== undefined && same(place, free, shard));
     if (shared !== true) continue;
-    const message = `blob ${blob} is in use, and its space is about to be given back`;
-    findings.add('free-in-use', { blob }, message, 'its space is kept', dropRow(freeKey(blob, serial)));
+    const message = `blob ${blob} is in use, but its space is about to be freed`;
+    findings.add('free-in-use', { blob }, message, 'the space is kept', dropRow(freeKey(blob, serial)));
   }
 }
 

@@ -1,11 +1,12 @@
 /**
- * The check of a whole pool (fsck): every rule of src/index/schema/README.md and that the records are there which the index points to. It reads a view of the
- * index at one position, so a pool in use gives no false alarms; what it says of records it asks once more of the index as it is then.
+ * Checks a pool, like fsck: every rule of src/index/schema/README.md, and that every record that the index names exists. The check reads a
+ * view of the index at one log position, so a pool in use causes no false alarms. Findings about records are confirmed against the current
+ * index.
  *
  *   encoding (census) ─▶ names ─▶ contents ─▶ blobs ─▶ quotas ─▶ counters ─▶ records
  *
- * `repair` does what the findings say, one transaction for each, stage by stage, and checks again until nothing can be done any more. Nothing is dropped that
- * holds data: what lost its name goes to /lost+found. It is called on a pool that nobody uses. Fails closed: an error of reading ends it.
+ * `repair` makes the repairs stage by stage, one transaction each, and checks again until nothing more can be repaired. It discards no
+ * data: files that have lost their names move to /lost+found. The pool must not be in use during a repair. Any read error ends the check.
  */
 import type { Clock } from '../../base/async/clock.js';
 import type { IndexStore } from '../../index/api/index-store.js';
@@ -25,15 +26,15 @@ import type { Reading } from '../survey/rows.js';
 export interface CheckOptions {
   readonly index: IndexStore;
   readonly clock: Pick<Clock, 'yield'>;
-  /** Which disks the pool has; undefined: not known. */
+  /** The pool's disks, if they are known. */
   readonly disks?: ReadonlySet<number>;
-  /** Those of them that were given up. */
-  readonly givenUp?: ReadonlySet<number>;
-  /** What to read of the records; 'none': the index alone. */
+  /** The disks that are marked as failed. */
+  readonly failedDisks?: ReadonlySet<number>;
+  /** How to read the records. Without it, only the index is checked. */
   readonly records?: { readonly storage: Pick<Storage, 'inspect' | 'scanRecords' | 'compareParity'>; readonly depth: RecordDepth };
-  /** Told what is being looked at, and how many rows or blobs of it were. */
+  /** Called with the current phase and its progress in rows. */
   readonly progress?: (phase: CheckPhase, done: number, total: number) => void;
-  /** Called often; throws to end the check early. */
+  /** Called often. It may throw to end the check early. */
   readonly checkpoint?: () => Promise<void> | void;
 }
 
@@ -44,7 +45,7 @@ export interface CheckReport {
   readonly rows: number;
   readonly findings: readonly Finding[];
   readonly counts: Readonly<Partial<Record<FindingCode, number>>>;
-  /** Findings; those that are not listed too. */
+  /** The number of findings, including those that are not listed. */
   readonly total: number;
   readonly records: RecordsReport | undefined;
 }
@@ -54,13 +55,13 @@ interface Checked {
   readonly repairable: readonly Repairable[];
 }
 
-/** Looks at everything and changes nothing. */
+/** Checks the pool and changes nothing. */
 export async function check(options: CheckOptions): Promise<CheckReport> {
-  return (await look(options)).report;
+  return (await checkOnce(options)).report;
 }
 
-async function look(options: CheckOptions): Promise<Checked> {
-  const { index, clock, disks, records, givenUp = new Set() } = options;
+async function checkOnce(options: CheckOptions): Promise<Checked> {
+  const { index, clock, disks, records, failedDisks = new Set() } = options;
   const findings = new Findings(CHECK_FINDINGS_MAX);
   const view = index.view();
   try {
@@ -90,7 +91,7 @@ async function look(options: CheckOptions): Promise<Checked> {
     await checkQuotas(reading, findings, census);
     await checkCounters(reading, findings, census);
     begin('records', 0);
-    const found = records === undefined ? undefined : await checkRecords({ ...records, index, view, pause, findings, givenUp, disks });
+    const found = records === undefined ? undefined : await checkRecords({ ...records, index, view, pause, findings, failedDisks, disks });
     const counts = Object.fromEntries(findings.counts) as CheckReport['counts'];
     const report = {
       position: view.position,
@@ -106,12 +107,12 @@ async function look(options: CheckOptions): Promise<Checked> {
   }
 }
 
-/** Rows that refer to blobs, or decide which content is whose, cannot be read: then nobody can say that a blob is not needed. */
+/** Whether rows that refer to blobs, or that assign contents to files, are damaged. Then no blob can be proved unused. */
 function refersDoubtfully({ damaged }: Census): boolean {
   return [TABLES.extent, TABLES.stagedBlob, TABLES.inode].some((table) => damaged.has(table));
 }
 
-/** Without the function that repairs it. */
+/** Returns a finding without its repair function. */
 function shown({ code, severity, message, repair: what, ino, blob, parent, name }: Repairable): Finding {
   const place = { ...(ino !== undefined && { ino }), ...(blob !== undefined && { blob }), ...(parent !== undefined && { parent, name }) };
   return { code, severity, message, repair: what, ...place };
@@ -122,43 +123,46 @@ function withoutRecords({ index, clock, disks, progress, checkpoint }: CheckOpti
 }
 
 export interface RepairReport {
-  /** What was found at first. */
+  /** The check before any repair. */
   readonly before: CheckReport;
-  /** What was done, in order. */
+  /** The repairs that were made, in order. */
   readonly repaired: readonly Finding[];
-  /** What is left. */
+  /** The check after the last repair. */
   readonly after: CheckReport;
 }
 
 /**
- * Checks, repairs what can be, and checks again. Nobody may use the pool meanwhile.
- * @param told of the steps of each stage before the first of them is done
+ * Checks the pool, makes all possible repairs, and checks again. The pool must not be in use. `announce` is called with the repairs of each
+ * stage before the first of them is made.
  */
 export async function repair(
-  options: CheckOptions & { readonly metadataStore: MetadataStore; readonly told?: (steps: readonly Finding[]) => Promise<void> | void },
+  options: CheckOptions & {
+    readonly metadataStore: MetadataStore;
+    readonly announce?: (steps: readonly Finding[]) => Promise<void> | void;
+  },
 ): Promise<RepairReport> {
-  const { index, metadataStore, told } = options;
-  let checked = await look(options);
+  const { index, metadataStore, announce } = options;
+  let checked = await checkOnce(options);
   const before = checked.report;
   const repaired: Finding[] = [];
-  // Once is enough for the records: what is bad is recorded, and heal's work. Unless an earlier stage came first.
+  // The records need to be read only once, because bad ones are recorded for heal. They are read again if an earlier stage delayed that.
   const again = withoutRecords(options);
   const isOfRecords = ({ code }: Repairable): boolean => ['record', 'location', 'parity', 'blob-inconsistent'].includes(code);
-  // While there is less to do each time it goes on; what makes new work is given up at some point.
+  // Continue for as long as the findings decrease. Repairs that keep causing new findings stop after CHECK_ROUNDS_MAX.
   for (let round = 0, least = Infinity; round < CHECK_ROUNDS_MAX || checked.report.total < least; round++) {
     least = Math.min(least, checked.report.total);
-    const repairable = checked.repairable.filter(({ mend }) => mend !== undefined);
+    const repairable = checked.repairable.filter(({ apply }) => apply !== undefined);
     const stage = Math.min(...repairable.map(({ code }) => RULES[code].stage));
     const steps = repairable.filter(({ code }) => RULES[code].stage === stage);
-    if (steps.length > 0) await told?.(steps.map(shown));
+    if (steps.length > 0) await announce?.(steps.map(shown));
     let done = 0;
     for (const finding of steps) {
-      const { mend } = finding;
-      if (mend === undefined) continue;
+      const { apply } = finding;
+      if (apply === undefined) continue;
       await options.checkpoint?.();
       const { value } = await metadataStore.change((change) => {
         change.quotas.enforced = false;
-        return mend(change);
+        return apply(change);
       });
       if (!value) continue;
       done++;
@@ -168,18 +172,18 @@ export async function repair(
     await index.durable();
     const waits = repairable.some((each) => isOfRecords(each) && RULES[each.code].stage > stage);
     // Findings beyond CHECK_FINDINGS_MAX were counted and not repaired.
-    checked = await look(waits || checked.report.total > checked.repairable.length ? options : again);
+    checked = await checkOnce(waits || checked.report.total > checked.repairable.length ? options : again);
   }
   return { before, repaired, after: await withLost(checked.report, before, index) };
 }
 
-/** Is it a finding about records that no repair changes, and that the later check of the index alone did not make? */
+/** Whether a finding is about records, has no repair, and was not repeated by the later check of the index alone. */
 function isLasting({ code, repair: what, blob }: Finding, after: CheckReport): boolean {
   const ofRecords = ['blob-lost', 'blob-inconsistent', 'parity', 'parity-unchecked'].includes(code);
   return ofRecords && what === undefined && !after.findings.some((again) => again.code === code && again.blob === blob);
 }
 
-/** Records are not looked at again after a repair: what was lost then still is. */
+/** Adds the unrepairable findings about records to a final check that did not read the records again. */
 async function withLost(after: CheckReport, before: CheckReport, index: IndexStore): Promise<CheckReport> {
   if (after.records !== undefined) return after;
   const lost: Finding[] = [];

@@ -1,4 +1,7 @@
-/** The rules of contents: extents lie side by side within their file, belong to somebody, and sum up to what the inode says. One walk along inodes and extents. */
+/**
+ * Checks the rules for file contents: extents do not overlap, lie within their file, belong to an inode, and add up to the inode's
+ * allocated size. It makes one merged pass over inodes and extents.
+ */
 import type { InodeRow } from '../../index/schema/inode-row.js';
 import { garbageKey, inodeKey } from '../../index/schema/tables.js';
 import { decodeNumber, encodeNumber } from '../../index/schema/work-rows.js';
@@ -7,7 +10,7 @@ import type { Findings } from './finding.js';
 import { adopt, changeInode } from './repairs.js';
 import { attempt, extents, inodes, Peeked, type ContentExtent, type FoundInode, type Reading } from '../survey/rows.js';
 
-/** One content: what its extents are together. */
+/** The totals of the extents of one content. */
 interface Content {
   readonly ino: number;
   readonly generation: number;
@@ -26,7 +29,7 @@ export async function checkContents(reading: Reading, findings: Findings): Promi
   }
 }
 
-/** All contents of one inode. */
+/** Checks all contents of one inode. */
 async function checkInode(
   reading: Reading,
   findings: Findings,
@@ -38,22 +41,22 @@ async function checkInode(
   let allocatedBytes = 0;
   while (rows.current?.ino === ino) {
     const content = await nextContent(findings, rows, ino, rows.current.generation);
-    // Whose row cannot be read, of that nobody knows which content is its own.
+    // If the inode's row is damaged, it is unknown which content is the current one.
     if (inode !== undefined && row === undefined) continue;
     const value = await reading.view.get(garbageKey(ino, content.generation));
     const garbage = value === undefined ? undefined : attempt(() => decodeNumber(value));
     if (row?.generation === content.generation) {
       allocatedBytes = content.bytes;
-      // A cut that is under way leaves extents behind the end.
+      // An unfinished truncation leaves extents past the end of the file.
       if (value === undefined && content.end > row.size) beyond(findings, row, content);
-    } else if (value === undefined || (garbage !== undefined && garbage !== 0)) nobodys(findings, row, content);
+    } else if (value === undefined || (garbage !== undefined && garbage !== 0)) unowned(findings, row, content);
   }
   if (row === undefined || row.allocatedBytes === allocatedBytes) return;
   findings.add(
     'allocated',
     { ino },
-    `file ${ino} says that ${row.allocatedBytes} bytes of it are stored, ${allocatedBytes} are`,
-    'the number is set right',
+    `file ${ino} has an allocated size of ${row.allocatedBytes} bytes, but it should be ${allocatedBytes}`,
+    'the allocated size is corrected',
     changeInode(row, { allocatedBytes }),
   );
 }
@@ -66,7 +69,7 @@ async function nextContent(findings: Findings, rows: Peeked<ContentExtent>, ino:
       findings.add(
         'extent-overlap',
         { ino },
-        `two stretches of file ${ino} overlap at offset ${offset}: which one is right cannot be known`,
+        `two extents of file ${ino} overlap at offset ${offset}, and it is unknown which one is right`,
       );
     content.bytes += bytes;
     content.end = Math.max(content.end, offset + bytes);
@@ -75,15 +78,15 @@ async function nextContent(findings: Findings, rows: Peeked<ContentExtent>, ino:
 }
 
 function beyond(findings: Findings, row: InodeRow, { end }: Content): void {
-  const message = `file ${row.ino} has ${row.size} bytes, and data up to ${end}`;
-  findings.add('extent-beyond', { ino: row.ino }, message, `its length is set to ${end}`, changeInode(row, { size: end }));
+  const message = `file ${row.ino} has a size of ${row.size} bytes, but has data up to offset ${end}`;
+  findings.add('extent-beyond', { ino: row.ino }, message, `the size is set to ${end}`, changeInode(row, { size: end }));
 }
 
-/** Data that no file shows: of a content that was replaced, or of a file whose inode is lost. */
-function nobodys(findings: Findings, row: InodeRow | undefined, { ino, generation, bytes, end }: Content): void {
+/** Reports data that no file shows, because its content was replaced or its inode is lost. */
+function unowned(findings: Findings, row: InodeRow | undefined, { ino, generation, bytes, end }: Content): void {
   if (row !== undefined) {
-    const message = `file ${ino} still has ${bytes} bytes of an earlier content (generation ${generation}), which nothing is about to drop`;
-    findings.add('content-stray', { ino }, message, 'they are given to the collector', async (change) => {
+    const message = `file ${ino} still has ${bytes} bytes of replaced data (generation ${generation}) that are not queued to be freed`;
+    findings.add('content-stray', { ino }, message, 'the replaced data is freed', async (change) => {
       const now = await change.inode(ino);
       if (now === undefined || now.generation === generation) return false;
       change.put(garbageKey(ino, generation), encodeNumber(0));
@@ -91,26 +94,32 @@ function nobodys(findings: Findings, row: InodeRow | undefined, { ino, generatio
     });
     return;
   }
-  const message = `${bytes} bytes of file ${ino} are there, and the file is not`;
-  findings.add('content-lost', { ino }, message, `the file is made again as /lost+found/#${ino}, for root alone`, async (change) => {
-    if ((await change.get(inodeKey(ino))) !== undefined) return false;
-    const root = await change.inode(1);
-    if (root === undefined) return false;
-    const made: InodeRow = {
-      ...root,
-      ino,
-      mode: S_IFREG | 0o600,
-      links: 1,
-      uid: 0,
-      gid: 0,
-      size: end,
-      allocatedBytes: bytes,
-      generation,
-      flags: 0,
-      parent: 0,
-      nextCookie: 0,
-      btime: undefined,
-    };
-    return adopt(ino, made)(change);
-  });
+  const message = `${bytes} bytes of data belong to file ${ino}, whose inode is missing`;
+  findings.add(
+    'content-lost',
+    { ino },
+    message,
+    `the file is recreated as /lost+found/#${ino}, accessible only to root`,
+    async (change) => {
+      if ((await change.get(inodeKey(ino))) !== undefined) return false;
+      const root = await change.inode(1);
+      if (root === undefined) return false;
+      const made: InodeRow = {
+        ...root,
+        ino,
+        mode: S_IFREG | 0o600,
+        links: 1,
+        uid: 0,
+        gid: 0,
+        size: end,
+        allocatedBytes: bytes,
+        generation,
+        flags: 0,
+        parent: 0,
+        nextCookie: 0,
+        btime: undefined,
+      };
+      return adopt(ino, made)(change);
+    },
+  );
 }

@@ -1,6 +1,6 @@
 /**
- * What a repair does about a row that cannot be decoded. It drops nothing that holds data: a row goes, or is written anew, where other rows or the row's own key
- * say what it said, or where the worst that follows is a search or a default. For all others there is no remedy here.
+ * Repairs for rows that cannot be decoded. No repair discards data. A row is removed or rewritten only if its key or other rows imply its
+ * content, or if losing it costs no more than a search or a setting. Other rows have no repair here.
  */
 import { decodeInode } from '../../index/schema/inode-row.js';
 import { cleanStopKey, encodeSetting, keepUnknownKey, parseSettingKey, restoringKey } from '../../index/schema/pool-rows.js';
@@ -11,12 +11,12 @@ import type { Repair } from './finding.js';
 import { attempt, DECODERS } from '../survey/rows.js';
 
 export interface Remedy {
-  /** What the repair does, in words. */
+  /** The description of the repair for the operator. */
   readonly repair: string;
-  readonly mend: Repair;
+  readonly apply: Repair;
 }
 
-/** Their content follows from other rows, or is written anew when it is needed. */
+/** Tables whose rows follow from other rows, or are rewritten when they are needed. */
 const DERIVED: ReadonlySet<number> = new Set([
   TABLES.order,
   TABLES.references,
@@ -26,31 +26,31 @@ const DERIVED: ReadonlySet<number> = new Set([
   TABLES.diskOut,
 ]);
 
-/** Undefined: nothing can be done without losing something. */
+/** Returns the repair for a damaged row, or undefined if any repair would lose data. */
 export function remedyOf(table: number, key: Buffer): Remedy | undefined {
-  if (DERIVED.has(table)) return dropped(key, 'the row is dropped; what it said is made again from other rows');
+  if (DERIVED.has(table)) return dropped(key, 'the row is removed, and rebuilt from other rows if it is needed');
   switch (table) {
     case TABLES.writeBack:
-      return dropped(key, 'the unfinished upload is dropped; its parts are looked at next');
+      return dropped(key, 'the unfinished write-back is removed, and its staged blobs are checked next');
     case TABLES.stagedBlob:
       if (attempt(() => parseStagedBlobKey(key)) === undefined) return undefined;
-      return rewritten(key, 'the row is written anew: its key says everything', async () => encodeNumber(0));
+      return rewritten(key, 'the row is rebuilt from its key', async () => encodeNumber(0));
     case TABLES.free:
-      return dropped(key, 'the row is dropped; the next mount searches the disks for space that nothing points to', [cleanStopKey()]);
+      return dropped(key, 'the row is removed, and the next mount searches the disks for unused records', [cleanStopKey()]);
     case TABLES.garbage:
       return garbage(key);
     case TABLES.setting:
       return setting(key);
     case TABLES.quota:
-      return dropped(key, 'the quota is dropped, and has to be set again');
+      return dropped(key, 'the quota is removed; you must set it again');
     case TABLES.quotaWalk:
-      return dropped(key, 'the row is dropped; what was still to be counted is looked at next');
+      return dropped(key, 'the row is removed, and quota usage is checked next');
     default:
       return undefined;
   }
 }
 
-/** Is it still there, and still damaged? */
+/** Whether the row still exists and is still damaged. */
 async function isDamaged(tx: MetadataTransaction, key: Buffer): Promise<boolean> {
   const value = await tx.get(key);
   return value !== undefined && attempt(() => ({ decoded: DECODERS.get(key[0] ?? 0)?.({ key, value }) })) === undefined;
@@ -59,7 +59,7 @@ async function isDamaged(tx: MetadataTransaction, key: Buffer): Promise<boolean>
 function dropped(key: Buffer, repair: string, also: readonly Buffer[] = []): Remedy {
   return {
     repair,
-    mend: async (change) => {
+    apply: async (change) => {
       if (!(await isDamaged(change, key))) return false;
       for (const each of [key, ...also]) change.delete(each);
       return true;
@@ -67,11 +67,11 @@ function dropped(key: Buffer, repair: string, also: readonly Buffer[] = []): Rem
   };
 }
 
-/** @param value undefined: the row is dropped after all */
+/** @param value computes the new value; if it returns undefined, the row is removed */
 function rewritten(key: Buffer, repair: string, value: (change: MetadataTransaction) => Promise<Buffer | undefined>): Remedy {
   return {
     repair,
-    mend: async (change) => {
+    apply: async (change) => {
       if (!(await isDamaged(change, key))) return false;
       const now = await value(change);
       if (now === undefined) change.delete(key);
@@ -81,17 +81,20 @@ function rewritten(key: Buffer, repair: string, value: (change: MetadataTransact
   };
 }
 
-/** Of a file that is there, a cut was under way: nothing behind its end is its own. Of a replaced content, all goes. Of a lost file, the data is kept. */
+/**
+ * Rebuilds a garbage row. For a file's current content, it stood for an unfinished truncation, so data past the end is freed. A replaced
+ * content is freed entirely. The data of a lost file is kept.
+ */
 function garbage(key: Buffer): Remedy {
   const content = attempt(() => parseGarbageKey(key));
-  if (content === undefined) return dropped(key, 'the row is dropped; what it was about is looked at next');
-  const repair = 'it is made again: a file that was cut ends where its inode says, an earlier content is given to the collector';
+  if (content === undefined) return dropped(key, 'the row is removed, and the data that it described is checked next');
+  const repair = 'the row is rebuilt from the inode, so that truncated or replaced data is freed';
   return rewritten(key, repair, async (tx) => {
     const value = await tx.get(inodeKey(content.ino));
     const row = value === undefined ? undefined : attempt(() => decodeInode(content.ino, value));
     if (row === undefined) return undefined;
     if (row.generation !== content.generation) return encodeNumber(0);
-    // A cut at 0 is a replaced content: there is no row for it.
+    // Truncation to zero replaces the content, so the current content has no such row.
     return row.size === 0 ? undefined : encodeNumber(row.size);
   });
 }
@@ -99,10 +102,10 @@ function garbage(key: Buffer): Remedy {
 function setting(key: Buffer): Remedy | undefined {
   if (key.equals(restoringKey())) return undefined;
   if (key.equals(cleanStopKey()))
-    return dropped(key, 'the mark of a clean stop is dropped; the next mount searches the disks for what nothing points to');
+    return dropped(key, 'the clean-stop marker is removed, and the next mount searches the disks for unused records');
   if (key.equals(keepUnknownKey()))
-    return rewritten(key, 'everything that no name leads to is kept, until "ostraka recover --discard-unknown" gives it up', async () =>
+    return rewritten(key, 'all data that belongs to no file is kept until you run "ostraka recover --discard-unknown"', async () =>
       encodeSetting(String(Number.MAX_SAFE_INTEGER)),
     );
-  return dropped(key, `the setting ${attempt(() => parseSettingKey(key)) ?? ''} is dropped, and has its default again`);
+  return dropped(key, `the setting ${attempt(() => parseSettingKey(key)) ?? ''} is reset to its default`);
 }

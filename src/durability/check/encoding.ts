@@ -1,6 +1,7 @@
 /**
- * First pass of a check: every row of every table can be decoded. On the way it counts what the pool's counters must say; last comes what was counted. Rows
- * that can be made again from others are dropped by a repair, and made again by the rules that miss them.
+ * The first pass of a check verifies that every row of every table can be decoded, and takes a census. `checkCounters` later compares the
+ * census with the pool's counters. A repair removes damaged rows that follow from other rows, and the rules that then miss them rebuild
+ * them.
  */
 import { Buffer } from 'node:buffer';
 import { DecodeError } from '../../base/data/bytes.js';
@@ -27,7 +28,7 @@ const BY_INODE: ReadonlySet<number> = new Set([
   TABLES.quota,
   TABLES.quotaWalk,
 ]);
-/** No pool has given out so many; a larger one is a damaged key. */
+/** No pool has allocated this many inodes, so a larger number is a damaged key. */
 const INO_MAX = 2 ** 48;
 
 /** What the first pass learned. */
@@ -36,7 +37,7 @@ export interface Census {
   readonly inodes: number;
   readonly usedBytes: number;
   readonly highestIno: number;
-  /** … that any row speaks of: what is left of a file must not become a new file's. */
+  /** The highest inode number in any row. A new file must not reuse it, or it would inherit the remains of a lost file. */
   readonly highestNumber: number;
   /** Tables in which rows are damaged. */
   readonly damaged: ReadonlySet<number>;
@@ -73,11 +74,11 @@ export async function checkEncoding(reading: Reading, findings: Findings): Promi
       }
     }
   for (const [tag, count] of unknown)
-    findings.add('row-unknown', {}, `${count} rows of a table that this version does not know (tag ${tag}) are left alone`);
+    findings.add('row-unknown', {}, `${count} rows belong to a table that this version does not know (tag ${tag}); they are ignored`);
   return { rows, inodes, usedBytes, highestIno, highestNumber, damaged };
 }
 
-/** The largest number of an inode in a row; 0: there is none, or it cannot be read. */
+/** Returns the largest inode number in a row, or 0 if there is none or it cannot be read. */
 function numberIn(row: Row): number {
   const tag = row.key[0] ?? 0;
   if (!BY_INODE.has(tag)) return 0;
@@ -87,14 +88,14 @@ function numberIn(row: Row): number {
 }
 
 function damagedRow(findings: Findings, table: number, key: Buffer, reason: string): void {
-  const what = `a row of the table ${names.get(table) ?? '?'} (key ${key.toString('hex')}) cannot be read: ${reason}`;
+  const what = `a row of the index table ${names.get(table) ?? '?'} (key ${key.toString('hex')}) is damaged: ${reason}`;
   const ino = table === TABLES.inode ? attempt(() => parseNumberKey(key)) : undefined;
   const place = ino === undefined ? {} : { ino };
   const remedy = remedyOf(table, key);
-  findings.add('row-damaged', place, what, remedy?.repair, remedy?.mend);
+  findings.add('row-damaged', place, what, remedy?.repair, remedy?.apply);
 }
 
-/** The pool's counters are what was counted. */
+/** Checks the pool's counters against the census. */
 export async function checkCounters({ view }: Reading, findings: Findings, census: Census): Promise<void> {
   // A pool that was never mounted.
   if (census.inodes === 0) return;
@@ -106,8 +107,8 @@ export async function checkCounters({ view }: Reading, findings: Findings, censu
     findings.add(
       'next-inode',
       {},
-      `the counters of the pool ${row === undefined ? 'are missing' : 'cannot be read'}`,
-      `they are counted anew: ${inodes} inodes, ${usedBytes} bytes; the next inode number is ${nextIno}`,
+      `the counters of the pool ${row === undefined ? 'are missing' : 'are damaged'}`,
+      `the counters are set to ${inodes} inodes and ${usedBytes} bytes, and the next inode number to ${nextIno}`,
       async (change) => {
         change.counters = { inodes, usedBytes, nextIno };
         return true;
@@ -117,23 +118,23 @@ export async function checkCounters({ view }: Reading, findings: Findings, censu
     findings.add(
       'next-inode',
       {},
-      `the next inode number is ${counters.nextIno}, and there is something of inode ${highestNumber}`,
-      `the next number is set to ${nextIno}`,
+      `the next inode number is ${counters.nextIno}, but number ${highestNumber} is already in use`,
+      `the next inode number is set to ${nextIno}`,
       async (change) => {
         const before = change.counters;
         change.counters = { ...before, nextIno: Math.max(nextIno, before.nextIno) };
         return true;
       },
     );
-  // Sums over rows of which some cannot be read mean nothing.
+  // The sums are meaningless if some inode rows are damaged.
   if (counters === undefined || census.damaged.has(TABLES.inode)) return;
   const exact: Counters = { ...counters, inodes, usedBytes };
   if (counters.inodes === exact.inodes && counters.usedBytes === exact.usedBytes) return;
   findings.add(
     'counters',
     {},
-    `the pool counts ${counters.inodes} inodes and ${counters.usedBytes} bytes, there are ${exact.inodes} and ${exact.usedBytes}`,
-    'the counters are set right',
+    `the pool's counters show ${counters.inodes} inodes and ${counters.usedBytes} bytes, but should show ${exact.inodes} and ${exact.usedBytes}`,
+    'the counters are corrected',
     async (change) => {
       change.counters = { ...change.counters, inodes: exact.inodes, usedBytes: exact.usedBytes };
       return true;

@@ -1,8 +1,8 @@
-/** Which files are in these blobs? One pass over all extents; asked by check, which names files, and by recovery. */
+/** Finds the files that have data in given blobs, in one pass over all extents. Check and recovery use it to name affected files. */
 import type { BlobId } from '../../base/data/ids.js';
 import { extents, type Reading } from '../survey/rows.js';
 
-/** Inodes that refer to each of the blobs, each once. */
+/** Returns the inodes that refer to each blob, without duplicates. */
 export async function filesOfBlobs(reading: Reading, blobs: ReadonlySet<BlobId>): Promise<Map<BlobId, number[]>> {
   const files = new Map<BlobId, number[]>();
   if (blobs.size === 0) return files;

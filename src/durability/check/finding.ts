@@ -1,16 +1,13 @@
-/**
- * What a check finds: every rule that can be broken has a code here, with how bad that is and in which order it is repaired. README.md of this folder
- * shows the same as a table.
- */
+/** The findings of a check. Each rule has a code, a severity and the stage in which it is repaired. README.md explains the codes. */
 import type { BlobId } from '../../base/data/ids.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 
-/** error: something cannot be reached or read, or might be lost; warning: bookkeeping is wrong, all data is there. */
+/** With an `error`, something is unreachable, unreadable or at risk. With a `warning`, only bookkeeping is wrong. */
 export type Severity = 'error' | 'warning';
 
 /**
- * Repairs go by stages, and what a later stage repairs is looked at again after an earlier one changed anything: numbers that must never be given twice,
- * then names and contents, then what is counted from those, then the pool's counters.
+ * Repairs are made in stages, and the pool is checked again after each: (0) numbers and space that must not be reused, (1) names and
+ * contents, (2) counts that follow from those, (3) the totals of the pool and of quotas.
  */
 type Stage = 0 | 1 | 2 | 3;
 
@@ -72,11 +69,11 @@ export const RULES = {
 
 export type FindingCode = keyof typeof RULES;
 
-/** Where something is wrong. */
+/** What a finding is about. */
 export interface FindingPlace {
   readonly ino?: number;
   readonly blob?: BlobId;
-  /** A name in a directory. */
+  /** With `name`, identifies a directory entry. */
   readonly parent?: number;
   readonly name?: string;
 }
@@ -84,26 +81,26 @@ export interface FindingPlace {
 export interface Finding extends FindingPlace {
   readonly code: FindingCode;
   readonly severity: Severity;
-  /** What is wrong, one sentence without the path. */
+  /** What is wrong, as one sentence without a path. */
   readonly message: string;
-  /** What a repair does about it; undefined: nothing can be done by itself. */
+  /** What the repair does; undefined if there is no automatic repair. */
   readonly repair: string | undefined;
 }
 
-/** What a repair does in its transaction; it looks again first. Resolves false when there was nothing to do any more. */
+/** Makes a repair in a transaction, after checking that it is still needed. Resolves with false if it was not. */
 export type Repair = (change: MetadataTransaction) => Promise<boolean>;
 
 export interface Repairable extends Finding {
-  readonly mend: Repair | undefined;
+  readonly apply: Repair | undefined;
 }
 
-/** Collects findings: the first ones as they are, all by their number. */
+/** Collects findings. It keeps the first ones and counts all of them. */
 export class Findings {
   readonly all: Repairable[] = [];
   readonly counts = new Map<FindingCode, number>();
   readonly #max: number;
 
-  /** @param max findings that are kept */
+  /** @param max the number of findings to keep */
   constructor(max: number) {
     this.#max = max;
   }
@@ -114,10 +111,10 @@ export class Findings {
     return total;
   }
 
-  add(code: FindingCode, place: FindingPlace, message: string, repair?: string, mend?: Repair): void {
+  add(code: FindingCode, place: FindingPlace, message: string, repair?: string, apply?: Repair): void {
     this.counts.set(code, (this.counts.get(code) ?? 0) + 1);
     if (this.all.length >= this.#max) return;
     const { severity } = RULES[code];
-    this.all.push({ code, severity, ...place, message, repair, mend: repair === undefined ? undefined : mend });
+    this.all.push({ code, severity, ...place, message, repair, apply: repair === undefined ? undefined : apply });
   }
 }

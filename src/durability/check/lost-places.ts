@@ -1,6 +1,6 @@
 /**
- * Blobs whose rows do not say any more where they are: records describe themselves, so nothing but the row is lost. Goes once along all disks, only where there is
- * such a row.
+ * Rebuilds the locations of blobs whose rows are damaged. Records describe themselves, so one pass over all disks finds them. The check
+ * makes this pass only if there is such a row.
  */
 import type { BlobId, DiskNumber } from '../../base/data/ids.js';
 import { OperatingError } from '../../base/errors.js';
@@ -21,7 +21,7 @@ export interface LostPlacesOptions extends Reading {
   readonly findings: Findings;
 }
 
-/** Records looked at between two pauses. */
+/** The scan yields to other work after this many records. */
 const RECORDS_BETWEEN_PAUSES = 64;
 
 export async function findPlaces(options: LostPlacesOptions, blobs: ReadonlySet<BlobId>): Promise<void> {
@@ -31,19 +31,23 @@ export async function findPlaces(options: LostPlacesOptions, blobs: ReadonlySet<
     const location = locationFrom(found.get(blob) ?? []);
     const shards = location === undefined ? 0 : location.shards.length - missingShards(location).length;
     if (location === undefined || shards < location.k)
-      findings.add('location', { blob }, `the row of blob ${blob} is damaged, and ${shards} of its shards are on the disks that are there`);
+      findings.add(
+        'location',
+        { blob },
+        `the index row of blob ${blob} is damaged, and only ${shards} of its shards were found on the online disks`,
+      );
     else
       findings.add(
         'location',
         { blob },
-        `the row of blob ${blob} is damaged, and ${shards} of its ${location.shards.length} shards are on the disks`,
-        'the row is written anew from what is there',
+        `the index row of blob ${blob} is damaged; ${shards} of its ${location.shards.length} shards were found on the disks`,
+        'the row is rebuilt from those shards',
         rewritten(location),
       );
   }
 }
 
-/** Without those that wait for being given back. */
+/** Finds the records of these blobs, except those that wait to be freed. */
 async function recordsOf(options: LostPlacesOptions, blobs: ReadonlySet<BlobId>): Promise<Map<BlobId, ScannedShard[]>> {
   const { storage, disks, view, pause } = options;
   const found = new Map<BlobId, ScannedShard[]>();
@@ -58,13 +62,13 @@ async function recordsOf(options: LostPlacesOptions, blobs: ReadonlySet<BlobId>)
         if (!isFree) found.set(record.blob, [...(found.get(record.blob) ?? []), record]);
       }
     } catch (error) {
-      // It is out: the others may be enough.
+      // The disk is offline or unreadable. The other disks may have enough shards.
       if (!(error instanceof OperatingError)) throw error;
     }
   return found;
 }
 
-/** Where a shard is in two places, the later one counts: the other was left when it moved. */
+/** If a shard is found in two places, the later segment wins, because the shard was moved there. */
 function locationFrom(records: readonly ScannedShard[]): Location | undefined {
   const [first] = records;
   if (first === undefined) return undefined;
@@ -78,14 +82,14 @@ function locationFrom(records: readonly ScannedShard[]): Location | undefined {
 function rewritten(location: Location): Repair {
   const { blob } = location;
   const missing = missingShards(location);
-  return async (mending) => {
-    const row = await mending.get(blobKey(blob));
+  return async (tx) => {
+    const row = await tx.get(blobKey(blob));
     if (row === undefined || locationIn(row)?.blob === blob) return false;
-    mending.put(blobKey(blob), encodeLocationRow(encodeLocation(location)));
-    // Beside those that were known to be bad: their headers alone look well.
-    if (missing.length > 0) await recordMissing(blob, missing)(mending);
-    // What else there is of it is looked for by the next mount.
-    mending.delete(cleanStopKey());
+    tx.put(blobKey(blob), encodeLocationRow(encodeLocation(location)));
+    // Shards that were already recorded as bad stay recorded, even though their headers are intact.
+    if (missing.length > 0) await recordMissing(blob, missing)(tx);
+    // This makes the next mount search for other records of the blob.
+    tx.delete(cleanStopKey());
     return true;
   };
 }

@@ -1,6 +1,6 @@
 /**
- * The rules of names: entries, their order, directories, links, orphans, extended attributes and links' targets. Directory entries are read in the order of
- * their directories; what has to be counted by inode is counted for a bounded range of inodes at a time, with a pass over all entries for each.
+ * Checks the rules for names: directory entries and their listing order, directories, link counts, unlinked open files, extended attributes
+ * and symbolic links. Links are counted for a bounded range of inodes at a time, with one pass over all entries for each range.
  */
 import { Buffer } from 'node:buffer';
 import { decodeDirent, decodeOrder } from '../../index/schema/dirent-row.js';
@@ -25,23 +25,23 @@ import type { Findings } from './finding.js';
 import { adopt, changeInode, dropRow, namesIn, removeName, rewriteName } from './repairs.js';
 import { attempt, dirents, inodeAt, inodes, keysOf, orders, Peeked, type Dirent, type Order, type Reading } from '../survey/rows.js';
 
-const REMOVED = 'the name is removed';
+const REMOVED = 'the entry is removed';
 
-/** Names as people read them. */
+/** Quotes a name for display. */
 function shown(name: string): string {
   return JSON.stringify(Buffer.from(name, 'latin1').toString('utf8'));
 }
 
 export async function checkNames(reading: Reading, findings: Findings, highestIno: number): Promise<void> {
   if ((await inodeAt(reading, ROOT_INO)) === undefined) {
-    if (highestIno > 0) findings.add('root-missing', { ino: ROOT_INO }, 'the root directory is not there');
+    if (highestIno > 0) findings.add('root-missing', { ino: ROOT_INO }, 'the root directory is missing');
     return;
   }
   await checkDirents(reading, findings);
   await checkOrders(reading, findings);
   for (let first = 0; first <= highestIno; first += CHECK_INODES_MAX)
     await checkLinks(reading, findings, first, Math.min(CHECK_INODES_MAX, highestIno + 1 - first));
-  await checkBelongings(reading, findings);
+  await checkAttachedRows(reading, findings);
 }
 
 async function checkDirents(reading: Reading, findings: Findings): Promise<void> {
@@ -53,8 +53,8 @@ async function checkDirents(reading: Reading, findings: Findings): Promise<void>
     const name = `entry ${shown(dirent.name)}`;
     if (row === 'damaged') continue;
     if (row === undefined || !isDirectory(row.mode)) {
-      const what = row === undefined ? 'is not there' : 'is no directory';
-      const repair = `${REMOVED}; what it named, and has no other name, goes to /lost+found`;
+      const what = row === undefined ? 'does not exist' : 'is not a directory';
+      const repair = `${REMOVED}; if its file has no other name, the file is moved to /lost+found`;
       findings.add('dirent-parent', place, `${name} is in inode ${dirent.parent}, which ${what}`, repair, removeName(dirent));
       continue;
     }
@@ -62,8 +62,8 @@ async function checkDirents(reading: Reading, findings: Findings): Promise<void>
     const value = await reading.view.get(orderKey(dirent.parent, dirent.cookie));
     const order = value === undefined ? undefined : attempt(() => decodeOrder(value));
     if (order?.ino === dirent.ino && order.name === dirent.name && order.type === dirent.type) continue;
-    const message = `${name} of directory ${dirent.parent} is missing where the directory is listed`;
-    findings.add('order-missing', place, message, 'it is listed again', rewriteName(dirent, dirent.type));
+    const message = `${name} of directory ${dirent.parent} is missing from the directory's listing`;
+    findings.add('order-missing', place, message, 'the entry is added to the listing', rewriteName(dirent, dirent.type));
   }
 }
 
@@ -74,19 +74,19 @@ async function checkTarget(reading: Reading, findings: Findings, dirent: Dirent)
   const row = await inodeAt(reading, ino);
   if (row === 'damaged') return;
   if (row === undefined) {
-    findings.add('dirent-dangling', place, `${what} is of inode ${ino}, which is not there`, REMOVED, removeName(dirent));
+    findings.add('dirent-dangling', place, `${what} points to inode ${ino}, which does not exist`, REMOVED, removeName(dirent));
     return;
   }
   if (fileType(row.mode) !== type)
     findings.add(
       'dirent-type',
       place,
-      `${what} has the type of something else than inode ${ino}`,
-      'the type is set right',
+      `${what} has a different file type than its inode ${ino}`,
+      'the type of the entry is corrected',
       rewriteName(dirent, fileType(row.mode)),
     );
   if (!isDirectory(row.mode) || row.parent === parent) {
-    if (ino === ROOT_INO) findings.add('directory-names', place, `${what} is the root directory`, REMOVED, removeName(dirent));
+    if (ino === ROOT_INO) findings.add('directory-names', place, `${what} points to the root directory`, REMOVED, removeName(dirent));
     return;
   }
   if (ino === ROOT_INO || (await isNamedIn(reading, row.parent, ino)))
@@ -95,13 +95,13 @@ async function checkTarget(reading: Reading, findings: Findings, dirent: Dirent)
     findings.add(
       'directory-parent',
       place,
-      `directory ${ino} is in ${parent} and says that it is in ${row.parent}`,
-      'it is told where it is',
+      `directory ${ino} is in directory ${parent}, but its parent is recorded as ${row.parent}`,
+      'the parent is corrected',
       changeInode(row, { parent }),
     );
 }
 
-/** Does a directory have an entry of this inode? Asked about those alone that are wrong. */
+/** Whether a directory has an entry for this inode. It scans the directory, so it is called only for suspect entries. */
 async function isNamedIn(reading: Reading, parent: number, ino: number): Promise<boolean> {
   for await (const dirent of dirents(reading, direntRange(parent, 1000))) if (dirent.ino === ino) return true;
   return false;
@@ -119,15 +119,15 @@ async function checkOrders(reading: Reading, findings: Findings): Promise<void> 
     if (dirent?.cookie === order.cookie) continue;
     const place = { parent: order.parent, name: order.name, ino: order.ino };
     const what = `directory ${order.parent} lists ${shown(order.name)}`;
-    // Where the name itself is lost or damaged, the list still knows what it was.
+    // If the entry itself is lost or damaged, the listing has enough to restore it.
     const restorable = dirent === undefined && typeof parent.row === 'object' && (await inodeAt(reading, order.ino)) !== undefined;
-    if (restorable) findings.add('order-stray', place, `${what}, which cannot be looked up`, 'the name is made again', restoreName(order));
+    if (restorable) findings.add('order-stray', place, `${what}, which cannot be looked up`, 'the entry is restored', restoreName(order));
     else
       findings.add(
         'order-stray',
         place,
-        `${what}, which ${dirent === undefined ? 'is not there' : 'is listed elsewhere too'}`,
-        'the line of the list is dropped',
+        `${what}, which ${dirent === undefined ? 'does not exist' : 'is already listed at another position'}`,
+        'the name is removed from that position of the listing',
         dropRow(orderKey(order.parent, order.cookie)),
       );
   }
@@ -151,8 +151,8 @@ async function checkNextCookie({ view }: Reading, findings: Findings, directory:
   findings.add(
     'next-cookie',
     { ino },
-    `directory ${ino} would give a place in its list that is taken`,
-    'it goes on behind the last place',
+    `directory ${ino} would give its next entry a listing position that is already in use`,
+    'the next position is set after the last one in use',
     changeInode(directory, { nextCookie: key + 1 }),
   );
 }
@@ -161,7 +161,7 @@ async function checkNextCookie({ view }: Reading, findings: Findings, directory:
 async function checkLinks(reading: Reading, findings: Findings, first: number, count: number): Promise<void> {
   const links = new Uint32Array(count);
   const entries = new Uint32Array(count);
-  /** Names of each inode, 255: so many or more. */
+  /** The number of names of each inode, capped at 255. */
   const names = new Uint8Array(count);
   for await (const { parent, ino, type } of dirents(reading)) {
     const [target, folder] = [ino - first, parent - first];
@@ -193,16 +193,22 @@ async function checkInode(
     findings.add(
       'directory-size',
       { ino },
-      `directory ${ino} says that it has ${row.size} entries, it has ${counted.entries}`,
-      'the number is set right',
+      `directory ${ino} has an entry count of ${row.size}, but it should be ${counted.entries}`,
+      'the count is corrected',
       changeInode(row, { size: counted.entries }),
     );
   if (isDir && counted.names > 1)
-    findings.add('directory-names', { ino }, `directory ${ino} has ${counted.names} names`, 'all but one are removed', keepOneName(row));
+    findings.add(
+      'directory-names',
+      { ino },
+      `directory ${ino} has ${counted.names} names`,
+      'all names but one are removed',
+      keepOneName(row),
+    );
   const orphan = (await reading.view.get(orphanKey(ino))) !== undefined;
   if (counted.names === 0 && orphan && row.links === 0 && !isDir) return;
   if (counted.names === 0 && ino !== ROOT_INO) {
-    findings.add('no-name', { ino }, `inode ${ino} has no name`, `it gets the name /lost+found/#${ino}`, adopt(ino));
+    findings.add('no-name', { ino }, `inode ${ino} has no name`, `it is linked as /lost+found/#${ino}`, adopt(ino));
     return;
   }
   const links = counted.links + (isDir ? (ino === ROOT_INO ? 2 : 1) : 0);
@@ -210,8 +216,8 @@ async function checkInode(
     findings.add(
       'links',
       { ino },
-      `inode ${ino} says that it has ${row.links} links, it has ${links}`,
-      'the number is set right',
+      `inode ${ino} has a link count of ${row.links}, but it should be ${links}`,
+      'the count is corrected',
       changeInode(row, { links }),
     );
   if (isDir && ino !== ROOT_INO) await checkReach(reading, findings, row);
@@ -229,9 +235,9 @@ function keepOneName({ ino, parent }: InodeRow): ReturnType<typeof dropRow> {
   };
 }
 
-/** A loop of directories hangs nowhere: each leads up to the next and none to the root. Told once, by its lowest number. */
+/** Detects a loop of directories that is detached from the root. Only the member with the lowest inode number reports it. */
 async function checkReach(reading: Reading, findings: Findings, row: InodeRow): Promise<void> {
-  // Most are near the root, and their way up is short; a loop shows when the slower of two walkers is met.
+  // This is Floyd's cycle detection. Most directories are near the root, so the walk is short.
   let slow = row.ino;
   let fast = row.ino;
   let lowest = row.ino;
@@ -251,21 +257,21 @@ async function checkReach(reading: Reading, findings: Findings, row: InodeRow): 
       }
     }
     slow = (await up(slow)) ?? slow;
-    // A loop further up, in which this one is not: its members tell of it.
+    // The loop is further up and does not include this directory. One of its members reports it.
     if (slow === fast) return;
   }
 }
 
 function loopFound(findings: Findings, { ino, parent }: InodeRow): void {
-  const message = `directory ${ino} lies within itself: no path leads to it`;
-  findings.add('directory-loop', { ino }, message, 'it is taken out of the loop and goes to /lost+found', async (change) => {
+  const message = `directory ${ino} is its own ancestor, so no path leads to it`;
+  findings.add('directory-loop', { ino }, message, 'the directory is moved to /lost+found', async (change) => {
     const [dirent] = await namesIn(change, parent, ino);
     return dirent !== undefined && removeName(dirent)(change);
   });
 }
 
-/** What hangs on inodes: extended attributes, targets of links, rows of unlinked open files. */
-async function checkBelongings(reading: Reading, findings: Findings): Promise<void> {
+/** Checks the rows that are attached to inodes: extended attributes, symbolic link targets and markers of unlinked open files. */
+async function checkAttachedRows(reading: Reading, findings: Findings): Promise<void> {
   const xattrs = await Peeked.of(keysOf(reading, TABLES.xattr, (key) => parseXattrKey(key).ino));
   const symlinks = await Peeked.of(keysOf(reading, TABLES.symlink, parseNumberKey));
   const orphans = await Peeked.of(keysOf(reading, TABLES.orphan, parseNumberKey));
@@ -275,12 +281,12 @@ async function checkBelongings(reading: Reading, findings: Findings): Promise<vo
       findings.add(
         'symlink-stray',
         { ino: symlinks.current },
-        `a link's target of inode ${symlinks.current}, which is not there`,
-        'the target is dropped',
+        `there is a symbolic link target for inode ${symlinks.current}, which does not exist`,
+        'the target is removed',
         dropRow(symlinkKey(symlinks.current)),
       );
     for (; orphans.current !== undefined && orphans.current < ino; await orphans.advance())
-      strayOrphan(findings, orphans.current, 'is not there');
+      strayOrphan(findings, orphans.current, 'does not exist');
   };
   for await (const { ino, row } of inodes(reading)) {
     await before(ino);
@@ -296,15 +302,17 @@ async function checkBelongings(reading: Reading, findings: Findings): Promise<vo
       findings.add('symlink-missing', { ino }, `the target of symbolic link ${ino} is lost`);
     if (hasXattrs === ((row.flags & INODE_HAS_XATTRS) !== 0)) continue;
     const flags = row.flags ^ INODE_HAS_XATTRS;
-    const what = hasXattrs ? 'has extended attributes and denies it' : 'says that it has extended attributes, it has none';
-    findings.add('xattr-flag', { ino }, `inode ${ino} ${what}`, 'the flag is set right', changeInode(row, { flags }));
+    const what = hasXattrs
+      ? 'has extended attributes, but is flagged as having none'
+      : 'is flagged as having extended attributes, but has none';
+    findings.add('xattr-flag', { ino }, `inode ${ino} ${what}`, 'the flag is corrected', changeInode(row, { flags }));
   }
   await before(Infinity);
 }
 
 function strayXattr(findings: Findings, ino: number): void {
-  const message = `an extended attribute of inode ${ino}, which is not there`;
-  findings.add('xattr-stray', { ino }, message, 'it is dropped', async (tx) => {
+  const message = `there is an extended attribute for inode ${ino}, which does not exist`;
+  findings.add('xattr-stray', { ino }, message, 'the attribute is removed', async (tx) => {
     if ((await tx.get(inodeKey(ino))) !== undefined) return false;
     const rows = await tx.scan(xattrRange(ino, 256));
     for (const { key } of rows) tx.delete(key);
@@ -316,8 +324,8 @@ function strayOrphan(findings: Findings, ino: number, why: string): void {
   findings.add(
     'orphan-stray',
     { ino },
-    `inode ${ino} counts as unlinked and open, and ${why}`,
-    'the mark is dropped',
+    `inode ${ino} is marked as an unlinked open file, but ${why}`,
+    'the mark is removed',
     dropRow(orphanKey(ino)),
   );
 }

@@ -1,6 +1,6 @@
 /**
- * The rules of quotas: each is of a directory, everything below it is marked with it, and its numbers are what is there. Nothing is asked of pools without
- * quotas. While one is being counted, marks and what is around what are on their way, and only the numbers are looked at.
+ * Checks the rules for quotas: each quota belongs to a directory, every inode below that directory is marked with it, and its usage matches
+ * those inodes. While a quota is still being counted, marks and parent quotas are in flux, so only the usage is checked.
  */
 import { decodeQuota, type QuotaRow } from '../../index/schema/quota-row.js';
 import { INODE_HAD_NAMES, type InodeRow, ROOT_INO } from '../../index/schema/inode-row.js';
@@ -25,7 +25,7 @@ export async function checkQuotas(reading: Reading, findings: Findings, { damage
     const inode = await inodeAt(reading, quota);
     if (state !== 'clearing' && (inode === undefined || (inode !== 'damaged' && !isDirectory(inode.mode)))) stray(findings, quota);
   }
-  // Sums over rows of which some cannot be read mean nothing.
+  // The sums are meaningless if some inode rows are damaged.
   if (!damaged.has(TABLES.inode)) await checkCounts(reading, findings, quotas);
   const rows = quotas.all().map(([, row]) => row);
   if (rows.some(({ state }) => state === 'counting')) return;
@@ -33,15 +33,15 @@ export async function checkQuotas(reading: Reading, findings: Findings, { damage
 }
 
 function stray(findings: Findings, quota: number): void {
-  const message = `a quota of directory ${quota}, which is not there`;
-  findings.add('quota-stray', { ino: quota }, message, 'the quota is dropped', async (change) => {
+  const message = `there is a quota for directory ${quota}, which does not exist`;
+  findings.add('quota-stray', { ino: quota }, message, 'the quota is removed', async (change) => {
     if (change.quotas.get(quota) === undefined) return false;
     change.quotas.put(quota, undefined);
     return true;
   });
 }
 
-/** What is marked adds up to what rows say; and nothing is marked with what is not there. */
+/** Checks that each quota's usage is the sum of its inodes, and that no inode is marked with a quota that does not exist. */
 async function checkCounts(reading: Reading, findings: Findings, quotas: Quotas): Promise<void> {
   const counted = new Map<number, Usage>(quotas.all().map(([quota]) => [quota, { inodes: 0, bytes: 0 }]));
   for await (const { row } of inodes(reading)) {
@@ -57,8 +57,8 @@ async function checkCounts(reading: Reading, findings: Findings, quotas: Quotas)
   for (const [quota, row] of quotas.all()) {
     const { inodes: usedInodes, bytes: usedBytes } = counted.get(quota) ?? { inodes: 0, bytes: 0 };
     if (row.usedInodes === usedInodes && row.usedBytes === usedBytes) continue;
-    const said = `counts ${row.usedInodes} inodes and ${row.usedBytes} bytes, there are ${usedInodes} and ${usedBytes}`;
-    findings.add('quota-count', { ino: quota }, `the quota of directory ${quota} ${said}`, 'its numbers are set right', async (change) => {
+    const mismatch = `shows ${row.usedInodes} inodes and ${row.usedBytes} bytes in use, but should show ${usedInodes} and ${usedBytes}`;
+    findings.add('quota-count', { ino: quota }, `the quota of directory ${quota} ${mismatch}`, 'the usage is corrected', async (change) => {
       const now = change.quotas.get(quota);
       if (now === undefined) return false;
       change.quotas.put(quota, { ...now, usedInodes, usedBytes });
@@ -68,11 +68,11 @@ async function checkCounts(reading: Reading, findings: Findings, quotas: Quotas)
 }
 
 function wrongMark(findings: Findings, row: InodeRow, wanted: number): void {
-  const message = `inode ${row.ino} counts in quota ${row.quota} instead of ${wanted}`;
-  findings.add('quota-mark', { ino: row.ino }, message, 'it counts there', changeInode(row, { quota: wanted }));
+  const message = `inode ${row.ino} is charged to quota ${row.quota} instead of ${wanted}`;
+  findings.add('quota-mark', { ino: row.ino }, message, 'it is charged to the right quota', changeInode(row, { quota: wanted }));
 }
 
-/** Everything counts in the quota that it is below. */
+/** Checks that every inode is charged to the nearest quota above it. */
 async function checkMarks(reading: Reading, findings: Findings, quotas: Quotas): Promise<void> {
   const isSet = (ino: number): boolean => (quotas.get(ino)?.state ?? 'clearing') !== 'clearing';
   const root = await inodeAt(reading, ROOT_INO);
@@ -80,13 +80,13 @@ async function checkMarks(reading: Reading, findings: Findings, quotas: Quotas):
   let parent: { readonly ino: number; readonly quota: number | undefined } | undefined;
   for await (const dirent of dirents(reading)) {
     if (quotas.size === 0) return;
-    if (parent?.ino !== dirent.parent) parent = { ino: dirent.parent, quota: await around(reading, dirent.parent, isSet) };
+    if (parent?.ino !== dirent.parent) parent = { ino: dirent.parent, quota: await quotaIn(reading, dirent.parent, isSet) };
     if (parent.quota !== undefined) await checkEntry(reading, findings, quotas, dirent, parent.quota, isSet);
   }
 }
 
-/** The quota that a directory is in or has. undefined: no way leads to the root, which others report. */
-async function around(reading: Reading, directory: number, isSet: (ino: number) => boolean): Promise<number | undefined> {
+/** Returns the quota that applies in a directory, or undefined if no path leads to the root, which other rules report. */
+async function quotaIn(reading: Reading, directory: number, isSet: (ino: number) => boolean): Promise<number | undefined> {
   const seen = new Set<number>();
   for (let at = directory; ;) {
     if (isSet(at)) return at;
@@ -109,10 +109,10 @@ async function checkEntry(
   const row = await inodeAt(reading, ino);
   if (typeof row !== 'object') return;
   const isDir = isDirectory(row.mode);
-  // Where it really is, others find out first.
+  // The rules for names must first settle which parent is right.
   if (isDir && row.parent !== parent) return;
   const quota = isDir && isSet(ino) ? quotas.get(ino) : undefined;
-  // A file that has, or had, several names counts in the quota of any of them.
+  // A file that has or had several names may be charged to the quota of any of them.
   if (isDir || (row.links <= 1 && (row.flags & INODE_HAD_NAMES) === 0)) checkMark(findings, quotas, row, quota === undefined ? outer : ino);
   if (quota !== undefined && quotas.effective(quota.parent) !== outer) wrongParent(findings, ino, quota, outer);
 }
@@ -123,8 +123,8 @@ function checkMark(findings: Findings, quotas: Quotas, row: InodeRow, wanted: nu
 }
 
 function wrongParent(findings: Findings, quota: number, { parent }: QuotaRow, wanted: number): void {
-  const message = `the quota of directory ${quota} counts in quota ${parent} instead of ${wanted}`;
-  findings.add('quota-parent', { ino: quota }, message, 'it counts there', async (change) => {
+  const message = `the quota of directory ${quota} is charged to quota ${parent} instead of ${wanted}`;
+  findings.add('quota-parent', { ino: quota }, message, 'it is charged to the right quota', async (change) => {
     if (change.quotas.get(quota)?.parent !== parent) return false;
     change.quotas.moveBelow(quota, wanted);
     return true;

@@ -1,6 +1,6 @@
 /**
- * The last part of a check: is every shard of every blob in its place? Headers alone by default; `frames` reads and verifies all data, and
- * compares parity with data in blobs that have no digests.
+ * The last part of a check verifies that every shard of every blob is in its place. At the depth `headers` it reads only record headers. At
+ * `frames` it verifies all data, and compares parity with data in blobs that have no digests.
  */
 import type { BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
@@ -21,20 +21,20 @@ export type RecordDepth = 'headers' | 'frames';
 export interface RecordsReport {
   readonly depth: RecordDepth;
   readonly blobs: number;
-  /** Blobs of which shards are missing or bad; those that heal knew of are not among them. */
+  /** Blobs with missing or bad shards that were not already recorded for heal. */
   readonly damagedBlobs: number;
 }
 
 interface RecordsOptions extends Reading {
   readonly storage: Pick<Storage, 'inspect' | 'scanRecords' | 'compareParity'>;
-  /** Which disks the pool has; undefined: not known. */
+  /** The pool's disks, if they are known. */
   readonly disks: ReadonlySet<number> | undefined;
   readonly depth: RecordDepth;
-  /** As it is now: blobs may go or move while this goes on. */
+  /** The current index, in which blobs may be deleted or moved during the check. */
   readonly index: Pick<IndexStore, 'get'>;
   readonly findings: Findings;
-  /** Disks that were given up: what was on them is gone. */
-  readonly givenUp: ReadonlySet<number>;
+  /** The disks that are marked as failed. Their shards count as lost. */
+  readonly failedDisks: ReadonlySet<number>;
 }
 
 export async function checkRecords(options: RecordsOptions): Promise<RecordsReport> {
@@ -63,15 +63,15 @@ async function checkParity({ index, storage, findings }: RecordsOptions, blob: B
   const judged = await judgeBlob(index, storage, blob);
   if (judged === undefined) return false;
   const { verdict } = judged;
-  const mend: Repair = (tx) => recordVerdict(tx, judged);
+  const apply: Repair = (tx) => recordVerdict(tx, judged);
   const repair = (text: string): string | undefined => (verdict.kind !== 'unreadable' && verdict.complete ? text : undefined);
   if (verdict.kind === 'inconsistent') {
-    findings.add('blob-inconsistent', { blob }, inconsistentMessage(blob), repair('the blob is recorded as inconsistent'), mend);
+    findings.add('blob-inconsistent', { blob }, inconsistentMessage(blob), repair('the blob is recorded as inconsistent'), apply);
     return true;
   }
   if (verdict.kind === 'decided' && verdict.wrong.length > 0) {
     const message = `shards ${verdict.wrong.join(', ')} of blob ${blob} have valid checksums but disagree with its other shards`;
-    findings.add('parity', { blob }, message, repair('they are recorded, so that heal rewrites them'), mend);
+    findings.add('parity', { blob }, message, repair('the shards are recorded as bad, so that heal rebuilds them'), apply);
     return true;
   }
   if (verdict.kind === 'unreadable' || !verdict.complete)
@@ -83,12 +83,12 @@ async function checkParity({ index, storage, findings }: RecordsOptions, blob: B
   return false;
 }
 
-/** Shards that may be good: what is on a disk that is out comes back with it. */
-function left({ givenUp }: Pick<RecordsOptions, 'givenUp'>, { shards }: Location, damage: readonly ShardDamage[]): number {
-  return shards.filter(({ disk }, shard) => disk !== 0 && !givenUp.has(disk) && !damage.some((each) => each.shard === shard)).length;
+/** Counts the shards that may be good, including those on offline disks. */
+function left({ failedDisks }: Pick<RecordsOptions, 'failedDisks'>, { shards }: Location, damage: readonly ShardDamage[]): number {
+  return shards.filter(({ disk }, shard) => disk !== 0 && !failedDisks.has(disk) && !damage.some((each) => each.shard === shard)).length;
 }
 
-/** Asks the index as it is now: a blob that went, or a shard that moved or is known to be missing, is no damage. */
+/** Confirms damage against the current index. A deleted blob, a moved shard or a shard that is already recorded is not new damage. */
 async function confirm(options: RecordsOptions, seen: Location, first: readonly ShardDamage[]): Promise<boolean> {
   const { index, storage, depth, findings } = options;
   const { blob, k } = seen;
@@ -101,15 +101,15 @@ async function confirm(options: RecordsOptions, seen: Location, first: readonly 
   const known = new Set(row === undefined ? [] : (attempt(() => decodeEndangered(row)) ?? []));
   const news = damage.filter(({ shard }) => !known.has(shard));
   const good = left(options, now, damage);
-  if (good < k) findings.add('blob-lost', { blob }, `blob ${blob} has ${good} good shards and needs ${k}: what is in it cannot be read`);
+  if (good < k) findings.add('blob-lost', { blob }, `blob ${blob} has ${good} good shards but needs ${k}: its data cannot be read`);
   if (news.length === 0) return false;
   const shards = news.map(({ shard }) => shard);
   const what = news.map(({ shard, code }) => `${shard} (${code})`).join(', ');
   findings.add(
     'record',
     { blob },
-    `shards ${what} of blob ${blob} are not as they were written`,
-    'they are recorded, so that heal makes them anew',
+    `shards ${what} of blob ${blob} are missing or damaged`,
+    'the shards are recorded as bad, so that heal rebuilds them',
     recordMissing(blob, shards),
   );
   return true;

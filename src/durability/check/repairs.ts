@@ -1,4 +1,7 @@
-/** Steps that repairs are made of. Each looks again, in its transaction, at what it changes; counts that follow from it are set right by a later stage. */
+/**
+ * The building blocks of repairs. Each rechecks, in its transaction, the rows that it changes. A later stage corrects the counts that
+ * depend on them.
+ */
 import { must } from '../../base/assert.js';
 import { decodeDirent, FIRST_COOKIE } from '../../index/schema/dirent-row.js';
 import { changedInode, type InodeRow, ROOT_INO } from '../../index/schema/inode-row.js';
@@ -11,14 +14,14 @@ import type { Repair } from './finding.js';
 
 const LOST_AND_FOUND = 'lost+found';
 
-/** Is this name still what it was? */
+/** Whether a directory entry is unchanged since the check. */
 async function sameDirent(change: MetadataTransaction, { parent, name, ino, cookie }: Dirent): Promise<boolean> {
   const value = await change.get(direntKey(parent, name));
   const now = value === undefined ? undefined : attempt(() => decodeDirent(value));
   return now?.ino === ino && now.cookie === cookie;
 }
 
-/** The names of an inode in one directory. */
+/** Returns the entries for an inode in one directory. */
 export async function namesIn(tx: MetadataTransaction, parent: number, ino: number): Promise<Dirent[]> {
   const found: Dirent[] = [];
   for await (const dirent of dirents({ view: tx, pause: async () => undefined }, direntRange(parent, 1000)))
@@ -26,7 +29,7 @@ export async function namesIn(tx: MetadataTransaction, parent: number, ino: numb
   return found;
 }
 
-/** Takes a name away. Its place in the order goes too, if it is its own. */
+/** Removes a directory entry, and its position in the listing unless that belongs to another entry. */
 export function removeName(dirent: Dirent): Repair {
   return async (change) => {
     if (!(await sameDirent(change, dirent))) return false;
@@ -34,13 +37,13 @@ export function removeName(dirent: Dirent): Repair {
     const value = await change.get(orderKey(parent, cookie));
     const order = value === undefined ? undefined : attempt(() => decodeOrder(value));
     change.deleteDirent(parent, name, dirent);
-    // It was another name's.
+    // The position belongs to another entry, so put it back.
     if (value !== undefined && order !== undefined && order.name !== name) change.put(orderKey(parent, cookie), value);
     return true;
   };
 }
 
-/** Writes a name anew: with its inode's type, and with a place in the order that is its own. */
+/** Rewrites a directory entry with the given type, and with a position of its own in the listing. */
 export function rewriteName(dirent: Dirent, type: number): Repair {
   return async (change) => {
     if (!(await sameDirent(change, dirent))) return false;
@@ -55,7 +58,7 @@ export function rewriteName(dirent: Dirent, type: number): Repair {
   };
 }
 
-/** A cookie that no name in this directory ever had. */
+/** Allocates a cookie that this directory has never used. */
 async function newCookie(change: MetadataTransaction, parent: number): Promise<number | undefined> {
   const row = await change.inode(parent);
   if (row === undefined) return undefined;
@@ -63,7 +66,7 @@ async function newCookie(change: MetadataTransaction, parent: number): Promise<n
   return row.nextCookie;
 }
 
-/** Changes an inode's row as long as it is still the one that was looked at. */
+/** Changes fields of an inode, provided that they still have the values that the check saw. */
 export function changeInode(seen: InodeRow, next: Partial<InodeRow>): Repair {
   return async (change) => {
     const now = await change.inode(seen.ino);
@@ -74,7 +77,7 @@ export function changeInode(seen: InodeRow, next: Partial<InodeRow>): Repair {
   };
 }
 
-/** Drops a row whose key alone was wrong. */
+/** Removes a row that should not exist. */
 export function dropRow(key: Buffer): Repair {
   return async (tx) => {
     if ((await tx.get(key)) === undefined) return false;
@@ -83,7 +86,7 @@ export function dropRow(key: Buffer): Repair {
   };
 }
 
-/** Gives an inode without a name one below /lost+found, which is made if it is not there. */
+/** Links an inode without a name into /lost+found, and creates that directory if necessary. */
 export function adopt(ino: number, resurrected?: InodeRow): Repair {
   return async (change) => {
     const row = resurrected ?? (await change.inode(ino));
@@ -112,7 +115,7 @@ async function freeName(change: MetadataTransaction, parent: number, name: strin
   }
 }
 
-/** Undefined: the root itself is not there. */
+/** Finds or creates /lost+found. Returns undefined if the root directory is missing. */
 async function lostAndFound(change: MetadataTransaction): Promise<InodeRow | undefined> {
   const root = await change.inode(ROOT_INO);
   if (root === undefined) return undefined;

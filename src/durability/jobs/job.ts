@@ -1,19 +1,19 @@
 /**
- * What a service that runs for minutes or days is to the daemon's job runner, and what the runner is to it. Between two of its steps a job passes a
- * checkpoint: there it waits while it is paused or another one has the turn, and learns that it shall end.
+ * The interface between a long-running job and the daemon's job runner. A job passes a checkpoint between its steps. There it waits while
+ * it is paused or a job of higher priority runs, and there it learns that it must end.
  */
 import type { Progress } from './progress.js';
 
-/** What a job says when it is asked to end; nothing went wrong. Thrown by `checkpoint`, passed on by the job. */
+/** Thrown by `checkpoint` when the job is asked to end. It is not a failure, and the job must let it propagate. */
 export class JobEnded extends Error {
   override readonly name = 'JobEnded';
 
   constructor() {
-    super('the job ends before its time');
+    super('the job was stopped before it finished');
   }
 }
 
-/** A run that came to its end and did not reach what it is for: it counts as failed, with this message, and what it found is its result. */
+/** Thrown by a run that finished without reaching its goal. The run counts as failed, with this message, and keeps its result. */
 export class JobUnfinished extends Error {
   override readonly name = 'JobUnfinished';
 
@@ -25,43 +25,46 @@ export class JobUnfinished extends Error {
   }
 }
 
-/** Options of a start as they came from the operator: checked by the kind that they are for. */
+/** The operator's options for a run, unchecked. `JobKind.check` validates them. */
 export type JobOptions = Readonly<Record<string, unknown>>;
 
 export interface JobContext {
   readonly progress: Progress;
-  /** As of now: a start of a job that runs already changes them. */
+  /** The current options. Starting a job that is already running replaces them. */
   readonly options: JobOptions;
-  /** What the run that is carried on had saved last; undefined in a run that begins. */
+  /** The last value that an interrupted run saved; undefined in a new run. */
   readonly cursor: unknown;
-  /** Call it between two steps, often. @throws JobEnded when it was cancelled or the daemon stops: pass it on, leaving nothing half done. */
+  /**
+   * The job calls this often, between steps.
+   * @throws JobEnded if the job was cancelled or the daemon stops; the job must rethrow it and leave nothing half done
+   */
   checkpoint(): Promise<void>;
-  /** Is the job wanted at a checkpoint: to end, to pause, or since somebody more important waits? Whoever sleeps between two steps asks it. */
+  /** Whether the job should go to a checkpoint, to end, to pause or to yield to another job. A job polls this while it sleeps. */
   wanted(): boolean;
-  /** Remembers where to carry on after a restart: a small value that is JSON. Written every few seconds, or `now`. */
+  /** Saves a small JSON value from which the run resumes after a restart. It is written every few seconds, or at once with `now`. */
   save(cursor: unknown, options?: { readonly now: boolean }): Promise<void>;
 }
 
 export interface JobKind {
-  /** Letters; the operator's word for it. */
+  /** The job's name as the operator types it; letters only. */
   readonly kind: string;
   /**
-   * Of jobs that move data only one runs at a time; the others wait at their checkpoints. One with a higher number goes first, also before one that runs
-   * already. Undefined: runs beside all others.
+   * Only one job with a priority runs at a time, and the others wait at their checkpoints. A higher number goes first, and preempts a
+   * running job. A job without a priority runs concurrently with all others.
    */
-  readonly turn: number | undefined;
-  /** It only reads: may run on a pool that is read-only, and leaves no rows there. */
+  readonly priority: number | undefined;
+  /** The job only reads. It may run on a read-only pool, and then writes no rows. */
   readonly readsOnly?: boolean;
   /** Its result is stored in the index even if the pool was opened read-only, because the pool's health depends on it. */
   readonly alwaysRecorded?: boolean;
   /**
-   * Refuses options that make no sense, or that the run under way cannot take over.
+   * Rejects options that are invalid, or that the current run cannot adopt.
    * @throws OperatingError EINVAL, EBUSY
    */
   check?(options: JobOptions, running?: JobOptions): void;
-  /** One run, from its cursor on. What it resolves with is the result: a value that is JSON, of bounded size. */
+  /** Runs the job from its cursor. Resolves with the result, a JSON value of bounded size. */
   run(context: JobContext): Promise<unknown>;
 }
 
-/** The order of those that move data: repair first, then what the operator waits for, then what looks for damage. */
+/** The priorities of the jobs that move data: repair first, then what the operator is waiting for, then the search for damage. */
 export const JOB_PRIORITIES = { heal: 4, drain: 3, rebalance: 2, scrub: 1 } as const;

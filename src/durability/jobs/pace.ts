@@ -1,42 +1,45 @@
 /**
- * How fast a background job may go: as fast as it can while nobody uses the pool, a small share of the time while somebody does, and never faster than the
- * operator's bound. The job calls `after` behind each of its steps, with the time and bytes that the step took.
+ * Throttles a background job. The job runs at full speed while the pool is idle, takes a small share of the time while the pool is in use,
+ * and never exceeds the operator's rate limit. It calls `after` after each step, with the time and bytes that the step took.
  *
- * Why shares of time: a request that meets a step waits for its end, so the part of requests that are slowed down is the part of time that steps take. With one in
- * a hundred or less, the 99th percentile of reads and writes is what it is without the job.
+ * A request that arrives during a step waits for that step, so the share of requests that are delayed equals the share of time that steps
+ * take. At one percent or less, the job does not change the 99th percentile of read and write latency.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
 import { PACE_IDLE_MS, PACE_SLEEP_MS } from '../limits.js';
 import type { JobOptions } from './job.js';
 
-/** Who uses the pool; see namespace/activity.ts. */
+/** The pool's foreground activity: the requests in flight, and when the last one ended. */
 export interface Usage {
   readonly inFlight: number;
   readonly lastMs: number;
 }
 
-/** The operator's bound among a job's options: `rate`, bytes a second; null or nothing for none. */
+/** Returns the operator's rate limit in bytes per second, or undefined if the option `rate` is null or absent. */
 export function rateOf({ rate }: JobOptions): number | undefined {
   return typeof rate === 'number' ? rate : undefined;
 }
 
-/** @throws OperatingError EINVAL */
+/**
+ * Validates the option `rate`.
+ * @throws OperatingError EINVAL
+ */
 export function checkRate({ rate }: JobOptions): void {
   if (rate !== undefined && rate !== null && !(typeof rate === 'number' && Number.isFinite(rate) && rate >= 1))
-    throw new OperatingError('EINVAL', 'a rate is a number of bytes a second');
+    throw new OperatingError('EINVAL', 'the rate must be a number of bytes per second, at least 1');
 }
 
 export interface PaceOptions {
   readonly clock: Clock;
   readonly usage: Usage;
-  /** The part of the time that steps may take while the pool is used, above 0, up to 1. */
+  /** The share of time that steps may take while the pool is in use: above 0, at most 1. */
   readonly share: number;
 }
 
 export class Pace {
   readonly #options: PaceOptions;
-  /** When the bound lets the next byte pass, at this rate. */
+  /** When the rate limit allows the next byte, at `#rate`. */
   #freeMs = -Infinity;
   #rate = 1;
 
@@ -44,16 +47,16 @@ export class Pace {
     this.#options = options;
   }
 
-  /** Is the pool used just now, or was it a moment ago? */
+  /** Whether the pool is in use, or was within the last PACE_IDLE_MS. */
   get used(): boolean {
     const { clock, usage } = this.#options;
     return usage.inFlight > 0 || clock.monotonicMs() - usage.lastMs < PACE_IDLE_MS;
   }
 
   /**
-   * Waits as long as a step that took so long must be followed by none.
-   * @param wanted true: wait no longer
-   * @param bytesPerSecond the operator's bound, which may change meanwhile; undefined: none
+   * Sleeps for as long as the share and the rate limit require after a step of this duration and size.
+   * @param wanted ends the sleep when it returns true
+   * @param bytesPerSecond returns the operator's rate limit, if any; the limit may change during the sleep
    */
   async after(stepMs: number, bytes: number, wanted: () => boolean, bytesPerSecond?: () => number | undefined): Promise<void> {
     const { clock, share } = this.#options;
@@ -71,7 +74,7 @@ export class Pace {
     }
   }
 
-  /** `#freeMs`: what is still to be waited for takes longer or shorter at another rate. */
+  /** Returns `#freeMs`, after scaling the remaining wait if the rate has changed. */
   #freeAt(rate: number, now: number): number {
     if (rate !== this.#rate && this.#freeMs > now) this.#freeMs = now + ((this.#freeMs - now) * this.#rate) / rate;
     this.#rate = rate;

@@ -1,37 +1,37 @@
 /**
- * How far a long-running job is: what the daemon answers and the command draws. `Job` is the status of one kind of job as it travels; `Progress` is
- * what the job itself counts on, with its rate smoothed (an exponentially weighted average), so that the time left does not jump.
+ * The progress of a long-running job. `Job` is the status that the daemon sends to the command. `Progress` holds the counters that the job
+ * updates; it smooths the rate with an exponentially weighted average, so that the estimated time left does not jump.
  */
 import type { Clock } from '../../base/async/clock.js';
 
 /**
- * idle: never run; waiting: its turn comes after another job that moves data, or after it is resumed by a start; paused: by the operator; the last three tell
- * how it ended.
+ * An `idle` job has never run. A `waiting` job is queued behind another job, or is about to resume. A `paused` job was paused by the operator. The
+ * last three states tell how the last run ended.
  */
 export type JobState = 'idle' | 'waiting' | 'running' | 'paused' | 'done' | 'failed' | 'cancelled';
 
-/** One kind of job: what it does now, or how its last run ended. Times are seconds since 1970. */
+/** The status of one kind of job: its current run, or how its last run ended. Times are in seconds since 1970. */
 export interface Job {
   readonly kind: string;
   readonly state: JobState;
   readonly doneBytes: number;
-  /** 0: not known, or nothing that is counted in bytes. */
+  /** Zero if the total is unknown or the job counts no bytes. */
   readonly totalBytes: number;
   readonly doneItems: number;
   readonly totalItems: number;
-  /** Bytes a second lately; items where the job counts no bytes. */
+  /** The recent rate in bytes per second, or in items per second if the job counts no bytes. */
   readonly ratePerSecond: number;
-  /** Null when nobody can tell. */
+  /** Null if there is no estimate. */
   readonly secondsLeft: number | null;
   readonly startedAt: number | null;
   readonly finishedAt: number | null;
-  /** What it is doing, or why it failed. */
+  /** What the job is doing, or why it failed. */
   readonly message: string | null;
-  /** What the last run that ended found: an object of the kind's own. */
+  /** The result of the last finished run. Each kind of job defines its own. */
   readonly result: unknown;
 }
 
-/** A run that ended. */
+/** A finished run. */
 export interface JobRun {
   readonly outcome: 'done' | 'failed' | 'cancelled';
   readonly startedAt: number;
@@ -46,18 +46,18 @@ export function isActive({ state }: Pick<Job, 'state'>): boolean {
   return state === 'waiting' || state === 'running' || state === 'paused';
 }
 
-/** A rate is taken over this long at least: single steps come in bursts. */
+/** The shortest period over which the rate is sampled, because steps come in bursts. */
 const SAMPLE_MS = 1000;
-/** What was so long ago counts for a third. */
+/** The time constant of the average: a sample of this age has about a third of its original weight. */
 const MEMORY_MS = 15_000;
 
-/** Counts of one run. Bytes where the job has any, items otherwise. */
+/** The counters of one run. The rate is in bytes if the job counts bytes, and otherwise in items. */
 export class Progress {
   doneBytes = 0;
   doneItems = 0;
   totalBytes = 0;
   totalItems = 0;
-  /** What is being done; shown beside the bar. */
+  /** What the job is doing, shown next to the progress bar. */
   message: string | null = null;
   readonly #clock: Clock;
   #rate: number | undefined;
@@ -69,7 +69,7 @@ export class Progress {
     this.#sampleMs = clock.monotonicMs();
   }
 
-  /** Begins (again) at these counts: what was done before says nothing of the rate. */
+  /** Sets the counters and resets the rate, so that earlier work does not affect it. */
   restart(doneBytes: number, doneItems: number): void {
     this.doneBytes = doneBytes;
     this.doneItems = doneItems;
@@ -99,7 +99,7 @@ export class Progress {
     this.#sampleAmount = this.#amount;
   }
 
-  /** A second lately. */
+  /** The smoothed recent rate. */
   get ratePerSecond(): number {
     this.#sample();
     return this.#rate ?? 0;

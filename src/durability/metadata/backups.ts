@@ -13,7 +13,7 @@ import type { Pause } from '../../quorum/api/state-machine.js';
 import { listBackups, readBackup, BACKUP_DIRECTORY } from '../recover/index-backups.js';
 import type { MetadataItem } from './report.js';
 
-/** Writes backups; the daemon's snapshot jobs do. */
+/** Writes index backups. The daemon implements it. */
 export interface BackupWriter {
   copy(name: string, from: Disk, to: Disk): Promise<void>;
   /** Resolves with the new backup's name and the directories of the disks that have it. */
@@ -29,7 +29,7 @@ export interface BackupAuditOptions {
   readonly disks: readonly NumberedDisk[];
   readonly clock: Clock;
   readonly pause: Pause;
-  /** Undefined: nothing is repaired. */
+  /** Undefined if the audit must not repair anything. */
   readonly writer: BackupWriter | undefined;
 }
 

@@ -1,4 +1,4 @@
-/** The scrub job as the operator sees it: first the pool's metadata (metadata-audit.ts), then the shards (../scrub.ts), with one cursor and one result. */
+/** The complete scrub job, with one cursor and one result: first the metadata (metadata-audit.ts), then the shards (../scrub/scrub.ts). */
 import { JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
 import { rateOf } from '../jobs/pace.js';
 import type { Scrub, ScrubResult } from '../scrub/scrub.js';
@@ -10,7 +10,7 @@ export interface FullScrubResult extends ScrubResult {
   readonly metadata?: MetadataReport;
 }
 
-/** These fields lie beside those of the shard scrub's cursor. */
+/** These fields are stored in the same object as the shard scrub's cursor. */
 interface Cursor {
   /** Set once the metadata is done. */
   readonly metadata?: MetadataReport;
@@ -20,13 +20,13 @@ interface Cursor {
 
 export class FullScrub implements JobKind {
   readonly kind: string;
-  readonly turn: number;
+  readonly priority: number;
   readonly #shards: Scrub;
   readonly #audit: MetadataAudit;
 
   constructor(shards: Scrub, audit: MetadataAudit) {
     this.kind = shards.kind;
-    this.turn = shards.turn;
+    this.priority = shards.priority;
     this.#shards = shards;
     this.#audit = audit;
   }

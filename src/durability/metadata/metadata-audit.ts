@@ -18,9 +18,9 @@ import { PACE_SHARE } from '../limits.js';
 import { auditBackups, type BackupWriter, type NumberedDisk } from './backups.js';
 import { describeItem, reportOf, type MetadataItem } from './report.js';
 
-/** The mount and the first requests go first. */
+/** The delay before the replicas are verified, so that the mount and the first requests go first. */
 const AFTER_START_MS = 5000;
-/** The steps of an audit are shorter. More time between two pauses was spent waiting or repairing, which the pace does not count. */
+/** No step of an audit takes longer. Any further time between two pauses was spent waiting or repairing, and is not paced. */
 const STEP_MS_MAX = 50;
 
 export interface MetadataAuditOptions {
@@ -51,7 +51,10 @@ export class MetadataAudit {
     this.#options = options;
   }
 
-  /** @throws what `pause` throws */
+  /**
+   * Audits all parts and returns one item for each file.
+   * @throws what `pause` throws
+   */
   async run({ repair, pause, beforeDiscard }: AuditRequest): Promise<MetadataItem[]> {
     const { diskSet, quorum, lineage, backups, clock } = this.#options;
     const items: MetadataItem[] = [];
@@ -88,7 +91,7 @@ export class MetadataAudit {
     };
   }
 
-  /** Verifies and repairs the replicas in the background, a little later. */
+  /** Schedules a background audit and repair of the replicas, AFTER_START_MS from now. */
   start(): void {
     this.#cancelStart = this.#options.clock.after(AFTER_START_MS, () => {
       this.#afterStart = this.#verifyReplicas();
@@ -107,7 +110,7 @@ export class MetadataAudit {
     try {
       const items = await this.#options.quorum.audit({ repair: true, logs: false, pause });
       this.#options.log('info', 'the replicas of the index were verified', { verified: reportOf(items).verified.replica });
-      // The status of the voters already says which of them are offline.
+      // The status of the voters already shows which of them are offline.
       await this.#conclude(items.filter(({ state }) => state !== 'unverified'));
     } catch (error) {
       if (!(error instanceof JobEnded)) throw error;

@@ -6,7 +6,7 @@ export type MetadataPart = AuditedPart['part'] | 'superblock' | 'lineage' | 'bac
 
 export interface MetadataItem extends Outcome {
   readonly part: MetadataPart;
-  /** Null for the working replica, which is on this machine's own disk. */
+  /** Null for the working replica, which is on the system disk. */
   readonly disk: DiskNumber | null;
 }
 
@@ -14,7 +14,7 @@ export interface MetadataReport {
   /** How many of each kind were read and are intact now, the repaired ones included. */
   readonly verified: Readonly<Record<MetadataPart, number>>;
   readonly repaired: number;
-  /** Damaged, and not repaired. */
+  /** How many are damaged and were not repaired. */
   readonly damaged: number;
   readonly unverified: number;
   /** The items that these three numbers count, the damaged ones first; at most PROBLEMS_MAX. */
@@ -58,7 +58,7 @@ export function describeItem({ part, disk, state, message }: MetadataItem): stri
   return `${part === 'backup' ? 'an' : 'the'} ${PART_NAMES[part]}${where} ${STATE_TEXTS[state]}${message === null ? '' : `: ${message}`}`;
 }
 
-/** Says in one phrase what is damaged or unverified; undefined if nothing is. */
+/** Describes in one phrase what is damaged or unverified. Returns undefined if nothing is. */
 export function describeLeft({ damaged, unverified, problems }: MetadataReport): string | undefined {
   const [first] = problems;
   const more = damaged + unverified - 1;

@@ -1,7 +1,8 @@
 /**
- * Index snapshots on the disks: the export of the index (src/index/README.md) as a dated file in `snapshots/` of m+1 data disks, so that one is left whatever m
- * disks are lost. Small data is in it, since it lives in rows; other data stays in records. A snapshot pins nothing: what was freed since it was made
- * is gone, and recovery names it. A file gets its name only when it is whole and synced.
+ * Writes, lists, reads and expires index backups. A backup is an export of the index (src/index/README.md), stored as a dated file in
+ * `snapshots/` on m+1 data disks, so that a copy survives the loss of any m disks. It contains the small data that is stored in rows, but
+ * no blobs. It pins nothing: blobs that were freed after the backup are gone, and a recovery names their files. A backup gets its final
+ * name only when it is complete and synced.
  */
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
@@ -11,19 +12,19 @@ import { BACKUP_READ_BYTES } from '../limits.js';
 export const BACKUP_DIRECTORY = 'snapshots';
 const NAME = /^INDEX-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z-(\d{1,16})\.ostraka$/;
 const UNFINISHED = '.new';
-/** A disk with less free space takes none; of a small disk an eighth is enough. */
+/** A disk needs this much free space, or an eighth of its size if that is less, to take a backup. */
 const FREE_BYTES_MIN = 64 * MiB;
 
-/** A snapshot on a disk. */
+/** An index backup on a disk. */
 export interface BackupFile {
   readonly name: string;
-  /** Seconds since 1970. */
+  /** When the backup was taken, in seconds since 1970. */
   readonly seconds: number;
-  /** Of the log. */
+  /** The log position of the export. */
   readonly position: number;
 }
 
-/** INDEX-20260102T030405Z-1234.ostraka */
+/** Returns a name such as INDEX-20260102T030405Z-1234.ostraka. */
 export function backupName(seconds: number, position: number): string {
   const text = new Date(seconds * 1000).toISOString().replace(/[-:]|\.\d+/g, '');
   return `INDEX-${text}-${position}.ostraka`;
@@ -36,23 +37,30 @@ export function parseBackupName(name: string): BackupFile | undefined {
   return { name, seconds: Date.UTC(year, month - 1, day, hour, minute, second) / 1000, position };
 }
 
-/** A clock that is put right moves by less, mostly. */
+/** How far in the future a backup's date may be. Most corrections of a clock are smaller. */
 const AHEAD_SECONDS_MAX = 86_400;
 
 /**
- * When a snapshot was made, in seconds since 1970; 0 where its date lies ahead: the machine's clock was wrong then, and no other one would ever be newer.
- * @param now the same
+ * Returns when a backup was taken, in seconds since 1970. Returns 0 for a date in the future: the clock was wrong then, and the backup
+ * would otherwise always count as the newest.
+ * @param now the current time, in seconds since 1970
  */
 export function backupDate({ seconds }: BackupFile, now: number): number {
   return seconds > now + AHEAD_SECONDS_MAX ? 0 : seconds;
 }
 
-/** Orders snapshots, the newest first. Dates come before positions, which begin anew with new voters; among those that lie ahead, too: it may be now that the clock is wrong. */
+/**
+ * Sorts backups newest first. The date decides before the position, because positions restart with new voters. Backups dated in the future
+ * are also sorted by date among themselves, since it may be the current time that is wrong.
+ */
 export function newestFirst(now: number): (a: BackupFile, b: BackupFile) => number {
   return (a, b) => backupDate(b, now) - backupDate(a, now) || b.seconds - a.seconds || b.position - a.position;
 }
 
-/** Snapshots on a disk, newest first. @param now seconds since 1970 */
+/**
+ * Lists the backups on a disk, newest first.
+ * @param now seconds since 1970
+ */
 export async function listBackups(disk: Disk, now: number): Promise<BackupFile[]> {
   try {
     const found = (await disk.list(BACKUP_DIRECTORY)).flatMap((name) => parseBackupName(name) ?? []);
@@ -68,7 +76,7 @@ export async function backupBytes(disk: Disk, name: string): Promise<number> {
   return file.size().finally(() => file.close());
 }
 
-/** The bytes of a snapshot, a piece at a time. */
+/** Yields the bytes of a backup in pieces. */
 export async function* readBackup(disk: Disk, name: string): AsyncGenerator<Buffer, void, undefined> {
   const file = await disk.open(`${BACKUP_DIRECTORY}/${name}`);
   try {
@@ -89,24 +97,27 @@ interface Writing {
 }
 
 export interface WriteBackupOptions {
-  /** In the order in which they are to be taken. */
+  /** The candidate disks, in order of preference. */
   readonly disks: readonly Disk[];
   readonly copies: number;
   readonly name: string;
-  /** The export. Consumed once, for all copies. */
+  /** The export. It is consumed once for all copies. */
   readonly pieces: AsyncIterable<Uint8Array>;
-  /** A copy could not be finished on a disk. */
+  /** Called for each disk on which a copy could not be written. */
   readonly onFailure: (disk: Disk, error: OperatingError) => void;
 }
 
-/** Writes the snapshots of one pool. One for as long as it is open: a repair takes a snapshot whether or not another one is being taken. */
+/**
+ * Writes the backups of one pool. An open pool has one instance, which tracks the temporary files in use, because a repair may take a
+ * backup while another is being written.
+ */
 export class BackupWriter {
   readonly #beingWritten = new Set<string>();
   #begun = 0;
 
   /**
-   * Writes a snapshot to so many of the disks. Resolves with those that have it, durably.
-   * @throws what `pieces` throws; OperatingError ENOSPC or EIO when not one copy could be written
+   * Writes a backup to `copies` of the disks. Resolves with the disks on which it is durable.
+   * @throws what `pieces` throws; OperatingError EIO if no copy could be written
    */
   async write(options: WriteBackupOptions): Promise<Disk[]> {
     const temporary = `${BACKUP_DIRECTORY}/${options.name}.${++this.#begun}${UNFINISHED}`;
@@ -138,46 +149,48 @@ async function writeCopies(
     const file = await attempt(disk, () => begin(disk, temporary, beingWritten));
     if (file !== undefined) writing.push({ disk, file });
   }
-  const give = async ({ disk, file }: Writing): Promise<void> => {
+  const abandon = async ({ disk, file }: Writing): Promise<void> => {
     await file.close().catch(ignoreFailure);
-    // It failed already, or is about to: what is left of it is removed by the next one.
+    // This copy has already failed. If the file cannot be removed now, the next backup removes it.
     await disk.unlink(temporary).catch(ignoreFailure);
   };
   try {
     let at = 0;
     for await (const piece of pieces) {
       const offset = at;
-      writing = await survivors(writing, give, ({ disk, file }) => attempt(disk, () => file.write(offset, [piece]).then(() => true)));
+      writing = await survivors(writing, abandon, ({ disk, file }) => attempt(disk, () => file.write(offset, [piece]).then(() => true)));
       at += piece.length;
     }
   } catch (error) {
-    for (const each of writing) await give(each);
+    for (const each of writing) await abandon(each);
     throw error;
   }
-  writing = await survivors(writing, give, ({ disk, file }) =>
+  writing = await survivors(writing, abandon, ({ disk, file }) =>
     attempt(disk, () => finish(disk, file, temporary, `${BACKUP_DIRECTORY}/${name}`)),
   );
   if (writing.length === 0)
-    throw new OperatingError('EIO', 'no disk could take a snapshot of the index', { hint: 'The log says why, disk by disk.' });
+    throw new OperatingError('EIO', 'the index backup could not be written to any disk', {
+      hint: 'The log shows the error for each disk.',
+    });
   return writing.map(({ disk }) => disk);
 }
 
 async function survivors(
   writing: readonly Writing[],
-  give: (writing: Writing) => Promise<void>,
+  abandon: (writing: Writing) => Promise<void>,
   action: (writing: Writing) => Promise<true | undefined>,
 ): Promise<Writing[]> {
   const results = await Promise.all(writing.map(action));
   const lost = writing.filter((_, index) => results[index] !== true);
-  for (const each of lost) await give(each);
+  for (const each of lost) await abandon(each);
   return writing.filter((_, index) => results[index] === true);
 }
 
-/** The new file, and nothing that earlier tries left beside it. */
+/** Creates the temporary file, and removes those that earlier attempts left behind. */
 async function begin(disk: Disk, temporary: string, beingWritten: ReadonlySet<string>): Promise<DiskFile> {
   const { freeBytes, totalBytes } = await disk.capacity();
   if (freeBytes < Math.min(FREE_BYTES_MIN, totalBytes / 8))
-    throw new OperatingError('ENOSPC', 'there is no room for a snapshot of the index', { disk: disk.directory });
+    throw new OperatingError('ENOSPC', 'not enough free space for an index backup', { disk: disk.directory });
   await disk.makeDirectory(BACKUP_DIRECTORY);
   await disk.syncDirectory('');
   for (const name of await disk.list(BACKUP_DIRECTORY)) {
@@ -195,7 +208,10 @@ async function finish(disk: Disk, file: DiskFile, temporary: string, path: strin
   return true;
 }
 
-/** Removes all but the newest `keep` snapshots of a disk. Called after a newer one is durable. @param now seconds since 1970 */
+/**
+ * Removes all but the newest `keep` backups from a disk. The caller must first make a newer backup durable.
+ * @param now seconds since 1970
+ */
 export async function expireBackups(disk: Disk, keep: number, now: number): Promise<number> {
   const old = (await listBackups(disk, now)).slice(keep);
   for (const { name } of old) await disk.unlink(`${BACKUP_DIRECTORY}/${name}`);

@@ -1,7 +1,7 @@
 /**
- * Finds blobs again after an index from another time took the place of the pool's own. Records describe themselves, so where an old row and a record disagree the
- * record is right: shards that were moved or healed since have new places. A record that does not match the row's digest is of another history and is passed over.
- * Goes once along all disks, then once along all blobs. Nothing is freed.
+ * Finds the shards of all blobs after the index was replaced by one from another time. Shards may have been moved or healed since then.
+ * Records describe themselves, so a row that disagrees with a record is updated. A record that does not match the row's digest belongs to
+ * another history and is skipped. The search makes one pass over all disks and one over all blobs, and frees nothing.
  */
 import type { Clock } from '../../base/async/clock.js';
 import type { BlobId } from '../../base/data/ids.js';
@@ -21,43 +21,46 @@ export interface RelocateOptions {
   readonly storage: Pick<Storage, 'scanRecords' | 'inspect'>;
   readonly diskSet: DiskSet;
   readonly clock: Pick<Clock, 'yield'>;
-  /** Told which disk is read, or that blobs are checked, and how much was done. */
+  /** Called with the current step (a disk, or "blobs") and the number of records or blobs done. */
   readonly progress: (what: string, done: number) => void;
 }
 
 export interface RelocateReport {
-  /** Records on the disks. */
+  /** The records found on the disks. */
   readonly records: number;
-  /** Shards that were found somewhere else than the rows said. */
+  /** Shards that were found in another place than their row named. */
   readonly movedShards: number;
   readonly blobs: number;
-  /** Blobs that lack shards: heal makes them anew. */
+  /** Blobs that lack shards. Heal rebuilds them unless they are lost. */
   readonly endangeredBlobs: number;
-  /** Blobs of which fewer than k shards are left; the first of them. */
+  /** Blobs with fewer than k shards left; at most LOST_BLOBS_MAX are listed. */
   readonly lostBlobs: readonly BlobId[];
   readonly lostBlobCount: number;
-  /** Blobs that cannot be read until a disk that is out comes back. */
+  /** Blobs that cannot be read until an offline disk returns. */
   readonly waitingBlobs: number;
-  /** Blobs that no row knows, about: they were written after the index that was restored, or were not given back yet. */
+  /** The approximate number of blobs without a row. They are newer than the restored index, or were deleted and not yet freed. */
   readonly unknownBlobs: number;
   readonly unknownBytes: number;
 }
 
-/** @throws OperatingError: a disk cannot be read; recovery begins again without it, or with it mended */
+/**
+ * Updates the rows of all blobs to match the disks, durably.
+ * @throws OperatingError if a disk cannot be read; the recovery must then be repeated, without that disk or after repairing it
+ */
 export async function relocate(options: RelocateOptions): Promise<RelocateReport> {
-  const along = new AlongDisks(options);
+  const diskPass = new DiskPass(options);
   for (const { member, disk } of options.diskSet.members())
-    if (member.role === 'data' && disk !== undefined) await along.disk(member.number);
-  const found = await alongBlobs(options);
+    if (member.role === 'data' && disk !== undefined) await diskPass.disk(member.number);
+  const found = await blobPass(options);
   await options.index.durable();
-  return { records: along.records, movedShards: along.moved, ...found, ...along.unknown() };
+  return { records: diskPass.records, movedShards: diskPass.moved, ...found, ...diskPass.unknown() };
 }
 
-class AlongDisks {
+class DiskPass {
   records = 0;
   moved = 0;
   readonly #options: RelocateOptions;
-  /** By shard number: each blob has each at most once, or a few times where one was moved. */
+  /** Counts by shard number. A blob normally has one record for each number, so the largest count estimates the number of blobs. */
   readonly #unknownCounts = new Map<number, { blobs: number; bytes: number }>();
 
   constructor(options: RelocateOptions) {
@@ -90,7 +93,7 @@ class AlongDisks {
     const place = location.shards[shard] ?? MISSING;
     const here: ShardPlace = { disk, segment, offset };
     if (samePlace(place, here)) return;
-    // The row's place holds it too: both are the same bytes, and nothing has to change.
+    // If the row's place holds the shard too, both records are identical and the row can stay.
     const there =
       place.disk !== 0 && diskSet.disk(place.disk) !== undefined && (await storage.inspect(location, 'headers', [shard])).length === 0;
     if (there) return;
@@ -113,7 +116,7 @@ class AlongDisks {
   }
 }
 
-/** Writes the location, and what it lacks. */
+/** Writes a blob's location and its missing shards. */
 async function put(index: IndexStore, location: Location, unreadable: readonly number[] = []): Promise<void> {
   const { blob, shards } = location;
   const bad = [...unreadable, ...disputedShards(location)];
@@ -127,8 +130,8 @@ async function put(index: IndexStore, location: Location, unreadable: readonly n
 
 type Found = Pick<RelocateReport, 'blobs' | 'endangeredBlobs' | 'lostBlobs' | 'lostBlobCount' | 'waitingBlobs'>;
 
-/** Is every shard where its row says? Those on disks that are out may be: their rows stay. */
-async function alongBlobs({ index, storage, diskSet, clock, progress }: RelocateOptions): Promise<Found> {
+/** Checks that every shard is where its row says. Shards on offline disks cannot be checked, and keep their places. */
+async function blobPass({ index, storage, diskSet, clock, progress }: RelocateOptions): Promise<Found> {
   const lostBlobs: BlobId[] = [];
   const members = new Set(diskSet.membership.members.map(({ number }) => number));
   const found = { blobs: 0, endangeredBlobs: 0, lostBlobCount: 0, waitingBlobs: 0 };
@@ -140,7 +143,7 @@ async function alongBlobs({ index, storage, diskSet, clock, progress }: Relocate
     found.blobs++;
     if (location === undefined) continue;
     const damage = await storage.inspect(location, 'headers');
-    // What is there and cannot be read stays named, so that nobody takes its place for free.
+    // A record that exists but cannot be read stays in the row, so that its place is not treated as free.
     const gone = new Set(damage.flatMap(({ shard, code }) => (code === 'ENODATA' ? [shard] : [])));
     const unreadable = damage.flatMap(({ shard, code }) => (code === 'ENODATA' ? [] : [shard]));
     const shards = location.shards.map((place, shard) => (gone.has(shard) || !members.has(place.disk) ? MISSING : place));

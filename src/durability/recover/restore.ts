@@ -1,6 +1,7 @@
 /**
- * Puts the rows of an export in the place of all that the index holds, in bounded transactions. A mark stands in the index from before the first row goes until
- * recovery is finished: a pool in which it stands is not served, so a restore that was cut off is begun again and never half used.
+ * Replaces the rows of the index with those of an export, in bounded transactions. A marker row is durable before the first row is deleted,
+ * and stays until the recovery has finished. The daemon does not serve a pool that has the marker, so an interrupted restore must be
+ * repeated and is never used half done.
  */
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
@@ -20,22 +21,25 @@ import {
 } from '../../index/schema/pool-rows.js';
 import { parseFreeKey, TABLES } from '../../index/schema/tables.js';
 
-/** Rows that speak of the moment alone. */
-const PASSING: readonly Buffer[] = [cleanStopKey(), restoringKey()];
+/** Rows that describe only the moment of the export, and are not restored. */
+const TRANSIENT: readonly Buffer[] = [cleanStopKey(), restoringKey()];
 
 export interface RestoreOptions {
   readonly index: IndexStore;
   readonly clock: Pick<Clock, 'yield'>;
-  /** Told how many rows are in. */
+  /** Called with the number of rows restored so far. */
   readonly progress: (rows: number) => void;
 }
 
-/** Is the index being restored, or was that cut off? */
+/** Whether a restore is running or was interrupted. */
 export async function isRestoring(index: Pick<IndexStore, 'get'>): Promise<boolean> {
   return (await index.get(restoringKey())) !== undefined;
 }
 
-/** @param reader of an export that was verified before. Resolves with the number of rows. */
+/**
+ * Replaces the rows of the index, and resolves with the number of rows restored.
+ * @param reader an export that the caller has already verified
+ */
 export async function restoreRows({ index, clock, progress }: RestoreOptions, reader: ExportReader): Promise<number> {
   const { position } = await index.transact(async (tx) => {
     tx.put(restoringKey(), encodeSetting('yes'));
@@ -82,11 +86,11 @@ async function restoreSettings(index: IndexStore, exported: readonly Row[]): Pro
 }
 
 /**
- * Places that a rebuild had left, and that were about to be given back then, may be where a shard is found now: they are forgotten, and found again as
- * stranded if nobody needs them.
+ * Whether a row is restored. Free rows for places that a move had vacated are not, because a shard may be found in such a place now. If
+ * none is, the search for stranded records frees it.
  */
 function wanted({ key }: Row): boolean {
-  if (PASSING.some((each) => each.equals(key))) return false;
+  if (TRANSIENT.some((each) => each.equals(key))) return false;
   return key[0] !== TABLES.free || parseFreeKey(key).serial === 0;
 }
 
@@ -98,7 +102,10 @@ async function clear(index: IndexStore, clock: Pick<Clock, 'yield'>): Promise<vo
     });
 }
 
-/** The last step: the pool may be served. Records of blobs from before `epoch` that no row knows are kept until the operator gives them up. */
+/**
+ * Removes the marker, so that the pool can be served. Records of blobs from before `epoch` that have no row are kept until the operator
+ * discards them.
+ */
 export async function finishRestore(index: IndexStore, epoch: number): Promise<void> {
   const { position } = await index.transact(async (tx) => {
     tx.delete(restoringKey());
@@ -108,8 +115,8 @@ export async function finishRestore(index: IndexStore, epoch: number): Promise<v
 }
 
 /**
- * The operator gives up what no row knows: the next search for stranded records frees it. That there was a recovery stays known: a disk may still be away that has
- * what rows look for. True when something was kept.
+ * Lets the next search for stranded records free the data that a recovery kept. The index still records that there was a recovery, because
+ * an offline disk may hold shards that the rows need. Resolves with true if data was being kept.
  */
 export async function discardUnknown(index: IndexStore): Promise<boolean> {
   const nothing = encodeSetting('0');
@@ -117,7 +124,7 @@ export async function discardUnknown(index: IndexStore): Promise<boolean> {
     const row = await tx.get(keepUnknownKey());
     if (row === undefined || row.equals(nothing)) return false;
     tx.put(keepUnknownKey(), nothing);
-    // So that the next start searches.
+    // Without this row, the next start searches for stranded records.
     tx.delete(cleanStopKey());
     return true;
   });

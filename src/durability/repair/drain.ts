@@ -1,13 +1,15 @@
 /**
- * Drain: moves every shard off the disks that the operator wants to take away, until nothing names them. A shard is copied to another disk and the blob's location
- * is swapped in one transaction, so each blob keeps all its shards all the time; a disk that is out, or damaged, is emptied by rebuilding from the others.
+ * The drain job moves every shard off the disks that are marked as draining. It copies a shard to another disk and swaps the blob's
+ * location in one transaction, so a blob never has fewer shards than before. A shard that is damaged or on an offline disk is rebuilt from
+ * the others.
  *
- *   measure ─▶ walk over all blobs, move ─▶ measure … ─▶ nothing names the disks ─▶ their space is given back ─▶ done: they can be removed
- *                                              └──nothing could be moved any more──▶ unfinished, with the reason
+ *   measure ─▶ move shards ─▶ measure … ─▶ no row names the disks ─▶ their space is freed ─▶ done: they can be removed
+ *                                └──nothing more can be moved──▶ unfinished, with the reason
  *
- * A disk is called empty only where every row can be read: a blob whose row is damaged may be on it.
+ * A disk is reported as empty only if every blob row can be decoded, because a blob with a damaged row may have a shard on it.
  *
- * The wish stands in the membership and the state in the rows: a drain that is interrupted begins anew and finds what is left. Run by the daemon's job runner.
+ * The job needs no cursor. The membership records which disks are draining, and an interrupted drain finds the remaining shards in the
+ * rows. The daemon's job runner runs it.
  */
 import { asOperatingError } from '../../base/errors.js';
 import type { DiskNumber } from '../../base/data/ids.js';
@@ -29,13 +31,13 @@ export interface DrainOptions extends RebuilderOptions {
   readonly log: Log;
 }
 
-/** Its names travel into `--json`. */
+/** The result of a drain. The field names appear in `--json`. */
 export interface DrainResult {
-  /** Nothing names these any more: they can be removed. */
+  /** Disks that hold no shards any more and can be removed. */
   readonly emptyDisks: readonly DiskNumber[];
   readonly movedShards: number;
   readonly movedBytes: number;
-  /** Shards that are still on disks that shall be emptied. */
+  /** Shards that are still on draining disks. */
   readonly leftShards: number;
 }
 
@@ -44,21 +46,21 @@ interface Task {
   readonly shards: readonly number[];
 }
 
-/** By one run. */
+/** What one run has moved. */
 interface Moved {
   shards: number;
   bytes: number;
-  /** A blob went, or something else moved shards of it: the next pass finds out. */
-  lookAgain: boolean;
+  /** A blob was deleted or moved concurrently, so another pass is needed. */
+  raced: boolean;
   failure: string | undefined;
 }
 
-/** How often it is looked whether freed space was given back. */
-const LOOK_MS = 200;
+/** How often a drain checks whether the collector has freed the old places. */
+const POLL_MS = 200;
 
 export class Drain implements JobKind {
   readonly kind = 'drain';
-  readonly turn = JOB_PRIORITIES.drain;
+  readonly priority = JOB_PRIORITIES.drain;
   readonly #options: DrainOptions;
   readonly #rebuilder: Rebuilder;
   readonly #pace: Pace;
@@ -73,16 +75,19 @@ export class Drain implements JobKind {
     checkRate(options);
   }
 
-  /** Disks that shall be emptied, now. */
+  /** Returns the disks that are draining now. */
   draining(): Set<DiskNumber> {
     const wanted = this.#options.disks.members().filter(({ member }) => member.role === 'data' && member.state === 'draining');
     return new Set(wanted.map(({ member }) => member.number));
   }
 
-  /** See `JobKind.run`. @throws JobUnfinished with its DrainResult when something could not be moved */
+  /**
+   * See `JobKind.run`.
+   * @throws JobUnfinished with its DrainResult if some shards could not be moved
+   */
   async run(context: JobContext): Promise<DrainResult> {
     const { index } = this.#options.namespace.metadataStore;
-    const moved: Moved = { shards: 0, bytes: 0, lookAgain: false, failure: undefined };
+    const moved: Moved = { shards: 0, bytes: 0, raced: false, failure: undefined };
     for (let pass = 1; ; pass++) {
       const disks = this.draining();
       const { left, damagedRows } = await this.#measure(context, disks);
@@ -91,27 +96,33 @@ export class Drain implements JobKind {
         await index.durable();
         await this.#settle(context);
         const emptyDisks = [...this.draining()];
-        // Nobody has looked at one that shall go as well since a moment ago.
+        // A disk that was marked for draining after the measurement needs another pass.
         if (emptyDisks.some((disk) => !disks.has(disk))) continue;
         if (emptyDisks.length > 0 && damagedRows > 0)
-          throw new JobUnfinished(`all else is moved, but ${names(emptyDisks)} may not be empty: ${damagedRowsText(damagedRows)}`, result);
+          throw new JobUnfinished(
+            `all known shards were moved, but ${names(emptyDisks)} may not be empty: ${damagedRowsText(damagedRows)}`,
+            result,
+          );
         if (emptyDisks.length > 0) this.#options.log('info', `drained: ${names(emptyDisks)} can be removed`, { moved: moved.shards });
         return { ...result, emptyDisks };
       }
       const before = moved.shards;
-      moved.lookAgain = false;
+      moved.raced = false;
       if (pass <= DRAIN_PASSES_MAX) await this.#moveAll(context, moved);
-      if (moved.shards === before && !moved.lookAgain) {
+      if (moved.shards === before && !moved.raced) {
         const draining = this.draining();
-        // Taken back since it was measured: what is left may stay.
+        // If the drain of a disk was cancelled after the measurement, its shards may stay.
         if ([...disks].some((disk) => !draining.has(disk))) continue;
         const why = moved.failure === undefined ? 'no other disk can take them' : moved.failure;
-        throw new JobUnfinished(`${left} shards are still on ${names([...draining])}: ${why}; add a disk, or bring disks back`, result);
+        throw new JobUnfinished(
+          `${left} shards are still on ${names([...draining])}: ${why}; add a disk, or reconnect offline disks`,
+          result,
+        );
       }
     }
   }
 
-  /** Shards on these disks. */
+  /** Counts the shards on these disks. */
   async #measure(context: JobContext, disks: ReadonlySet<DiskNumber>): Promise<{ left: number; damagedRows: number }> {
     const { progress } = context;
     progress.message = 'measuring';
@@ -137,7 +148,7 @@ export class Drain implements JobKind {
       try {
         const rebuilt = await this.#rebuilder.rebuild(location, shards, { avoid: this.draining() });
         if (rebuilt === undefined) {
-          moved.lookAgain = true;
+          moved.raced = true;
           return shards.length * recordBytesOf(location.bytes, location.k);
         }
         moved.shards += rebuilt.moved.length;
@@ -147,7 +158,7 @@ export class Drain implements JobKind {
       } catch (thrown) {
         const { message } = asOperatingError(thrown);
         moved.failure = message;
-        log('warn', `shards of blob ${location.blob} cannot be moved now: ${message}`);
+        log('warn', `could not move shards of blob ${location.blob}: ${message}`);
         return 0;
       }
     });
@@ -157,7 +168,7 @@ export class Drain implements JobKind {
     const { namespace, clock } = this.#options;
     for await (const { blobs } of surveyBlobs(namespace.metadataStore.index, clock)) {
       await context.checkpoint();
-      // The operator may have thought better of it.
+      // The operator may have cancelled the drain of a disk.
       const disks = this.draining();
       if (disks.size === 0) return;
       for (const { location: found } of blobs) {
@@ -170,13 +181,13 @@ export class Drain implements JobKind {
     }
   }
 
-  /** Waits, not for ever, until the collector has given back what was left behind: then the disks are empty indeed. */
+  /** Waits up to DRAIN_SETTLE_MS for the collector to free the old places on the draining disks. */
   async #settle(context: JobContext): Promise<void> {
     const { clock } = this.#options;
-    context.progress.message = 'giving space back';
+    context.progress.message = 'freeing space';
     for (const endMs = clock.monotonicMs() + DRAIN_SETTLE_MS; clock.monotonicMs() < endMs && (await this.#anyToFree());) {
       await context.checkpoint();
-      await clock.sleep(LOOK_MS);
+      await clock.sleep(POLL_MS);
     }
     context.progress.message = null;
   }
@@ -184,7 +195,7 @@ export class Drain implements JobKind {
   async #anyToFree(): Promise<boolean> {
     const { namespace, clock } = this.#options;
     const draining = this.draining();
-    // On a disk that is out nothing can be given back.
+    // Space on an offline disk cannot be freed.
     const disks = new Set(this.#options.disks.members().flatMap(({ member, disk }) => (disk === undefined ? [] : [member.number])));
     for await (const rows of pages(namespace.metadataStore.index, tableRange(TABLES.free, SURVEY_ROWS), clock))
       for (const { value } of rows)

@@ -1,13 +1,13 @@
 /**
- * Heal: makes every blob whole again. Rebuilds what the table of endangered blobs says is missing or bad, the most endangered first, and only that; then
- * counts all blobs anew, which also finds those on disks that were declared failed or removed. It is done only when that count found every blob whole.
+ * The heal job rebuilds the shards that the table of endangered blobs lists, starting with the blobs that have the least redundancy. It
+ * then counts all blobs, which also finds shards on failed or removed disks. It succeeds only if that count finds every blob healthy.
  *
- *   rebuild: blobs with k good shards ─▶ with k + 1 ─▶ … ─▶ count ──new ones found, or something was rebuilt──▶ rebuild …
- *                                                              └──whole──▶ done
- *                                                              └──nothing more can be done now──▶ unfinished, with the reason
+ *   rebuild blobs with k good shards ─▶ with k + 1 ─▶ … ─▶ count ──new damage found, or something was rebuilt──▶ rebuild …
+ *                                                            ├──all healthy──▶ done
+ *                                                            └──nothing more can be done now──▶ unfinished, with the reason
  *
- * The table is the state: a heal that is interrupted begins anew and finds what is left. Blobs that no disk can take a shard of, or of which fewer than k
- * shards are good, are passed over without being read. Run by the daemon's job runner.
+ * The job needs no cursor, because an interrupted heal finds the remaining work in the table. It skips a blob without reading it if no disk
+ * can take a shard, or if fewer than k shards are on online disks. The daemon's job runner runs it.
  */
 import { asOperatingError } from '../../base/errors.js';
 import type { Location } from '../../base/data/location.js';
@@ -36,13 +36,13 @@ export interface HealOptions extends RebuilderOptions {
   readonly log: Log;
 }
 
-/** What a heal found at its end. Its names travel into `--json`. */
+/** The result of a heal. The field names appear in `--json`. */
 export interface HealResult extends BlobCount {
-  /** Every blob has all its shards, each on a disk that is in. */
+  /** Every blob has all of its shards, on online disks. */
   readonly whole: boolean;
   readonly healedBlobs: number;
   readonly healedBytes: number;
-  /** Seconds since 1970. */
+  /** When the blobs were counted, in seconds since 1970. */
   readonly countedAt: number;
 }
 
@@ -50,31 +50,31 @@ export interface HealResult extends BlobCount {
 interface Task {
   readonly location: Location;
   readonly shards: readonly number[];
-  /** Good shards beyond k. */
+  /** The number of good shards in excess of k. */
   readonly spare: number;
-  /** Fewer than k are good, unless some that were found bad read well after all. */
+  /** Fewer than k shards are good, so the rebuild succeeds only if some that were recorded as bad can be read after all. */
   readonly doubtful: boolean;
 }
 
-/** By one round. */
+/** What one round has rebuilt. */
 interface Healed {
   blobs: number;
   bytes: number;
-  /** A blob went, or something else moved shards of it: the next round finds out. */
-  lookAgain: boolean;
+  /** A blob was deleted or moved concurrently, so another round is needed. */
+  raced: boolean;
   failure: string | undefined;
 }
 
-/** What the table of endangered blobs holds, by how many shards are good beyond k. */
-interface Outlook {
-  /** Index: spare shards, 0 …; blobs that can be rebuilt now. */
+/** The work that the table of endangered blobs holds. */
+interface Workload {
+  /** The number of blobs that can be rebuilt now, indexed by their number of spare shards. */
   readonly blobs: number[];
   bytes: number;
 }
 
 export class Heal implements JobKind {
   readonly kind = 'heal';
-  readonly turn = JOB_PRIORITIES.heal;
+  readonly priority = JOB_PRIORITIES.heal;
   readonly #options: HealOptions;
   readonly #rebuilder: Rebuilder;
   readonly #pace: Pace;
@@ -85,13 +85,19 @@ export class Heal implements JobKind {
     this.#pace = new Pace({ clock: options.clock, usage: options.usage, share: HEAL_SHARE });
   }
 
-  /** Is anything endangered that could be rebuilt now? @param doubtful also what takes luck: see `#task` */
+  /**
+   * Whether any endangered blob can be rebuilt now.
+   * @param doubtful also count blobs that can be rebuilt only if a shard recorded as bad turns out to be readable
+   */
   async canHelp(doubtful = false): Promise<boolean> {
     for await (const task of this.#tasks(undefined, async () => undefined)) if (doubtful || !task.doubtful) return true;
     return false;
   }
 
-  /** See `JobKind.run`. Resolves with a HealResult whose `whole` is true. @throws JobUnfinished with one whose `whole` is false */
+  /**
+   * See `JobKind.run`. Resolves only if all blobs are healthy.
+   * @throws JobUnfinished with a HealResult whose `whole` is false
+   */
   async run(context: JobContext): Promise<HealResult> {
     const { progress } = context;
     const { clock, log } = this.#options;
@@ -102,19 +108,19 @@ export class Heal implements JobKind {
       const healed = await this.#rebuildAll(context);
       healedBlobs += healed.blobs;
       healedBytes += healed.bytes;
-      // A count is worth nothing while what it counts could still be undone.
+      // The count must not include repairs that a power cut could still undo.
       await index.durable();
       const { count, recordedBlobs } = await this.#count(context);
       progress.message = null;
-      // Reports that came in behind the count's back.
+      // Damage may have been recorded for blobs that the count had already passed.
       const endangeredBlobs = Math.max(count.endangeredBlobs, await countEndangered(index, clock));
       const whole = endangeredBlobs === 0 && count.outBlobs === 0 && count.damagedRows === 0;
       const result = { whole, ...count, endangeredBlobs, healedBlobs, healedBytes, countedAt: clock.now().seconds };
       if (whole) {
-        if (healedBlobs > 0) log('info', `healed ${healedBlobs} blobs; all ${count.blobs} are whole`, { healedBlobs });
+        if (healedBlobs > 0) log('info', `healed ${healedBlobs} blobs; all ${count.blobs} are healthy`, { healedBlobs });
         return result;
       }
-      const stuck = recordedBlobs === 0 && healed.blobs === 0 && !healed.lookAgain;
+      const stuck = recordedBlobs === 0 && healed.blobs === 0 && !healed.raced;
       if (stuck || round >= HEAL_ROUNDS_MAX || endangeredBlobs === 0)
         throw new JobUnfinished(await this.#reason(result, healed.failure), result);
     }
@@ -141,17 +147,17 @@ export class Heal implements JobKind {
     return counted;
   }
 
-  /** Goes over the table once for each degree of endangerment. */
+  /** Makes one pass over the table for each number of spare shards, the lowest first. */
   async #rebuildAll(context: JobContext): Promise<Healed> {
     const { log } = this.#options;
     const { progress } = context;
-    const outlook = await this.#outlook(() => context.checkpoint());
-    progress.totalItems = progress.doneItems + outlook.blobs.reduce((sum, blobs) => sum + blobs, 0);
-    progress.totalBytes = progress.doneBytes + outlook.bytes;
-    const healed: Healed = { blobs: 0, bytes: 0, lookAgain: false, failure: undefined };
-    for (const [spare, count] of outlook.blobs.entries()) {
+    const workload = await this.#workload(() => context.checkpoint());
+    progress.totalItems = progress.doneItems + workload.blobs.reduce((sum, blobs) => sum + blobs, 0);
+    progress.totalBytes = progress.doneBytes + workload.bytes;
+    const healed: Healed = { blobs: 0, bytes: 0, raced: false, failure: undefined };
+    for (const [spare, count] of workload.blobs.entries()) {
       if (count === 0) continue;
-      progress.message = spare === 0 ? 'blobs that may lose nothing more' : `blobs that may lose ${spare} more`;
+      progress.message = spare === 0 ? 'blobs with no redundancy left' : `blobs with ${spare} spare ${spare === 1 ? 'shard' : 'shards'}`;
       const between = { wanted: () => context.wanted(), urgent: spare === 0 };
       await this.#rebuilder.each(
         this.#tasks(spare, () => context.checkpoint()),
@@ -162,14 +168,14 @@ export class Heal implements JobKind {
             const rebuilt = await this.#rebuilder.rebuild(location, shards);
             const bytes = shards.length * recordBytesOf(location.bytes, location.k);
             progress.advance(bytes, 1);
-            if (rebuilt === undefined) healed.lookAgain = true;
+            if (rebuilt === undefined) healed.raced = true;
             else if (rebuilt.missing.length < shards.length) healed.blobs++;
             healed.bytes += rebuilt?.bytes ?? 0;
             return bytes;
           } catch (thrown) {
             const { message } = asOperatingError(thrown);
             healed.failure = message;
-            log('warn', `blob ${location.blob} cannot be rebuilt now: ${message}`);
+            log('warn', `could not rebuild blob ${location.blob}: ${message}`);
             return 0;
           }
         },
@@ -178,18 +184,21 @@ export class Heal implements JobKind {
     return healed;
   }
 
-  async #outlook(checkpoint: () => Promise<void>): Promise<Outlook> {
-    const outlook: Outlook = { blobs: [], bytes: 0 };
+  async #workload(checkpoint: () => Promise<void>): Promise<Workload> {
+    const workload: Workload = { blobs: [], bytes: 0 };
     const { m } = this.#options.storage;
-    for (let spare = 0; spare <= m; spare++) outlook.blobs[spare] = 0;
+    for (let spare = 0; spare <= m; spare++) workload.blobs[spare] = 0;
     for await (const { location, shards, spare } of this.#tasks(undefined, checkpoint)) {
-      outlook.blobs[spare] = (outlook.blobs[spare] ?? 0) + 1;
-      outlook.bytes += shards.length * recordBytesOf(location.bytes, location.k);
+      workload.blobs[spare] = (workload.blobs[spare] ?? 0) + 1;
+      workload.bytes += shards.length * recordBytesOf(location.bytes, location.k);
     }
-    return outlook;
+    return workload;
   }
 
-  /** Blobs that can be rebuilt now. @param only those with so many spare shards */
+  /**
+   * Yields the blobs that can be rebuilt now.
+   * @param only restricts them to those with this many spare shards
+   */
   async *#tasks(only: number | undefined, checkpoint: () => Promise<void>): AsyncGenerator<Task, void, undefined> {
     const { namespace, clock } = this.#options;
     for await (const rows of endangeredRows(namespace.metadataStore.index, clock))
@@ -203,13 +212,13 @@ export class Heal implements JobKind {
   async #task({ blob, bad }: EndangeredRow): Promise<Task | undefined> {
     const { metadataStore } = this.#options.namespace;
     const location = await metadataStore.locations.find(blob).catch((error: unknown) => metadataStore.skipDamaged(`blob ${blob}`, error));
-    // Nothing says which shards of an inconsistent blob are right, so none is rewritten.
+    // It is unknown which shards of an inconsistent blob are right, so none is rewritten.
     if (location === undefined || location.inconsistent) return undefined;
     const view = new DiskView(this.#options.disks);
     const shards = [...new Set([...bad, ...view.missing(location)])].sort((a, b) => a - b);
     if (shards.length === 0 || !view.placeable(location, shards)) return undefined;
     const spare = view.good(location, shards) - location.k;
-    // What was found bad once may have been read badly: with luck it is enough.
+    // A shard may have been recorded as bad after a transient read error, so the rebuild is still worth a try.
     const doubtful = spare < 0;
     if (doubtful && view.good(location, []) < location.k) return undefined;
     return { location, shards, spare: Math.max(0, spare), doubtful };
@@ -220,16 +229,18 @@ export class Heal implements JobKind {
     const inconsistent = await countInconsistent(this.#options.namespace.metadataStore.index, this.#options.clock);
     const endangeredBlobs = result.endangeredBlobs - inconsistent;
     const reasons: string[] = [];
-    if (unreadableBlobs > 0) reasons.push(`${blobs(unreadableBlobs)} have fewer good shards than are needed to read them`);
+    if (unreadableBlobs > 0) reasons.push(`${blobsHave(unreadableBlobs)} too few good shards to be read`);
     if (endangeredBlobs > 0)
-      reasons.push(`${blobs(endangeredBlobs)} lack shards that no disk can take now${failure === undefined ? '' : ` (${failure})`}`);
-    if (outBlobs > 0) reasons.push(`${blobs(outBlobs)} have shards on disks that are out`);
-    const lacking = reasons.length === 0 ? [] : [`${reasons.join('; ')}: bring disks back, replace them, or add one`];
+      reasons.push(
+        `${blobsHave(endangeredBlobs)} missing shards that cannot be rebuilt now${failure === undefined ? '' : ` (${failure})`}`,
+      );
+    if (outBlobs > 0) reasons.push(`${blobsHave(outBlobs)} shards on offline disks`);
+    const lacking = reasons.length === 0 ? [] : [`${reasons.join('; ')}: reconnect or replace the missing disks, or add a disk`];
     if (inconsistent > 0) lacking.unshift(inconsistentText(inconsistent));
     return [...(damagedRows > 0 ? [damagedRowsText(damagedRows)] : []), ...lacking].join('; ');
   }
 }
 
-function blobs(count: number): string {
-  return count === 1 ? '1 blob' : `${count} blobs`;
+function blobsHave(count: number): string {
+  return count === 1 ? '1 blob has' : `${count} blobs have`;
 }

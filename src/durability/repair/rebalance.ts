@@ -1,13 +1,13 @@
 /**
- * Rebalance: moves shards from fuller to emptier disks until they are about equally full, so that a disk that was added takes its part of old data too. The level
- * of a disk is the part of what it has for shards that shards take. One shard of a blob at a time goes, to a disk that has none of the blob and is below the mean;
- * zones are kept, since placement chooses among those (storage/disks/placement.ts).
+ * The rebalance job moves shards from fuller to emptier disks, so that a new disk also takes its share of existing data. A disk's level is
+ * the share of its usable space that shards occupy. The job moves one shard of a blob at a time, to a disk that is below the mean level and
+ * has no shard of that blob. Placement (src/storage/disks/placement.ts) chooses among those disks, so zones are respected.
  *
- *   measure ─▶ levels within the tolerance ──▶ done
- *       ▲  └─▶ walk over all blobs, move what is on full disks ──something moved──┐
- *       └─────────────────────────────────────────────────────────────────────────┘ nothing moved: as even as code and zones allow, done
+ *   measure ─┬─levels within the tolerance──▶ done
+ *      ▲     └─▶ move shards off full disks ──nothing moved──▶ done: as even as the code and the zones allow
+ *      └───────────────────┘ something moved
  *
- * What is interrupted measures anew. Run by the daemon's job runner.
+ * The job needs no cursor, because an interrupted rebalance measures again. The daemon's job runner runs it.
  */
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { DiskNumber } from '../../base/data/ids.js';
@@ -20,14 +20,14 @@ import { PACE_SHARE, REBALANCE_PASSES_MAX, REBALANCE_TOLERANCE } from '../limits
 import { Rebuilder } from './rebuild.js';
 import { measureDisks, surveyBlobs } from '../survey/survey.js';
 
-/** How full a disk is: 0 … 1. */
+/** How full a disk was before and after the rebalance, from 0 to 1. */
 export interface DiskLevel {
   readonly disk: DiskNumber;
   readonly before: number;
   readonly after: number;
 }
 
-/** Its names travel into `--json`. */
+/** The result of a rebalance. The field names appear in `--json`. */
 export interface RebalanceResult {
   /** The levels differ by no more than the tolerance. */
   readonly even: boolean;
@@ -42,7 +42,7 @@ interface Task {
   readonly avoid: ReadonlySet<DiskNumber>;
 }
 
-/** What is on each disk that takes part, as moves go on. */
+/** The levels of the participating disks, updated as shards move. */
 class Levels {
   readonly #disks = new Map<DiskNumber, { used: number; readonly room: number }>();
 
@@ -63,7 +63,7 @@ class Levels {
     return found === undefined ? 0 : found.used / found.room;
   }
 
-  /** As full as all would be. */
+  /** The level that all disks would have if they were equally full. */
   get mean(): number {
     let used = 0;
     let room = 0;
@@ -100,7 +100,7 @@ class Levels {
 
 export class Rebalance implements JobKind {
   readonly kind = 'rebalance';
-  readonly turn = JOB_PRIORITIES.rebalance;
+  readonly priority = JOB_PRIORITIES.rebalance;
   readonly #options: DrainOptions;
   readonly #rebuilder: Rebuilder;
   readonly #pace: Pace;
@@ -135,7 +135,7 @@ export class Rebalance implements JobKind {
     }
   }
 
-  /** Of disks that are in and take new shards; what other things take on their file systems does not count. */
+  /** Measures the disks that are online and accept new shards. Other files on their file systems do not count. */
   async #measure(context: JobContext): Promise<Levels> {
     const { namespace, disks, clock } = this.#options;
     context.progress.message = 'measuring';
@@ -147,7 +147,7 @@ export class Rebalance implements JobKind {
       try {
         levels.add(member.number, used, (await disk.capacity()).freeBytes + used);
       } catch (thrown) {
-        this.#options.log('warn', `disk ${member.number} takes no part: ${asOperatingError(thrown).message}`, { disk: member.number });
+        this.#options.log('warn', `rebalance skips disk ${member.number}: ${asOperatingError(thrown).message}`, { disk: member.number });
       }
     }
     return levels;
@@ -162,18 +162,18 @@ export class Rebalance implements JobKind {
       try {
         const rebuilt = await this.#rebuilder.rebuild(location, [shard], { avoid });
         if (rebuilt === undefined) {
-          // It went, or something else moved shards of it.
+          // The blob was deleted or moved concurrently.
           levels.change(from, bytes);
           return bytes;
         }
-        if (rebuilt.moved.length === 0) throw new OperatingError('ENOSPC', 'no disk takes it');
+        if (rebuilt.moved.length === 0) throw new OperatingError('ENOSPC', 'no other disk can take it');
         levels.change(rebuilt.location.shards[shard]?.disk ?? 0, bytes);
         moved.shards++;
         moved.bytes += bytes;
         progress.advance(bytes, 1);
         return bytes;
       } catch (thrown) {
-        // Its zone, or its disk's room, forbids it: another blob will do.
+        // Zones or a lack of space prevent this move. Another blob can move instead.
         levels.change(from, bytes);
         this.#options.log('info', `shard ${shard} of blob ${location.blob} stays on disk ${from}: ${asOperatingError(thrown).message}`);
         return 0;
@@ -181,7 +181,7 @@ export class Rebalance implements JobKind {
     });
   }
 
-  /** Shards on disks above the mean, for which a disk below it has none of their blob. What is yielded is taken off its disk's level at once. */
+  /** Yields shards on disks above the mean that can move to a disk below it. Each is subtracted from its disk's level at once. */
   async *#tasks(context: JobContext, levels: Levels): AsyncGenerator<Task, void, undefined> {
     const { namespace, clock } = this.#options;
     const { mean } = levels;

@@ -1,6 +1,12 @@
 /**
- * Makes shards of one blob anew in another place and swaps the blob's location in one transaction; the old places are queued for the collector, which gives
- * them back when the swap is durable and nobody reads there (I5). The step that heal, drain and rebalance repeat; and a few of them at a time.
+ * The step that heal, drain, rebalance and compaction repeat: write some shards of a blob to new places, and swap the blob's location in
+ * one transaction. The collector frees the old places once the swap is durable and no reader uses them (I5).
+ *
+ * If another move changed the blob meanwhile, the swap is refused and the new records are discarded, because the two moves may have chosen
+ * the same disk or too many disks of one zone. The same happens if a new disk failed and its shard moved again before the swap.
+ *
+ * Shard data stays in native code: one call reads and verifies k records, computes the missing shards and writes them. If fewer than k
+ * records are intact, the intact frames of the others are used.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
@@ -19,20 +25,20 @@ export interface RebuilderOptions {
   readonly clock: Clock;
 }
 
-/** What became of one blob. */
+/** The outcome for one blob. */
 export interface Rebuilt {
-  /** Shards that are still where they were, or nowhere. */
+  /** Shards that are still missing or could not be moved. */
   readonly missing: readonly number[];
-  /** Shards that have another place now. */
+  /** Shards that have a new place. */
   readonly moved: readonly number[];
   readonly location: Location;
-  /** Bytes of records written. */
+  /** The size of the records that were written. */
   readonly bytes: number;
 }
 
 export class Rebuilder {
   readonly #options: RebuilderOptions;
-  /** Under way; its failure is for whoever comes next. */
+  /** The running flush. If it fails, the next rebuild throws `#failure`. */
   #flush: Promise<unknown> | undefined;
   #failure: unknown;
 
@@ -41,7 +47,8 @@ export class Rebuilder {
   }
 
   /**
-   * @returns undefined when the blob went meanwhile, or something else moved shards of it: look again
+   * Rebuilds or moves the given shards of a blob.
+   * @returns undefined if the blob was deleted or moved concurrently; the caller should read its location again
    * @throws OperatingError as `Storage.rebuild`
    */
   async rebuild(location: Location, shards: readonly number[], options?: RebuildOptions): Promise<Rebuilt | undefined> {
@@ -53,12 +60,12 @@ export class Rebuilder {
     try {
       taken = await namespace.moved(location, now);
     } catch (error) {
-      // Whether a row names what was just written nobody knows: the next start finds out.
+      // It is unknown whether a row names the new records. The next start finds out.
       storage.leave();
       throw error;
     }
     if (!taken) {
-      // What was just written is nobody's.
+      // No row names the new records.
       await storage.discard(fresh);
       return undefined;
     }
@@ -67,7 +74,7 @@ export class Rebuilder {
     return { missing: now.missing, moved, location: now.location, bytes: moved.length * recordBytesOf(location.bytes, location.k) };
   }
 
-  /** Nothing of the blob is given back while it waits for its turn and is read: that would look like damage on all of its disks. */
+  /** Pins the blob while it is queued and read. If it were freed meanwhile, that would look like damage on all of its disks. */
   async #write(location: Location, shards: readonly number[], options?: RebuildOptions): Promise<StoredBlob | undefined> {
     const { namespace, storage } = this.#options;
     const { metadataStore, pins } = namespace;
@@ -80,7 +87,10 @@ export class Rebuilder {
     }
   }
 
-  /** Begins a flush where much is unsynced, and waits only where the one before has not ended. @throws what a flush said */
+  /**
+   * Starts a flush if too much is unsynced, and waits only if the previous flush is still running.
+   * @throws the error of a failed flush
+   */
   async #boundUnsynced(): Promise<void> {
     const { namespace, storage } = this.#options;
     while (storage.unsyncedBytes > REBUILT_UNSYNCED_BYTES_MAX) {
@@ -102,10 +112,10 @@ export class Rebuilder {
   }
 
   /**
-   * Works tasks off, several at a time while nobody uses the pool, one at its pace while somebody does. The first error ends it, after the others under way have
-   * ended.
-   * @param between `urgent`: gives way to nobody
-   * @param work resolves with the bytes that it moved
+   * Runs `work` for each task: several at a time while the pool is idle, and one at a time, paced, while it is in use. After the first
+   * error it waits for the running tasks and throws.
+   * @param between with `urgent`, the tasks run at full speed even while the pool is in use
+   * @param work resolves with the number of bytes that it moved
    */
   async each<T>(
     tasks: AsyncIterable<T>,
@@ -115,7 +125,7 @@ export class Rebuilder {
   ): Promise<void> {
     const { clock } = this.#options;
     const source = tasks[Symbol.asyncIterator]();
-    // A generator gives one at a time; the others wait for it.
+    // A generator serves one caller at a time.
     const taking = new Mutex();
     let ended = false;
     const next = (): Promise<IteratorResult<T, unknown>> =>
@@ -123,7 +133,7 @@ export class Rebuilder {
     const worker = async (_: unknown, index: number): Promise<void> => {
       try {
         for (;;) {
-          // The first one alone goes on: others would only stand in line with those who use the pool.
+          // Only the first worker runs while the pool is in use. More would delay foreground requests.
           while (index > 0 && between.urgent !== true && pace.used && !ended) await clock.sleep(PACE_SLEEP_MS);
           const got = await next();
           if (got.done === true) break;

@@ -20,13 +20,13 @@ export interface ParityScrubOptions {
   readonly usage: Usage;
   readonly clock: Clock;
   readonly log: Log;
-  /** Shards that are bad or missing: records them as endangered, and sees to it that heal runs. Resolves when they are recorded. */
+  /** Records a bad or missing shard as endangered and schedules a heal. Resolves when the shard is recorded. */
   readonly repair: (blob: BlobId, shard: number) => Promise<void>;
   /** Returns the paths of at most `most` files that have data in these blobs. */
   readonly pathsOfBlobs: (blobs: ReadonlySet<BlobId>, most: number) => Promise<string[]>;
 }
 
-/** The names travel into `--json`. */
+/** The field names appear in `--json`. */
 export interface ParityCounts {
   /** Blobs without digests whose parity was compared with their data. */
   comparedBlobs: number;
@@ -36,7 +36,7 @@ export interface ParityCounts {
   uncomparedBlobs: number;
 }
 
-/** How far the comparison is. It is saved with the scrub's cursor. */
+/** The progress of the comparison. It is saved with the scrub's cursor. */
 export interface ParityCursor {
   after?: BlobId;
   readonly counts: ParityCounts;
@@ -45,7 +45,7 @@ export interface ParityCursor {
 export interface Inconsistencies {
   /** Blobs whose parity disagrees with their data, and whose wrong shards cannot be identified. */
   readonly inconsistentBlobs: number;
-  /** The first files that have data in those blobs: paths below the mount point, one character a byte. */
+  /** The first files that have data in those blobs, as paths below the mount point with one character for each byte. */
   readonly inconsistentFiles: readonly string[];
 }
 
@@ -53,7 +53,10 @@ export function newParityCursor(): ParityCursor {
   return { counts: { comparedBlobs: 0, wrongShards: 0, uncomparedBlobs: 0 } };
 }
 
-/** Goes on from the cursor to the last blob. @param save saves the cursor */
+/**
+ * Compares the blobs from the cursor to the last one.
+ * @param save saves the cursor
+ */
 export async function scrubParity(
   options: ParityScrubOptions,
   context: JobContext,
@@ -112,7 +115,7 @@ async function compareBlob({ namespace, storage, log, repair }: ParityScrubOptio
   }
 }
 
-/** What is recorded as inconsistent now. `shards` counts the endangered shards of those blobs, which no heal will repair. */
+/** Returns what is recorded as inconsistent. `shards` counts the endangered shards of those blobs, which heal will not repair. */
 export async function findInconsistencies(options: ParityScrubOptions): Promise<Inconsistencies & { readonly shards: number }> {
   const named = new Set<BlobId>();
   let count = 0;

@@ -1,17 +1,21 @@
 /**
- * Scrub: reads everything on all disks, in the order of each disk, and holds it against the index both ways.
+ * The scrub of the shards reads every disk in on-disk order, and compares the disks with the index in both directions.
  *
- *   for each disk:  scan ──every record: frames verified, its row looked up──▶ walk ──every row: was its record seen?──▶ done
- *   then:           blobs without digests: their parity is compared with their data (parity-scrub.ts)
- *   at the end:     what was found is recorded as endangered while it goes on; wait until heal has done what it can; the result
+ *   for each disk:  scan (verify each record, look up its row) ─▶ walk (was each row's record seen?) ─▶ done
+ *   then:           compare parity with data in blobs without digests (parity-scrub.ts)
+ *   at the end:     wait until heal has repaired what it can, and report
  *
- * record → row: one that a row names is good, or damaged (its checksums or the row's digest do not match) and handed to heal. One that no row names may be of a blob that is just being written, so it is looked
- * at once more later; then it is counted, and the search for stranded records (orphans.ts) is asked to run. Scrub itself deletes nothing.
- * row → record: a row whose record was not seen is looked at in its place; if it is not there, it is missing and handed to heal. What was seen is remembered in
- * bitmaps of bounded size (seen-blobs.ts); what does not fit there, or was seen before a restart, is looked at in its place too.
+ * Scan: a record that a row names is damaged if its checksums or the row's digest do not match, and is then recorded for heal at once. A
+ * record that no row names may belong to a blob that is being written, so it is checked again later. If it still has no row, scrub counts
+ * it and requests a search for stranded records (../space/orphans.ts). Scrub itself deletes nothing.
  *
- * Fails closed: an index that cannot answer ends it with an error. Rows that cannot be read are counted, and what they may name is left alone. A disk that cannot be read is left out and named in the result.
- * Where it stands, with what it found, is saved every few seconds; a restart repeats no more than that. Run by the daemon's job runner.
+ * Walk: if the scan did not see a row's record, scrub reads the header at that place, and records a missing shard for heal. The scan
+ * remembers what it saw in bounded bitmaps (seen-blobs.ts), so headers are also read for blobs that did not fit or were seen before a
+ * restart.
+ *
+ * Scrub fails closed: an error of the index ends it. Damaged rows are counted, and the records that they may name are left alone. An
+ * unreadable disk is skipped and named in the result. The position and counts are saved every few seconds, so a restart repeats little. The
+ * daemon's job runner runs it.
  */
 import { allSettled, asOperatingError, crashOnBug, OperatingError } from '../../base/errors.js';
 import type { BlobId, DiskNumber } from '../../base/data/ids.js';
@@ -40,9 +44,9 @@ import { damagedRowsText, endangeredRows, measureDisks, stillNamed, surveyBlobs 
 
 export interface ScrubOptions extends ParityScrubOptions {
   readonly disks: Pick<DiskSet, 'members' | 'disk' | 'countError'>;
-  /** Is a heal under way, or about to be? */
+  /** Whether a heal is running or about to start. */
   readonly isRepairing: () => boolean;
-  /** There are records that nothing points to. */
+  /** Called when scrub has found records that no row names. */
   readonly onStranded: () => void;
 }
 
@@ -52,27 +56,27 @@ export interface ScrubCounts {
   segments: number;
   records: number;
   bytes: number;
-  /** Records that a row names with a frame that is bad or cannot be read, or with other content than the blob has. */
+  /** Records in use that have a corrupt or unreadable frame, or whose content does not match the blob's digest. */
   badRecords: number;
   /** Records that a row names and that are not in their place. */
   missingRecords: number;
   /** Bytes that are neither zeros nor a record. */
   strayBytes: number;
-  /** Records that nothing names. */
+  /** Records that no row names. */
   unreferencedRecords: number;
 }
 
-/** Its names travel into `--json`. */
+/** The result of a scrub. The field names appear in `--json`. */
 export interface ScrubResult extends ScrubCounts, ParityCounts, Inconsistencies {
-  /** Of the bad and missing ones: healed by the end. */
+  /** The bad and missing records that were healed before the scrub ended. */
   readonly repairedRecords: number;
-  /** Rows of blobs that cannot be read: nobody knows which records are theirs. */
+  /** Blob rows that cannot be decoded, so that their records are unknown. */
   readonly damagedRows: number;
   /** Disks that could not be read to their end, and why. */
   readonly skippedDisks: readonly { readonly disk: DiskNumber; readonly reason: string }[];
 }
 
-/** How far one disk is. */
+/** The progress on one disk. */
 type DiskCursor =
   | { readonly phase: 'scan'; readonly after?: RecordCursor }
   | { readonly phase: 'walk'; readonly after?: BlobId }
@@ -96,14 +100,14 @@ const nothing: ScrubCounts = {
   unreferencedRecords: 0,
 };
 
-/** While heal works, scrub looks this often whether it has ended. */
-const REPAIR_LOOK_MS = 250;
-/** Rows between two looks at what else wants the event loop. */
+/** How often scrub polls while it waits for heal or for new blobs to get their rows. */
+const POLL_MS = 250;
+/** Scrub yields to the event loop after this many rows. */
 const ROWS_BETWEEN_YIELDS = 64;
 
 export class Scrub implements JobKind {
   readonly kind = 'scrub';
-  readonly turn = JOB_PRIORITIES.scrub;
+  readonly priority = JOB_PRIORITIES.scrub;
   readonly #options: ScrubOptions;
 
   constructor(options: ScrubOptions) {
@@ -142,8 +146,8 @@ export class Scrub implements JobKind {
     );
     const result = { ...counts, ...inconsistencies, repairedRecords: await this.#repaired(counts, disputed), damagedRows, skippedDisks };
     const left = counts.badRecords + counts.missingRecords - result.repairedRecords;
-    const reasons = skippedDisks.map(({ disk, reason }) => `disk ${disk} was left out (${reason})`);
-    if (left > 0) reasons.unshift(`${left} damaged records could not be repaired yet ("ostraka heal" says why)`);
+    const reasons = skippedDisks.map(({ disk, reason }) => `disk ${disk} was skipped (${reason})`);
+    if (left > 0) reasons.unshift(`${left} damaged records could not be repaired yet (run "ostraka heal" to see why)`);
     if (result.inconsistentBlobs > 0) reasons.unshift(inconsistentText(result.inconsistentBlobs));
     if (counts.uncomparedBlobs > 0) reasons.push(`the parity of ${counts.uncomparedBlobs} blobs could not be compared with their data`);
     if (damagedRows > 0) reasons.push(damagedRowsText(damagedRows));
@@ -153,7 +157,7 @@ export class Scrub implements JobKind {
 
   async #awaitHeal(context: JobContext): Promise<void> {
     context.progress.message = 'waiting for heal';
-    for (; this.#options.isRepairing(); await this.#options.clock.sleep(REPAIR_LOOK_MS)) await context.checkpoint();
+    for (; this.#options.isRepairing(); await this.#options.clock.sleep(POLL_MS)) await context.checkpoint();
   }
 
   async #begin(context: JobContext): Promise<{ cursor: Cursor; damagedRows: number }> {
@@ -179,7 +183,7 @@ export class Scrub implements JobKind {
   }
 }
 
-/** One disk of one run. */
+/** The scrub of one disk. */
 class DiskScrub {
   readonly #options: ScrubOptions;
   readonly #context: JobContext;
@@ -200,7 +204,10 @@ class DiskScrub {
     this.#pace = pace;
   }
 
-  /** To its end; a disk that cannot be read is left out. @throws whatever the index says, JobEnded */
+  /**
+   * Scrubs the disk to its end, or marks it as skipped if it cannot be read.
+   * @throws errors of the index, JobEnded
+   */
   async run(): Promise<void> {
     try {
       if (this.#at.phase === 'scan') await this.#scan();
@@ -208,7 +215,7 @@ class DiskScrub {
     } catch (thrown) {
       if (!(thrown instanceof DiskUnreadable)) throw thrown;
       const { message } = asOperatingError(thrown.cause);
-      this.#options.log('warn', `scrub leaves out disk ${this.#disk}: ${message}`, { disk: this.#disk });
+      this.#options.log('warn', `scrub skips disk ${this.#disk}: ${message}`, { disk: this.#disk });
       await this.#goTo({ phase: 'skipped', reason: message });
     }
   }
@@ -226,7 +233,7 @@ class DiskScrub {
     const { clock, storage, disks } = this.#options;
     const { counts } = this.#cursor;
     const at = this.#at;
-    if (disks.disk(this.#disk) === undefined) throw new DiskUnreadable(new OperatingError('ENODEV', 'the disk is out'));
+    if (disks.disk(this.#disk) === undefined) throw new DiskUnreadable(new OperatingError('ENODEV', 'the disk is offline'));
     const items = storage.scanRecords(this.#disk, at.phase === 'scan' ? at.after : undefined)[Symbol.asyncIterator]();
     try {
       for (;;) {
@@ -251,7 +258,7 @@ class DiskScrub {
     await this.#goTo({ phase: 'walk' });
   }
 
-  /** Takes one thing that the scan found into account. Returns its bytes. */
+  /** Processes one item of the scan, and returns its size. */
   async #take(item: ScannedRecord): Promise<number> {
     const { counts } = this.#cursor;
     if (item.kind === 'segment') {
@@ -293,11 +300,11 @@ class DiskScrub {
     return place?.disk === this.#disk && place.segment === segment && place.offset === offset ? location : undefined;
   }
 
-  /** Does anything else know of it: a blob on its way to its row, space that is about to be given back? */
+  /** Whether the record belongs to a pending blob, or to space that is about to be freed. */
   async #isKnown(record: ScannedShard): Promise<boolean> {
     const { metadataStore } = this.#options.namespace;
-    const pendingBlobs = metadataStore.locations.expected(record.blob)?.location.shards[record.shard];
-    if (pendingBlobs !== undefined && pendingBlobs.segment === record.segment && pendingBlobs.offset === record.offset) return true;
+    const pending = metadataStore.locations.expected(record.blob)?.location.shards[record.shard];
+    if (pending !== undefined && pending.segment === record.segment && pending.offset === record.offset) return true;
     return isKnown(metadataStore.index, this.#options.storage, record);
   }
 
@@ -307,7 +314,7 @@ class DiskScrub {
     if (this.#doubts.length >= SCRUB_DOUBTS_MAX) await this.#settleDoubts();
   }
 
-  /** Looks once more at records without a row: those of blobs that were being written have one by now. */
+  /** Rechecks the records without a row. Blobs that were being written have a row by now. */
   async #settleDoubts(): Promise<void> {
     const { clock } = this.#options;
     const doubts = this.#doubts;
@@ -315,7 +322,7 @@ class DiskScrub {
     if (doubts.length === 0) return;
     while (clock.monotonicMs() - this.#doubtedMs < SCRUB_SETTLE_MS) {
       await this.#context.checkpoint();
-      await clock.sleep(REPAIR_LOOK_MS);
+      await clock.sleep(POLL_MS);
     }
     let found = 0;
     for (const record of doubts) if (!(await this.#namedBy(record)) && !(await this.#isKnown(record))) found++;
@@ -323,13 +330,13 @@ class DiskScrub {
     if (found > 0) this.#options.onStranded();
   }
 
-  /** Every row that names this disk: its record was seen, or is looked at. */
+  /** Checks every row that names this disk: the scan saw its record, or the header is read now. */
   async #walk(): Promise<void> {
     const { clock, namespace, disks } = this.#options;
     const at = this.#at;
     this.#context.progress.message = `disk ${this.#disk}, comparing the index with what was found`;
     for await (const { blobs, last } of surveyBlobs(namespace.metadataStore.index, clock, at.phase === 'walk' ? at.after : undefined)) {
-      let looked = 0;
+      let checked = 0;
       for (const { location, bad } of blobs) {
         const shard = location.shards.findIndex(({ disk }) => disk === this.#disk);
         if (shard < 0 || bad.includes(shard) || this.#seen.has(location.blob)) continue;
@@ -340,24 +347,24 @@ class DiskScrub {
           await this.#damaged(location.blob, shard);
         }
         await this.#pace.after(clock.monotonicMs() - beginMs, 0, this.#wanted);
-        if (++looked % ROWS_BETWEEN_YIELDS === 0) await clock.yield();
+        if (++checked % ROWS_BETWEEN_YIELDS === 0) await clock.yield();
       }
-      if (disks.disk(this.#disk) === undefined) throw new DiskUnreadable(new OperatingError('ENODEV', 'the disk is out'));
+      if (disks.disk(this.#disk) === undefined) throw new DiskUnreadable(new OperatingError('ENODEV', 'the disk is offline'));
       if (last !== undefined) await this.#goTo({ phase: 'walk', after: last });
       await this.#context.checkpoint();
     }
     await this.#goTo({ phase: 'done' });
   }
 
-  /** Is a shard not in its place, while the row says that it is? */
+  /** Whether a shard is missing from the place that its row names. */
   async #isGone(location: Location, shard: number): Promise<boolean> {
     if ((await this.#options.storage.inspect(location, 'headers', [shard])).length === 0) return false;
-    // The blob may have moved, or gone, since its row was read.
+    // The blob may have been moved or deleted since its row was read.
     return stillNamed(this.#options.namespace.metadataStore.index, location, shard);
   }
 }
 
-/** The disk, not the index: only this disk is left out. */
+/** An error of the disk rather than of the index. Scrub skips this disk and continues with the others. */
 class DiskUnreadable extends Error {
   constructor(override readonly cause: unknown) {
     super('a disk cannot be read');

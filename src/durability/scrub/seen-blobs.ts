@@ -1,6 +1,6 @@
 /**
- * The blobs whose shard scrub saw in its place on one disk: a set of numbers that are dense (blobs are numbered one after the other in each epoch), as bitmaps.
- * Exact in what it says: a blob that it has was added. Bounded: past its size it takes no more, and who asks looks at the record itself.
+ * The set of blobs whose shard scrub has seen on one disk. Blob numbers are consecutive within an epoch, so the set is stored as bitmaps.
+ * It has no false positives. When it is full it ignores blobs that need a new page, and scrub reads their record headers instead.
  */
 import type { BlobId } from '../../base/data/ids.js';
 import { SCRUB_PAGE_BYTES, SCRUB_PAGES_MAX } from '../limits.js';

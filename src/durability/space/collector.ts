@@ -1,10 +1,11 @@
 /**
- * The collector: takes apart what nothing points to any more, and gives its space back, late (I5).
+ * The collector drops the extents of deleted contents, and frees blobs that nothing refers to any more (I5).
  *
- *   content dropped ──▶ garbage row ──bounded steps──▶ references fall ──last one──▶ free row ──durable, no reader──▶ space given back ──▶ row gone
+ *   content dropped ─▶ garbage row ──bounded steps──▶ last reference gone ─▶ free row ──durable, no reader──▶ space freed ─▶ row deleted
  *
- * A free row is acted on only when the transaction that wrote it is durable: rows found at log position P wait until everything up to P is. A crash
- * between giving back and deleting the row repeats the giving back, which is harmless. A row whose space a disk refuses to give back stays, and is tried again. The daemon starts one for each writable pool.
+ * A free row is acted on only when the transaction that wrote it is durable: rows found at log position P wait until the log is durable up
+ * to P. After a crash between freeing the space and deleting the row, the space is freed again, which is harmless. If a disk refuses to
+ * free the space, the row stays and is retried. The daemon starts one collector for each writable pool.
  */
 import { must } from '../../base/assert.js';
 import { asOperatingError, type OperatingError } from '../../base/errors.js';
@@ -31,22 +32,22 @@ export interface CollectorOptions {
   readonly storage: Storage;
   readonly clock: Clock;
   readonly log: Log;
-  /** Default COLLECT_WAITING_MAX. */
+  /** Defaults to COLLECT_WAITING_MAX. */
   readonly waitingMax?: number;
 }
 
-/** What was done since the start. */
+/** What the collector has done since it started. */
 export interface CollectorStatus {
   readonly contents: number;
   readonly freedBlobs: number;
   readonly freedBytes: number;
-  /** Blobs whose space a disk refused to give back so far. */
+  /** Blobs whose space could not be freed yet. */
   readonly waitingBlobs: number;
-  /** Why, or why the last round ended early. */
+  /** Why the last round ended early, or else why space could not be freed. */
   readonly failure: OperatingError | undefined;
 }
 
-/** Free rows, which nobody else changes or deletes. */
+/** Free rows, and the log position that must be durable before they are freed. Only the collector changes or deletes them. */
 interface Found {
   readonly rows: readonly Row[];
   readonly position: number;
@@ -61,12 +62,15 @@ interface Waiting {
 export class Collector {
   readonly #options: CollectorOptions;
   readonly #repeater: Repeater;
-  /** One at a time takes apart and gives back. */
+  /** Allows one collection at a time. */
   readonly #collecting = new Mutex();
   readonly #frees = new Semaphore(COLLECT_FREES_MAX);
-  /** Free rows whose space a disk did not give back, and rows that are damaged, or lead to such, by key, and when they are tried again. */
+  /** Rows to retry later, by key: free rows that a disk refused to free, and rows that are damaged or lead to damaged rows. */
   readonly #waiting = new Map<string, Waiting>();
-  /** Rows that wait until the log is durable; more would be found behind them each time, with work going on. */
+  /**
+   * Rows that wait for the log to become durable. They are kept between rounds: under constant writes the head of the log is never durable,
+   * so a new search would never find rows that can be freed.
+   */
   #found: Found | undefined;
   #contents = 0;
   #freedBlobs = 0;
@@ -90,25 +94,25 @@ export class Collector {
     };
   }
 
-  /** Looks for work every BACKGROUND_INTERVAL_MS from now on. */
+  /** Starts collecting every BACKGROUND_INTERVAL_MS. */
   start(): void {
     this.#repeater.start();
   }
 
-  /** Stops after the step under way. */
+  /** Stops after the current step. */
   async stop(): Promise<void> {
     await this.#repeater.stop();
     await this.#collecting.idle();
   }
 
-  /** Does what can be done now: all garbage, and all free rows that are durable. */
+  /** Drops all garbage, and frees the blobs of all free rows that are durable. */
   collect(): Promise<void> {
     return this.#collecting.enqueue(() => this.#collect(false));
   }
 
   /**
-   * The same at once, with what was deleted a moment ago, for who finds no room.
-   * @returns whether any space was given back
+   * Like `collect`, but first makes recent deletions durable. A write that finds no space calls it.
+   * @returns whether any space was freed
    */
   async reclaim(): Promise<boolean> {
     const before = this.#freedBlobs;
@@ -116,12 +120,12 @@ export class Collector {
       await this.#collecting.enqueue(() => this.#collect(true));
     } catch (thrown) {
       const { code, message } = asOperatingError(thrown);
-      this.#options.log('warn', `no space could be given back to who needs it: ${message}`, { code });
+      this.#options.log('warn', `could not free space for a waiting write: ${message}`, { code });
     }
     return this.#freedBlobs > before;
   }
 
-  /** @param urgent does not wait until somebody else makes the log durable */
+  /** @param urgent make the log durable instead of leaving the rows for a later round */
   async #collect(urgent: boolean): Promise<void> {
     await this.#dropContents();
     const { index } = this.#options.namespace.metadataStore;
@@ -130,7 +134,7 @@ export class Collector {
       this.#found ??= await this.#find(start);
       const { rows, position } = this.#found;
       if (index.durablePosition < position) {
-        // Somebody flushes within the commit interval; nobody waits for this space more than that.
+        // The log is flushed within the commit interval, so the space is not delayed for longer than that.
         if (!urgent) return;
         await index.durable(position);
       }
@@ -141,15 +145,15 @@ export class Collector {
     }
   }
 
-  /** Free rows from `start` on, and the position up to which the log must be durable before they are acted on. */
+  /** Returns free rows from `start`, and the position up to which the log must be durable before they are freed. */
   async #find(start: Buffer | undefined): Promise<Found> {
     const { metadataStore } = this.#options.namespace;
     const { index } = metadataStore;
     const table = tableRange(TABLES.free, CHANGE_STEP_ROWS);
-    // Each page in a turn of its own: readers know of every change whose rows are seen here.
-    const inTurn = { scan: (range: Range) => metadataStore.exclusively(() => index.scan(range)) };
+    // Each page is read under the store's lock, so that readers already know of every change whose rows it contains.
+    const locked = { scan: (range: Range) => metadataStore.exclusively(() => index.scan(range)) };
     const rows: Row[] = [];
-    for await (const some of pages(inTurn, start === undefined ? table : { ...table, start }, this.#options.clock)) {
+    for await (const some of pages(locked, start === undefined ? table : { ...table, start }, this.#options.clock)) {
       rows.push(...some);
       if (rows.length >= COLLECT_FOUND_MAX) break;
     }
@@ -162,7 +166,7 @@ export class Collector {
     while (!this.#repeater.stopped) {
       const row = (await metadataStore.index.scan(range))[0];
       if (row === undefined) return;
-      // A cut that is not finished belongs to the namespace.
+      // The namespace finishes an incomplete truncation itself.
       if (decodeNumber(row.value) !== 0) {
         range = { ...range, start: keyAfter(row.key) };
         continue;
@@ -172,7 +176,7 @@ export class Collector {
     }
   }
 
-  /** One step. False: something of it is damaged, which must not keep the space of all others. */
+  /** Drops one batch of a content's extents. Returns false if the content is damaged, which must not block other contents. */
   async #dropContent(key: Buffer): Promise<boolean> {
     const content = parseGarbageKey(key);
     try {
@@ -184,12 +188,12 @@ export class Collector {
       return true;
     } catch (thrown) {
       const error = asOperatingError(thrown);
-      if (error.code !== 'EIO' || !this.#refused(key, `what inode ${content.ino} held`, error)) throw error;
+      if (error.code !== 'EIO' || !this.#refused(key, `the old data of inode ${content.ino}`, error)) throw error;
       return false;
     }
   }
 
-  /** Gives back the space of durable free rows that no reader can reach, then deletes those rows. */
+  /** Frees the space of durable free rows that no reader has pinned, and then deletes those rows. */
   async #free(rows: readonly Row[]): Promise<void> {
     const { namespace, storage } = this.#options;
     const { metadataStore, pins } = namespace;
@@ -201,9 +205,10 @@ export class Collector {
       if (pins.has(blob) || this.#waits(key)) return;
       try {
         const location = decodeLocation(decodeLocationRow(value));
-        // Shards that a failed sync moved after the last reference went. Only of whole blobs: where the places that a move left went to is alive.
+        // A failed sync may have moved shards after the last reference was dropped. Follow such moves only for a deleted blob (serial 0):
+        // for a place that a move vacated, the destination is in use.
         const current = serial === 0 ? storage.current(location) : location;
-        // In this order: what storage knows of the moves goes with the last of their places.
+        // The order matters: storage forgets the moves when the last of their places is freed.
         if (current !== location) for (const place of [...storage.passed(location), current]) await storage.free(place);
         await storage.free(location);
         done.push(key);
@@ -215,7 +220,7 @@ export class Collector {
         if (!this.#refused(key, `blob ${blob}`, error)) tooMany = error;
       }
     };
-    // Each waits behind what is being written to the disks: together they wait once.
+    // Each free waits behind the disks' pending writes. Concurrent frees share that wait.
     await Promise.all(rows.map((row) => this.#frees.run(() => free(row))));
     for (let at = 0; at < done.length; at += CHANGE_STEP_ROWS)
       await metadataStore.change(async (change) => {
@@ -229,12 +234,12 @@ export class Collector {
     return waiting !== undefined && waiting.atMs > this.#options.clock.monotonicMs();
   }
 
-  /** The row stays, and is acted on again later (I10). False: too many wait already, and this one is not remembered. */
+  /** Keeps a row for a later retry (I10). Returns false, without remembering the row, if too many are already waiting. */
   #refused(key: Buffer, what: string, error: OperatingError): boolean {
     const { clock, log, waitingMax = COLLECT_WAITING_MAX } = this.#options;
     const name = key.toString('hex');
     const before = this.#waiting.get(name);
-    if (this.#waiting.size === 0) log('warn', `space of ${what} is not given back yet: ${error.message}`, { code: error.code });
+    if (this.#waiting.size === 0) log('warn', `could not free ${what}, will retry: ${error.message}`, { code: error.code });
     if (before === undefined && this.#waiting.size >= waitingMax) return false;
     const pauseMs = Math.min(COLLECT_RETRY_MS_MAX, before === undefined ? COLLECT_RETRY_MS_MIN : before.pauseMs * 2);
     this.#waiting.set(name, { atMs: clock.monotonicMs() + pauseMs, pauseMs, error });

@@ -1,12 +1,12 @@
 /**
- * Compaction: empties segments that are nearly empty, by moving what is live in them, so that their files go. Freed records are holes already where the file
- * system can punch them; what this returns besides is what lies between records (torn headers, tails of crashes, freed records on file systems without holes),
- * and the number of files: each life of the daemon leaves a small segment on each disk.
+ * Compaction moves the live records out of nearly empty segments, so that the files can be deleted. Where the file system can punch holes,
+ * freed records already take no space. Compaction recovers the rest (torn records, tails left by crashes, and freed records on file systems
+ * without holes) and limits the number of files, since each run of the daemon leaves a small segment on each disk.
  *
- *   survey ─▶ segments with little in them ─▶ each record whose place its blob's row names: copied, the row swapped ─▶ collector frees ─▶ file unlinked
+ *   survey ─▶ nearly empty segments ─▶ copy each record that a row names, swap the row ─▶ the collector frees it ─▶ file unlinked
  *
- * It moves only what a row names, by the same steps as heal and drain (I5), and frees nothing by itself. Records that no row names are not its business:
- * orphans.ts finds those. So much a round, slower while the pool is used, never a pause of the mount. Run by the daemon's services.
+ * It moves records in the same way as heal and drain (I5), and frees nothing itself. Records that no row names are left to orphans.ts. Each
+ * round is bounded, runs more slowly while the pool is in use, and never blocks the mount. The daemon runs it in the background.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, crashOnBug, type OperatingError } from '../../base/errors.js';
@@ -36,7 +36,7 @@ export interface CompactReport {
 
 type Writable<T> = { -readonly [Key in keyof T]: T[Key] };
 
-/** Those of a disk's segments that are worth emptying, the emptiest first. */
+/** Returns the segments of a disk that are worth emptying, the emptiest first. */
 export function worthEmptying(segments: readonly SegmentUse[]): SegmentUse[] {
   const live = segments.filter(({ liveRecords }) => liveRecords > 0).sort((a, b) => a.liveBytes - b.liveBytes);
   const small = live.filter(({ liveBytes }) => liveBytes < SMALL_SEGMENT_BYTES);
@@ -51,7 +51,7 @@ export class Compactor {
   readonly #options: CompactorOptions;
   readonly #rebuilder: Rebuilder;
   readonly #pace: Pace;
-  /** How many records were left in a segment after it was gone over: as long as it is as many, going over it again brings nothing. */
+  /** The live records of each segment from which nothing could be moved. The segment is skipped until that number changes. */
   readonly #left = new Map<string, number>();
   readonly #repeater: Repeater;
 
@@ -63,17 +63,17 @@ export class Compactor {
     this.#repeater = new Repeater({ clock, log, what: 'compaction', intervalMs: COMPACT_INTERVAL_MS, round: () => this.#round() });
   }
 
-  /** Looks for work every COMPACT_INTERVAL_MS from now on. */
+  /** Starts compacting every COMPACT_INTERVAL_MS. */
   start(): void {
     this.#repeater.start();
   }
 
-  /** Stops after the step under way. */
+  /** Stops after the current step. */
   stop(): Promise<void> {
     return this.#repeater.stop();
   }
 
-  /** What the last round failed with, if it did. */
+  /** The error of the last round, if it failed. */
   get failure(): OperatingError | undefined {
     return this.#repeater.failure;
   }
@@ -83,12 +83,15 @@ export class Compactor {
     if (records > 0) this.#options.log('info', `moved ${records} records out of ${segments} nearly empty segments`, { records, bytes });
   }
 
-  /** One round over all disks that are in. @throws the first error; a disk is left alone from its first error on, the others are gone over */
+  /**
+   * Runs one round over all online disks. An error ends the work on its disk only.
+   * @throws the first error, after all disks were tried
+   */
   async compact(): Promise<CompactReport> {
     const report = { segments: 0, records: 0, bytes: 0 };
     let failed: unknown;
     for (const { member, disk, readOnly } of this.#options.disks.members()) {
-      // A draining disk is emptied anyway, and one that can only be read gives nothing back.
+      // A draining disk is emptied anyway, and a read-only disk cannot free space.
       if (member.role !== 'data' || member.state !== 'active' || disk === undefined || readOnly) continue;
       try {
         await this.#compactDisk(member.number, report);
@@ -130,18 +133,18 @@ export class Compactor {
     }
     report.records += moved;
     if (moved > 0) report.segments++;
-    // What was moved is freed later; what was not is somebody else's.
+    // Moved records are freed later. Records that could not be moved are left to the collector or the search for stranded records.
     else this.#left.set(keyOf(segment), segment.liveRecords);
   }
 
-  /** Bytes written; 0: no row names this place. */
+  /** Returns the bytes written, or 0 if no row names this place. */
   async #move(found: ScannedShard): Promise<number> {
     const { blob, shard, disk, segment, offset } = found;
     const { metadataStore } = this.#options.namespace;
     const location = await metadataStore.locations.find(blob).catch((error: unknown) => metadataStore.skipDamaged(`blob ${blob}`, error));
     const place = location?.shards[shard];
     if (location === undefined || place?.disk !== disk || place.segment !== segment || place.offset !== offset) return 0;
-    // Where something else was quicker with another shard of the blob, this one is still here.
+    // If another shard of the blob was moved concurrently, this one is still here, so try again.
     return (await this.#rebuilder.rebuild(location, [shard]))?.bytes ?? (await this.#move(found));
   }
 

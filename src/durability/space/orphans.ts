@@ -1,13 +1,13 @@
 /**
- * The search for stranded records (I10): what a crash left on the disks and no row knows of, such as blobs that were stored right before it, or entries
- * of the log that were cut. It walks the records that earlier epochs wrote, disk by disk, and frees those whose blob has no row, or whose place
- * the blob's row does not name. Nothing new is ever among them, so nothing that is just being written can be taken for stranded.
+ * The search for stranded records (I10): records that a crash left on the disks and that no row names, such as blobs written just before
+ * the crash or blobs whose log entries were lost. It scans the records of earlier epochs, disk by disk, and frees those whose blob has no
+ * row or whose place the row does not name. It never sees the current epoch, so it cannot free a blob that is being written.
  *
- * After a recovery disks may come back that were away then. The index that was put in place is older than they are: it looks for shards where they were when it was
- * written. There the row follows the record, as in recover/relocate.ts.
+ * A disk that was offline during a recovery may return with shards that moved there after the restored index was written. The search then
+ * updates the row to name the record, as ../recover/relocate.ts does.
  *
- * Fails closed: on any error of the index it stops and frees nothing more; it never guesses. A record of which the rows cannot be read stays. The daemon runs it once after a start, when
- * all that the index says is durable.
+ * The search fails closed: any error of the index stops it, and a record whose rows are damaged stays. The daemon runs it after a start,
+ * and it first makes the index durable.
  */
 import { DecodeError } from '../../base/data/bytes.js';
 import type { Clock } from '../../base/async/clock.js';
@@ -37,28 +37,28 @@ export interface StrandedOptions {
   readonly diskSet: Pick<DiskSet, 'disk'>;
   readonly clock: Clock;
   readonly log: Log;
-  /** Asked between records: true ends the search early. */
+  /** Polled between records. The search ends early when it returns true. */
   readonly stopped: () => boolean;
 }
 
 /**
- * Blobs of epochs before this one are kept although no row knows them; 0: the operator gave them up; undefined: there was no recovery.
+ * Returns the epoch before which blobs without a row are kept: 0 if the operator discarded them, undefined if there was no recovery.
  * @throws DecodeError
  */
 async function keptEpoch(index: Pick<IndexStore, 'get'>): Promise<number | undefined> {
   const row = await index.get(keepUnknownKey());
   if (row === undefined) return undefined;
   const epoch = Number(decodeSetting(row));
-  if (!Number.isSafeInteger(epoch)) throw new DecodeError('the mark of what a recovery keeps cannot be read');
+  if (!Number.isSafeInteger(epoch)) throw new DecodeError('the index row that protects the data kept by a recovery is damaged');
   return epoch;
 }
 
-/** Is something kept since a recovery although no row knows it? */
+/** Whether a recovery is still keeping blobs that have no row. */
 export async function keepsUnknown(index: Pick<IndexStore, 'get'>): Promise<boolean> {
   return ((await keptEpoch(index)) ?? 0) > 0;
 }
 
-/** Does a row speak of this record, or may one that cannot be read? Free rows do: the collector gives those back. */
+/** Whether a row names this record, or a damaged row might. Free rows count, because the collector frees their records. */
 export async function isKnown(index: IndexStore, storage: Storage, record: FoundRecord): Promise<boolean> {
   const names = (location: Location): boolean => {
     const place = location.shards[record.shard];
@@ -67,12 +67,14 @@ export async function isKnown(index: IndexStore, storage: Storage, record: Found
   const row = await index.get(blobKey(record.blob));
   const free = await index.scan(freeRangeOfBlob(record.blob, COLLECT_BLOBS_MAX));
   const rows = [...(row === undefined ? [] : [row]), ...free.map(({ value }) => value)].map(locationIn);
-  // After a recovery it may be all that is left of somebody's file.
+  // After a recovery, the record may be all that is left of a file.
   if (rows.length === 0 && blobEpoch(record.blob) < ((await keptEpoch(index)) ?? 0)) return true;
   return rows.some((location) => location === undefined || names(location) || names(storage.current(location)));
 }
 
-/** Since a recovery: is it a shard that its blob's row looks for in vain? The row names this place then. */
+/**
+ * After a recovery, updates the blob's row to name this record if the row's own place lacks the shard. Returns whether to keep the record.
+ */
 async function isFollowed(options: StrandedOptions, record: FoundRecord): Promise<boolean> {
   const { index, storage, namespace, diskSet } = options;
   if ((await keptEpoch(index)) === undefined) return false;
@@ -82,23 +84,27 @@ async function isFollowed(options: StrandedOptions, record: FoundRecord): Promis
   if (location === undefined || place === undefined) return false;
   const isGood = async (where: Location, depth: 'headers' | 'frames'): Promise<boolean> =>
     (await storage.inspect(where, depth, [shard])).length === 0;
-  const isAway = place.disk !== 0 && diskSet.disk(place.disk) === undefined;
-  if (place.disk !== 0 && !isAway && (await isGood(location, 'frames'))) return false;
+  const isOffline = place.disk !== 0 && diskSet.disk(place.disk) === undefined;
+  if (place.disk !== 0 && !isOffline && (await isGood(location, 'frames'))) return false;
   const now = { ...location, shards: location.shards.map((other, at) => (at === shard ? { disk, segment, offset } : other)) };
-  // What may be good is given up only for what is: a copy that the power was cut for may have its header alone. Until that is sure both stay.
-  const isThere = isAway || (place.disk !== 0 && (await isGood(location, 'headers')));
+  // A place that may be good is replaced only by a verified one, because a power cut may have left a copy with just its header. Until one
+  // is verified, both stay.
+  const isThere = isOffline || (place.disk !== 0 && (await isGood(location, 'headers')));
   if (!(await isGood(now, isThere ? 'frames' : 'headers'))) return isThere;
-  // Where something else moved shards of the blob meanwhile: look again.
+  // If the blob was moved concurrently, try again.
   return (await namespace.moved(location, { location: now, missing: missingShards(now) })) || isFollowed(options, record);
 }
 
-/** Finds and frees stranded records. @throws whatever the index or a row's bytes say; what was not judged yet stays. */
+/**
+ * Finds and frees stranded records.
+ * @throws errors of the index and of decoding; records that were not yet examined stay
+ */
 export async function freeStranded(options: StrandedOptions): Promise<StrandedReport> {
   const { index, storage, clock, log, stopped } = options;
   let records = 0;
   let strandedRecords = 0;
   let freedBytes = 0;
-  // What recovery took over from the journal may not be durable yet; only what is can make a record stranded for good.
+  // Entries replayed from the journal may not be durable yet, and only a durable index can prove that a record is stranded.
   await index.durable();
   for await (const record of storage.scan()) {
     if (stopped()) break;
@@ -108,6 +114,6 @@ export async function freeStranded(options: StrandedOptions): Promise<StrandedRe
     strandedRecords++;
     freedBytes += record.bytes;
   }
-  if (strandedRecords > 0) log('info', 'freed records that nothing pointed to', { records, strandedRecords, freedBytes });
+  if (strandedRecords > 0) log('info', 'freed records that the index does not refer to', { records, strandedRecords, freedBytes });
   return { records, strandedRecords, freedBytes };
 }

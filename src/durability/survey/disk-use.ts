@@ -1,6 +1,6 @@
 /**
- * What the index still keeps on a disk: asked before a member leaves the pool, and before a disk is given up. Goes over all locations, a bounded number
- * at a time, beside those who use the pool.
+ * Finds out whether blobs still depend on a disk. The daemon asks before it removes a disk or marks it as failed. Each function reads all
+ * locations, a page at a time, while the pool stays in use.
  */
 import type { Clock } from '../../base/async/clock.js';
 import type { DiskNumber } from '../../base/data/ids.js';
@@ -12,13 +12,13 @@ import { endangeredKey, tableRange, TABLES } from '../../index/schema/tables.js'
 import { COLLECT_BLOBS_MAX } from '../limits.js';
 import { attempt, locationIn } from './rows.js';
 
-/** Undefined: a row that cannot be read. */
+/** Yields undefined for a damaged row. */
 async function* locations(index: IndexStore, clock: Clock): AsyncGenerator<Location | undefined> {
   for await (const rows of pages(index, tableRange(TABLES.blob, COLLECT_BLOBS_MAX), clock))
     for (const { value } of rows) yield locationIn(value);
 }
 
-/** May any blob have a shard on this disk? One whose row cannot be read may. What waits for the collector does not count: nobody needs it. */
+/** Whether any blob may have a shard on this disk. A blob with a damaged row may. Places that wait for the collector do not count. */
 export async function namesDisk(index: IndexStore, clock: Clock, disk: DiskNumber): Promise<boolean> {
   for await (const location of locations(index, clock))
     if (location === undefined || location.shards.some((place) => place.disk === disk)) return true;
@@ -26,8 +26,8 @@ export async function namesDisk(index: IndexStore, clock: Clock, disk: DiskNumbe
 }
 
 /**
- * How many blobs could not be read any more without this disk. One whose row is damaged cannot be read with it either.
- * @param usable whether the shards of another disk can be counted on
+ * Counts the blobs that would be unreadable without this disk. Blobs with a damaged row do not count, because they are unreadable anyway.
+ * @param usable whether the shards on another disk can be relied on
  */
 export async function blobsThatNeed(
   index: IndexStore,
@@ -40,7 +40,7 @@ export async function blobsThatNeed(
     if (location?.shards.some((place) => place.disk === disk) !== true) continue;
     const { blob, k, shards } = location;
     const row = await index.get(endangeredKey(blob));
-    // Where nobody can tell what it lacks, that may be everything else.
+    // If the endangered row is damaged, any of the other shards may be missing.
     const missing = row === undefined ? [] : (attempt(() => decodeEndangered(row)) ?? [...shards.keys()]);
     const good = shards.filter((place, shard) => place.disk !== 0 && place.disk !== disk && usable(place.disk) && !missing.includes(shard));
     if (good.length < k) count++;

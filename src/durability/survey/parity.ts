@@ -21,7 +21,7 @@ import { endangeredRows } from './survey.js';
 /** A blob whose shards move during this many comparisons in a row is left for the next run. */
 const COMPARISONS_MAX = 3;
 
-/** A verdict and the location that it is about. */
+/** A verdict, and the location that it applies to. */
 export interface Judged {
   readonly location: Location;
   readonly verdict: ParityVerdict;
@@ -80,7 +80,7 @@ export async function countInconsistent(index: IndexStore, clock: Pick<Clock, 'y
   return count;
 }
 
-/** For the operator. */
+/** The message that tells the operator about inconsistent blobs. */
 export function inconsistentText(count: number): string {
   return (
     `the parity of ${count === 1 ? '1 blob' : `${count} blobs`} disagrees with the data and cannot be repaired: ` +

@@ -1,6 +1,6 @@
 /**
- * Rows of a view of the index, decoded, a page at a time. What cannot be decoded is left out here and reported once, by `checkEncoding`; a row that is
- * there and damaged is never taken for one that is missing.
+ * Reads decoded rows from a view of the index, a page at a time. Rows that cannot be decoded are skipped here, and `checkEncoding` reports
+ * each of them once. A damaged row is never mistaken for a missing one.
  */
 import { DecodeError } from '../../base/data/bytes.js';
 import type { BlobId } from '../../base/data/ids.js';
@@ -31,22 +31,22 @@ import {
 import { decodeCounters, decodeNumber, decodeWriteBack } from '../../index/schema/work-rows.js';
 import { decodeLocation } from '../../storage/format/location-codec.js';
 
-/** A page takes about so much memory. */
+/** The memory that a page should take. */
 const PAGE_BYTES = 256 * KiB;
-/** The largest rows there are may follow the smallest: a page is some megabytes then. */
+/** The largest rows may follow the smallest, and a page of this many then takes a few megabytes. */
 const PAGE_ROWS_MAX = 128;
 const PAGE_ROWS_MIN = 8;
 
 export type Table = (typeof TABLES)[keyof typeof TABLES];
 
-/** What a check reads, and how it lets others have their turn. */
+/** The view that a check reads, and the function with which it yields to other work. */
 export interface Reading {
   readonly view: Pick<IndexView, 'get' | 'scan'>;
-  /** Called after each page with the rows in it. Throws to end the check. */
+  /** Called after each page with the number of its rows. It may throw to end the check. */
   readonly pause: (rows: number) => Promise<void>;
 }
 
-/** All rows of a range, in pages of bounded memory. */
+/** Yields all rows of a range, in pages of bounded memory. */
 export async function* pagesOf({ view, pause }: Reading, range: Range): AsyncGenerator<readonly Row[], void, undefined> {
   let { start } = range;
   let limit = Math.min(PAGE_ROWS_MAX, range.limit);
@@ -62,7 +62,7 @@ export async function* pagesOf({ view, pause }: Reading, range: Range): AsyncGen
   }
 }
 
-/** Undefined where the row cannot be decoded. */
+/** Returns the result of `decode`, or undefined if it throws a DecodeError. */
 export function attempt<T>(decode: () => T): T | undefined {
   try {
     return decode();
@@ -72,7 +72,7 @@ export function attempt<T>(decode: () => T): T | undefined {
   }
 }
 
-/** Where a row of the tables blob and free says that a blob is; undefined where that cannot be read. */
+/** Decodes the location in a row of the table `blob` or `free`. Returns undefined if the row is damaged. */
 export function locationIn(value: Uint8Array): Location | undefined {
   return attempt(() => decodeLocation(decodeLocationRow(value)));
 }
@@ -106,7 +106,7 @@ export interface ContentExtent {
   readonly extent: Extent;
 }
 
-/** An inode whose row cannot be decoded is there all the same. */
+/** An inode that exists. `row` is undefined if its row is damaged. */
 export interface FoundInode {
   readonly ino: number;
   readonly row: InodeRow | undefined;
@@ -145,17 +145,17 @@ export const blobs = (reading: Reading, range = all(TABLES.blob)): AsyncGenerato
 export const rowsOf = <T>(reading: Reading, table: Table, decode: (row: Row) => T): AsyncGenerator<T> =>
   decoded(reading, all(table), decode);
 
-/** Rows of which only the key counts. */
+/** Yields the parsed keys of a table and ignores the values. */
 export const keysOf = <T>(reading: Reading, table: Table, parse: (key: Uint8Array) => T): AsyncGenerator<T> =>
   decoded(reading, all(table), ({ key }) => parse(key));
 
-/** 'damaged': it is there and cannot be decoded. */
+/** Returns an inode's row, 'damaged' if the row cannot be decoded, or undefined if there is none. */
 export async function inodeAt({ view }: Pick<Reading, 'view'>, ino: number): Promise<InodeRow | 'damaged' | undefined> {
   const value = await view.get(inodeKey(ino));
   return value === undefined ? undefined : (attempt(() => decodeInode(ino, value)) ?? 'damaged');
 }
 
-/** A row and the next one of a sorted stream, for walking along two of them. */
+/** A sorted stream with one row of lookahead, for merging it with another stream. */
 export class Peeked<T> {
   current: T | undefined;
   readonly #rows: AsyncGenerator<T>;
@@ -178,7 +178,7 @@ export class Peeked<T> {
 
 type Decode = (row: Row) => unknown;
 
-/** How the rows of each table are read. Tables that are not here belong to later versions, or to whoever keeps its own (jobs). */
+/** The decoder for each table. Tables that are not listed belong to a later version, or are decoded by their owner (the jobs). */
 export const DECODERS: ReadonlyMap<number, Decode> = new Map<number, Decode>([
   [TABLES.blob, ({ key, value }) => [parseBlobKey(key), decodeLocation(decodeLocationRow(value))]],
   [TABLES.counters, ({ value }) => decodeCounters(value)],

@@ -1,6 +1,7 @@
 /**
- * Which shards went with their file. A repair of a disk's file system puts files away, people tidy up: the directories tell without a record being read, and the
- * count of all blobs asks them. Damage inside of files is scrub's to find. How much is left in each file shows on the way, and compaction needs it.
+ * Finds shards whose segment file has disappeared, for example because fsck moved it or a person deleted it. It lists directories and reads
+ * only the headers of suspect records; damage inside a file is left to scrub. Heal uses it while it counts all blobs. As a by-product it
+ * learns how many bytes are live in each segment, which compaction needs.
  */
 import type { Awaitable } from '../../base/async/awaitable.js';
 import { crashOnBug } from '../../base/errors.js';
@@ -22,10 +23,10 @@ export interface SegmentFilesOptions {
 
 const NONE: readonly number[] = [];
 
-/** The segment files of all disks that are in, as they were listed. */
+/** A listing of the segment files on all online disks. */
 export class SegmentFiles {
   readonly #options: SegmentFilesOptions;
-  /** With the bytes of the records that rows name there, as far as they were asked about. */
+  /** For each segment, the bytes of the records in it that belong to the blobs passed to `gone` so far. */
   readonly #listed: ReadonlyMap<DiskNumber, Map<SegmentId, number>>;
   readonly #reported = new Set<string>();
 
@@ -34,7 +35,10 @@ export class SegmentFiles {
     this.#listed = listed;
   }
 
-  /** @throws OperatingError a disk that is in cannot be listed */
+  /**
+   * Lists the segment files.
+   * @throws OperatingError if an online disk cannot be listed
+   */
   static async list(options: SegmentFilesOptions): Promise<SegmentFiles> {
     const listed = new Map<DiskNumber, Map<SegmentId, number>>();
     for (const { member, disk } of options.disks.members()) {
@@ -44,14 +48,14 @@ export class SegmentFiles {
         listed.set(member.number, new Map(segments.map((segment) => [segment, 0])));
       } catch (error) {
         crashOnBug(error);
-        // Out by now: that is known of a disk as a whole.
+        // A disk that has gone offline meanwhile is reported as offline instead.
         if (options.disks.members().some((now) => now.disk === disk)) throw error;
       }
     }
     return new SegmentFiles(options, listed);
   }
 
-  /** Shards of this blob whose file is not there, while the blob's row says that they are. Asked once about each blob. */
+  /** Returns the shards of a blob whose segment file does not exist. The caller calls it once for each blob. */
   gone(location: Location): Awaitable<readonly number[]> {
     const recordBytes = recordBytesOf(location.bytes, location.k);
     let doubts: number[] | undefined;
@@ -64,12 +68,12 @@ export class SegmentFiles {
     return doubts === undefined ? NONE : this.#confirmed(location, doubts);
   }
 
-  /** Called when all blobs were asked about. */
+  /** Passes the live bytes of each segment to storage. The caller calls it after `gone` has seen all blobs. */
   counted(): void {
     for (const [disk, segments] of this.#listed) this.#options.storage.expectNamed(disk, segments);
   }
 
-  /** A file may be younger than the list, and a blob may have moved since its row was read. */
+  /** Rechecks suspect shards, because a file may be newer than the listing and a blob may have moved since its row was read. */
   async #confirmed(location: Location, doubts: readonly number[]): Promise<number[]> {
     const { index, storage } = this.#options;
     const gone: number[] = [];
@@ -79,12 +83,12 @@ export class SegmentFiles {
     return gone;
   }
 
-  /** Once for each file. */
+  /** Logs each missing file once. */
   #report({ shards }: Location, shard: number): void {
     const { disk, segment } = shards[shard] ?? { disk: 0, segment: 0 };
     const path = segmentPath(segment);
     if (this.#reported.has(`${disk}/${path}`)) return;
     this.#reported.add(`${disk}/${path}`);
-    this.#options.log('warn', `${path} is gone from disk ${disk}: what was in it is made anew`, { disk, path });
+    this.#options.log('warn', `${path} is missing from disk ${disk}; heal will try to rebuild the shards that it held`, { disk, path });
   }
 }

@@ -1,10 +1,10 @@
 /**
- * Looks at blobs through their rows: which shards of one must be made anew, which ones wait for a disk that is out, and, over all blobs of the pool, whether
- * every one is whole. Heal, drain, rebalance and the status of the pool ask it.
+ * Judges blobs by their rows: which shards must be rebuilt, which are on offline disks, and whether all blobs of the pool are healthy.
+ * Heal, drain, rebalance and the pool's status use it.
  *
- *   whole: every shard has a place, on a disk that is a member, has not failed and is in, and nobody has found it bad.
+ * A blob is healthy if each shard has a place on an online member disk that has not failed, and no shard is recorded as bad.
  *
- * Rows that cannot be read are passed over, so that they hold up no other blob, and counted: their shards may be on any disk.
+ * Damaged rows are skipped, so that they block no other blob. They are counted, because their shards may be on any disk.
  */
 import type { Awaitable } from '../../base/async/awaitable.js';
 import type { Clock } from '../../base/async/clock.js';
@@ -21,68 +21,71 @@ import { recordBytesOf } from '../../storage/format/record.js';
 import { SURVEY_ROWS } from '../limits.js';
 import { attempt } from './rows.js';
 
-/** What there is to know about disks here. */
+/** The part of the disk set that a survey needs. */
 export type Disks = Pick<DiskSet, 'members'>;
 
-/** The disks of a pool at one moment. */
+/** The state of a pool's disks at one moment. */
 export class DiskView {
-  /** Members that have not failed, in or not. */
-  readonly #staying = new Set<DiskNumber>();
-  readonly #in = new Set<DiskNumber>();
-  readonly #taking = new Set<DiskNumber>();
+  /** The data disks that have not failed, online or offline. */
+  readonly #members = new Set<DiskNumber>();
+  readonly #online = new Set<DiskNumber>();
+  readonly #writable = new Set<DiskNumber>();
 
   constructor(disks: Disks) {
     for (const { member, disk, readOnly } of disks.members()) {
       if (member.role !== 'data' || member.state === 'failed') continue;
-      this.#staying.add(member.number);
+      this.#members.add(member.number);
       if (disk === undefined) continue;
-      this.#in.add(member.number);
-      if (member.state === 'active' && !readOnly) this.#taking.add(member.number);
+      this.#online.add(member.number);
+      if (member.state === 'active' && !readOnly) this.#writable.add(member.number);
     }
   }
 
-  /** Shards to be made anew: without a place, on a disk that failed or was removed, or on the disk of another one, with which they would be lost. */
+  /** Returns the shards to rebuild: those without a place, on a failed or removed disk, or on the same disk as another shard. */
   missing(location: Location): number[] {
-    return location.shards.flatMap(({ disk }, shard) => (this.#staying.has(disk) && !sharesDisk(location, shard) ? [] : [shard]));
+    return location.shards.flatMap(({ disk }, shard) => (this.#members.has(disk) && !sharesDisk(location, shard) ? [] : [shard]));
   }
 
-  /** Shards on disks that are out and may come back. */
-  out({ shards }: Location): number[] {
-    return shards.flatMap(({ disk }, shard) => (this.#staying.has(disk) && !this.#in.has(disk) ? [shard] : []));
+  /** Returns the shards on offline disks, which may return. */
+  offline({ shards }: Location): number[] {
+    return shards.flatMap(({ disk }, shard) => (this.#members.has(disk) && !this.#online.has(disk) ? [shard] : []));
   }
 
-  /** How many shards can be read, without those known to be bad. */
+  /** Counts the shards that are on online disks and not in `bad`. */
   good({ shards }: Location, bad: readonly number[]): number {
-    return shards.filter(({ disk }, shard) => this.#in.has(disk) && !bad.includes(shard)).length;
+    return shards.filter(({ disk }, shard) => this.#online.has(disk) && !bad.includes(shard)).length;
   }
 
-  /** Is there a disk that could take one of these shards? Room and zones are another question. */
+  /** Whether any disk could take one of the `wanted` shards, ignoring free space and zones. */
   placeable({ shards }: Location, wanted: readonly number[]): boolean {
     const used = new Set(shards.flatMap(({ disk }, shard) => (wanted.includes(shard) ? [] : [disk])));
-    for (const disk of this.#taking) if (!used.has(disk)) return true;
+    for (const disk of this.#writable) if (!used.has(disk)) return true;
     return false;
   }
 }
 
-/** A blob as its row says. `bad`: shards that were recorded as endangered. */
+/** A blob's location, and the shards that are recorded as missing or bad. */
 export interface SurveyedBlob {
   readonly location: Location;
   readonly bad: readonly number[];
 }
 
-/** Lets others have their turn: after the loss of a disk every blob may be endangered. */
+/** Scans yield to the event loop between pages, because after the loss of a disk every blob may be endangered. */
 type Yielding = Pick<Clock, 'yield'>;
 
-/** A few blobs, and the key to go on behind them. */
+/** One page of a survey. */
 export interface SurveyStep {
   readonly blobs: readonly SurveyedBlob[];
-  /** Rows of other blobs, which cannot be read. */
+  /** The rows in this page that cannot be decoded. They are not in `blobs`. */
   readonly damagedRows: number;
-  /** Undefined: not one of these rows can be read. */
+  /** The blob after which the survey continues; undefined if no row of this page can be decoded. */
   readonly last: BlobId | undefined;
 }
 
-/** All blobs in the order of their numbers, SURVEY_ROWS at a time; others have their turn in between. @param after goes on behind this blob */
+/**
+ * Yields all blobs in ascending order, SURVEY_ROWS at a time, and lets other work run between pages.
+ * @param after the blob after which to start
+ */
 export async function* surveyBlobs(index: IndexStore, clock: Yielding, after?: BlobId): AsyncGenerator<SurveyStep, void, undefined> {
   let range = tableRange(TABLES.blob, SURVEY_ROWS);
   if (after !== undefined) range = { ...range, start: keyAfter(blobKey(after)) };
@@ -96,14 +99,14 @@ export async function* surveyBlobs(index: IndexStore, clock: Yielding, after?: B
   }
 }
 
-/** Of blobs from `first` to `last`. */
+/** Returns the endangered shards of the blobs from `first` to `last`. */
 async function recordedAsBad(index: IndexStore, first?: BlobId, last?: BlobId): Promise<Map<BlobId, readonly number[]>> {
   if (first === undefined || last === undefined) return new Map();
   const rows = await index.scan({ start: endangeredKey(first), end: keyAfter(endangeredKey(last)), limit: SURVEY_ROWS });
   return new Map(rows.flatMap((row) => attempt(() => [[parseBlobKey(row.key), decodeEndangered(row.value)]]) ?? []));
 }
 
-/** Endangered blobs as the index knows them; also those of which the row cannot be read. */
+/** Counts the rows of the table of endangered blobs, including damaged rows. */
 export async function countEndangered(index: IndexStore, clock: Yielding): Promise<number> {
   let count = 0;
   for await (const rows of endangeredPages(index, clock)) count += rows.length;
@@ -115,7 +118,7 @@ export interface EndangeredRow {
   readonly bad: readonly number[];
 }
 
-/** The table of endangered blobs, SURVEY_ROWS at a time; undefined: a row that cannot be read. */
+/** Yields the table of endangered blobs, SURVEY_ROWS at a time. A damaged row appears as undefined. */
 export async function* endangeredRows(index: IndexStore, clock: Yielding): AsyncGenerator<(EndangeredRow | undefined)[], void, undefined> {
   for await (const rows of endangeredPages(index, clock))
     yield rows.map(({ key, value }) => attempt(() => ({ blob: parseBlobKey(key), bad: decodeEndangered(value) })));
@@ -125,16 +128,13 @@ function endangeredPages(index: IndexStore, clock: Yielding): AsyncGenerator<Row
   return pages(index, tableRange(TABLES.endangered, SURVEY_ROWS), clock);
 }
 
-/**
- * Records that shards of blobs are missing or bad, so that heal finds them; in one transaction, of rows of blobs alone. Blobs that no row points to any more are
- * passed over.
- */
+/** Records shards as missing or bad, in one transaction, so that heal finds them. Blobs that no longer exist are skipped. */
 export async function recordEndangered(index: IndexStore, blobs: ReadonlyMap<BlobId, Iterable<number>>): Promise<void> {
   await index.transact(async (tx) => {
     for (const [blob, shards] of blobs) {
       if ((await tx.get(blobKey(blob))) === undefined) continue;
       const before = await tx.get(endangeredKey(blob));
-      // A row that cannot be read says nothing; who counts or reads the blob finds out again.
+      // A damaged row is replaced. The next count or read of the blob finds the other bad shards again.
       const recorded = before === undefined ? [] : (attempt(() => decodeEndangered(before)) ?? []);
       const all = [...new Set([...recorded, ...shards])].sort((a, b) => a - b);
       if (all.length > recorded.length) tx.put(endangeredKey(blob), encodeEndangered(all));
@@ -142,37 +142,37 @@ export async function recordEndangered(index: IndexStore, blobs: ReadonlyMap<Blo
   });
 }
 
-/** The location in the blob's row, as it stands now; undefined: nothing refers to it. */
+/** Returns the location that the blob's row has now, or undefined if the blob has no row. */
 export async function rowLocation(index: IndexStore, blob: BlobId): Promise<Location | undefined> {
   const row = await index.get(blobKey(blob));
   return row === undefined ? undefined : decodeLocation(decodeLocationRow(row));
 }
 
-/** Does the blob's row still say that this shard is in the place that it has in `location`? */
+/** Whether the blob's row still has this shard in the same place as `location`. */
 export async function stillNamed(index: IndexStore, { blob, shards }: Location, shard: number): Promise<boolean> {
   const now = (await rowLocation(index, blob))?.shards[shard];
   const before = shards[shard];
   return now !== undefined && before !== undefined && samePlace(now, before);
 }
 
-/** What a count of all blobs found. */
+/** The result of a count of all blobs. */
 export interface BlobCount {
   readonly blobs: number;
-  /** Blobs that lack shards for good, or have bad ones. */
+  /** Blobs with missing or bad shards. */
   readonly endangeredBlobs: number;
-  /** Blobs that are whole but for shards on disks that are out. */
+  /** Blobs that are healthy except for shards on offline disks. */
   readonly outBlobs: number;
-  /** Of all these, blobs that cannot be read now: fewer than k good shards. */
+  /** Blobs that cannot be read now, because they have fewer than k good shards. They are also counted above. */
   readonly unreadableBlobs: number;
-  /** Rows that cannot be read: where a blob is, or what it lacks. */
+  /** Blob rows and endangered rows that cannot be decoded. */
   readonly damagedRows: number;
 }
 
 /**
- * Counts all blobs, and records those as endangered that nobody had recorded yet: on disks that were declared failed, or removed.
- * @param gone which shards of a blob have lost their file
- * @param step called between steps; may wait, may throw to end the count
- * @returns the count, and how many were recorded
+ * Counts all blobs, and records missing shards that were not yet recorded, such as those on failed or removed disks.
+ * @param gone returns the shards of a blob whose segment file is missing
+ * @param step called between pages; it may wait, or throw to end the count
+ * @returns the count, and the number of blobs that were newly recorded
  */
 export async function countBlobs(
   index: IndexStore,
@@ -194,7 +194,7 @@ export async function countBlobs(
       const missing = [...view.missing(location), ...disputedShards(location), ...(lost instanceof Promise ? await lost : lost)];
       if (missing.some((shard) => !bad.includes(shard))) unrecorded.set(location.blob, missing);
       if (missing.length > 0 || bad.length > 0) count.endangeredBlobs++;
-      else if (view.out(location).length > 0) count.outBlobs++;
+      else if (view.offline(location).length > 0) count.outBlobs++;
       if (view.good(location, [...bad, ...missing]) < location.k) count.unreadableBlobs++;
     }
     if (unrecorded.size > 0) await recordEndangered(index, unrecorded);
@@ -205,30 +205,36 @@ export async function countBlobs(
   return { count, recordedBlobs };
 }
 
-/** For the operator: what a job had to leave aside. */
+/** The message that tells the operator about damaged rows that a job had to skip. */
 export function damagedRowsText(count: number): string {
-  return `${count === 1 ? 'a row' : `${count} rows`} about blobs cannot be read ("ostraka check --repair" mends them)`;
+  return `the index has ${count === 1 ? '1 damaged blob row' : `${count} damaged blob rows`} (run "ostraka check --repair")`;
 }
 
-/** What of the blobs lies on one disk. */
+/** The shards on one disk. */
 export interface DiskContent {
   shards: number;
-  /** Of their records. */
+  /** The total size of their records. */
   bytes: number;
 }
 
-/** How full a disk is with shards, as rebalance makes it even: their part of what a disk has for them, 0 … 1. Logs, replicas and other programs' files do not count. */
+/**
+ * How full a disk is, from 0 to 1, as rebalance measures it: the shards' share of the space that is available to shards. Logs, replicas and
+ * other programs' files do not count.
+ */
 export function diskLevel(shardBytes: number, freeBytes: number): number {
   return shardBytes === 0 ? 0 : shardBytes / (shardBytes + freeBytes);
 }
 
 export interface Measured {
   readonly contents: ReadonlyMap<DiskNumber, DiskContent>;
-  /** Rows of blobs that cannot be read: these may be on any disk. */
+  /** Blob rows that cannot be decoded. Their shards may be on any disk. */
   readonly damagedRows: number;
 }
 
-/** What all rows say of each disk that they name. @param step called between steps; may throw to end it */
+/**
+ * Adds up the shards on each disk from the rows of all blobs.
+ * @param step called between pages; it may throw to end the pass
+ */
 export async function measureDisks(index: IndexStore, clock: Yielding, step: () => Promise<void> | void): Promise<Measured> {
   const contents = new Map<DiskNumber, DiskContent>();
   let damagedRows = 0;

@@ -59,13 +59,13 @@ t.test('a sound pool, mounted and not; then one with broken rows and records', a
   t.equal(found.code, 7);
   t.match(
     found.stdout,
-    /warning directory-size: directory \d+ says that it has 40 entries, it has 2 \(\/photos\)\n {4}repair: the number is set right/,
+    /warning directory-size: directory \d+ has an entry count of 40, but it should be 2 \(\/photos\)\n {4}repair: the count is corrected/,
   );
-  t.match(found.stdout, /error links: inode \d+ says that it has 9 links, it has 2 \(\/photos\)/);
-  t.match(found.stdout, /error record: shards \d \(EBADMSG\) of blob \d+ are not as they were written \(\/photos\/big\)/);
+  t.match(found.stdout, /error links: inode \d+ has a link count of 9, but it should be 2 \(\/photos\)/);
+  t.match(found.stdout, /error record: shards \d \(EBADMSG\) of blob \d+ are missing or damaged \(\/photos\/big\)/);
   const dry = await pool.ostraka(['check', pool.name, '--repair', '--dry-run'], { mayFail: true });
   t.equal(dry.code, 7);
-  t.match(dry.stdout, /planned repair: they are recorded, so that heal makes them anew/);
+  t.match(dry.stdout, /planned repair: the shards are recorded as bad, so that heal rebuilds them/);
   const json = JSON.parse((await pool.ostraka(['check', pool.name, '--json'], { mayFail: true })).stdout) as {
     counts: unknown;
     left: number;
@@ -75,10 +75,13 @@ t.test('a sound pool, mounted and not; then one with broken rows and records', a
   t.equal(repaired.code, 8, repaired.stdout + repaired.stderr);
   t.match(
     repaired.stdout,
-    /repairing links: inode \d+ says that it has 9 links, it has 2 \(\/photos\): the number is set right\n(.*\n)*Repaired:/,
+    /repairing links: inode \d+ has a link count of 9, but it should be 2 \(\/photos\): the count is corrected\n(.*\n)*Repaired:/,
     'each repair is said first, and why',
   );
-  t.match(repaired.stdout, /Repaired:\n(.*\n)*.*inode \d+ says that it has 9 links, it has 2 \(\/photos\): the number is set right\./);
+  t.match(
+    repaired.stdout,
+    /Repaired:\n(.*\n)*.*inode \d+ has a link count of 9, but it should be 2 \(\/photos\): the count is corrected\./,
+  );
   t.match(
     (await pool.ostraka(['check', pool.name])).stdout,
     /found no new fault.*\n1 blob has missing or damaged shards.*\nPool health: endangered\.\n$/,

@@ -19,7 +19,7 @@ class Counting implements JobKind {
 
   constructor(
     readonly kind: string,
-    readonly turn: number | undefined,
+    readonly priority: number | undefined,
     readonly readsOnly = false,
   ) {}
 
@@ -176,7 +176,7 @@ t.test('a job that sleeps between two steps learns that it is wanted', async (te
   const { jobs } = runner();
   const sleeping: JobKind = {
     kind: 'sleeping',
-    turn: 1,
+    priority: 1,
     run: async (context) => {
       for (;;) {
         await context.checkpoint();

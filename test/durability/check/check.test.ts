@@ -443,7 +443,7 @@ for (const each of cases)
     const mended = await repair({
       ...options,
       metadataStore,
-      told: async (steps) => {
+      announce: async (steps) => {
         const wrong = (await check(options)).findings.map(({ message }) => message);
         for (const { message, repair: what } of steps) {
           told.push(`${message}: ${what ?? ''}`);

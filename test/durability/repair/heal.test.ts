@@ -50,7 +50,7 @@ t.test('a disk that returns gets what it missed, and nothing else moves', async 
 
   const out = await unfinished(rig.heal().run(new TestContext()));
   test.match(out.result, { whole: false, endangeredBlobs: endangered, outBlobs: before.size, healedBlobs: 0, unreadableBlobs: 0 });
-  test.match(out.message, /bring disks back/);
+  test.match(out.message, /reconnect or replace the missing disks/);
 
   await rig.disks.bringBack(2);
   const context = new TestContext();
@@ -118,7 +118,7 @@ t.test('files that were deleted behind the pool’s back: the count misses them,
     const medium = rig.pool.backend.medium(disk);
     for (const path of medium.paths().filter((name) => name.startsWith('segments/'))) {
       medium.unlink(path);
-      deleted.push(`${path} is gone from disk ${disk}: what was in it is made anew`);
+      deleted.push(`${path} is missing from disk ${disk}; heal will try to rebuild the shards that it held`);
     }
   }
   test.equal(await countEndangered(rig.index, systemClock), 0, 'no row says so yet');
@@ -162,7 +162,7 @@ t.test('more losses than the code makes up for are said, not hidden, and end whe
   for (const disk of [1, 2, 3]) rig.disks.takeOut(disk);
   const { message, result } = await unfinished(rig.heal().run(new TestContext()));
   test.equal(result.unreadableBlobs, result.blobs);
-  test.match(message, /fewer good shards/);
+  test.match(message, /too few good shards/);
   for (const disk of [1, 2, 3]) await rig.disks.bringBack(disk);
   test.match(await rig.heal().run(new TestContext()), { whole: true });
 });
@@ -235,9 +235,9 @@ t.test('a disk that can only be read is no place for what is missing', async (te
   await rig.writeMany('file', 5);
   test.equal(await rig.heal().canHelp(true), false);
   const { message } = await unfinished(rig.heal().run(new TestContext()));
-  test.match(message, /lack shards that no disk can take now: bring/);
+  test.match(message, /missing shards that cannot be rebuilt now: reconnect/);
   test.same(
-    rig.warnings.filter((line) => line.includes('cannot be rebuilt')),
+    rig.warnings.filter((line) => line.includes('could not rebuild')),
     [],
     'nothing is tried',
   );

@@ -128,7 +128,7 @@ t.test('a second disk that shall go when the first is nearly done is emptied, to
   rig.setState(3, 'draining');
   const context = new TestContext();
   const run = new Drain(rig.options).run(context);
-  while (context.progress.message !== 'giving space back') await systemClock.yield();
+  while (context.progress.message !== 'freeing space') await systemClock.yield();
   rig.setState(5, 'draining');
   test.match(await beside(rig, run), { emptyDisks: [3, 5], leftShards: 0 });
   const shards = await rig.shardsByDisk();

@@ -166,7 +166,7 @@ t.test('a disk that is out, or leaves, is left out and named; the others are rea
   await rig.writeMany('f', 5);
   rig.disks.takeOut(3);
   const { message, result } = await unfinished(scrubOf(rig).scrub.run(new TestContext()));
-  test.match(message, /disk 3 was left out/);
+  test.match(message, /disk 3 was skipped/);
   test.match(result, { disks: 5, records: 25, skippedDisks: [{ disk: 3 }] });
 });
 

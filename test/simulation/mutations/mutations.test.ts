@@ -48,7 +48,7 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
     invariant: 'I2',
     profile: profiles.degradedDeaths,
     caught: [
-      ['rows', /lacks shards .*, and heal does not know/],
+      ['rows', /lacks shards .*, but they are not recorded as missing/],
       ['heal', /shards are not there/],
     ],
   },
