@@ -8,9 +8,9 @@ import { until } from '../support/pool.js';
 import { run, type RunResult } from '../support/run.js';
 import { longOnly } from '../support/tier.js';
 import { leftovers, noRoot, place } from './leftovers.js';
-import { picture } from './picture.js';
-import { figuresTable, medianOf, processorTable, ratioOf, REPORT_FORMAT, type Report } from './report.js';
-import { groups } from './workloads.js';
+import { picture } from './reports/picture.js';
+import { figuresTable, medianOf, processorTable, ratioOf, REPORT_FORMAT, type Report } from './reports/report.js';
+import { groups } from './workloads/workloads.js';
 
 const program = fileURLToPath(new URL('./bench.js', import.meta.url));
 

@@ -7,15 +7,15 @@ import { cpus, release, tmpdir, totalmem } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { packageRoot } from '../../src/base/package-root.js';
-import { buildClient } from './client.js';
+import { buildClient } from './workloads/client.js';
 import { Janitor } from '../support/janitor.js';
 import { measureGroup, peakBytes, type Sample } from './measure-group.js';
-import { picture } from './picture.js';
-import { figuresTable, processorTable, REPORT_FORMAT, type Report } from './report.js';
+import { picture } from './reports/picture.js';
+import { figuresTable, processorTable, REPORT_FORMAT, type Report } from './reports/report.js';
 import { makeSubject, subjectNames } from './subjects/all.js';
 import type { Subject } from './subjects/subject.js';
-import { makeTree } from './tree-input.js';
-import { groups, sizes, type Group } from './workloads.js';
+import { makeTree } from './workloads/tree-input.js';
+import { groups, sizes, type Group } from './workloads/workloads.js';
 
 const HELP = `npm run bench -- [options]
   --quick              about a minute a subject and round, one round

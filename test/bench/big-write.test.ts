@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { run } from '../support/run.js';
 import { longOnly } from '../support/tier.js';
-import { flameGraph } from './flame-graph.js';
+import { flameGraph } from './reports/flame-graph.js';
 import { leftovers, noRoot, place } from './leftovers.js';
 
 t.test('processor time of 16 MiB', { skip: longOnly || noRoot }, async (t) => {

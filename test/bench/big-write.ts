@@ -15,11 +15,11 @@ import { nativeIo } from '../../src/base/native/native-io.js';
 import { packageRoot } from '../../src/base/package-root.js';
 import { sleep } from '../support/pool.js';
 import { run } from '../support/run.js';
-import { buildClient, measure } from './client.js';
-import { flameGraph } from './flame-graph.js';
+import { buildClient, measure } from './workloads/client.js';
+import { flameGraph } from './reports/flame-graph.js';
 import { Janitor } from '../support/janitor.js';
 import { processorSeconds, rest } from './measure-group.js';
-import { markdownTable, median } from './report.js';
+import { markdownTable, median } from './reports/report.js';
 import { NullFileSystem, Ostraka } from './subjects/ostraka.js';
 import { lacking } from './subjects/subject.js';
 

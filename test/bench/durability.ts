@@ -10,7 +10,7 @@ import { packageRoot } from '../../src/base/package-root.js';
 import { TestPool } from '../support/pool.js';
 import { run } from '../support/run.js';
 import { healRounds, medianOf } from './heal.js';
-import { load, percentile, type Sample } from './user.js';
+import { load, percentile, type Sample } from './workloads/user.js';
 
 const { values } = parseArgs({ options: { quick: { type: 'boolean', default: false }, 'heal-only': { type: 'boolean', default: false } } });
 const MiB = 1024 ** 2;

@@ -15,8 +15,8 @@ import type { FrontEndReport } from '../../src/daemon/control/front-end-report.j
 import { STALL_MS } from '../../src/daemon/process/loop-delay.js';
 import { TestPool } from '../support/pool.js';
 import { run } from '../support/run.js';
-import { markdownTable } from './report.js';
-import { load, percentile } from './user.js';
+import { markdownTable } from './reports/report.js';
+import { load, percentile } from './workloads/user.js';
 
 const { values } = parseArgs({ options: { quick: { type: 'boolean', default: false }, json: { type: 'string' } } });
 const bigMiB = values.quick ? 256 : 2048;

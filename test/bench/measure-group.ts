@@ -3,10 +3,10 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { sleep } from '../support/pool.js';
 import { run } from '../support/run.js';
-import { measure, type Measurement } from './client.js';
+import { measure, type Measurement } from './workloads/client.js';
 import type { Subject } from './subjects/subject.js';
-import type { Tree } from './tree-input.js';
-import { dropKernelCaches, freshFolder, valueOf, type Bench, type Group, type Sizes, type Step } from './workloads.js';
+import type { Tree } from './workloads/tree-input.js';
+import { dropKernelCaches, freshFolder, valueOf, type Bench, type Group, type Sizes, type Step } from './workloads/workloads.js';
 
 /** One step on one subject in one round. */
 export interface Sample {

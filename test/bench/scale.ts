@@ -9,11 +9,11 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { packageRoot } from '../../src/base/package-root.js';
 import { sleep } from '../support/pool.js';
-import { buildClient, measure, type Measurement } from './client.js';
+import { buildClient, measure, type Measurement } from './workloads/client.js';
 import { Janitor } from '../support/janitor.js';
-import { markdownTable } from './report.js';
+import { markdownTable } from './reports/report.js';
 import { Ostraka } from './subjects/ostraka.js';
-import { dropKernelCaches } from './workloads.js';
+import { dropKernelCaches } from './workloads/workloads.js';
 
 const { values: options } = parseArgs({
   options: {

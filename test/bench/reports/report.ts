@@ -1,6 +1,6 @@
 /** A run's report: what bench-results/*.json holds, medians and ratios drawn from it, and its tables. */
-import type { Sample } from './measure-group.js';
-import { stepsByFigure } from './workloads.js';
+import type { Sample } from '../measure-group.js';
+import { stepsByFigure } from '../workloads/workloads.js';
 
 /** Goes up when a field changes its meaning. */
 export const REPORT_FORMAT = 1;

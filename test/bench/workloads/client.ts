@@ -1,8 +1,8 @@
 /** Runs the C++ program that makes a workload's system calls (client.cc), under a limit. */
 import { spawn } from 'node:child_process';
 import { join } from 'node:path';
-import { packageRoot } from '../../src/base/package-root.js';
-import { run } from '../support/run.js';
+import { packageRoot } from '../../../src/base/package-root.js';
+import { run } from '../../support/run.js';
 
 /** What one run of the client came to. */
 export interface Measurement {
@@ -24,7 +24,7 @@ const GRACE_MS = 5000;
 export async function buildClient(folder: string): Promise<string> {
   const program = join(folder, 'client');
   const flags = ['-std=c++17', '-O2', '-pthread', '-Wall', '-Wextra', '-Werror'];
-  await run('g++', [...flags, '-o', program, join(packageRoot, 'test/bench/client.cc')]);
+  await run('g++', [...flags, '-o', program, join(packageRoot, 'test/bench/workloads/client.cc')]);
   return program;
 }
 

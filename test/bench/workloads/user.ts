@@ -2,8 +2,8 @@
 import { constants } from 'node:fs';
 import { mkdir, open, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { seededRandom } from '../../src/base/async/clock.js';
-import type { TestPool } from '../support/pool.js';
+import { seededRandom } from '../../../src/base/async/clock.js';
+import type { TestPool } from '../../support/pool.js';
 
 /** linux: asm-generic/fcntl.h, x86. */
 const O_DIRECT = 0o40000;

@@ -1,9 +1,9 @@
 /** The input of tar, rsync, git and find: a sample of this machine's headers, Python and npm files, always the same on the same machine. In shared memory. */
 import { cp, lstat, mkdir, readdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { seededRandom } from '../../src/base/async/clock.js';
-import { packageRoot } from '../../src/base/package-root.js';
-import { run } from '../support/run.js';
+import { seededRandom } from '../../../src/base/async/clock.js';
+import { packageRoot } from '../../../src/base/package-root.js';
+import { run } from '../../support/run.js';
 
 const SOURCES = ['/usr/include', '/usr/lib/python3', '/usr/lib/python3.11', join(packageRoot, 'node_modules')];
 const TREE_BYTES_MAX = 120_000_000;

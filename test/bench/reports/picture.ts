@@ -3,7 +3,7 @@
  * where each other subject stands. Readable on light and dark pages.
  */
 import { figuresOf, ratioOf, type Report } from './report.js';
-import { stepsByFigure } from './workloads.js';
+import { stepsByFigure } from '../workloads/workloads.js';
 
 const WIDTH = 860;
 const LEFT = 250;

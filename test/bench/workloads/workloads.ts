@@ -4,9 +4,9 @@
  */
 import { mkdir, readdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { run } from '../support/run.js';
+import { run } from '../../support/run.js';
 import { plus, type Measurement } from './client.js';
-import type { Subject } from './subjects/subject.js';
+import type { Subject } from '../subjects/subject.js';
 import type { Tree } from './tree-input.js';
 
 export interface Sizes {
