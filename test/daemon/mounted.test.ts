@@ -10,6 +10,7 @@ import { ControlClient } from '../../src/daemon/client/control-client.js';
 import { cannotResend } from '../support/place.js';
 import { TestPool, exists, mainProgram, until } from '../support/pool.js';
 import { run } from '../support/run.js';
+import { longOnly } from '../support/tier.js';
 
 const mounted = async (pool: TestPool): Promise<boolean> =>
   (await readFile('/proc/mounts', 'utf8')).includes(` ${pool.mountpoint} fuse.ostraka`);
@@ -95,7 +96,7 @@ t.test('a folder above the mount point gets another name', async (t) => {
   t.same(await readdir(join(after, 'mnt')), []);
 });
 
-t.test('a mount that is mounted elsewhere, too', async (t) => {
+t.test('a mount that is mounted elsewhere, too', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t);
   const other = join(pool.root, 'other');
   await mkdir(other);

@@ -3,6 +3,7 @@ import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promise
 import t from 'tap';
 import { TestPool, until } from '../support/pool.js';
 import { run } from '../support/run.js';
+import { longOnly } from '../support/tier.js';
 
 async function copyDisks(pool: TestPool): Promise<string[]> {
   await mkdir(pool.scratch('mnt'), { recursive: true });
@@ -33,26 +34,30 @@ t.test('files closed in the original survive kill -9 after the copy was unmounte
   t.same(await Promise.all(names.map((name) => readFile(pool.at(name), 'utf8'))), names);
 });
 
-t.test('a disk of the copy is reported by status and mount, and can be replaced', { skip: process.geteuid?.() !== 0 }, async (t) => {
-  const pool = await TestPool.create(t, { disks: 3 });
-  const copies = await copyDisks(pool);
-  await pool.ostraka(['import', '--name', 'copy', '--disk', ...copies]);
-  await pool.ostraka(['mount', 'copy', pool.mountpoint]);
-  await writeFile(pool.at('theirs'), Buffer.alloc(1 << 20, 'theirs'));
-  await pool.ostraka(['unmount', 'copy']);
-  await pool.mount();
-  await writeFile(pool.at('ours'), Buffer.alloc(1 << 20, 'ours'));
-  await pool.unmount();
-  const [first = ''] = pool.disks;
-  await rm(first, { recursive: true });
-  await rename(copies[0] ?? '', first);
-  const reported = /disk0 holds a disk from another history/;
-  t.match(await pool.ostraka(['status', pool.name, '--check'], { mayFail: true }), { code: /[1-9]/, stdout: reported }, 'unmounted');
-  t.match((await pool.mount()).stderr, reported);
-  t.match(await pool.ostraka(['status', pool.name, '--check'], { mayFail: true }), { code: /[1-9]/, stdout: reported }, 'mounted');
-  t.same(await readdir(pool.mountpoint), ['ours']);
-  await mkdir(pool.scratch('new'));
-  await pool.ostraka(['disk', 'replace', pool.name, first, pool.scratch('new'), '--watch']);
-  t.ok((await readFile(pool.at('ours'))).equals(Buffer.alloc(1 << 20, 'ours')));
-  await until('it is healthy', async () => (await pool.ostraka(['status', pool.name, '--check'])).code === 0, 90_000, 500);
-});
+t.test(
+  'a disk of the copy is reported by status and mount, and can be replaced',
+  { skip: longOnly || process.geteuid?.() !== 0 },
+  async (t) => {
+    const pool = await TestPool.create(t, { disks: 3 });
+    const copies = await copyDisks(pool);
+    await pool.ostraka(['import', '--name', 'copy', '--disk', ...copies]);
+    await pool.ostraka(['mount', 'copy', pool.mountpoint]);
+    await writeFile(pool.at('theirs'), Buffer.alloc(1 << 20, 'theirs'));
+    await pool.ostraka(['unmount', 'copy']);
+    await pool.mount();
+    await writeFile(pool.at('ours'), Buffer.alloc(1 << 20, 'ours'));
+    await pool.unmount();
+    const [first = ''] = pool.disks;
+    await rm(first, { recursive: true });
+    await rename(copies[0] ?? '', first);
+    const reported = /disk0 holds a disk from another history/;
+    t.match(await pool.ostraka(['status', pool.name, '--check'], { mayFail: true }), { code: /[1-9]/, stdout: reported }, 'unmounted');
+    t.match((await pool.mount()).stderr, reported);
+    t.match(await pool.ostraka(['status', pool.name, '--check'], { mayFail: true }), { code: /[1-9]/, stdout: reported }, 'mounted');
+    t.same(await readdir(pool.mountpoint), ['ours']);
+    await mkdir(pool.scratch('new'));
+    await pool.ostraka(['disk', 'replace', pool.name, first, pool.scratch('new'), '--watch']);
+    t.ok((await readFile(pool.at('ours'))).equals(Buffer.alloc(1 << 20, 'ours')));
+    await until('it is healthy', async () => (await pool.ostraka(['status', pool.name, '--check'])).code === 0, 90_000, 500);
+  },
+);

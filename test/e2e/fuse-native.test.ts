@@ -5,9 +5,11 @@ import t from 'tap';
 import type { FrontEndReport } from '../../src/daemon/control/front-end-report.js';
 import { exists, TestPool } from '../support/pool.js';
 import { run } from '../support/run.js';
+import { longOnly } from '../support/tier.js';
 import { describeTree, differences, randomFile, sha256, smallTree } from '../support/tree.js';
 
 const pool = await TestPool.create(t, { disks: 4 });
+await mkdir(pool.scratch());
 const NATIVE = ['--binding', 'fuse-native'];
 const tree = join(smallTree, 'v4');
 
@@ -17,7 +19,7 @@ async function describe(folder: string): Promise<Map<string, string>> {
   return new Map([...lines].map(([path, line]) => [path, line.replace(/(\d{13})\d{6}(?= |$)/, '$1')]));
 }
 
-t.test('cp, rsync, git and SQLite, and the same by our own channel', async (t) => {
+t.test('cp, rsync, git and SQLite, and the same by our own channel', { skip: longOnly }, async (t) => {
   await pool.mount(...NATIVE);
   const { front_end: report } = (await pool.json(['status', pool.name])) as { front_end: FrontEndReport };
   t.match(report, { binding: 'fuse-native', protocol: null, refused_replies: 0 });
@@ -29,7 +31,6 @@ t.test('cp, rsync, git and SQLite, and the same by our own channel', async (t) =
   await run('rsync', ['-a', `${tree}/`, pool.at('rsync')]);
   t.equal((await run('rsync', ['-ain', '--modify-window=1', `${tree}/`, pool.at('rsync')])).stdout, '', 'nothing to copy again');
   const big = pool.scratch('big');
-  await mkdir(pool.scratch(), { recursive: true });
   const digest = await randomFile(big, 20 * 1024 ** 2 + 17);
   await run('cp', [big, pool.at('big')]);
 
@@ -67,9 +68,11 @@ t.test('cp, rsync, git and SQLite, and the same by our own channel', async (t) =
   await pool.mount(...NATIVE);
   await check('and by the package again');
   t.equal(await readFile(pool.at('both'), 'utf8'), 'of the channel');
+  await pool.unmount();
 });
 
 t.test('what was acknowledged outlives the daemon', async (t) => {
+  await pool.mount(...NATIVE);
   await writeFile(pool.at('kept'), 'closed');
   await writeFile(pool.at('moving'), 'moved');
   await rename(pool.at('moving'), pool.at('moved'));

@@ -9,6 +9,7 @@ import { writeFileDurably } from '../../../src/daemon/jobs/backup-job.js';
 import { mainProgram, sleep, TestPool } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { pattern } from '../../namespace/fixture.js';
+import { longOnly } from '../../support/tier.js';
 
 t.test('what a killed export left goes with the next one to the same file', async (t) => {
   const folder = t.testdir({ 'photos.4194305.new': 'killed', 'photos.1.new': 'under way', 'photos.old.new': 'mine' });
@@ -94,7 +95,7 @@ t.test('to standard output, and only of this pool', async (t) => {
   t.match(foreign.stderr, /the index of another pool/);
 });
 
-t.test('to standard output: interrupted, or not read to its end', async (t) => {
+t.test('to standard output: interrupted, or not read to its end', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t, { disks: 1 });
   await pool.mount();
   // More than a pipe holds, compressed.

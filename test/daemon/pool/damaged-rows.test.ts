@@ -27,6 +27,7 @@ import type { Pool } from '../../../src/daemon/pool/pool.js';
 import { reportPool } from '../../../src/daemon/requests/pool-report.js';
 import { isActive } from '../../../src/durability/jobs/progress.js';
 import { systemClock } from '../../../src/base/async/clock.js';
+import { byTier } from '../../support/tier.js';
 import { PoolRig, readFile, writeFile } from '../pool-rig.js';
 
 const GARBAGE = Buffer.from([0xff, 0xff, 0xff, 0xff, 1, 2, 3]);
@@ -85,7 +86,7 @@ async function repaired(rig: PoolRig): Promise<CheckResult> {
   return result as CheckResult;
 }
 
-for (const { name, keys, missing, writable, then } of cases)
+for (const { name, keys, missing, writable, then } of byTier(cases.slice(0, 2), cases))
   void t.test(name, async (t) => {
     const rig = await PoolRig.create(t, 3);
     let pool = await rig.open();

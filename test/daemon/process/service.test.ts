@@ -12,6 +12,7 @@ import { journalLine } from '../../../src/daemon/process/logger.js';
 import { serviceManagerOf } from '../../../src/daemon/process/service-manager.js';
 import { ManualClock } from '../../disk/manual-clock.js';
 import { TestPool, exists, mainProgram, sleep, until, type Teardown } from '../../support/pool.js';
+import { byTier } from '../../support/tier.js';
 
 /** A service manager's socket. Node has no datagrams on Unix sockets; python3 is there, since node-gyp needs it. */
 const LISTENER = `
@@ -62,7 +63,7 @@ function start(
   return { child, ended, errors: () => errors };
 }
 
-for (const kind of ['a path', 'an abstract name'])
+for (const kind of byTier(['a path'], ['a path', 'an abstract name']))
   t.test(`a service, told by ${kind}`, async (t) => {
     const pool = await TestPool.create(t);
     const socket = kind === 'a path' ? join(pool.root, 'notify') : `@ostraka-test-${process.pid}`;

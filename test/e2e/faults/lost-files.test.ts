@@ -8,6 +8,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { TestPool, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
+import { longOnly } from '../../support/tier.js';
 import { differences, digests, randomFile, smallTree } from '../../support/tree.js';
 
 /** The daemon starts to count all blobs some seconds after a mount. */
@@ -20,7 +21,7 @@ async function whole(pool: TestPool, since: number): Promise<void> {
 
 const seconds = (): number => Math.floor(Date.now() / 1000);
 
-t.test('segments deleted, lost, and as they were', async (t) => {
+t.test('segments deleted, lost, and as they were', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t);
   const segments = (disk: number): string => join(must(pool.disks[disk], 'a disk'), 'segments');
   const write = async (name: string): Promise<void> => {

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../../src/base/package-root.js';
 import { run } from '../../support/run.js';
+import { longOnly } from '../../support/tier.js';
 import { describeTree, differences, sha256 } from '../../support/tree.js';
 import { cannotMount, MemoryDaemon } from '../daemon.js';
 
@@ -17,7 +18,7 @@ async function coldCaches(daemon: MemoryDaemon): Promise<void> {
   await fs.writeFile('/proc/sys/vm/drop_caches', '3');
 }
 
-t.test('cp -a, tar, rsync', { skip }, async (t) => {
+t.test('cp -a, tar, rsync', { skip: longOnly || skip }, async (t) => {
   const daemon = await MemoryDaemon.start(t);
   const want = await describeTree(tree);
   t.ok(want.size > 200);

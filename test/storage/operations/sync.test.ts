@@ -10,11 +10,12 @@ import { MiB } from '../../../src/base/limits.js';
 import type { Location } from '../../../src/base/data/location.js';
 import type { Survival } from '../../support/simulated/file.js';
 import { settle } from '../../disk/manual-clock.js';
+import { byTier } from '../../support/tier.js';
 import { codeOf, simulatedRig, type Rig, type SimulatedBackend } from '../rig.js';
 
 const shape = { disks: 6, k: 4, m: 2 };
 /** More of them in a soak. */
-const seeds = Number(process.env.OSTRAKA_SEEDS ?? 10);
+const seeds = Number(process.env.OSTRAKA_SEEDS ?? byTier(4, 10));
 t.setTimeout(280_000);
 const nothing: Survival = () => () => false;
 type Simulated = Rig & { readonly backend: SimulatedBackend };
