@@ -1,6 +1,7 @@
 /**
- * The bytes of an index export: header, chunks of rows in the order of their keys, trailer. Everything carries a checksum, and the trailer's covers the
- * order and number of the chunks, so a stream that was cut off, damaged or put together of two is never taken for whole. Pure; README.md lays out each byte.
+ * Encodes and decodes the parts of an index export: the header, chunks of rows in key order, and the trailer. Every part has a checksum,
+ * and the trailer's covers the order and number of the chunks, so a truncated, damaged or spliced stream is always detected. These are pure
+ * functions. README.md has the layout.
  */
 import { Buffer } from 'node:buffer';
 import { deflateSync, inflateSync } from 'node:zlib';
@@ -15,23 +16,23 @@ import { EXPORT_CHUNK_BYTES_MAX, INDEX_KEY_BYTES_MAX } from './limits.js';
 
 const MAGIC = Buffer.from('OSTRAIDX', 'latin1');
 const VERSION = 1;
-/** Before the header's body, and before each chunk. */
+/** The size of the fixed fields that begin the header, each chunk and the trailer. */
 export const PREAMBLE_BYTES = 16;
 const HEADER_BODY_BYTES_MAX = 64 * KiB;
 const CHUNK = 1;
 const TRAILER = 2;
 const PLAIN = 0;
 const ZLIB = 1;
-/** Fast: the event loop waits for it. */
+/** The level is low, because compression blocks the event loop. */
 const COMPRESSION_LEVEL = 2;
 
-/** What an export says of itself. */
+/** The content of an export's header. */
 export interface ExportAbout {
   readonly poolId: string;
   readonly poolName: string;
-  /** K+M of new blobs. */
+  /** The pool's code for new blobs, as K+M. */
   readonly code: string;
-  /** The log's position and epoch at which the index stood. */
+  /** The log position at which the index was exported. */
   readonly position: number;
   readonly epoch: number;
   /** ISO 8601, UTC. */
@@ -45,14 +46,17 @@ export function encodeHeader(about: ExportAbout): Buffer {
   return Buffer.concat([writer.view(), checksum(writer.view())]);
 }
 
-/** Bytes of the header behind its preamble. @throws DecodeError */
+/**
+ * Returns the size of the rest of the header, given its preamble.
+ * @throws DecodeError
+ */
 export function headerRestBytes(preamble: Buffer): number {
   const reader = new ByteReader(preamble);
-  if (!sameBytes(reader.bytes(8), MAGIC)) throw new DecodeError('this is no export of an index');
+  if (!sameBytes(reader.bytes(8), MAGIC)) throw new DecodeError('it is not an index export');
   const version = reader.u32();
-  if (version !== VERSION) throw new DecodeError(`an export of version ${version}; this program knows version ${VERSION}`);
+  if (version !== VERSION) throw new DecodeError(`the export has version ${version}, but this program supports version ${VERSION}`);
   const bytes = reader.u32();
-  if (bytes > HEADER_BODY_BYTES_MAX) throw new DecodeError(`a header of ${bytes} bytes`);
+  if (bytes > HEADER_BODY_BYTES_MAX) throw new DecodeError(`the header is too long (${bytes} bytes)`);
   return bytes + CHECKSUM_BYTES;
 }
 
@@ -63,12 +67,13 @@ export function decodeHeader(preamble: Buffer, rest: Buffer): ExportAbout {
   const about = JSON.parse(body.toString()) as ExportAbout | null;
   if (about === null) throw new DecodeError('the header is empty');
   const { poolId, poolName, code, position, epoch, created } = about;
-  for (const text of [poolId, poolName, code, created]) if (typeof text !== 'string') throw new DecodeError('the header lacks something');
-  for (const number of [position, epoch]) if (!Number.isSafeInteger(number)) throw new DecodeError('the header lacks something');
+  for (const text of [poolId, poolName, code, created])
+    if (typeof text !== 'string') throw new DecodeError('a header field is missing or invalid');
+  for (const number of [position, epoch]) if (!Number.isSafeInteger(number)) throw new DecodeError('a header field is missing or invalid');
   return about;
 }
 
-/** Ties chunks together: over what came before and the chunk's own checksum. */
+/** Extends the checksum chain with the checksum of the next chunk. */
 export function chain(before: Uint8Array, chunk: Uint8Array): Buffer {
   return checksum(before, chunk);
 }
@@ -78,7 +83,7 @@ export interface EncodedChunk {
   readonly checksum: Buffer;
 }
 
-/** @param rows of ascending keys; together a chunk's worth: compressing them takes a millisecond */
+/** @param rows in ascending key order, and few enough to compress in about a millisecond */
 export function encodeChunk(rows: readonly Row[], compressed = true): EncodedChunk {
   const writer = new ByteWriter(64 * KiB);
   for (const { key, value } of rows) writer.sized(key).sized(value);
@@ -114,7 +119,7 @@ export function decodePreamble(bytes: Buffer): Preamble {
   const [kind, compression, reserved] = [reader.u8(), reader.u8(), reader.u16()];
   if (reserved !== 0) throw new DecodeError('reserved bytes are not zero');
   if (kind === TRAILER) return { kind: 'trailer', chunks: reader.u32(), rows: reader.u64() };
-  if (kind !== CHUNK || compression > ZLIB) throw new DecodeError(`a chunk of unknown kind ${kind}/${compression}`);
+  if (kind !== CHUNK || compression > ZLIB) throw new DecodeError(`a chunk has the unknown kind ${kind}/${compression}`);
   const chunk = {
     kind: 'chunk' as const,
     compressed: compression === ZLIB,
@@ -123,25 +128,25 @@ export function decodePreamble(bytes: Buffer): Preamble {
     storedBytes: reader.u32(),
   };
   if (chunk.rawBytes > EXPORT_CHUNK_BYTES_MAX || chunk.storedBytes > chunk.rawBytes)
-    throw new DecodeError(`a chunk of ${chunk.rawBytes} bytes`);
+    throw new DecodeError(`a chunk has an invalid size (${chunk.rawBytes} bytes)`);
   return chunk;
 }
 
 /**
- * The rows of a chunk whose checksum matched.
- * @param last the key before the first one
+ * Decodes the rows of a chunk whose checksum has been verified.
+ * @param last the last key of the previous chunk
  * @throws DecodeError
  */
 export function decodeChunk(chunk: Extract<Preamble, { kind: 'chunk' }>, stored: Buffer, last: Buffer | undefined): Row[] {
   const raw = chunk.compressed ? unpack(stored, chunk.rawBytes) : stored;
-  if (raw.length !== chunk.rawBytes) throw new DecodeError(`a chunk of ${raw.length} bytes instead of ${chunk.rawBytes}`);
+  if (raw.length !== chunk.rawBytes) throw new DecodeError(`a chunk has ${raw.length} bytes instead of ${chunk.rawBytes}`);
   const reader = new ByteReader(raw);
   const rows: Row[] = [];
   let before = last;
   for (let i = 0; i < chunk.rows; i++) {
     const [key, value] = [reader.sized(), reader.sized()];
-    if (key.length === 0 || key.length > INDEX_KEY_BYTES_MAX) throw new DecodeError(`a key of ${key.length} bytes`);
-    if (before !== undefined && compareKeys(before, key) >= 0) throw new DecodeError('keys do not ascend');
+    if (key.length === 0 || key.length > INDEX_KEY_BYTES_MAX) throw new DecodeError(`a key has an invalid length (${key.length} bytes)`);
+    if (before !== undefined && compareKeys(before, key) >= 0) throw new DecodeError('the keys are not in ascending order');
     before = key;
     rows.push({ key, value });
   }
@@ -155,6 +160,6 @@ function unpack(stored: Buffer, rawBytes: number): Buffer {
   } catch (cause) {
     // zlib reports a stated length that is too small or impossible as a RangeError.
     if (!(cause instanceof RangeError)) crashOnBug(cause);
-    throw new DecodeError(`a chunk cannot be unpacked: ${cause instanceof Error ? cause.message : String(cause)}`);
+    throw new DecodeError(`a chunk cannot be decompressed: ${cause instanceof Error ? cause.message : String(cause)}`);
   }
 }

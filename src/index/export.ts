@@ -1,6 +1,6 @@
 /**
- * Dump of a view of the index as a stream, and the way back. What is in memory at one time is bounded by a chunk on either side. Used by `ostraka index
- * export` and `import`, by snapshots, and by recovery.
+ * Writes a view of the index as a stream, and reads such a stream back. Both directions hold about one chunk in memory. The `ostraka index
+ * export` and `import` commands, index backups and recovery use this.
  */
 import { Buffer } from 'node:buffer';
 import { DecodeError } from '../base/data/bytes.js';
@@ -23,12 +23,15 @@ import type { IndexView, Row } from './api/index-store.js';
 import { pages } from './kv/pages.js';
 import { EXPORT_CHUNK_BYTES } from './limits.js';
 
-/** Rows of one read: the largest there are make some megabytes then. */
+/** The number of rows per scan. Even the largest rows then take only a few megabytes. */
 const SCAN_ROWS = 64;
-/** Of a chunk, however small they are: it is made within one turn of the event loop. */
+/** The most rows in a chunk, however small they are, because a chunk is encoded within one event-loop tick. */
 const CHUNK_ROWS_MAX = 1024;
 
-/** Pieces of the stream, one after the other. @param pause called between chunks with the rows so far */
+/**
+ * Yields the export piece by piece.
+ * @param pause called after each chunk with the number of rows so far
+ */
 export async function* exportRows(
   view: Pick<IndexView, 'scan'>,
   about: ExportAbout,
@@ -48,7 +51,7 @@ export async function* exportRows(
   yield encodeTrailer(chunks, count, chained);
 }
 
-/** All rows, in stretches that take no more than a moment to compress, however large the rows are. */
+/** Yields all rows in groups that are quick to compress, however large the rows are. */
 async function* chunksOf(view: Pick<IndexView, 'scan'>): AsyncGenerator<Row[], void, undefined> {
   let rows: Row[] = [];
   let bytes = 0;
@@ -90,7 +93,7 @@ class Pieces {
       if (next.done === true) return;
       this.#rest = Buffer.from(next.value);
     }
-    throw new DecodeError('something follows the export');
+    throw new DecodeError('there is extra data after the export');
   }
 
   async close(): Promise<void> {
@@ -98,7 +101,7 @@ class Pieces {
   }
 }
 
-/** An export being read. Rows are to be believed only after `rows` came to its end: the trailer says that all were there. */
+/** Reads an export. The caller may trust the rows only after `rows` has finished, because only the trailer proves them complete. */
 export class ExportReader {
   private constructor(
     readonly about: ExportAbout,
@@ -106,7 +109,11 @@ export class ExportReader {
     private readonly what: string,
   ) {}
 
-  /** @param what names the stream in errors. @throws OperatingError EBADMSG: damaged, cut off, or no export; what the source threw */
+  /**
+   * Reads the header.
+   * @param what the name of the stream in error messages
+   * @throws OperatingError EBADMSG if the stream is damaged, truncated or not an export; any error of the source
+   */
   static async open(source: AsyncIterable<Uint8Array>, what: string): Promise<ExportReader> {
     const pieces = new Pieces(source);
     try {
@@ -119,7 +126,10 @@ export class ExportReader {
     }
   }
 
-  /** All rows, a chunk at a time, in the order of their keys; once. @throws as `open` */
+  /**
+   * Yields all rows in key order, one chunk at a time. It can be called once.
+   * @throws the same errors as `open`
+   */
   async *rows(): AsyncGenerator<readonly Row[], void, undefined> {
     const { pieces } = this;
     let chained: Buffer = Buffer.alloc(CHECKSUM_BYTES);
@@ -131,8 +141,9 @@ export class ExportReader {
         const sum = Buffer.from(await pieces.take(CHECKSUM_BYTES));
         const preamble = decodePreamble(bytes);
         if (preamble.kind === 'trailer') {
-          if (!sameBytes(checksum(bytes, chained), sum)) throw new DecodeError('the end does not fit what came before');
-          if (preamble.chunks !== chunks || preamble.rows !== count) throw new DecodeError(`${count} rows instead of ${preamble.rows}`);
+          if (!sameBytes(checksum(bytes, chained), sum)) throw new DecodeError('the trailer does not match the preceding chunks');
+          if (preamble.chunks !== chunks || preamble.rows !== count)
+            throw new DecodeError(`it has ${count} rows instead of ${preamble.rows}`);
           await pieces.end();
           return;
         }
@@ -152,7 +163,10 @@ export class ExportReader {
     }
   }
 
-  /** Reads to the end and believes nothing. Resolves with the number of rows. @throws as `open` */
+  /**
+   * Verifies the rest of the stream, and resolves to the number of rows.
+   * @throws the same errors as `open`
+   */
   async verify(clock: Pick<Clock, 'yield'>): Promise<number> {
     let count = 0;
     for await (const rows of this.rows()) {

@@ -1,16 +1,15 @@
 /**
- * The index store: transactions over the working replica, committed through the quorum log. The daemon makes one over an opened log; the
- * floors above use nothing else of this folder but keys and rows.
+ * The index store: transactions that read the working replica and commit through the quorum log. The daemon creates one over an open log.
  *
- * A transaction takes the turn, runs its body (reads see the working replica and its own writes), is encoded once, waits for room in the
- * journal where there is none, and is appended: the log applies it to the working replica in the same call. So a commit is one log entry (I3),
- * and what is read was either committed or written by the reader.
+ * A transaction takes the lock and runs its body, whose reads see the working replica and its own writes. It then waits for room in the
+ * journal if necessary, and is encoded and appended. The log applies the entry to the working replica in the same call. So a commit is one
+ * log entry (I3), and a transaction reads only committed rows and its own writes.
  *
- *   waiting ──take──▶ running ──body ends──▶ committing ──append──▶ done
+ * The lock is released while waiting for room, because the flush that makes room may itself have to commit moved shards.
+ *
+ *   waiting ──lock──▶ running ──body ends──▶ committing ──append──▶ done
  *                        ▲                        │ no room in the journal
- *                        └─── room, turn again ───┘ (the body runs again if someone else committed meanwhile)
- *
- * The turn is given up while waiting for room, because the flush that makes room may itself have to commit (shards that moved).
+ *                        └─── room, lock again ───┘ (the body runs again if another transaction has committed)
  */
 import { assert } from '../base/assert.js';
 import { reportedBug } from '../base/bugs.js';
@@ -153,7 +152,7 @@ class LogIndex implements IndexStore {
     }
     this.#checkWritable();
     if (writes.payloadBytes > WRITES_BYTES_MAX)
-      throw new OperatingError('EFBIG', `a transaction of ${writes.payloadBytes} bytes; at most ${WRITES_BYTES_MAX} go into one log entry`);
+      throw new OperatingError('EFBIG', `a transaction of ${writes.payloadBytes} bytes exceeds the limit of ${WRITES_BYTES_MAX} bytes`);
     const room = this.#room(writes.payloadBytes);
     return room === undefined ? { value, position: this.#append(writes, onCommit) } : this.#commitLater(writes, value, onCommit, room);
   }
@@ -170,8 +169,8 @@ class LogIndex implements IndexStore {
       try {
         await room;
       } finally {
-        const turn = this.#mutex.lock(true);
-        if (turn !== undefined) await turn;
+        const locked = this.#mutex.lock(true);
+        if (locked !== undefined) await locked;
       }
       if (this.#commits !== commits) return undefined;
       this.#checkWritable();
@@ -197,12 +196,12 @@ class LogIndex implements IndexStore {
   #checkWritable(): void {
     if (!this.#log.writable)
       throw new OperatingError(this.#log.refusalCode, 'the pool is read-only', {
-        hint: this.#log.readOnlyReason ?? 'bring back a majority of the voters',
+        hint: this.#log.readOnlyReason ?? 'Bring a majority of the voters back online.',
       });
   }
 }
 
-/** The index store over an opened log. `working` must be the replica that the log drives. */
+/** Creates the index store over an open log. `working` must be the replica to which the log applies its entries. */
 export function createIndexStore(log: QuorumLog, working: ReadableReplica): IndexStore {
   return new LogIndex(log, working);
 }

@@ -1,5 +1,6 @@
 /**
- * Makes the data plane out of its parts, and hands calls to them. Called by the daemon once the pool's leadership is won (the epoch is known).
+ * Assembles blob storage from its parts, forwards calls to them, and bounds how many run at once. The daemon calls `createStorage` after it
+ * has become the pool's leader, when the epoch is known.
  */
 import { assert } from '../base/assert.js';
 import { withFinally } from '../base/async/awaitable.js';
@@ -108,7 +109,7 @@ class BlobStorage implements Storage {
     return this.#syncer.writtenBytes;
   }
 
-  /** Keeps `close` from pulling the ground away. */
+  /** Runs `work` and makes `close` wait for it. */
   #run<T>(work: () => Promise<T>): Promise<T> {
     assert(!this.#closed, 'the storage is closed');
     this.#running++;
@@ -144,7 +145,7 @@ class BlobStorage implements Storage {
     });
   }
 
-  /** A crash may cost so much and no more; usually a flush comes long before. */
+  /** Bounds the data that a crash can lose. A flush usually comes long before the bound is reached. */
   async #boundUnsynced(): Promise<void> {
     while (this.#pool.tally.unsyncedBytes >= UNSYNCED_BYTES_MAX) await this.sync();
   }
@@ -159,10 +160,10 @@ class BlobStorage implements Storage {
 
   async sync(): Promise<boolean> {
     try {
-      // What rides in the log alone asks for this with each of its flushes.
+      // The log calls this for every flush, even if all data is inline and no blob was written.
       return this.#syncer.clean || (await this.#run(() => this.#syncer.sync()));
     } finally {
-      // Nobody waits for it: one disk may be slow.
+      // Cleanup runs in the background, because a disk may be slow.
       if (!this.#closed && this.#tidying === undefined)
         this.#tidying = this.#run(() => this.#tidy()).finally(() => {
           this.#tidying = undefined;
@@ -187,7 +188,7 @@ class BlobStorage implements Storage {
     return this.#run(async () => {
       this.#syncer.forget(location);
       await this.#pool.withFiles(location.shards.length, () => this.#freeing.free(location));
-      // Not before: whoever asks again has to know where shards went.
+      // Forget the moves only now: a caller that retries needs to know where the shards went.
       if (missingShards(location).length === 0) this.#moves.forget(location.blob);
     });
   }
@@ -253,8 +254,8 @@ class BlobStorage implements Storage {
     return this.#run(() => this.#freeing.freeRecord(record));
   }
 
-  capacity(anew = false): Promise<PoolCapacity> {
-    return this.#run(() => this.#pool.space.capacity(this.k, this.m, anew));
+  capacity(fresh = false): Promise<PoolCapacity> {
+    return this.#run(() => this.#pool.space.capacity(this.k, this.m, fresh));
   }
 
   indexRoomBytes(): Promise<number> {
@@ -269,7 +270,7 @@ class BlobStorage implements Storage {
       await new Promise<void>((resolve) => {
         this.#idle = resolve;
       });
-    for (const shelf of this.#pool.shelves()) await shelf.retireAll();
+    for (const diskSegments of this.#pool.allDiskSegments()) await diskSegments.retireAll();
     await this.#freeing.retry();
     await this.#freeing.sweep();
     this.#pool.close();
@@ -285,7 +286,7 @@ function stored(location: Location): StoredBlob {
   return { location, missing: missingShards(location) };
 }
 
-/** Opens the data plane. Nothing is read or written until it is asked to. */
+/** Opens blob storage. This does no I/O. */
 export async function createStorage(options: StorageOptions): Promise<Storage> {
   return new BlobStorage(options);
 }

@@ -5,58 +5,61 @@ import { GiB, KiB, MiB } from '../base/limits.js';
 export const RECORD_HEADER_BYTES = 4 * KiB;
 /** Frames that the CRC table of one header can hold: (4096 - 256 - 4) / 4, rounded down. */
 export const RECORD_FRAMES_MAX = 512;
-/** A segment file is closed once it has grown past this, in the first 128 TiB that a daemon writes (segment.ts); bounds what a scan of one file reads. */
+/** A segment is closed once it exceeds this size, which bounds the scan of one file. It grows after 128 TiB in one epoch (segment.ts). */
 export const SEGMENT_BYTES_MAX = 1 * GiB;
 /** Segment files kept open for reading on each disk. */
 export const OPEN_SEGMENTS_MAX = 64;
 
-/** Data that may be written but unsynced before a flush is forced, unless someone asks earlier. */
+/** A store forces a sync when this much data is written but not yet synced. */
 export const UNSYNCED_BYTES_MAX = 256 * MiB;
 
-/** Segments are allocated ahead in steps of this, so that appends change no allocation metadata; smaller on small disks (1/64). */
+/**
+ * The largest step in which a segment is preallocated, so that appends change no allocation metadata. A step is at most 1/64 of the disk.
+ */
 export const SEGMENT_PREALLOCATE_BYTES = 64 * MiB;
-/** Space of a disk that no new blob takes: log, replica and heal need it. Large disks: 2 %, but no more than this. */
+/** New blobs leave 2 % of each disk for the log, the replica and heal, but no more than this. */
 export const DISK_RESERVE_BYTES_MAX = 1 * GiB;
-/** … and small disks: this much, but no more than an eighth. Two log files. */
+/** The smallest reserve, which holds two log files. A very small disk reserves an eighth of its size instead. */
 export const DISK_RESERVE_BYTES_MIN = 64 * MiB;
-/** One read of a scan over segments; freed holes are crossed in steps of this. */
+/** The largest read of a segment scan. The scan crosses runs of zeros in steps of this size. */
 export const SCAN_READ_BYTES_MAX = 1 * MiB;
-/** Small records are read and verified by stretches of this, one ahead of the reader: larger ones one by one. A stretch is one step of scrub's pace. */
+/** A scan verifies small records in ranges of this size, one range ahead of its caller. Scrub paces itself in such steps. */
 export const SCAN_RANGE_BYTES = 2 * MiB;
-/** Records that a scan verifies at one time on its disk: enough that the next is queued when one is done. */
+/** The number of large records that a scan verifies at once: enough to keep the disk's queue from running empty. */
 export const SCAN_VERIFIES_IN_FLIGHT_MAX = 4;
-/** A read waits for a disk at least so long before it is made of others: above what a disk that seeks takes, below what one notices. */
+/** The shortest wait before a read is hedged. It is longer than a disk seek, and too short for a user to notice. */
 export const READ_HEDGE_MS_MIN = 30;
-/** The same for a write: caches of disks and of the kernel are emptied now and then, which holds one up for longer. */
+/** The shortest wait before a write counts as late. It is longer than for reads, because cache flushes delay writes now and then. */
 export const WRITE_TIMEOUT_MS_MIN = 250;
-/** A sync waits for one disk so many times as long as the others took, and at least so long, before it is on that disk's account. */
+/** A disk is late with a sync after this multiple of the time that the other disks took. */
 export const SYNC_TIMEOUT_FACTOR = 4;
+/** A disk is never late with a sync before this time. */
 export const SYNC_TIMEOUT_MS_MIN = 1_000;
-/** Somebody who waits for several disks looks so often which are late. */
+/** The interval at which an operation that waits for several disks checks which of them are late. */
 export const LATE_TICK_MS = 50;
-/** A disk that the pool has waited so long for, alone, is put out: as long as a sleeping disk needs to spin up. */
+/** A disk is taken offline after the pool has waited this long for it alone. A sleeping disk can spin up in this time. */
 export const LATE_BUDGET_MS = 10_000;
-/** … and so long where other disks hold whole blobs without it, so that no redundancy is lost. */
+/** Replaces LATE_BUDGET_MS if the other disks can hold all shards of a blob, so that new data loses no redundancy. */
 export const LATE_SPARE_BUDGET_MS = 2_000;
-/** What it is waited for at most this share of the time is forgiven: a disk that is merely busy now and then stays in. */
+/** The fraction of the time for which a disk may delay the pool indefinitely, so that an occasionally busy disk stays online. */
 export const LATE_LEAK = 0.1;
-/** How long statfs waits for figures of disks, before it answers with what is known. */
+/** How long statfs waits for the disks' figures before it answers with the last known ones. */
 export const CAPACITY_TIMEOUT_MS = 500;
-/** A disk that was slow is asked so often whether it still is. */
+/** The interval at which a suspect disk is probed. */
 export const SLOW_PROBE_INTERVAL_MS = 2_000;
-/** So many reads that fail with EIO within this time take a disk out; fewer are bad sectors, of which healthy disks have some. */
+/** This many reads failing with EIO within BAD_SECTORS_MS take a disk offline. Fewer are bad sectors, which healthy disks also have. */
 export const BAD_SECTORS_MAX = 8;
 export const BAD_SECTORS_MS = 10_000;
-/** Corrupt records kept for inspection on each disk; beyond either the oldest go. Some hundred frames are more than anybody looks at. */
+/** Bounds, with DAMAGED_BYTES_MAX, the corrupt records that each disk keeps. This is more than an operator would inspect. */
 export const DAMAGED_RECORDS_MAX = 256;
 export const DAMAGED_BYTES_MAX = 64 * MiB;
-/** Blobs that were given up and whose space a disk did not give back, to be tried again. More are found by the next start. */
+/** The number of discarded blobs that are remembered for a retry after a disk refused to free them. The next start finds any others. */
 export const DISCARDED_BLOBS_MAX = 1024;
-/** (blob, shard) pairs whose damage was reported and is not reported again. A repeated report does no harm. */
+/** The number of damaged shards that are remembered so as not to report them again. A repeated report does no harm. */
 export const DAMAGE_REPORTS_MAX = 16_384;
 /** Blobs whose moves after failed syncs are remembered. UNSYNCED_BYTES_MAX of the smallest coded blobs is a quarter of this. */
 export const MOVED_BLOBS_MAX = 16_384;
-/** Blobs that are rebuilt at one time after a failed sync, each with its content in memory. */
+/** The number of blobs that are rewritten at once after a failed sync. Each has its content in memory. */
 export const MOVES_IN_FLIGHT_MAX = 2;
 /** The native memory of concurrent rebuilds: four 8 MiB blobs of a 4+2 code, so that some are read while others are written. */
 export const REBUILD_BYTES_MAX = 48 * MiB;

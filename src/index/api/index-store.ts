@@ -1,6 +1,6 @@
 /**
- * The metadata store's public face: serializable transactions over an ordered key space. Keys and values are bytes; what they
- * mean is in `keys.ts` and `rows.ts`.
+ * The public interface of the index: serializable transactions over an ordered key space. Keys and values are bytes here. ../schema/
+ * defines their meaning.
  */
 import type { Awaitable } from '../../base/async/awaitable.js';
 import { OperatingError } from '../../base/errors.js';
@@ -15,18 +15,18 @@ export interface Row {
 export interface Range {
   readonly start: Uint8Array;
   readonly end: Uint8Array;
-  /** Rows at most. */
+  /** The most rows to return. */
   readonly limit: number;
   readonly reverse?: boolean;
 }
 
-/** Reads see the state before the transaction plus its own writes. An engine that has its rows in memory or in a file of its own answers at once. */
+/** Reads see the state before the transaction plus its own writes. An engine with local rows answers without a promise. */
 export interface Transaction {
   get(key: Uint8Array): Awaitable<Buffer | undefined>;
   scan(range: Range): Awaitable<Row[]>;
   put(key: Uint8Array, value: Uint8Array): void;
   delete(key: Uint8Array): void;
-  /** Bytes that the log entry would take as of now; it must stay below LOG_ENTRY_BYTES_MAX. */
+  /** The current size of the transaction's log entry. It must stay below LOG_ENTRY_BYTES_MAX. */
   readonly entryBytes: number;
 }
 
@@ -36,9 +36,9 @@ export interface Committed<T> {
   readonly position: number;
 }
 
-/** The committed state as it was at one position of the log: what is committed later does not show. To be closed soon. */
+/** The committed state at one position of the log. Later commits are not visible. The caller should close it soon. */
 export interface IndexView {
-  /** Where in the log it stands. */
+  /** The log position that the view shows. */
   readonly position: number;
   /** Epoch of the entry at that position. */
   readonly epoch: number;
@@ -49,23 +49,25 @@ export interface IndexView {
 
 export interface IndexStore {
   readonly writable: boolean;
-  /** What changes are refused with while it is not: ENOSPC when it is for want of room on the voters' disks. */
+  /** The error code for changes while the store is not writable. It is ENOSPC if the voters' disks are full. */
   readonly refusalCode: 'EROFS' | 'ENOSPC';
   /**
-   * Runs `body` and commits what it wrote as one log entry: visible and safe from the daemon's death when it returns, or when its promise resolves. Without
-   * a promise where nothing has to be waited for: then nobody came in between.
-   * Transactions run one after the other; `body` may await nothing but its transaction, or a turn for others (an engine may run it again after a conflict, so
-   * it must have no other effects). If it throws, nothing is written.
-   * @param onCommit called once, in the turn of the event loop in which the commit becomes visible: nobody has read it before
-   * @throws OperatingError EROFS without a majority, EFBIG when the entry would be too large.
+   * Runs `body` and commits its writes as one log entry. When the call returns or its promise resolves, the commit is visible and survives
+   * a crash of the daemon. If nothing had to be awaited, the result is not a promise, and no other code has run in between.
+   *
+   * Transactions run one at a time. `body` may await only its own transaction or a yield to the event loop. It may be run again after a
+   * conflict, so it must have no other effects. If it throws, nothing is written.
+   * @param onCommit called once, at the moment the commit becomes visible, before any reader can see it
+   * @throws OperatingError EROFS without a majority of voters; EFBIG if the entry would be too large
    */
   transact<T>(body: (tx: Transaction) => Awaitable<T>, onCommit?: () => void): Awaitable<Committed<T>>;
-  /** Reads of the committed state. Rows may share their memory with others: who keeps bytes of one for long copies them. */
+  /** `get` and `scan` read the committed state. Rows may share memory, so a caller that keeps their bytes for long should copy them. */
   get(key: Uint8Array): Awaitable<Buffer | undefined>;
   scan(range: Range): Awaitable<Row[]>;
   /**
-   * The state as of now, for whoever reads all of it (check, export). Commits go on meanwhile, and take room until it is closed.
-   * @throws OperatingError EBUSY from a read when too much was committed since; begin anew
+   * Opens a view of the current state, for callers that read all of it, such as check and export. Commits continue, and take extra disk
+   * space until the view is closed. A read of the view fails with EBUSY if too much has been committed since; the caller must then start
+   * over.
    */
   view(): IndexView;
   /** Resolves when everything committed up to `position` (default: all so far) is durable. */
@@ -82,5 +84,5 @@ export interface IndexStore {
 
 /** Returns the error with which a read-only pool rejects a change. */
 export function readOnlyError(code: IndexStore['refusalCode']): OperatingError {
-  return new OperatingError(code, 'the pool is read-only', { hint: 'see `ostraka status` for the reason' });
+  return new OperatingError(code, 'the pool is read-only', { hint: 'Run "ostraka status" to see the reason.' });
 }

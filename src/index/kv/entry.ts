@@ -1,8 +1,8 @@
 /**
- * A transaction's write set as the payload of one log entry. README.md lays it out byte by byte; golden files hold it still. The encoding is
- * canonical: keys ascend strictly, so that one write set has one encoding, and the decoder takes nothing else.
+ * Encodes a transaction's write set as the payload of one log entry. ../README.md has the layout, and golden files pin it. The encoding is
+ * canonical: keys ascend strictly, so each write set has one encoding, and the decoder accepts no other.
  *
- * Called by the index store (encode, once a commit), by the replicas (decode) and by recovery, which looks for blob locations in entries.
+ * The index store encodes one payload per commit. The replicas decode payloads, and so does recovery, to find blob locations.
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../../base/assert.js';
@@ -11,12 +11,12 @@ import { KiB, LOG_ENTRY_BYTES_MAX } from '../../base/limits.js';
 import { INDEX_KEY_BYTES_MAX, LOG_ENTRY_OVERHEAD_BYTES } from '../limits.js';
 import { compareKeys } from './keys.js';
 
-/** Rows to be written, or (null) deleted, in strictly ascending order of keys. */
+/** Rows to write, in strictly ascending key order. A null value deletes the row. */
 export interface Writes {
   forEach(visit: (key: Uint8Array, value: Uint8Array | null) => void): void;
 }
 
-/** A decoded write: views into the payload. */
+/** A decoded write. Key and value are views into the payload, and an undefined value deletes the row. */
 export interface DecodedWrite {
   readonly key: Buffer;
   readonly value: Buffer | undefined;
@@ -24,10 +24,10 @@ export interface DecodedWrite {
 
 const VERSION = 1;
 
-/** Bytes that the payload of one entry may have. */
+/** The maximum size of a payload. */
 export const WRITES_BYTES_MAX = LOG_ENTRY_BYTES_MAX - LOG_ENTRY_OVERHEAD_BYTES;
 
-/** Version byte and the longest count: what a payload takes beside its writes, at most. */
+/** The most bytes that a payload needs in addition to its writes: the version and the longest count. */
 export const WRITES_HEADER_BYTES_MAX = 1 + 4;
 
 function varintBytes(value: number): number {
@@ -65,9 +65,9 @@ function putWrite(key: Uint8Array, value: Uint8Array | null): void {
 }
 
 /**
- * Encodes a write set. The payload is valid until the next one is encoded: the log copies it.
- * @param count how many they are.
- * @param bytes sum of `writeBytes` over them.
+ * Encodes a write set. The payload is valid only until the next call, so the log copies it.
+ * @param count the number of writes
+ * @param bytes the sum of `writeBytes` over all writes
  */
 export function encodeWrites(writes: Writes, count: number, bytes: number): Buffer {
   const payloadBytes = 1 + varintBytes(count) + bytes;
@@ -80,7 +80,7 @@ export function encodeWrites(writes: Writes, count: number, bytes: number): Buff
   return scratch.subarray(0, payloadBytes);
 }
 
-/** Is told where keys lie in a payload. */
+/** Receives the position of each key in a payload. */
 export interface KeyVisitor {
   add(payload: Uint8Array, start: number, end: number): void;
 }
@@ -99,8 +99,8 @@ function varintOf(payload: Uint8Array): number {
 }
 
 /**
- * Goes through the keys of a payload without making anything.
- * @throws DecodeError where it is of another version or ends early; nothing else is checked.
+ * Visits the keys of a payload without allocating.
+ * @throws DecodeError if the payload has another version or ends early; nothing else is checked
  */
 export function visitKeys(payload: Uint8Array, visitor: KeyVisitor): void {
   if (payload[0] !== VERSION) throw new DecodeError(`write set of unknown version ${payload[0] ?? 'none'}`);
@@ -117,7 +117,7 @@ export function visitKeys(payload: Uint8Array, visitor: KeyVisitor): void {
   }
 }
 
-/** What is written to a key that `visitKeys` found to end there: a view into the payload, or null (deleted). */
+/** Returns the value of the key that ends at `keyEnd` (see `visitKeys`): a view into the payload, or null for a deletion. */
 export function valueBehind(payload: Uint8Array, keyEnd: number): Buffer | null {
   cursor = keyEnd;
   const mark = varintOf(payload);
@@ -150,7 +150,10 @@ export function visitWrites(payload: Uint8Array, visit: (key: Buffer, value: Buf
   if (bytes !== payload.length) throw new DecodeError('write set is not in its canonical form');
 }
 
-/** All writes of a payload, in order of keys; views into it. @throws DecodeError */
+/**
+ * Returns all writes of a payload in key order, as views into it.
+ * @throws DecodeError
+ */
 export function decodeWrites(payload: Uint8Array): DecodedWrite[] {
   const writes: DecodedWrite[] = [];
   visitWrites(payload, (key, value) => writes.push({ key, value }));

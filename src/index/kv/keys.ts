@@ -1,9 +1,9 @@
 /**
- * Order-preserving encoding of keys. A key is one table tag byte followed by elements; bytewise order of keys is the order of their elements
- * one after the other. README.md lays the elements out byte by byte.
+ * An order-preserving encoding of keys. A key is a table tag byte followed by elements, and the bytewise order of keys equals the order of
+ * their elements. ../README.md has the layout.
  *
- * Hot path: several keys for each file operation. `keyOf(tag)` restarts one shared builder over a scratch buffer, `end()` copies the key
- * out; nothing else is allocated. So a chain must be finished before the next one begins, and there must be no await in between.
+ * Every file operation builds several keys, so this code allocates only the finished key. `keyOf(tag)` restarts one shared builder, and
+ * `end()` copies the key out of it. The caller must therefore finish one key before it begins the next, and must not await in between.
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../../base/assert.js';
@@ -37,7 +37,7 @@ class KeyBuilder {
     return at;
   }
 
-  /** A whole number, 0 … 2^53 - 1: one byte that says how many bytes follow, then these, big endian. */
+  /** Appends an integer from 0 to 2^53 - 1: a length byte, then the number in big-endian order. */
   number(value: number): this {
     assert(Number.isSafeInteger(value) && value >= 0, () => `not a whole number: ${value}`);
     let bytes = 0;
@@ -48,7 +48,7 @@ class KeyBuilder {
     return this;
   }
 
-  /** A byte string that other elements may follow. */
+  /** Appends an escaped byte string, which other elements may follow. */
   bytes(value: Uint8Array): this {
     for (let i = 0; i < value.length; i++) this.#escaped(value[i] ?? 0);
     const at = this.#room(2);
@@ -57,7 +57,7 @@ class KeyBuilder {
     return this;
   }
 
-  /** The same for a string of one character a byte (latin1), as the namespace keeps names. */
+  /** Like `bytes`, for a latin1 string. The namespace keeps names in this form. */
   text(value: string): this {
     for (let i = 0; i < value.length; i++) {
       const byte = value.charCodeAt(i);
@@ -75,13 +75,13 @@ class KeyBuilder {
     if (byte === ESCAPE) scratch[this.#room(1)] = ESCAPED_ZERO;
   }
 
-  /** A byte string that is the last element: as it is. */
+  /** Appends an unescaped byte string, which must be the last element. */
   rest(value: Uint8Array): this {
     scratch.set(value, this.#room(value.length));
     return this;
   }
 
-  /** The same for a string of one character a byte (latin1). */
+  /** Like `rest`, for a latin1 string. */
   restText(value: string): this {
     const at = this.#room(value.length);
     for (let i = 0; i < value.length; i++) {
@@ -92,7 +92,7 @@ class KeyBuilder {
     return this;
   }
 
-  /** The key, in memory of its own. */
+  /** Returns a copy of the finished key. */
   end(): Buffer {
     return copyOf(scratch, this.#length);
   }
@@ -121,7 +121,7 @@ export function prefixEnd(prefix: Uint8Array): Buffer {
   return end;
 }
 
-/** The smallest key that is greater than `key`: where a scan goes on behind a row. */
+/** Returns the smallest key that is greater than `key`. A scan continues there after that row. */
 export function keyAfter(key: Uint8Array): Buffer {
   const after = Buffer.alloc(key.length + 1);
   after.set(key);
@@ -138,7 +138,7 @@ export function compareKeys(a: Uint8Array, b: Uint8Array): number {
   return a.length - b.length;
 }
 
-/** Takes a key apart again, element by element in the order in which it was built. Throws `DecodeError` on what no builder makes. */
+/** Decodes a key element by element, in the order in which it was built. Its methods throw `DecodeError` on malformed keys. */
 export class KeyReader {
   readonly #key: Uint8Array;
   #at = 1;
@@ -185,12 +185,12 @@ export class KeyReader {
     }
   }
 
-  /** `bytes` as a string of one character a byte. */
+  /** Like `bytes`, but returns a latin1 string. */
   text(): string {
     return this.bytes().toString('latin1');
   }
 
-  /** All that is left. A view. */
+  /** Returns the remaining bytes, as a view into the key. */
   rest(): Buffer {
     const key = this.#key;
     const view = Buffer.from(key.buffer, key.byteOffset + this.#at, key.length - this.#at);
@@ -198,7 +198,7 @@ export class KeyReader {
     return view;
   }
 
-  /** `rest` as a string of one character a byte. */
+  /** Like `rest`, but returns a latin1 string. */
   restText(): string {
     return this.rest().toString('latin1');
   }

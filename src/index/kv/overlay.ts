@@ -1,8 +1,10 @@
 /**
- * Rows in memory over the state below them: what a transaction wrote, what the working replica has not written to its file yet.
+ * Merges rows in memory over an underlying state. The rows are a transaction's writes, or rows that the working replica has not yet written
+ * to its file.
  *
- * What is taken away from its front, step by step (the extents of a large file, a queue), leaves thousands of rows below that own ones hide, and each step would read them
- * all again. So the last such run is remembered and stepped over. That holds as long as own rows only come, and nothing changes below that they do not hide.
+ * Deleting a range step by step from its front (a queue, or the extents of a large file) hides thousands of underlying rows, and each step
+ * would read them all again. The overlay therefore remembers the last such run and skips it. This is valid as long as the overlay's rows
+ * are only added, and the underlying state changes only where they hide it.
  */
 import { Buffer } from 'node:buffer';
 import type { Range, Row } from '../api/index-store.js';
@@ -22,12 +24,12 @@ export class Overlay {
   /** Each row below that lies here has an own one over it. */
   #hidden: Span | undefined;
 
-  /** @param own null: there is no such row */
+  /** @param own the overlay's rows; a null value marks a deleted row */
   constructor(own: SortedRows<Buffer | null>) {
     this.#own = own;
   }
 
-  /** Rows of `range` as they are with the own ones on top of what `below` finds. */
+  /** Returns the rows of `range`, with the overlay's rows merged over those that `below` returns. */
   scan(range: Range, below: Scan): Row[] {
     if (this.#own.size === 0) return below(range);
     const { start, end, limit, reverse = false } = range;
@@ -59,7 +61,7 @@ export class Overlay {
   }
 }
 
-/** The rows of a range below, page by page. One is fetched when it is looked at, not before: behind the last row that is asked for it would be a scan for nothing. */
+/** Reads the underlying rows of a range page by page. A page is fetched only on demand, to avoid a useless scan after the last row. */
 class RowsBelow {
   readonly #scan: Scan;
   readonly #hidden: Span | undefined;

@@ -1,13 +1,13 @@
-/** Goes over many rows without holding all of them, or anybody up. */
+/** Iterates over many rows without holding all of them in memory or blocking the event loop. */
 import type { Awaitable } from '../../base/async/awaitable.js';
 import type { Clock } from '../../base/async/clock.js';
 import type { Range, Row } from '../api/index-store.js';
 import { keyAfter } from './keys.js';
 
 /**
- * Rows of a range, in their order, `range.limit` at a time; no page is empty. Each is what the index holds when its turn comes: rows may be put and deleted
- * meanwhile, and those behind the page that was yielded last are met as they are then.
- * @param clock lets others have their turn in between; without it the caller does
+ * Yields the rows of a range in order, in non-empty pages of at most `range.limit`. Each page shows the index at the time when it is read,
+ * so changes to rows after the previous page are visible.
+ * @param clock if given, is used to yield to the event loop between pages; otherwise the caller must yield
  */
 export async function* pages(
   source: { scan(range: Range): Awaitable<Row[]> },

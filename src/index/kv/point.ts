@@ -1,11 +1,11 @@
-/** Points of the log as replicas keep them. */
+/** Helpers for the log point (position, epoch and checksum chain) that each replica stores. */
 import { assert } from '../../base/assert.js';
 import type { LogPoint } from '../../quorum/api/state-machine.js';
 
-/** Length of a chain checksum (base/native/checksums.ts has it too; the replicas' threads do without that module). */
+/** The length of a chain checksum. It repeats a constant of base/native/checksums.ts, which the replica threads do not load. */
 export const CHAIN_BYTES = 16;
 
-/** Before the first entry. */
+/** The point before the first entry. */
 export const emptyPoint: LogPoint = { position: 0, epoch: 0, chain: new Uint8Array(CHAIN_BYTES) };
 
 /** Asserts that a replica at `point` may apply the entry at `next`: the next position, and an epoch that does not go back. */

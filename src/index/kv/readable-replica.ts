@@ -1,35 +1,44 @@
-/** What the index store needs of a working replica beside what the log drives: synchronous reads of the applied state. */
+/** Extends the log's interface of the working replica with what the index store needs: synchronous reads of the applied state. */
 import type { Range, Row } from '../api/index-store.js';
 import { assert } from '../../base/assert.js';
 import type { OperatingError } from '../../base/errors.js';
 import type { LogPoint, WorkingReplica } from '../../quorum/api/state-machine.js';
 import { INDEX_SCAN_ROWS_MAX } from '../limits.js';
 
-/** A replica as it was at a point. */
+/** The state of a replica at one point of the log. */
 export interface ReplicaView {
   readonly point: LogPoint;
-  /** @throws OperatingError EBUSY when it had to be given up; otherwise as the replica's. */
+  /** @throws OperatingError EBUSY if the view has been invalidated; otherwise the same errors as the replica's `get` */
   get(key: Uint8Array): Buffer | undefined;
   scan(range: Range): Row[];
   close(): void;
 }
 
 export interface ReadableReplica extends WorkingReplica {
-  /** The value of a row, in memory that the caller may keep. @throws OperatingError EIO when the replica turns out damaged. */
+  /**
+   * Returns a row's value, in memory that the caller may keep.
+   * @throws OperatingError EIO if the replica is damaged
+   */
   get(key: Uint8Array): Buffer | undefined;
-  /** Rows of a range in order, at most `range.limit`. @throws as `get`. */
+  /**
+   * Returns up to `range.limit` rows of a range, in order.
+   * @throws the same errors as `get`
+   */
   scan(range: Range): Row[];
-  /** What keeps it from being written down: what it holds back in memory is bounded, so commits may be refused until that has passed. */
+  /** Why the replica's file cannot be written at present. Its memory buffer is bounded, so commits may be refused until this clears. */
   readonly trouble: OperatingError | undefined;
-  /** What was applied so far, held still. @throws as `get`. */
+  /**
+   * Opens a view of everything applied so far.
+   * @throws the same errors as `get`
+   */
   view(): ReplicaView;
   /** Gives up a replica that `verify` found damaged, exactly as if a read had met the damage. May not return. */
   discard(damage: string): void;
-  /** Makes what was applied so far survive the end of the process, and lets go of all files and threads. */
+  /** Writes out what has been applied, so that it survives the process, and releases all files and threads. */
   close(): Promise<void>;
 }
 
-/** Asserts that a range is one that an engine may be asked for. */
+/** Asserts that the range's limit is valid. */
 export function checkRange({ limit }: Range): void {
   assert(Number.isInteger(limit) && limit >= 1 && limit <= INDEX_SCAN_ROWS_MAX, () => `scan of ${limit} rows; 1 … ${INDEX_SCAN_ROWS_MAX}`);
 }

@@ -1,6 +1,6 @@
 /**
- * An ordered map from keys to values in memory: a list of short sorted runs. It holds a transaction's own writes and is the whole of the in-memory
- * replica. Keys and values are kept by reference.
+ * An ordered in-memory map, stored as a list of short sorted runs. It holds a transaction's writes and the unwritten rows that a scan needs
+ * in order. Keys and values are kept by reference.
  */
 import { must } from '../../base/assert.js';
 import { compareKeys } from './keys.js';
@@ -29,7 +29,7 @@ export class SortedRows<V> {
     return this.#size;
   }
 
-  /** A map of the same keys and values, by itself from now on. */
+  /** Returns an independent map with the same keys and values. */
   copy(): SortedRows<V> {
     const copied = new SortedRows<V>();
     copied.#runs = this.#runs.map(({ keys, values }) => ({ keys: keys.slice(), values: values.slice() }));
@@ -78,7 +78,7 @@ export class SortedRows<V> {
     return run !== undefined && this.#find(key, run) ? run.values[this.#at] : undefined;
   }
 
-  /** Sets a value; returns the one before it. */
+  /** Sets a value and returns the previous one. */
   set(key: Buffer, value: V): V | undefined {
     const index = this.#runOf(key);
     const run = this.#runs[index];
@@ -138,7 +138,7 @@ export class SortedRows<V> {
     }
   }
 
-  /** The same, descending from below `end`. */
+  /** Like `entries`, in descending order. */
   *entriesReverse(start: Uint8Array, end: Uint8Array): Generator<[key: Buffer, value: V]> {
     const last = this.#runOf(end);
     for (let index = Math.min(last, this.#runs.length - 1); index >= 0; index--) {

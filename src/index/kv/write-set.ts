@@ -1,4 +1,4 @@
-/** The writes of a transaction that has not committed yet, and how its reads see them over the state below. Single use, by one transaction. */
+/** Holds the uncommitted writes of one transaction, and merges them into its reads. An instance is used only once. */
 import { Buffer } from 'node:buffer';
 import { assert } from '../../base/assert.js';
 import { encodeWrites, WRITES_HEADER_BYTES_MAX, writeBytes } from './entry.js';
@@ -20,7 +20,7 @@ export class WriteSet {
     return this.#rows.size;
   }
 
-  /** Bytes that the payload takes, at most a few fewer. */
+  /** The size of the encoded payload, overestimated by a few bytes at most. */
   get payloadBytes(): number {
     return this.#rows.size === 0 ? 0 : this.#bytes + WRITES_HEADER_BYTES_MAX;
   }

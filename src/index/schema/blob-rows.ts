@@ -1,6 +1,6 @@
 /**
- * Rows about blobs. A location is opaque here: the data plane encodes it. A blob that something refers to has a row in the table blob; how many refer to
- * it stands in the table references where it is more than one. When the last reference goes, the location moves to the table free.
+ * Rows about blobs. Locations are opaque here, because storage encodes them. Every referenced blob has a row in the blob table, and a row
+ * in the references table if it has more than one reference. When the last reference is dropped, the location moves to the free table.
  */
 import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
 import { checkVersion } from './inode-row.js';
@@ -9,12 +9,15 @@ import { TABLES } from './tables.js';
 const VERSION = 1;
 const writer = new ByteWriter(256);
 
-/** A location in the tables blob and free. */
+/** Encodes the value of a row in the blob or free table. */
 export function encodeLocationRow(location: Uint8Array): Buffer {
   return writer.reset().u8(VERSION).bytes(location).copy();
 }
 
-/** A view. @throws DecodeError */
+/**
+ * Returns the encoded location, as a view into `value`.
+ * @throws DecodeError
+ */
 export function decodeLocationRow(value: Uint8Array): Buffer {
   const reader = new ByteReader(value);
   checkVersion(reader, VERSION, 'location');
@@ -35,12 +38,15 @@ export function decodeReferences(value: Uint8Array): number {
   return count;
 }
 
-/** How many extents refer to a blob, by its references row; without one it is a single one. @throws DecodeError */
+/**
+ * Returns a blob's reference count, given its references row. A blob without that row has one reference.
+ * @throws DecodeError
+ */
 export function referencesOf(row: Buffer | undefined): number {
   return row === undefined ? 1 : decodeReferences(row);
 }
 
-/** Shard numbers that are missing, ascending. */
+/** @param missing the numbers of the missing shards, in ascending order */
 export function encodeEndangered(missing: readonly number[]): Buffer {
   writer.reset().u8(VERSION).varint(missing.length);
   for (const shard of missing) writer.u8(shard);
@@ -57,8 +63,8 @@ export function decodeEndangered(value: Uint8Array): number[] {
 }
 
 /**
- * The encoded location that a row points to, if it is one that keeps data: recovery verifies these in the entries behind the last barrier (I4), and
- * the search for stranded records looks them up (I10). Rows of the table free keep nothing.
+ * Returns the encoded location if the row is in the blob table. Recovery verifies these locations in the entries after the last barrier
+ * (I4), and the search for stranded records looks them up (I10). Rows of the free table do not keep data alive.
  * @throws DecodeError
  */
 export function pointedLocation(key: Uint8Array, value: Uint8Array): Buffer | undefined {

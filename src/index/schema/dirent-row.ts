@@ -1,4 +1,4 @@
-/** Rows of directories: name → inode, cookie → entry; and symbolic links' targets and extended attributes. */
+/** Rows of directories (name → inode and cookie → entry), symbolic link targets and extended attributes. */
 import { Buffer } from 'node:buffer';
 import { ByteReader, ByteWriter } from '../../base/data/bytes.js';
 import { checkVersion } from './inode-row.js';
@@ -13,7 +13,7 @@ export interface DirentRow {
   readonly ino: number;
   /** File type bits of the mode (S_IFMT). */
   readonly type: number;
-  /** Position in the order in which names were made; its row in the table order leads back to the name. */
+  /** The entry's position in creation order. It is the key of the matching row in the order table. */
   readonly cookie: number;
 }
 
@@ -36,12 +36,12 @@ export function decodeDirent(value: Uint8Array): DirentRow {
   return row;
 }
 
-/** An entry as a listing needs it, so that it takes one scan. */
+/** A directory entry with everything that a listing needs, so that a listing takes one scan. */
 export interface OrderRow {
   readonly ino: number;
   /** File type bits of the mode (S_IFMT). */
   readonly type: number;
-  /** One character a byte. */
+  /** The name as a latin1 string, with one character per byte. */
   readonly name: string;
 }
 
@@ -62,12 +62,15 @@ export function decodeOrder(value: Uint8Array): OrderRow {
   return { ino: reader.varint(), type: reader.u8() << 12, name: reader.bytes(reader.remaining).toString('latin1') };
 }
 
-/** Plain bytes behind a version: a symbolic link's target, an extended attribute's value. */
+/** Encodes a version byte followed by raw bytes: a symbolic link's target or an extended attribute's value. */
 export function encodeBytes(bytes: Uint8Array): Buffer {
   return writer.reset().u8(VERSION).bytes(bytes).copy();
 }
 
-/** A view. @throws DecodeError */
+/**
+ * Returns the raw bytes, as a view into `value`.
+ * @throws DecodeError
+ */
 export function decodeBytes(value: Uint8Array, what: string): Buffer {
   const reader = new ByteReader(value);
   checkVersion(reader, VERSION, what);

@@ -1,4 +1,4 @@
-/** An extent's row: a stretch of a content, as bytes in the row itself or as a range of a blob. */
+/** Extent rows. An extent is a range of a file's content, stored either inline in the row or in a range of a blob. */
 import { Arena } from '../../base/data/arena.js';
 import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
 import type { BlobId } from '../../base/data/ids.js';
@@ -28,7 +28,11 @@ export function encodeExtent(extent: Extent): Buffer {
   return writer.reset().u8(VERSION).u8(KIND_BLOB).varint(extent.bytes).varint(extent.blob).varint(extent.blobOffset).copy();
 }
 
-/** `offset`: from the key. Inline data is a view of `value`. @throws DecodeError */
+/**
+ * Inline data is returned as a view into `value`.
+ * @param offset the file offset from the row's key
+ * @throws DecodeError
+ */
 export function decodeExtent(offset: number, value: Buffer): Extent {
   const reader = new ByteReader(value);
   checkVersion(reader, VERSION, 'extent');

@@ -1,11 +1,11 @@
-/** An inode's row. Immutable: a change makes a new object, so that caches can hand the same one to everybody. */
+/** Inode rows. They are immutable: a change creates a new object, so that caches can share one object among all callers. */
 import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
 import type { Time } from '../../base/async/clock.js';
 
 /** The inode number of the root directory. FUSE uses the same number for the root of a mount. */
 export const ROOT_INO = 1;
 
-/** What a row has at its end, by its version: old rows, and those of files below no quota, stay as they were. */
+/** The optional fields at the end of a row, by version. Old rows and rows outside any quota keep their shorter encoding. */
 const VERSIONS: ReadonlyMap<number, { readonly birth: boolean; readonly quota: boolean }> = new Map([
   [1, { birth: false, quota: false }],
   [2, { birth: true, quota: false }],
@@ -14,11 +14,11 @@ const VERSIONS: ReadonlyMap<number, { readonly birth: boolean; readonly quota: b
 ]);
 const writer = new ByteWriter(128);
 
-/** Of a time, from 1970 either way: twice as much is in the row, and exact in a double. */
+/** The largest number of seconds before or after 1970. The row stores twice the value, which must be exact in a double. */
 export const TIME_SECONDS_MAX = 2 ** 52 - 1;
-/** The inode has rows in the table xattr. */
+/** Flag: the inode has rows in the xattr table. */
 export const INODE_HAS_XATTRS = 1;
-/** It had several names at one time: it may count in the quota of one that is gone. */
+/** Flag: the inode has or once had several names, so it may count toward the quota of a name that was removed. */
 export const INODE_HAD_NAMES = 2;
 
 export interface InodeRow {
@@ -30,31 +30,31 @@ export interface InodeRow {
   readonly gid: number;
   readonly rdev: number;
   readonly size: number;
-  /** Bytes of content that have extents. */
+  /** The number of content bytes that extents cover. */
   readonly allocatedBytes: number;
-  /** Which extents are the content; grows whenever a content is replaced as a whole. */
+  /** Selects the extents that form the current content. It increases whenever the entire content is replaced. */
   readonly generation: number;
   /** INODE_… bits. */
   readonly flags: number;
-  /** Directories: the directory that this one is in (the root: itself); otherwise 0. */
+  /** For a directory, its parent (the root is its own parent). Otherwise 0. */
   readonly parent: number;
-  /** Directories: cookie of the next entry; otherwise 0. */
+  /** For a directory, the cookie of its next entry. Otherwise 0. */
   readonly nextCookie: number;
   readonly atime: Time;
   readonly mtime: Time;
   readonly ctime: Time;
-  /** When it was made; undefined: before rows knew. */
+  /** The creation time. It is undefined for inodes from before creation times were stored. */
   readonly btime: Time | undefined;
-  /** The quota that it counts in, by the inode of that quota's directory (a directory with a quota of its own: itself); 0: none. */
+  /** The inode number of the quota directory that this inode counts toward, or 0. A directory with a quota names itself. */
   readonly quota: number;
 }
 
-/** A row in the making. */
+/** A mutable row that has not been shared yet. */
 export type InodeDraft = { -readonly [Part in keyof InodeRow]: InodeRow[Part] };
 
 /**
- * A copy to be changed before anybody sees it. Written out, with all parts in one order, so that all rows are of one shape to V8: rows made by spreading were of many, and each
- * read of one a search.
+ * Returns a mutable copy of a row. The fields are listed explicitly, in a fixed order, so that all rows have one shape in V8. Spreading
+ * produces many shapes, which makes every property read slow.
  */
 export function draftOf(row: InodeRow): InodeDraft {
   return {
@@ -78,11 +78,11 @@ export function draftOf(row: InodeRow): InodeDraft {
   };
 }
 
-/** A row with some of its parts changed; those that are undefined stay. */
+/** Returns a copy of the row with the given changes. Undefined values in `changes` are ignored. */
 export function changedInode(row: InodeRow, changes: Partial<Omit<InodeRow, 'ino' | 'btime'>>): InodeRow {
   const draft = draftOf(row);
   const parts: Record<string, unknown> = draft;
-  // Those that it has, not each that it might have: changes are of many shapes, and every look at one is a search.
+  // Visit only the fields that are present: `changes` has many shapes, so each property read is slow.
   for (const part in changes) {
     const value = changes[part as keyof typeof changes];
     if (value !== undefined) parts[part] = value;
@@ -144,7 +144,10 @@ export function decodeInode(ino: number, value: Uint8Array): InodeRow {
   return row;
 }
 
-/** Reads a row's version byte. @throws DecodeError when it is another one. */
+/**
+ * Reads a row's version byte.
+ * @throws DecodeError if it is not `version`
+ */
 export function checkVersion(reader: ByteReader, version: number, what: string): void {
   const found = reader.u8();
   if (found !== version) throw new DecodeError(`${what} row of unknown version ${found}`);

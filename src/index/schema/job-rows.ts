@@ -1,6 +1,6 @@
 /**
- * Rows of long-running jobs, so that they survive a restart: for each kind one row while a run is under way (what was asked for, where it stands), and one for
- * each of its last runs. What belongs to the kind itself (options, cursor, result) is JSON text, which this folder does not look into.
+ * Rows that let long-running jobs survive a restart. Each kind of job has one row for its current run, with its options and progress, and
+ * one row for each recent finished run. Options, cursor and result are JSON texts that only the job itself interprets.
  */
 import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
 import type { Range } from '../api/index-store.js';
@@ -11,7 +11,7 @@ import { TABLES, tableRange } from './tables.js';
 const VERSION = 1;
 const writer = new ByteWriter(512);
 
-/** The row of a run under way is number 0, runs that ended are 1 … */
+/** Returns the key of a run. The current run is number 0, and finished runs are numbered from 1. */
 export const jobKey = (kind: string, run = 0): Buffer => keyOf(TABLES.job).text(kind).number(run).end();
 export const jobRange = (limit: number): Range => tableRange(TABLES.job, limit);
 export const parseJobKey = (key: Uint8Array): { kind: string; run: number } => {
@@ -21,14 +21,14 @@ export const parseJobKey = (key: Uint8Array): { kind: string; run: number } => {
   return parsed;
 };
 
-/** A run under way. */
+/** The current run of a job. */
 export interface JobRow {
   readonly paused: boolean;
   /** Seconds since 1970. */
   readonly startedAt: number;
   readonly doneBytes: number;
   readonly doneItems: number;
-  /** JSON; empty where there is none. */
+  /** The options and the cursor are JSON, or empty. */
   readonly options: string;
   readonly cursor: string;
 }
@@ -49,7 +49,7 @@ export function decodeJob(value: Uint8Array): JobRow {
   const reader = new ByteReader(value);
   checkVersion(reader, VERSION, 'job');
   const paused = reader.u8();
-  if (paused > 1) throw new DecodeError(`a job that is paused ${paused}`);
+  if (paused > 1) throw new DecodeError(`job row with invalid paused flag ${paused}`);
   const counts = { startedAt: reader.varint(), doneBytes: reader.varint(), doneItems: reader.varint() };
   const row = { paused: paused === 1, ...counts, options: reader.text(), cursor: reader.text() };
   reader.end();
@@ -58,7 +58,7 @@ export function decodeJob(value: Uint8Array): JobRow {
 
 const OUTCOMES = ['done', 'failed', 'cancelled'] as const;
 
-/** A run that ended. */
+/** A finished run of a job. */
 export interface JobRunRow {
   readonly outcome: (typeof OUTCOMES)[number];
   /** Seconds since 1970. */
@@ -67,7 +67,7 @@ export interface JobRunRow {
   readonly doneBytes: number;
   readonly doneItems: number;
   readonly message: string;
-  /** JSON; empty where there is none. */
+  /** JSON, or empty. */
   readonly result: string;
 }
 
@@ -82,7 +82,7 @@ export function decodeJobRun(value: Uint8Array): JobRunRow {
   const reader = new ByteReader(value);
   checkVersion(reader, VERSION, 'job run');
   const outcome = OUTCOMES[reader.u8()];
-  if (outcome === undefined) throw new DecodeError('a job ended in a way that is not known');
+  if (outcome === undefined) throw new DecodeError('job row with unknown outcome');
   const times = { startedAt: reader.varint(), finishedAt: reader.varint() };
   const counts = { doneBytes: reader.varint(), doneItems: reader.varint() };
   const row = { outcome, ...times, ...counts, message: reader.text(), result: reader.text() };

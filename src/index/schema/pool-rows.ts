@@ -1,4 +1,4 @@
-/** Rows about the pool itself: its settings, and disks that were declared out. */
+/** Rows about the pool itself: its settings, and the disks that are recorded as offline. */
 import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Range, Row } from '../api/index-store.js';
@@ -9,7 +9,7 @@ import { TABLES, parseNumberKey, tableRange } from './tables.js';
 const VERSION = 1;
 const writer = new ByteWriter(64);
 
-/** A setting by its name; the value is text as the operator gives it. */
+/** Returns the key of a setting. Its value is the text that the operator gave. */
 export const settingKey = (name: string): Buffer => keyOf(TABLES.setting).restText(name).end();
 /** More rows than any version keeps in the table of settings. */
 export const SETTING_ROWS_MAX = 256;
@@ -39,7 +39,7 @@ export function settingsRevisionOf(rows: readonly Row[]): number {
   return text !== undefined && /^\d{1,15}$/.test(text) ? Number(text) : 0;
 }
 
-/** Is this an intact row of a setting that the operator made, or of their revision? */
+/** Returns whether this is an intact row of an operator's setting, or of the settings revision. */
 export function isOperatorSetting({ key, value }: Row): boolean {
   if (key[0] !== TABLES.setting || settingText(value) === undefined) return false;
   return key.equals(settingsRevisionKey()) || !parseSettingKey(key).startsWith('.');
@@ -55,26 +55,26 @@ function settingText(value: Uint8Array): string | undefined {
 }
 
 /**
- * There while the pool is closed after a clean stop with all disks in, during which nothing was left stranded (its value: `clean-stop.ts`). No setting's
- * name begins with a dot. Taken away, durably, before anything else is written.
+ * This marker exists while the pool is closed after a clean stop with all disks online and no stranded records; `clean-stop.ts` defines its
+ * value. The next start removes it durably before it writes anything else. Markers begin with a dot, which no setting does.
  */
 export const cleanStopKey = (): Buffer => settingKey('.clean-stop');
 
-/** There while the rows of an export take the place of the index: a pool in which it stands is not served. */
+/** This marker exists while an export is being imported. A pool that has it is not served. */
 export const restoringKey = (): Buffer => settingKey('.restoring');
 
-/** After a recovery: records of blobs that no row knows, and that epochs before this one made, are kept until the operator gives them up. */
+/** This marker holds an epoch after a recovery. Records of unknown blobs from earlier epochs are kept until the operator discards them. */
 export const keepUnknownKey = (): Buffer => settingKey('.keep-unknown');
 
-/** A disk that is out: blobs that were stored since may lack a shard because of it (I2). */
+/** Returns the key that records a disk as offline. Blobs stored since then may lack a shard because of it (I2). */
 export const diskOutKey = (disk: DiskNumber): Buffer => keyOf(TABLES.diskOut).number(disk).end();
 export const diskOutRange = (limit: number): Range => tableRange(TABLES.diskOut, limit);
 export const parseDiskOutKey = (key: Uint8Array): DiskNumber => parseNumberKey(key);
 
 export interface DiskOutRow {
-  /** Epoch of the daemon that declared it. */
+  /** The epoch of the daemon that recorded the disk as offline. */
   readonly epoch: number;
-  /** When, seconds since 1970. */
+  /** The time of the record, in seconds since 1970. */
   readonly seconds: number;
 }
 
@@ -85,7 +85,7 @@ export function encodeDiskOut(row: DiskOutRow): Buffer {
 /** @throws DecodeError */
 export function decodeDiskOut(value: Uint8Array): DiskOutRow {
   const reader = new ByteReader(value);
-  checkVersion(reader, VERSION, 'disk out');
+  checkVersion(reader, VERSION, 'offline disk');
   const row = { epoch: reader.varint(), seconds: reader.varint() };
   reader.end();
   return row;

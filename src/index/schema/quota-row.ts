@@ -1,6 +1,6 @@
 /**
- * A quota's row: limits on everything below a directory, and what is there. Its number is the directory's inode. Immutable, as an inode's row is. What is
- * counted changes in the same transaction as what it counts.
+ * Quota rows: the limits and the usage of everything below a directory. A quota is identified by the directory's inode number. Rows are
+ * immutable, like inode rows. The usage changes in the same transaction as the files that it counts.
  */
 import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
 import { checkVersion } from './inode-row.js';
@@ -9,21 +9,23 @@ const VERSION = 1;
 const writer = new ByteWriter(64);
 
 /**
- * counting: what was below the directory before is being counted, in steps; active: everything is counted; clearing: it was taken away, what counted
- * in it counts in the enclosing one as far as anybody can see, and the rows follow in steps.
+ * The states of a quota:
+ * - `counting`: the directory's existing contents are being counted in steps.
+ * - `active`: everything is counted.
+ * - `clearing`: the quota was removed. Its inodes already count toward the enclosing quota, and their rows are being updated in steps.
  */
 export const QUOTA_STATES = ['counting', 'active', 'clearing'] as const;
 export type QuotaState = (typeof QUOTA_STATES)[number];
 
 export interface QuotaRow {
   readonly state: QuotaState;
-  /** The quota that the directory is below, which everything here counts in as well; 0: none. */
+  /** The enclosing quota, toward which all usage also counts, or 0. */
   readonly parent: number;
-  /** Inodes, the directory included. */
+  /** The number of inodes, including the directory. */
   readonly usedInodes: number;
   /** Sum of `allocatedBytes`. */
   readonly usedBytes: number;
-  /** undefined: no limit. */
+  /** A limit that is undefined is not enforced. */
   readonly inodesMax: number | undefined;
   readonly bytesMax: number | undefined;
 }
@@ -40,7 +42,7 @@ export function decodeQuota(value: Uint8Array): QuotaRow {
   const reader = new ByteReader(value);
   checkVersion(reader, VERSION, 'quota');
   const state = QUOTA_STATES[reader.u8()];
-  if (state === undefined) throw new DecodeError('a quota in a state that is not known');
+  if (state === undefined) throw new DecodeError('quota row with unknown state');
   const limit = (): number | undefined => {
     const max = reader.varint();
     return max === 0 ? undefined : max - 1;

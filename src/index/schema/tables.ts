@@ -1,6 +1,6 @@
 /**
- * The key space: which tables there are, and how their keys are built and taken apart. README.md has the same as a table. Tags are letters, so that a
- * dump can be read by eye; a tag is never given another meaning.
+ * Defines the tables of the key space, and builds and parses their keys. README.md lists them. Tags are letters, so that a dump is
+ * readable. A tag is never reused with another meaning.
  */
 import type { BlobId } from '../../base/data/ids.js';
 import type { Range } from '../api/index-store.js';
@@ -80,7 +80,7 @@ export const parseExtentKey = (key: Uint8Array): { ino: number; generation: numb
 export const blobKey = (blob: BlobId): Buffer => keyOf(TABLES.blob).number(blob).end();
 export const referencesKey = (blob: BlobId): Buffer => keyOf(TABLES.references).number(blob).end();
 export const endangeredKey = (blob: BlobId): Buffer => keyOf(TABLES.endangered).number(blob).end();
-/** The blob of a key of the tables blob, references or endangered. */
+/** Returns the blob id in a key of the blob, references or endangered table. */
 export function parseBlobKey(key: Uint8Array): BlobId {
   const reader = new KeyReader(key);
   const blob = reader.number();
@@ -88,7 +88,7 @@ export function parseBlobKey(key: Uint8Array): BlobId {
   return blob;
 }
 
-/** `serial` tells several dropped locations of one blob apart (the whole blob: 0; places that a rebuild left: 1 …). */
+/** `serial` distinguishes the dropped locations of one blob: 0 is the entire blob, and 1 and up are places that a rebuild replaced. */
 export const freeKey = (blob: BlobId, serial: number): Buffer => keyOf(TABLES.free).number(blob).number(serial).end();
 export const freeRangeOfBlob = (blob: BlobId, limit: number, reverse = false): Range =>
   keyOf(TABLES.free).number(blob).range(limit, reverse);
@@ -130,7 +130,7 @@ export const parseQuotaWalkKey = (key: Uint8Array): { quota: number; ino: number
   return parsed;
 };
 
-/** The one number of a key of the tables inode, symlink, upload, orphan, packable or quota. */
+/** Returns the only number in a key of the inode, symlink, write-back, orphan, packable or quota table. */
 export function parseNumberKey(key: Uint8Array): number {
   const reader = new KeyReader(key);
   const value = reader.number();

@@ -1,6 +1,6 @@
 /**
- * Rows of work in progress, which a crash leaves behind for the next owner: uploads and their parts, unlinked open files, content that waits for
- * being dropped, files with content to pack. And the counters of the pool.
+ * Rows of work in progress, which the next daemon finishes after a crash: write-backs and their staged blobs, unlinked open files, content
+ * to be dropped, and files to be packed. The pool's counters are here too.
  */
 import { ByteReader, ByteWriter } from '../../base/data/bytes.js';
 import { checkVersion } from './inode-row.js';
@@ -8,10 +8,10 @@ import { checkVersion } from './inode-row.js';
 const VERSION = 1;
 const writer = new ByteWriter(64);
 
-/** `session`: the epoch of the daemon that owns the upload; it dies with it. */
+/** A write-back in progress. `session` is the epoch of the daemon that owns it, and it ends with that daemon. */
 export interface WriteBackRow {
   readonly session: number;
-  /** 0: none (a pack). */
+  /** The file's inode, or 0 for a pack. */
   readonly ino: number;
 }
 
@@ -22,13 +22,13 @@ export function encodeWriteBack(row: WriteBackRow): Buffer {
 /** @throws DecodeError */
 export function decodeWriteBack(value: Uint8Array): WriteBackRow {
   const reader = new ByteReader(value);
-  checkVersion(reader, VERSION, 'upload');
+  checkVersion(reader, VERSION, 'write-back');
   const row = { session: reader.varint(), ino: reader.varint() };
   reader.end();
   return row;
 }
 
-/** A row that says no more than its key (parts, packable files), or one number: an orphan's session, garbage's first offset. */
+/** Encodes a single number: an orphan's session, a garbage row's offset, or 0 for staged blobs and packable files. */
 export function encodeNumber(value: number): Buffer {
   return writer.reset().u8(VERSION).varint(value).copy();
 }
@@ -42,7 +42,7 @@ export function decodeNumber(value: Uint8Array): number {
   return number;
 }
 
-/** Exact in every committed state. */
+/** The pool's counters. They are exact in every committed state. */
 export interface Counters {
   /** Inodes that have a row, the root and unlinked open ones included. */
   readonly inodes: number;

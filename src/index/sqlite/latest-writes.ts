@@ -1,6 +1,6 @@
 /**
- * Finds the last write to a key among log entries that stay as they came: a hash table (open addressing, linear probing) of places in them. It makes no object for a
- * write, of which most are never asked for. Kept by `UnwrittenRows`.
+ * Finds the last write to a key among undecoded log entries. It is a hash table (open addressing, linear probing) of positions in the
+ * entries. It allocates no object per write, because most writes are never looked up. `UnwrittenRows` owns it.
  */
 import { must } from '../../base/assert.js';
 import { valueBehind, type KeyVisitor } from '../kv/entry.js';
@@ -20,12 +20,12 @@ export class LatestWrites implements KeyVisitor {
   #words = new Int32Array(SLOTS_MIN * SLOT_WORDS);
   #size = 0;
 
-  /** Different keys. */
+  /** The number of distinct keys. */
   get size(): number {
     return this.#size;
   }
 
-  /** The payload writes to the key from `start` to `end` in it, later than all before. It must not change any more. */
+  /** Registers the latest write to the key between `start` and `end` in the payload. The payload must not change afterwards. */
   add(payload: Uint8Array, start: number, end: number): void {
     if (this.#payloads.at(-1) !== payload) this.#payloads.push(payload);
     if (2 * this.#size * SLOT_WORDS >= this.#words.length) this.#grow();
@@ -45,7 +45,7 @@ export class LatestWrites implements KeyVisitor {
     return this.#words[slot + ENTRY] === 0 ? undefined : valueBehind(this.#payloadOf(slot), this.#words[slot + KEY_END] as number);
   }
 
-  /** The same writes, by themselves from now on. */
+  /** Returns an independent copy. */
   copy(): LatestWrites {
     const copied = new LatestWrites();
     copied.#payloads = this.#payloads.slice();

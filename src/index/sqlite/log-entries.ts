@@ -1,6 +1,6 @@
 /**
- * Entries of a voter's log on the thread of the replicas: read in stretches, checked, and kept as bytes of their payloads alone. The memory is used again for the
- * next ones.
+ * Reads entries from a voter's log on the replica thread. It reads them in chunks, verifies them, and keeps only their payloads. The
+ * buffers are reused for the next batch.
  */
 import { Buffer } from 'node:buffer';
 import { closeSync, constants, openSync, readSync } from 'node:fs';
@@ -15,7 +15,7 @@ const READ_BYTES = 2 * LOG_ENTRY_BYTES_MAX;
 /** Memory for entries comes in such steps, so that the next batch, which is a little longer, needs no other. */
 const PACKED_STEP_BYTES = 8 * MiB;
 
-/** A log that does not have what it should have, or that cannot be read. */
+/** The log is unreadable, or lacks the expected entries. */
 export class DamagedLogError extends OperatingError {}
 
 export class LogEntries {
@@ -24,8 +24,8 @@ export class LogEntries {
   #chunk: Buffer<ArrayBufferLike> = Buffer.alloc(0);
 
   /**
-   * The data entries of a run, packed (`putEntry`); valid until the next call.
-   * @param alive called now and then
+   * Reads the data entries of a run and packs them with `putEntry`. The result is valid until the next call.
+   * @param alive called regularly to signal progress
    * @throws DamagedLogError
    */
   read({ pieces, from, to }: RunFiles, alive: () => void): Buffer {
@@ -51,7 +51,7 @@ export class LogEntries {
   }
 
   #readPiece({ path, offset, bytes }: FilePiece, reader: RunReader, alive: () => void): void {
-    // It lies on a disk that anybody may have had: no link is followed, and a pipe is not waited for.
+    // The disk's content is untrusted, so do not follow a symbolic link or block on a pipe.
     const file = openSync(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
     try {
       const end = offset + bytes;
@@ -70,7 +70,7 @@ export class LogEntries {
     }
   }
 
-  /** Nothing more is read for now. */
+  /** Releases the buffers until the next read. */
   rest(): void {
     this.#packed = Buffer.alloc(0);
     this.#chunk = this.#packed;

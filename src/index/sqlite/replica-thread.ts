@@ -1,6 +1,6 @@
 /**
- * The main thread's side of one thread in which SQLite runs (replica-worker.ts). Serves one job at a time, for whichever replica it is. Made and ended by
- * `ReplicaThreads` alone. It keeps the process alive only while a job is under way.
+ * The main thread's handle on one worker thread that runs SQLite (replica-worker.ts). The thread runs one job at a time, for any replica.
+ * Only `ReplicaThreads` creates and ends it. It keeps the process alive only while a job is running.
  */
 import { Worker } from 'node:worker_threads';
 import { assert, AssertionError } from '../../base/assert.js';
@@ -9,7 +9,7 @@ import { OperatingError, type ErrorDetail } from '../../base/errors.js';
 import { nativeIo } from '../../base/native/native-io.js';
 import type { Job, JobAnswers, JobFailure, Reply, Request } from './worker-jobs.js';
 
-/** What a job failed with; `damaged`: the file that must not be trusted any more. */
+/** The error of a job. `damaged` names the file that can no longer be trusted. */
 export class JobError extends OperatingError {
   readonly damaged: JobFailure['damaged'];
 
@@ -68,8 +68,8 @@ export class ReplicaThread {
   }
 
   /**
-   * Runs a job; `alive` is called whenever it shows that it goes on, `detail` is for errors.
-   * @throws JobError; OperatingError EIO when the thread has ended.
+   * Runs a job. `alive` is called whenever the job signals progress, and `detail` is attached to errors.
+   * @throws JobError; OperatingError EIO if the thread has ended
    */
   run<K extends Job['kind']>(job: Extract<Job, { kind: K }>, detail: ErrorDetail, alive: () => void): Promise<JobAnswers[K]> {
     assert(this.#running === undefined, 'a thread runs one job at a time');
@@ -83,13 +83,13 @@ export class ReplicaThread {
     });
   }
 
-  /** Nothing more comes for now: the thread lets go of memory. */
+  /** Tells the idle thread to release its memory. */
   rest(): void {
     const request: Request = { id: 0, job: { kind: 'rest' } };
     this.#worker.postMessage(request);
   }
 
-  /** It hangs: the process does not wait for it, not even in `process.exit`, which joins all threads. */
+  /** Abandons a hung thread. The process will not wait for it, not even in `process.exit`, which normally joins all threads. */
   leaveBehind(): void {
     this.#worker.unref();
     if (leftBehind.size === 0) process.on('exit', exitWithoutThreads);
@@ -100,7 +100,7 @@ export class ReplicaThread {
     });
   }
 
-  /** Stops the thread. Not while a job is under way. */
+  /** Stops the thread. No job may be running. */
   async end(): Promise<void> {
     assert(this.#running === undefined, 'a thread that works is not stopped');
     this.#worker.ref();
@@ -132,7 +132,8 @@ export class ReplicaThread {
 function ended(why: Error, detail: ErrorDetail): Error {
   const { message, cause } = why;
   if (isBug(why)) return why;
-  // A thread that cannot start for lack of descriptors says so in its message alone, or in that of a native module that failed to load.
+  // If a thread cannot start for lack of descriptors, only its error message shows that, or the message of a native module that failed to
+  // load.
   const code = /EMFILE|ENFILE|too many open files/i.test(`${message} ${String(cause)}`) ? 'EMFILE' : 'EIO';
   return new OperatingError(code, `a replica's thread ended: ${message}`, { ...detail, cause: why });
 }

@@ -1,30 +1,31 @@
 /**
- * One thread for the SQLite calls of all replicas of a pool, and what keeps a disk that hangs from holding up the others. Each replica has a `ReplicaClient`;
- * the jobs of all are served in turn. The thread starts with the first job and ends with the last client.
+ * Runs the SQLite calls of all of a pool's replicas on one thread, and keeps a hung disk from blocking the others. Each replica has a
+ * `ReplicaClient`, and jobs run in arrival order. The thread starts with the first job and ends with the last client.
+ *
+ * Nothing can interrupt a system call that does not return. After a job has hung, all jobs of its client fail with ETIMEDOUT. If the call
+ * does return, the thread ends and the client's owner is notified. A thread keeps one file open at a time, so an abandoned thread holds no
+ * other disk.
  *
  *   waiting ──▶ running on the shared thread ──answer──▶ done
  *                  │
- *                  └─ longer than REPLICA_PATIENCE_MS, and others wait: it keeps its thread, they get a new one
+ *                  └─ longer than REPLICA_SLOW_CALL_MS, and others wait: it keeps its thread, they get a new one
  *                        ├── answer ──▶ its file is closed, the thread ends ──▶ done
- *                        └── no sign of life for REPLICA_STALL_MS ──▶ it hangs in its disk: left behind, counted, reported
- *
- * Nothing can stop a system call that does not return. A client whose job hangs fails with ETIMEDOUT from then on; should the call return after all,
- * the thread ends and the client's owner is told. A thread has one file open at a time, so one that is left behind holds no other disk.
+ *                        └── no sign of life for REPLICA_STALL_MS ──▶ hung on its disk: abandoned, counted, reported
  */
 import { assert } from '../../base/assert.js';
 import { limitWait, type Cancel, type Clock } from '../../base/async/clock.js';
 import { retryOnShortage } from '../../base/async/descriptors.js';
 import { allSettled, ignoreFailure, OperatingError, type ErrorDetail } from '../../base/errors.js';
 import { REPLICA_STALL_MS } from '../../base/limits.js';
-import { REPLICA_STOP_STALL_MS, REPLICA_CALLS_MAX, REPLICA_TIMEOUT_MS, REPLICA_REST_MS } from '../limits.js';
+import { REPLICA_STOP_STALL_MS, REPLICA_CALLS_MAX, REPLICA_SLOW_CALL_MS, REPLICA_REST_MS } from '../limits.js';
 import { ReplicaThread } from './replica-thread.js';
 import type { Job, JobAnswers } from './worker-jobs.js';
 
-/** What a client's owner is told of a job that hangs. */
+/** Notifies a client's owner about a hung job. */
 export interface HangListener {
-  /** The job is left behind: whatever the file is, it is not known any more. */
+  /** The job has been abandoned, and the state of the file is unknown. */
   hung(): void;
-  /** The call has returned after all; the file is closed. */
+  /** The hung call has returned, and the file is closed. */
   returned(): void;
 }
 
@@ -33,7 +34,7 @@ interface Task {
   readonly job: Job;
   readonly resolve: (answer: unknown) => void;
   readonly reject: (error: unknown) => void;
-  /** REPLICA_PATIENCE_MS have passed. */
+  /** The job has run for REPLICA_SLOW_CALL_MS. */
   slow: boolean;
   /** It was left behind. */
   hung: boolean;
@@ -50,20 +51,20 @@ export class ReplicaThreads {
   #stallMs = REPLICA_STALL_MS;
   /** For each running job, what sets its stall timer again. */
   readonly #watches = new Set<() => void>();
-  /** Threads that hang in a dead disk now; the process cannot end before their system calls return, unless it is killed. */
+  /** The number of threads that are hung on a disk. The kernel keeps them until their system calls return. */
   stuck = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  /** For one replica. `detail`: disk and path for errors. */
+  /** Creates the client for one replica. `detail` gives the disk and the path for errors. */
   client(detail: ErrorDetail, listener: HangListener): ReplicaClient {
     this.#clients++;
     return new ReplicaClient(this, detail, listener);
   }
 
-  /** The pool is closing: a job that has been silent for REPLICA_STOP_STALL_MS is left behind, also one that began before. */
+  /** Called when the pool closes. From now on any job, even a running one, is abandoned after REPLICA_STOP_STALL_MS without progress. */
   hurry(): void {
     this.#stallMs = REPLICA_STOP_STALL_MS;
     for (const watch of this.#watches) watch();
@@ -81,7 +82,7 @@ export class ReplicaThreads {
     });
   }
 
-  /** For `ReplicaClient`: one of them has ended. */
+  /** Called by a `ReplicaClient` that has ended. The last one stops the thread. */
   async left(): Promise<void> {
     if (--this.#clients > 0) return;
     this.#cancelRest?.();
@@ -112,7 +113,7 @@ export class ReplicaThreads {
   }
 
   async #run(task: Task, thread: ReplicaThread): Promise<void> {
-    const cancelTimeout = this.#clock.after(REPLICA_TIMEOUT_MS, () => {
+    const cancelTimeout = this.#clock.after(REPLICA_SLOW_CALL_MS, () => {
       task.slow = true;
       this.#next();
     });
@@ -148,7 +149,7 @@ export class ReplicaThreads {
       this.#giveUpThread();
       if (thread.usable) this.#shared = thread;
     } else {
-      // Letting go of the file may hang as well.
+      // Closing the file may hang as well.
       alive();
       await retire(thread, task.client.detail);
     }
@@ -173,21 +174,21 @@ export class ReplicaThreads {
   }
 }
 
-/** Closes the thread's file, so that nobody meets it open, and ends the thread. */
+/** Closes the thread's file, so that no other thread finds it open, and ends the thread. */
 async function retire(thread: ReplicaThread, detail: ErrorDetail): Promise<void> {
   // A close that fails changes nothing: what was applied was durable before.
   await thread.run<'close'>({ kind: 'close' }, detail, () => undefined).catch(ignoreFailure);
   await thread.end();
 }
 
-/** One replica's way to the threads. */
+/** Submits the jobs of one replica. */
 export class ReplicaClient {
   readonly detail: ErrorDetail;
   readonly #threads: ReplicaThreads;
   readonly #listener: HangListener;
   readonly #pending = new Set<Promise<unknown>>();
   #ended = false;
-  /** What every job fails with since one hung. */
+  /** Set once a job has hung. Every later job fails with this error. */
   dead: OperatingError | undefined;
 
   /** Use `ReplicaThreads.client`. */
@@ -197,7 +198,10 @@ export class ReplicaClient {
     this.#listener = listener;
   }
 
-  /** Sends a job; resolves with its answer. @throws JobError, OperatingError ETIMEDOUT (it hangs, or an earlier one did) or EIO (the thread is gone). */
+  /**
+   * Runs a job and resolves to its answer.
+   * @throws JobError; OperatingError ETIMEDOUT if this or an earlier job hung, or EIO if the thread has ended
+   */
   async request<K extends Job['kind']>(job: Extract<Job, { kind: K }>): Promise<JobAnswers[K]> {
     assert(!this.#ended, 'the replica is closed');
     assert(this.#pending.size < REPLICA_CALLS_MAX, 'too many calls wait for a replica');
@@ -211,19 +215,19 @@ export class ReplicaClient {
     }
   }
 
-  /** For `ReplicaThreads`: a job of this client is left behind. Returns what it fails with. */
+  /** Called by `ReplicaThreads` when it abandons a job of this client. Returns the job's error. */
   hung(silentMs: number): OperatingError {
     this.dead = new OperatingError('ETIMEDOUT', `a replica did not answer for ${silentMs / 1000} s`, this.detail);
     this.#listener.hung();
     return this.dead;
   }
 
-  /** For `ReplicaThreads`: that job has ended. */
+  /** Called by `ReplicaThreads` when the abandoned job has ended. */
   returned(): void {
     this.#listener.returned();
   }
 
-  /** Waits for what is under way, unless it hangs. The client is of no use afterwards. */
+  /** Waits for pending jobs, unless they hang. The client cannot be used afterwards. */
   async end(): Promise<void> {
     if (this.#ended) return;
     this.#ended = true;

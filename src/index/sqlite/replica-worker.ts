@@ -1,7 +1,7 @@
 /**
- * The thread behind the replicas: SQLite calls that may wait for a disk. Started by replica-thread.ts; serves one request at a time, for whichever replica it
- * is. Says that it is alive while it works, so that a slow disk is told from a dead one. It has one file open at a time: where it hangs, it holds no
- * other disk, and another thread can take the next request for any other replica.
+ * The worker thread that makes the replicas' SQLite calls, which may block on a disk. replica-thread.ts starts it. It serves one request at
+ * a time, for any replica, and signals progress so that a slow disk can be told from a dead one. It keeps one file open at a time, so if it
+ * hangs it holds no other disk, and another thread can serve the other replicas.
  */
 import { closeSync, openSync, rmSync, writeSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -33,7 +33,7 @@ import { namingShortage } from './sqlite-shortage.js';
 import { SqliteFile, stageRows } from './sqlite-file.js';
 import type { Job, JobAnswers, ReplicaUse, Reply, Request, RunFiles, VerifyStep } from './worker-jobs.js';
 
-// Nobody waits for its batches as for an answer.
+// Batches are background work: no request waits for them directly.
 nativeIo().stayBehind();
 
 /** The file that is open: a durable replica, or the working one for writing. */
@@ -53,11 +53,11 @@ function opened(path: string, use: ReplicaUse): SqliteFile {
   return open;
 }
 
-/** Opens a file, and verifies it if it is small or `wholly` is set. Undefined when it is damaged. Other errors are thrown: they say nothing about the file. */
+/** Opens a file, and verifies it if it is small or `verifyAll` is set. Undefined when it is damaged. Other errors are thrown: they say nothing about the file. */
 function openVerified(
   path: string,
   use: ReplicaUse,
-  { create, wholly }: { create: boolean; wholly: boolean },
+  { create, verifyAll }: { create: boolean; verifyAll: boolean },
   alive: () => void,
 ): SqliteFile | undefined {
   let file: SqliteFile | undefined;
@@ -66,7 +66,7 @@ function openVerified(
     const { point, contents } = file.meta();
     // Format version 1 kept no totals in the working replica. They are counted once.
     if (contents === undefined && use === 'working') file.setMeta(point, file.verify(alive));
-    else if (wholly || file.bytes() <= REPLICA_CHECK_BYTES_MAX) {
+    else if (verifyAll || file.bytes() <= REPLICA_CHECK_BYTES_MAX) {
       file.verify(alive);
       file.verifyPages(true);
     }
@@ -84,7 +84,7 @@ function openVerified(
 
 function openDurable({ path, create, suspect }: Extract<Job, { kind: 'open' }>, alive: () => void): LogPoint | undefined {
   close();
-  open = openVerified(path, 'durable', { create, wholly: suspect }, alive);
+  open = openVerified(path, 'durable', { create, verifyAll: suspect }, alive);
   if (open === undefined) return undefined;
   if (open.meta().contents === undefined) {
     close();
@@ -95,7 +95,7 @@ function openDurable({ path, create, suspect }: Extract<Job, { kind: 'open' }>, 
   return file.meta().point;
 }
 
-/** Does what is good to have done, on a disk that may be too full for it. */
+/** Runs an optional action that may fail on a full disk. Only errors that spoil the file are thrown. */
 function whereRoom(action: () => void, spoils = isDamage): void {
   try {
     action();
@@ -114,7 +114,7 @@ function stage(packed: Uint8Array): number {
   return stageRows(packed);
 }
 
-/** Returns its rows. The chain says that it is the same history, whoever's log it was read from. */
+/** Stages a run and returns its row count. Equal points imply equal entries, whichever voter's log they were read from. */
 function stageRun(run: RunFiles, alive: () => void): number {
   const { from, to } = run;
   if (staged === undefined || !samePoint(staged.from, from) || !samePoint(staged.to, to)) {
@@ -130,9 +130,9 @@ function apply({ path, run, tallies }: Extract<Job, { kind: 'apply' }>, alive: (
   try {
     file.begin();
     const { point, contents } = file.meta();
-    if (contents === undefined) throw new DamagedFileError(`${file.path} does not say what it holds`);
-    // The file was opened anew perhaps, and may be an older one.
-    if (!samePoint(point, run.from)) throw new DamagedFileError(`${file.path} is not where it was`);
+    if (contents === undefined) throw new DamagedFileError(`${file.path} has no row count or checksum total`);
+    // The file may have been reopened, and may be an older one.
+    if (!samePoint(point, run.from)) throw new DamagedFileError(`${file.path} is not at the expected log position`);
     const corrected = file.writeStaged(stageRun(run, alive), contents, alive, tallies);
     file.setMeta(run.to, contents);
     alive();
@@ -157,8 +157,8 @@ function verify({ path, use, tally: before, at }: Extract<Job, { kind: 'verify' 
     const file = opened(path, use);
     if (first) file.forgetPages();
     const { point, contents } = file.meta();
-    if (contents === undefined) throw new DamagedFileError(`${path} does not say what it holds`);
-    if (at !== undefined && !samePoint(point, at)) throw new DamagedFileError(`${path} is not where it was`);
+    if (contents === undefined) throw new DamagedFileError(`${path} has no row count or checksum total`);
+    if (at !== undefined && !samePoint(point, at)) throw new DamagedFileError(`${path} is not at the expected log position`);
     const endMs = systemClock.monotonicMs() + VERIFY_STEP_MS;
     let bytes = 0;
     for (let next = file.verifyNext(before, alive); next !== undefined; next = file.verifyNext(next.tally, alive)) {
@@ -203,7 +203,7 @@ async function copy({ from, to, pages }: Extract<Job, { kind: 'copy' }>, alive: 
   }
 }
 
-/** Gives back what a copy that came to nothing has taken. */
+/** Removes a failed copy. */
 function discard(path: string): void {
   try {
     rmSync(path, { force: true });
@@ -243,8 +243,8 @@ async function copyVerified(from: string, to: string, pages: boolean, alive: () 
   try {
     // The working replica is written meanwhile, and each write would start the copy over.
     source.beginReading();
-    if (source.meta().contents === undefined) throw new DamagedSourceError(`${from} does not say what it holds`);
-    // A damaged file, or one that somebody prepared, may say that it is larger than any disk.
+    if (source.meta().contents === undefined) throw new DamagedSourceError(`${from} has no row count or checksum total`);
+    // A damaged or crafted file may claim to be larger than any disk.
     checkRoom(dirname(to), source.bytes());
     await source.copyTo(to, alive);
   } finally {
@@ -261,8 +261,8 @@ async function copyVerified(from: string, to: string, pages: boolean, alive: () 
   }
 }
 
-function check({ path, wholly }: Extract<Job, { kind: 'check' }>, alive: () => void): LogPoint | undefined {
-  const file = openVerified(path, 'working', { create: false, wholly }, alive);
+function check({ path, verifyAll }: Extract<Job, { kind: 'check' }>, alive: () => void): LogPoint | undefined {
+  const file = openVerified(path, 'working', { create: false, verifyAll }, alive);
   const point = file?.meta().point;
   file?.close();
   return point;
@@ -290,7 +290,7 @@ function write(
   try {
     file.begin();
     const { contents } = file.meta();
-    if (contents === undefined) throw new DamagedFileError(`${path} does not say what it holds`);
+    if (contents === undefined) throw new DamagedFileError(`${path} has no row count or checksum total`);
     tallies = file.writeStaged(stage(new Uint8Array(memory, 0, bytes)), contents, alive, before);
     file.setMeta(point, contents);
     file.shrink(WORKING_SHRINK_BYTES);
@@ -299,7 +299,7 @@ function write(
     crashOnBug(error);
     if (spoilsWorking(error)) close();
     else file.rollback();
-    throw isRefusal(error) ? new OperatingError('EROFS', 'the disk takes no writes', { cause: error }) : error;
+    throw isRefusal(error) ? new OperatingError('EROFS', 'the disk rejects writes', { cause: error }) : error;
   }
   if (++commits < WORKING_CHECKPOINT_COMMITS) return { walBytes: 0, tallies };
   alive();
@@ -313,12 +313,12 @@ function write(
   return { walBytes, tallies };
 }
 
-// A thread that rests makes no garbage, so V8 would never look.
+// An idle thread allocates nothing, so V8 would never collect its garbage.
 setFlagsFromString('--expose-gc');
 const collect = runInNewContext('gc') as (options?: { type: 'minor' | 'major' }) => void;
 
-/** Lets go of the batch that was applied last. */
-function letGo(): void {
+/** Releases the batch that was applied last. */
+function release(): void {
   entries.rest();
   stage(new Uint8Array());
   collect({ type: 'major' });
@@ -338,7 +338,7 @@ function run(job: Job, alive: () => void): unknown {
       if (job.path === undefined || open?.path === job.path) close();
       return undefined;
     case 'rest':
-      letGo();
+      release();
       return undefined;
     case 'copy':
       return copy(job, alive);
@@ -371,7 +371,7 @@ async function serve({ id, job }: Request): Promise<void> {
     const answer = await namingShortage(async () => run(job, alive));
     reply({ id, type: 'done', answer });
   } catch (error) {
-    // The log verified its entries' checksums: one that cannot be read was made by a program that we are not.
+    // The log has verified its entries' checksums, so an entry that cannot be decoded is a bug, not damage.
     const bug = isBug(error) || error instanceof DecodeError;
     const message = error instanceof Error ? ((bug ? error.stack : undefined) ?? error.message) : String(error);
     const damaged =

@@ -1,4 +1,4 @@
-/** A verified copy of the working replica in a file beside it, from which durable replicas are made. */
+/** A verified copy of the working replica, in the same directory, from which durable replicas are rebuilt. */
 import { rm } from 'node:fs/promises';
 import type { LogPoint, WorkingCopy } from '../../quorum/api/state-machine.js';
 import type { ReplicaClient } from './replica-threads.js';
@@ -18,8 +18,8 @@ export class SqliteCopy implements WorkingCopy {
 }
 
 /**
- * Copies the file at `from` as of one commit, lends the copy to `use`, and removes it. The file may be written meanwhile. The copy stays on this machine's own
- * disk, so a voter's disk that hangs never keeps the working replica's write-ahead file from starting over.
+ * Copies the file at `from` as of one commit, lends the copy to `use`, and removes it. The file may be written in the meantime. The copy is
+ * on the system disk, so a hung voter never keeps the working replica's write-ahead log from being reset.
  * @param worker is ended by this call
  */
 export async function withCopy<T>(from: string, worker: ReplicaClient, use: (copy: SqliteCopy) => Promise<T>): Promise<T> {

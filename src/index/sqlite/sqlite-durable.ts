@@ -1,13 +1,13 @@
 /**
- * Durable replicas in SQLite: one file `replica.sqlite` in a directory of each voter's disk. The quorum log is the only caller. All SQLite calls run in
- * `ReplicaThreads`, so that a disk that hangs holds up nobody else; names are made durable, renamed and removed by the disk.
+ * Durable replicas: one SQLite file, `replica.sqlite`, on each voter's disk. The quorum log is the only caller. All SQLite calls run in
+ * `ReplicaThreads`, so that a hung disk blocks nothing else. Renames, removals and directory syncs go through the `Disk`.
  *
- *   open ──▶ standing at a point ──apply──▶ standing at a later point (one SQLite transaction)
- *     └────▶ without a point (damaged) ──rebuildFrom / reset──▶ standing
+ * After a failed write or sync, damage, or a hung thread, the replica loses its point and is no longer used (I4, I6). After ENOSPC it keeps
+ * its point. A replica that lost its point or failed `verify` is suspect: the next open verifies it, whatever its size. A disk on which a
+ * thread hangs is refused until the call returns or the disk comes back as a new `Disk`.
  *
- * A failed write or sync, damage, or a thread that hangs takes the point away: what nobody vouches for is not used (I4, I6). Without space it stays.
- * Such a replica, and one that `verify` found damaged, is suspect: when it is opened again it is verified first, whatever its size.
- * A disk in which a thread hangs gets no other: it is refused until it comes back anew, as another `Disk`, or the call returns.
+ *   open ──▶ at a point ──apply──▶ at a later point (one SQLite transaction)
+ *     └────▶ without a point (damaged) ──rebuildFrom / reset──▶ at a point
  */
 import { Buffer } from 'node:buffer';
 import { posix } from 'node:path';
@@ -37,7 +37,7 @@ const JOURNAL_MAGIC = Buffer.from('d9d505f920a163d7', 'hex');
 export interface ReplicaStoreOptions {
   readonly clock: Clock;
   readonly log: Log;
-  /** Shared with others; without it the store has its own. */
+  /** The threads to share with other stores. By default the store creates its own. */
   readonly threads?: ReplicaThreads;
 }
 
@@ -64,7 +64,7 @@ export class SqliteDurableReplica implements DurableReplica {
   /** Ids of the disks whose replicas are suspect; the store's. */
   readonly #suspects: Set<string>;
   readonly #verifications = new Verifications((call) => this.#whileOpen(call));
-  /** The last `prepareCopy`, which runs beside the other calls. */
+  /** The last `prepareCopy`, which runs concurrently with the other calls. */
   #copying: Promise<unknown> = Promise.resolve();
 
   /** Use `SqliteReplicaStore.open`. */
@@ -84,17 +84,17 @@ export class SqliteDurableReplica implements DurableReplica {
     return this.#damage;
   }
 
-  /** Opens what is there or creates an empty replica. */
+  /** Opens the existing replica, or creates an empty one. */
   open(): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#exclusive(async () => {
       const disk = this.#voter;
       await disk.makeDirectory(this.#directory);
       await disk.syncDirectory(parentOf(this.#directory));
       this.#base = await disk.externalPath(this.#directory);
       const names = await disk.list(this.#directory);
-      // SQLite goes by the path, also where that is a link or a device: somebody else's file.
+      // SQLite opens the path even if it is a symbolic link or a device, which would not be our file.
       const there = names.includes(FILE) && (await this.#isFile(FILE));
-      // A copy that was not finished; a journal whose database is gone; what a database with a write-ahead file would bring, which ours have not.
+      // Remove an unfinished copy, a journal without its database, and write-ahead files, which our durable replicas never have.
       for (const name of names) if (name.startsWith(FILE) && !(there && (name === FILE || name === JOURNAL))) await this.#remove(name);
       if (there && names.includes(JOURNAL)) await this.#disarmJournal();
       await this.#stand(!there);
@@ -105,7 +105,7 @@ export class SqliteDurableReplica implements DurableReplica {
   }
 
   apply(run: LogRun): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#exclusive(async () => {
       const at = this.#usable();
       const { disk, from, to } = run;
       assert(
@@ -148,8 +148,8 @@ export class SqliteDurableReplica implements DurableReplica {
   }
 
   /**
-   * Reads the whole file from the media, in order. That finds unreadable sectors, and leaves the pages in the kernel's cache for the walk in the order of the keys.
-   * Each read has its own turn, because closing a descriptor drops the locks that SQLite holds on the file.
+   * Reads the entire file sequentially from the media. This finds unreadable sectors, and fills the page cache for the walk in key order.
+   * Each read takes the lock, because closing a descriptor drops the locks that SQLite holds on the file.
    */
   async #readMedia(pause: Pause): Promise<string | undefined> {
     const path = posix.join(this.#directory, FILE);
@@ -166,7 +166,7 @@ export class SqliteDurableReplica implements DurableReplica {
   }
 
   shrink(): Promise<boolean> {
-    return this.#inTurn(async () => {
+    return this.#exclusive(async () => {
       if (this.#point === undefined || this.#damage !== undefined) return false;
       try {
         return await this.#worker.request<'shrink'>({ kind: 'shrink', path: this.#path(FILE), use: 'durable' });
@@ -178,9 +178,9 @@ export class SqliteDurableReplica implements DurableReplica {
   }
 
   rebuildFrom(source: ReplicaSource): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#exclusive(async () => {
       this.#point = undefined;
-      await this.#letGo();
+      await this.#release();
       await this.#install(await this.#copy(source));
     });
   }
@@ -207,7 +207,7 @@ export class SqliteDurableReplica implements DurableReplica {
     const point = await copy().catch(async (error: unknown) => {
       const { onFull } = disk;
       if (!isErrno(error, 'ENOSPC') || onFull === undefined) throw error;
-      // What is kept free for such a time is let go.
+      // Release the disk's emergency reserve and try again.
       await onFull();
       return copy();
     });
@@ -218,7 +218,7 @@ export class SqliteDurableReplica implements DurableReplica {
   async #install(point: LogPoint): Promise<void> {
     const disk = this.#voter;
     this.#point = undefined;
-    await this.#letGo();
+    await this.#release();
     // The old database goes before its journal, and both before the new one comes: a journal never meets a database that is not its own.
     await this.#removeAll([FILE, JOURNAL]);
     this.#suspects.delete(disk.id);
@@ -226,13 +226,13 @@ export class SqliteDurableReplica implements DurableReplica {
     await disk.rename(posix.join(this.#directory, NEW_FILE), posix.join(this.#directory, FILE));
     await this.#stand(false);
     if (this.point?.position !== point.position)
-      throw new OperatingError('EIO', 'a replica that was just copied reads back wrong', { disk: disk.directory });
+      throw new OperatingError('EIO', 'a new copy of the index replica failed verification', { disk: disk.directory });
   }
 
   reset(): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#exclusive(async () => {
       this.#point = undefined;
-      await this.#letGo();
+      await this.#release();
       await this.#removeAll([FILE, JOURNAL]);
       this.#base = await this.#voter.externalPath(this.#directory);
       await this.#stand(true);
@@ -247,18 +247,18 @@ export class SqliteDurableReplica implements DurableReplica {
     await this.#copying;
     this.#point = undefined;
     try {
-      await this.#letGo();
+      await this.#release();
     } catch (error) {
       crashOnBug(error);
       // What was applied was durable before; a disk that fails now takes nothing away.
-      this.#log('warn', 'a replica did not close', { disk: this.#voter.directory, error: String(error) });
+      this.#log('warn', 'could not close a replica', { disk: this.#voter.directory, error: String(error) });
     }
     await this.#worker.end();
   }
 
   /**
-   * Lends the file for reading: nothing changes it until `use` ends. If it turns out damaged, this replica loses its point.
-   * @throws OperatingError EIO when it has none; what `use` throws.
+   * Lends the file for reading. Nothing changes it until `use` ends. If it proves to be damaged, this replica loses its point.
+   * @throws OperatingError EIO if the replica has no point; any error of `use`
    */
   lend<T>(use: (path: string) => Promise<T>): Promise<T> {
     return this.#whileOpen(async () => {
@@ -293,8 +293,8 @@ export class SqliteDurableReplica implements DurableReplica {
   }
 
   /**
-   * A journal may name a super-journal, which SQLite deletes once it has rolled back, whatever file of this machine that is. Ours never do: one that does was made by
-   * somebody else who had the disk. With a byte behind the name it is a journal like any other.
+   * A journal can name a super-journal, which SQLite deletes after the rollback, whatever file on this machine that is. Our journals never
+   * do, so such a journal was crafted. Appending one byte turns it into an ordinary journal.
    */
   async #disarmJournal(): Promise<void> {
     const file = await this.#openFile(JOURNAL);
@@ -312,7 +312,7 @@ export class SqliteDurableReplica implements DurableReplica {
   }
 
   /** Calls run one after the other. */
-  #inTurn<T>(call: () => Promise<T>): Promise<T> {
+  #exclusive<T>(call: () => Promise<T>): Promise<T> {
     assert(!this.#closed, 'the replica is closed');
     assert(this.#calls < REPLICA_CALLS_MAX, 'too many calls wait for a replica');
     this.#calls++;
@@ -324,7 +324,7 @@ export class SqliteDurableReplica implements DurableReplica {
   /** The same for callers that cannot know whether the voter has gone offline since their last call. */
   async #whileOpen<T>(call: () => Promise<T>): Promise<T> {
     this.#checkOpen();
-    return this.#inTurn(call);
+    return this.#exclusive(call);
   }
 
   #checkOpen(): void {
@@ -338,11 +338,14 @@ export class SqliteDurableReplica implements DurableReplica {
 
   #usable(): LogPoint {
     if (this.#point !== undefined) return this.#point;
-    throw new OperatingError('EIO', 'the replica has no point', { disk: this.#voter.directory, path: posix.join(this.#directory, FILE) });
+    throw new OperatingError('EIO', 'the replica is unusable until it is rebuilt', {
+      disk: this.#voter.directory,
+      path: posix.join(this.#directory, FILE),
+    });
   }
 
   /** No thread has the file open afterwards. */
-  async #letGo(): Promise<void> {
+  async #release(): Promise<void> {
     await this.#worker.request<'close'>({ kind: 'close', path: this.#path(FILE) });
   }
 
@@ -350,7 +353,7 @@ export class SqliteDurableReplica implements DurableReplica {
     return posix.join(this.#base, name);
   }
 
-  /** Opens the file and takes its point. Its name is durable before anybody relies on it. */
+  /** Opens the file and reads its point. The file's name is made durable before the replica is used. */
   async #stand(create: boolean): Promise<void> {
     const suspect = this.#suspects.has(this.#voter.id);
     const point = await this.#worker.request<'open'>({ kind: 'open', path: this.#path(FILE), create, suspect });
@@ -386,7 +389,7 @@ function parentOf(directory: string): string {
 }
 
 function detailOf(voter: Disk, directory: string): ErrorDetail {
-  return { disk: voter.directory, path: posix.join(directory, FILE), hint: 'the replica is made anew from another voter' };
+  return { disk: voter.directory, path: posix.join(directory, FILE), hint: 'The replica will be rebuilt from another voter.' };
 }
 
 /** Opens durable replicas in SQLite. */
@@ -406,24 +409,24 @@ export class SqliteReplicaStore implements ReplicaStore {
     this.#threads.hurry();
   }
 
-  /** @throws OperatingError ETIMEDOUT while an earlier call hangs in this disk. */
+  /** @throws OperatingError ETIMEDOUT while an earlier call hangs on this disk */
   async open(voter: Disk, directory: string): Promise<DurableReplica> {
     const detail = detailOf(voter, directory);
     if (this.#hung.has(voter))
-      throw new OperatingError('ETIMEDOUT', 'a call on its replica hangs in the disk', {
+      throw new OperatingError('ETIMEDOUT', 'a call to the index replica on this disk is hung', {
         ...detail,
-        hint: 'the replica is used again when the call returns, or the disk is mounted anew',
+        hint: 'The replica will be used again when the call returns or the disk is remounted.',
       });
     const shared = { log: this.#log, threads: this.#threads, suspects: this.#suspects };
     const replica = new SqliteDurableReplica(voter, directory, shared, {
       hung: () => {
         voter.health.stalls++;
         this.#hung.add(voter);
-        this.#log('error', 'a replica hangs in its disk; its thread is left behind', { ...detail, threads: this.#threads.stuck });
+        this.#log('error', 'a replica is hung on its disk; its thread was abandoned', { ...detail, threads: this.#threads.stuck });
       },
       returned: () => {
         this.#hung.delete(voter);
-        this.#log('info', 'a call on a replica that hung has returned', { ...detail, threads: this.#threads.stuck });
+        this.#log('info', 'a hung call to a replica has returned', { ...detail, threads: this.#threads.stuck });
       },
     });
     try {

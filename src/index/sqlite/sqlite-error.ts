@@ -1,12 +1,12 @@
-/** SQLite's errors as operating errors. The one place that knows SQLite's codes. */
+/** Converts SQLite's errors to operating errors, and classifies them. */
 import { crashOnBug, OperatingError, type ErrnoName, type ErrorDetail } from '../../base/errors.js';
 
-/** The bytes are not what was written: no call will bring them back. */
+/** The file does not hold what was written to it. A retry cannot help. */
 export class DamagedFileError extends Error {
   override readonly name = 'DamagedFileError';
 }
 
-/** The same of the file that was to be copied. */
+/** The source file of a copy is damaged. */
 export class DamagedSourceError extends Error {
   override readonly name = 'DamagedSourceError';
 }
@@ -17,8 +17,8 @@ function codeOf(thrown: unknown): string {
 }
 
 /**
- * Must the file not be trusted after this error? Damage, and a failed write or sync: after that nobody knows what is on the disk. A full disk is
- * none: SQLite rolls back and the file stands where it stood.
+ * Returns whether the file can no longer be trusted after this error. That holds for damage, and for a failed write or sync, which leaves
+ * the disk's content unknown. It does not hold for a full disk, because SQLite rolls back.
  */
 export function isDamage(thrown: unknown): boolean {
   const code = codeOf(thrown);
@@ -32,12 +32,12 @@ function hasDamagedSchema(thrown: unknown): boolean {
   return codeOf(thrown) === 'SQLITE_ERROR' && /^(no such (table|column|index)|unsupported file format)/.test((thrown as Error).message);
 }
 
-/** Did the disk refuse a write? What was in the file can still be read, since SQLite rolls back, and does not overwrite what the last commit left. */
+/** Returns whether the disk refused a write. The file is still readable, because SQLite rolls back to the last commit. */
 export function isRefusal(thrown: unknown): boolean {
   return /^SQLITE_(READONLY|IOERR_(WRITE|TRUNCATE|FSYNC|SHMSIZE))/.test(codeOf(thrown));
 }
 
-/** errno of whatever SQLite or a file call threw. */
+/** Returns the errno for an error of SQLite or of a file call. */
 export function errnoOf(thrown: unknown): ErrnoName {
   if (thrown instanceof OperatingError) return thrown.code;
   crashOnBug(thrown);

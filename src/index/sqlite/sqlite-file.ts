@@ -1,9 +1,12 @@
 /**
- * One SQLite file of rows: its layout, its settings, and how it is verified. Both replicas are such files; README.md says why each setting is what it
- * is. Used by the main thread for the working replica alone, by the replicas' threads for everything else.
+ * One SQLite file of rows: its layout, settings and verification. Both kinds of replica are such files, and ../README.md explains the
+ * settings. The main thread uses this class only to read the working replica; the replica threads do everything else.
  *
- * Every row carries the position of the entry that wrote it and a CRC-32 over key, position and value (I6). A replica also keeps the number of
- * rows and the sum of their checksums, changed in the transaction that changes the rows: a page that was lost or came from an older time breaks them.
+ * Every row holds the position of the entry that wrote it and a CRC-32 over its key, position and value (I6). The file also holds the
+ * number of rows and the sum of their checksums, updated in the same transaction as the rows. These totals reveal a lost or stale page.
+ *
+ * The table has a rowid and a unique index. WITHOUT ROWID would keep entire rows in the tree's inner nodes, and is much slower for large
+ * values.
  */
 import { Buffer } from 'node:buffer';
 import type Database from 'better-sqlite3';
@@ -32,25 +35,26 @@ const APPLICATION_ID = 0x4f535449;
 const LAYOUT_VERSION = 1;
 /** The sum of row checksums is kept modulo this, so that it stays exact in a double. */
 const SUM_MODULUS = 2 ** 48;
-/** A lock is only ever held by a thread of ours that is about to let go. */
+/** Only our own threads lock the file, and only briefly. */
 const BUSY_TIMEOUT_MS = 10_000;
 
 export type FileUse = 'working' | 'durable' | 'reading';
 
-/** Number of rows and sum of their checksums; what a full scan must find. */
+/** The number of rows and the sum of their checksums. A full scan must find the same totals. */
 export interface Contents {
   rows: number;
   sum: number;
 }
 
 /**
- * Finds the net effect of entries (`putEntry`), for `writeStaged` of any files of this thread; they must not change meanwhile.
- * @returns how many rows it has
+ * Computes the net effect of entries packed by `putEntry`, for later `writeStaged` calls on any file of this thread. The entries must not
+ * change until then.
+ * @returns the number of rows in the net effect
  * @throws DecodeError
  */
 export function stageRows(entries: Uint8Array): number {
   const rows = nativeRows().stageBatch(entries);
-  if (rows < 0) throw new DecodeError('log entries that are no write sets, or not in their order');
+  if (rows < 0) throw new DecodeError('the log entries are not valid write sets, or are out of order');
   return rows;
 }
 
@@ -100,7 +104,7 @@ function unpackRows(packed: Buffer): Row[] {
 function configure(db: Database.Database, use: FileUse): void {
   db.loadExtension(nativeRows().path);
   db.pragma('mmap_size = 0');
-  // What a statement may have to take back, a few pages. In a file of the machine's own temporary folder, which may be full, a disk with room would seem to have none.
+  // Keep statement journals, a few pages, in memory. If the temporary directory were full, a pool disk with room would appear full too.
   db.pragma('temp_store = MEMORY');
   db.pragma('trusted_schema = OFF');
   db.pragma(`cache_size = -${(use === 'working' ? WORKING_CACHE_BYTES : REPLICA_CACHE_BYTES) / KiB}`);
@@ -115,7 +119,7 @@ function configure(db: Database.Database, use: FileUse): void {
   }
 }
 
-/** Of a new file, and of one that is about to be written anew. */
+/** Sets the page layout of a new file, or of one that is about to be rewritten. */
 function layOut(db: Database.Database): void {
   db.pragma(`page_size = ${INDEX_PAGE_BYTES}`);
   db.pragma('auto_vacuum = INCREMENTAL');
@@ -159,10 +163,10 @@ export class SqliteFile {
       if (createNew) layOut(db);
       configure(db, use);
       if (createNew) create(db);
-      if (db.pragma('application_id', { simple: true }) !== APPLICATION_ID) throw new DamagedFileError(`${path} is no index of ours`);
+      if (db.pragma('application_id', { simple: true }) !== APPLICATION_ID) throw new DamagedFileError(`${path} is not an Ostraka index`);
       const version = db.pragma('user_version', { simple: true });
       if (version !== LAYOUT_VERSION)
-        throw new DamagedFileError(`${path} has layout ${String(version)}; this program knows ${LAYOUT_VERSION}`);
+        throw new DamagedFileError(`${path} has layout ${String(version)}, but this program supports layout ${LAYOUT_VERSION}`);
       this.#get = db.prepare<[Uint8Array], Buffer>(`SELECT ${VALUE} FROM kv WHERE key = ?`).pluck();
       this.#setMeta = db.prepare('UPDATE meta SET position = ?, epoch = ?, chain = ?, rows = ?, sum = ?');
       this.#begin = db.prepare('BEGIN IMMEDIATE');
@@ -176,22 +180,31 @@ export class SqliteFile {
   /** The point and contents in the meta row. `contents` is undefined in a working replica that format version 1 left. */
   meta(): { point: LogPoint; contents: Contents | undefined } {
     const row = this.#db.prepare<[], MetaRow>('SELECT position, epoch, chain, rows, sum FROM meta WHERE id = 1').get();
-    if (row === undefined || !Buffer.isBuffer(row.chain) || row.chain.length !== CHAIN_BYTES || !whole(row.position) || !whole(row.epoch))
-      throw new DamagedFileError(`${this.path} does not say where it stands`);
+    if (
+      row === undefined ||
+      !Buffer.isBuffer(row.chain) ||
+      row.chain.length !== CHAIN_BYTES ||
+      !isCount(row.position) ||
+      !isCount(row.epoch)
+    )
+      throw new DamagedFileError(`${this.path} has no valid log position`);
     const { position, epoch, chain, rows, sum } = row;
-    return { point: { position, epoch, chain: new Uint8Array(chain) }, contents: whole(rows) && whole(sum) ? { rows, sum } : undefined };
+    return {
+      point: { position, epoch, chain: new Uint8Array(chain) },
+      contents: isCount(rows) && isCount(sum) ? { rows, sum } : undefined,
+    };
   }
 
   setMeta({ position, epoch, chain }: LogPoint, contents: Contents): void {
     this.#setMeta.run(position, epoch, chain, contents.rows, contents.sum);
   }
 
-  /** A row's value, verified. */
+  /** Returns a row's verified value. */
   get(key: Uint8Array): Buffer | undefined {
     return this.#get.get(key);
   }
 
-  /** Rows of a range in order, verified. They share one piece of memory: a piece for each key and value costs more than to find them. */
+  /** Returns the verified rows of a range, in order. They share one buffer, because separate buffers would cost more than the lookup. */
   scan(start: Uint8Array, end: Uint8Array, limit: number, reverse: boolean): Row[] {
     const packed = this.#scanStatement(reverse).get(start, end, limit);
     return packed instanceof Buffer ? unpackRows(packed) : [];
@@ -203,7 +216,7 @@ export class SqliteFile {
     if (statement === undefined) {
       statement = this.#db
         .prepare<[Uint8Array, Uint8Array, number], Buffer | null>(
-          // A sum: SQLite prepares a statement anew whenever a limit that is a bare parameter is bound, since its plan may depend on it.
+          // A sum: SQLite prepares a statement again whenever a limit that is a bare parameter is bound, since its plan may depend on it.
           // An aggregate gets the rows of such a subquery in their order (sqlite.org/optoverview.html, flattening, rule 16).
           `SELECT packed_rows(key, verified) FROM
              (SELECT key, ${VALUE} AS verified FROM kv WHERE key >= ? AND key < ? ORDER BY key ${order} LIMIT ? + 0)`,
@@ -215,8 +228,8 @@ export class SqliteFile {
   }
 
   /**
-   * Writes the rows that `stageRows` found last, within a transaction.
-   * @param contents of the file; follows what is written
+   * Writes the rows of the last `stageRows` call. The caller must have begun a transaction.
+   * @param contents the file's totals, which this call updates
    * @param progress called every few hundred rows
    * @returns the tallies, corrected by what was written up to their keys
    */
@@ -242,7 +255,7 @@ export class SqliteFile {
     this.#begin.run();
   }
 
-  /** Holds still what readers see, until `endReading` or `close`. */
+  /** Begins a read transaction, so that reads see one state until `endReading` or `close`. */
   beginReading(): void {
     this.#db.exec('BEGIN');
     this.meta();
@@ -286,7 +299,7 @@ export class SqliteFile {
     if (first === null || last === null) {
       const { contents } = this.meta();
       if (contents !== undefined && (contents.rows !== before.rows || contents.sum !== before.sum))
-        throw new DamagedFileError(`${this.path}: ${before.rows} rows found, ${contents.rows} written, or some are old`);
+        throw new DamagedFileError(`${this.path}: rows are missing or stale (${before.rows} found, ${contents.rows} written)`);
       return undefined;
     }
     if (first.compare(before.through) <= 0) throw new DamagedFileError(`${this.path}: rows are out of order`);
@@ -314,14 +327,14 @@ export class SqliteFile {
     return Number(this.#db.pragma(pragma, { simple: true }));
   }
 
-  /** Bytes of the database without its journal. */
+  /** Returns the size of the database without its journal. */
   bytes(): number {
     return this.#number('page_count') * this.#number('page_size');
   }
 
   /**
-   * Gives pages without rows back to the file system, beyond what is kept for the rows to come. Does nothing to a file that cannot shrink.
-   * @param bytes at most so many; each page may move one page of rows
+   * Returns free pages to the file system, except those kept for future rows. It does nothing to a file that cannot shrink.
+   * @param bytes the most to free; each freed page may move one page of rows
    */
   shrink(bytes: number): void {
     const pages = Math.min(this.excessPages(), Math.floor(bytes / this.#number('page_size')));
@@ -336,12 +349,12 @@ export class SqliteFile {
     return Math.max(0, Math.floor((free - Math.max(INDEX_FREE_BYTES_MIN, this.bytes() / INDEX_FREE_SHARE)) / pageBytes));
   }
 
-  /** Is it laid out as a new file is? Earlier versions made files that cannot shrink, and pages of another size. */
+  /** True if the file has the current layout. Earlier versions made files that cannot shrink or have another page size. */
   get isCurrent(): boolean {
     return this.#number('auto_vacuum') === INCREMENTAL && this.#number('page_size') === INDEX_PAGE_BYTES;
   }
 
-  /** Writes the whole file anew, in one SQLite transaction, as a new file is laid out. Takes its size in free space. Not for a file with a write-ahead one. */
+  /** Rewrites the file in the current layout, in one transaction. It needs free space of the file's size, and does not work in WAL mode. */
   rewrite(): void {
     layOut(this.#db);
     // All rows are in it meanwhile.
@@ -354,8 +367,8 @@ export class SqliteFile {
   }
 
   /**
-   * Copies the write-ahead file into the database as far as nobody stands in the way.
-   * @returns bytes in the write-ahead file, and whether all of them are copied, so that the next write starts it over.
+   * Copies the write-ahead log into the database, as far as open readers allow.
+   * @returns the size of the write-ahead log, and whether all of it was copied, so that the next write resets it
    */
   checkpoint(): { walBytes: number; complete: boolean } {
     const [row] = this.#db.pragma('wal_checkpoint(PASSIVE)') as { busy: number; log: number; checkpointed: number }[];
@@ -374,7 +387,7 @@ export class SqliteFile {
     }
   }
 
-  /** Copies the whole file to `path`, page by page. `progress` is called again and again; other jobs of the thread may run in between. */
+  /** Copies the file to `path`, page by page, calling `progress` after each step. Other jobs of the thread may run between steps. */
   async copyTo(path: string, progress: () => void): Promise<void> {
     const pages = COPY_BYTES / this.#number('page_size');
     await this.#db.backup(path, {
@@ -396,7 +409,7 @@ const INCREMENTAL = 2;
 /** What one step of a copy takes. */
 const COPY_BYTES = 4 * MiB;
 
-function whole(value: unknown): value is number {
+function isCount(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0;
 }
 

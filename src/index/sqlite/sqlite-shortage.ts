@@ -19,7 +19,10 @@ function lacksDescriptors(): boolean {
   }
 }
 
-/** Runs `job`. @throws OperatingError EMFILE if it found no free descriptor, which says nothing about its files; otherwise what it throws */
+/**
+ * Runs `job`.
+ * @throws OperatingError EMFILE if no descriptor was free, which does not imply damage; otherwise the job's error
+ */
 export async function namingShortage<T>(job: () => Promise<T>, isRepeat = false): Promise<T> {
   try {
     return await job();

@@ -1,6 +1,6 @@
 /**
- * The working replica held still: a read transaction on a connection of its own, on the main thread, read in small steps, under the rows that were not in the
- * file yet. Made by the working replica alone, which gives it up when its write-ahead file grows too long because of it.
+ * A fixed view of the working replica: a read transaction on a separate connection, plus the rows that were not yet in the file. It is read
+ * on the main thread, in small steps. The working replica creates it, and invalidates it if it makes the write-ahead log too large.
  */
 import { OperatingError } from '../../base/errors.js';
 import type { LogPoint } from '../../quorum/api/state-machine.js';
@@ -10,11 +10,11 @@ import { asIndexError, isDamage } from './sqlite-error.js';
 import { SqliteFile } from './sqlite-file.js';
 import type { UnwrittenRows } from './unwritten-rows.js';
 
-/** What lies over the file. */
+/** The state that the view adds to the file. */
 export interface Above {
-  /** Where the replica stands with it. */
+  /** The replica's point, including the unwritten rows. */
   readonly point: LogPoint;
-  /** Held still; later ones win. */
+  /** Frozen sets of unwritten rows. Later ones take precedence. */
   readonly layers: readonly UnwrittenRows[];
 }
 
@@ -26,7 +26,10 @@ export class SqliteView implements ReplicaView {
   #layers: readonly UnwrittenRows[];
   #file: SqliteFile | undefined;
 
-  /** @param onDamage told of an error that says that the file cannot be trusted. @throws SQLite's errors. */
+  /**
+   * @param onDamage called with an error after which the file cannot be trusted
+   * @throws SQLite's errors
+   */
   constructor(path: string, { point, layers }: Above, onClose: () => void, onDamage: (error: unknown) => void) {
     this.#path = path;
     this.point = point;
@@ -69,7 +72,7 @@ export class SqliteView implements ReplicaView {
   #read<T>(read: (file: SqliteFile) => T): T {
     if (this.#file === undefined)
       throw new OperatingError('EBUSY', 'too much was written to the pool while its index was read', {
-        hint: 'Try again when less is written to it.',
+        hint: 'Try again when the pool is less busy.',
       });
     try {
       return read(this.#file);
@@ -79,7 +82,7 @@ export class SqliteView implements ReplicaView {
     }
   }
 
-  /** Later reads fail. */
+  /** Invalidates the view. Later reads fail with EBUSY. */
   giveUp(): void {
     this.#file?.close();
     this.#file = undefined;

@@ -1,18 +1,19 @@
 /**
- * The working replica: serves the index store's reads and follows the log. What was applied lies in memory first (`unwritten-rows.ts`); a thread writes it to a
- * SQLite file in the daemon's state directory, its net effect in large steps. The file is named by the boot and never synced: a kill of the daemon leaves
- * it at its last commit, from where logs and journal go on; another boot's file is deleted. The daemon opens it, the quorum log drives it.
+ * The working replica, which serves the index store's reads. The daemon opens it, and the quorum log applies entries to it. Applied rows
+ * are first kept in memory (unwritten-rows.ts), and a thread writes their net effect in batches to an SQLite file in the daemon's state
+ * directory. The file is named after the boot and is never synced. A killed daemon leaves it at its last commit, and the logs and the
+ * journal supply the rest. Files of other boots are deleted.
+ *
+ * Reads consult `active`, `writing` and the file, in this order. At most one batch is being written. When the next one is full, `room`
+ * makes commits wait, or refuses them while the system disk is full.
  *
  *   unusable (point undefined) ──rebuildFrom──▶ following ──apply──▶ following
  *      ▲                                           │
  *      └────────── damage, failed write ───────────┘  (its file is removed at once, so that the next start makes a new one)
  *
- *   apply ──▶ active ──so many rows, bytes, or ms──▶ writing ──thread──▶ file
+ *   apply ──▶ active ──enough rows, bytes, or ms───▶ writing ──thread──▶ file
  *                                                       ▲        │ no space
  *                                                       └────────┘ a second later
- *
- * Reads look into active, writing and the file, in this order. At most one batch is being written; when the next one is full, `room` makes commits wait, or
- * refuses them while the machine's own disk is full.
  */
 import { mkdir, readdir, readFile, rename, rm } from 'node:fs/promises';
 import { rmSync } from 'node:fs';
@@ -40,24 +41,24 @@ import { Verifications } from './verifications.js';
 import { clonePoint } from './worker-jobs.js';
 
 export interface WorkingReplicaOptions {
-  /** Absolute path of a directory that is this pool's own, on a disk of the machine. Created if it is not there. */
+  /** The absolute path of this pool's state directory on the system disk. It is created if necessary. */
   readonly directory: string;
-  /** Names this boot of the machine: `currentBootId()`. */
+  /** Identifies this boot of the machine; see `currentBootId`. */
   readonly bootId: string;
   readonly clock: Clock;
   readonly log: Log;
   /**
-   * It cannot be used any more, and the next start makes a new one. May not return. Without this no process would take over, so a file that an earlier process
-   * left is verified when it is opened, whatever its size.
+   * Called when the replica has become unusable, so that a new process can rebuild it. It may not return. Without this callback no process
+   * would take over, so an existing file is verified when it is opened, whatever its size.
    */
   readonly onFailed?: (() => void) | undefined;
 }
 
 const SHRINK_PAUSE_MS = 50;
 
-const HINT = 'restart the daemon: it makes a new working replica from a voter';
+const HINT = 'Restart the daemon, which rebuilds the working replica from a voter.';
 
-/** The machine's own disk is full, or its file system has turned read-only after an error: the file stands where it stood. */
+/** These errors leave the file intact: the system disk is full or read-only, or no descriptor is free. */
 const refusals: ReadonlySet<ErrnoName> = new Set(['ENOSPC', 'EROFS', 'EMFILE']);
 
 function refused(directory: string, then: string, cause: OperatingError): OperatingError {
@@ -67,18 +68,18 @@ function refused(directory: string, then: string, cause: OperatingError): Operat
       cause,
     });
   const full = cause.code === 'ENOSPC';
-  const what = full ? 'is full' : 'takes no writes';
+  const what = full ? 'is full' : 'rejects writes';
   const hint = full ? `Free space there (${cause.message}).` : 'Check the kernel log (dmesg) and repair the file system.';
-  const message = `this machine's own disk ${what}: the working index cannot be written there`;
+  const message = `the system disk ${what}: the working index cannot be written there`;
   return new OperatingError(cause.code, message, { path: directory, hint: `${hint} ${then}`, cause });
 }
 
-/** The kernel's name for this boot. */
+/** Returns the kernel's id of this boot. */
 export async function currentBootId(): Promise<string> {
   return (await readFile('/proc/sys/kernel/random/boot_id', 'utf8')).trim();
 }
 
-/** Opens the working replica that an earlier process of this boot left; where there is none, or a damaged one, it has no point. */
+/** Opens the working replica that an earlier process of this boot left. If that is absent or damaged, the result has no point. */
 export async function openWorkingReplica(options: WorkingReplicaOptions): Promise<SqliteWorkingReplica> {
   const replica = new SqliteWorkingReplica(options);
   try {
@@ -134,10 +135,10 @@ export class SqliteWorkingReplica implements ReadableReplica {
     const detail = { path: this.#path, hint: HINT };
     return new ReplicaThreads(options.clock).client(detail, {
       hung() {
-        options.log('error', 'the working replica hangs; its thread is left behind', detail);
+        options.log('error', 'the working replica is hung; its thread was abandoned', detail);
       },
       returned() {
-        options.log('info', 'a call on the working replica that hung has returned', detail);
+        options.log('info', 'a hung call to the working replica has returned', detail);
       },
     });
   }
@@ -146,7 +147,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
     return this.#point;
   }
 
-  /** Bytes of its files are bounded by the rows; path for messages and tests. */
+  /** The path of the file, for messages and tests. */
   get path(): string {
     return this.#path;
   }
@@ -164,11 +165,15 @@ export class SqliteWorkingReplica implements ReadableReplica {
         else if (path !== `${this.#path}-wal` && path !== `${this.#path}-shm`) await rm(path, { force: true });
       }
       if (!there) return;
-      const point = await this.#worker.request<'check'>({ kind: 'check', path: this.#path, wholly: this.#options.onFailed === undefined });
+      const point = await this.#worker.request<'check'>({
+        kind: 'check',
+        path: this.#path,
+        verifyAll: this.#options.onFailed === undefined,
+      });
       if (point !== undefined) await this.#stand(false);
-      else log('warn', 'the working replica is damaged and will be made anew', { path: this.#path });
+      else log('warn', 'the working replica is damaged and will be rebuilt', { path: this.#path });
     } catch (error) {
-      throw asIndexError(error, { path: this.#path, hint: `see that ${directory} can be written to` });
+      throw asIndexError(error, { path: this.#path, hint: `Check that ${directory} is writable.` });
     }
   }
 
@@ -227,7 +232,10 @@ export class SqliteWorkingReplica implements ReadableReplica {
     }
   }
 
-  /** Reads between two batches are one transaction: to begin one costs as much as to read a few rows. While the thread writes, one would keep it from its checkpoint. */
+  /**
+   * Reads between two batches share one transaction, because beginning one costs as much as reading a few rows. None is kept open while the
+   * thread writes, because it would block the checkpoint.
+   */
   #read(file: SqliteFile): void {
     if (this.#reading || this.#writing !== undefined || this.#shrinking) return;
     file.beginReading();
@@ -264,12 +272,15 @@ export class SqliteWorkingReplica implements ReadableReplica {
       this.#views.add(view);
       return view;
     } catch (error) {
-      // Somebody deleted the file, say: what is open serves on.
+      // If the file was deleted, for example, the open connections keep working.
       throw isDamage(error) ? this.#fail(error) : asIndexError(error, { path: this.#path, hint: HINT });
     }
   }
 
-  /** Has everything written that was applied: a kill of the daemon from here on leaves at least this. @throws OperatingError it cannot be used any more */
+  /**
+   * Writes all applied rows to the file, so that they survive a kill of the daemon.
+   * @throws OperatingError if the replica is unusable or cannot be written
+   */
   async flush(): Promise<void> {
     this.#following();
     while (this.#writing !== undefined || this.#point !== this.#filePoint) {
@@ -329,7 +340,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
     }
   }
 
-  /** Gives the thread what there is, or once more what it had no space for, unless it is still at it. */
+  /** Hands the pending rows to the thread, or retries a refused batch, unless a write is in progress. */
   #write(): void {
     if (this.#written !== undefined || this.#point === undefined) return;
     if (this.#writing === undefined && this.#point === this.#filePoint) return;
@@ -361,7 +372,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
         this.#putOff(error);
         return;
       }
-      // The next call says so to its caller; a bug ends the process, or these rows would be missing from here on.
+      // The next call reports the failure. A bug must end the process, because these rows would be missing from now on.
       const failure = this.#writing === rows ? this.#fail(error) : undefined;
       if (failure !== undefined && !(failure instanceof OperatingError)) throw failure;
     }
@@ -374,13 +385,13 @@ export class SqliteWorkingReplica implements ReadableReplica {
     if (this.#full()) this.#write();
   }
 
-  /** The file stands where it stood, and its rows stay in memory. */
+  /** Schedules a retry of a refused write. The file is unchanged, and the rows stay in memory. */
   #putOff(cause: OperatingError): void {
     const { directory, log } = this.#options;
     this.#written = undefined;
     this.#writeIn(2 * WORKING_WRITE_MS);
     if (this.#trouble !== undefined) return;
-    this.#trouble = refused(directory, 'The pool can be read meanwhile, and goes on by itself.', cause);
+    this.#trouble = refused(directory, 'The pool stays readable, and resumes writing automatically.', cause);
     log('error', this.#trouble.message, { path: this.#path });
   }
 
@@ -388,7 +399,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
     assert(source === undefined || source instanceof SqliteDurableReplica, 'a replica copies another one of its kind');
     const created = `${this.#path}.new`;
     try {
-      this.#letGo();
+      this.#release();
       await this.#calling.idle();
       await this.#worker.request<'close'>({ kind: 'close', path: this.#path });
       await this.#removeFiles();
@@ -406,7 +417,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
   async close(): Promise<void> {
     // What cannot be written comes from the logs.
     if (this.#point !== undefined) await this.flush().catch(ignoreFailure);
-    this.#letGo();
+    this.#release();
     await this.#calling.idle();
     await this.#worker.request<'close'>({ kind: 'close', path: this.#path }).catch(ignoreFailure);
     await this.#worker.end();
@@ -422,14 +433,14 @@ export class SqliteWorkingReplica implements ReadableReplica {
     if (error instanceof DecodeError) return error;
     const failure = asIndexError(error, { path: this.#path, hint: HINT });
     this.#options.log('error', 'the working replica failed', { path: this.#path, error: failure.message });
-    this.#letGo();
+    this.#release();
     const damaged = isDamage(error) || (error instanceof JobError && error.damaged === 'own');
     if (damaged) for (const suffix of ['', '-wal', '-shm']) rmSync(this.#path + suffix, { force: true });
     this.#options.onFailed?.();
     return failure;
   }
 
-  #letGo(): void {
+  #release(): void {
     this.#cancelShrink?.();
     this.#cancelWrite?.();
     this.#cancelWrite = undefined;

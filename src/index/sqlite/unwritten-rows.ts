@@ -1,8 +1,9 @@
 /**
- * Rows that the working replica has applied and not written to its file yet, and how they travel to the thread that writes them.
+ * The rows that the working replica has applied but not yet written to its file.
  *
- * Most of them are written before anybody asks for them, so entries are kept as they came, and go to the thread so. Who asks for a key finds its last write by a hash
- * (`LatestWrites`). Only a scan needs rows in order: it has those of its table sorted, of the entries that came since the last one there.
+ * Most rows are written before they are read, so the entries are kept undecoded and go to the writing thread in that form. A lookup finds
+ * the last write to a key in a hash table (`LatestWrites`). Only a scan needs rows in order. It sorts just the rows of its own table, and
+ * just those from entries added since that table's last scan.
  */
 import { Buffer } from 'node:buffer';
 import { must } from '../../base/assert.js';
@@ -23,15 +24,15 @@ export class UnwrittenRows {
   readonly #overlay = new Overlay(this.#sorted);
   /** By the tag of a table: of so many entries its rows are sorted. */
   readonly #sortedEntries = new Map<number, number>();
-  /** Of the entries. */
+  /** The total size of the entries. */
   bytes = 0;
 
-  /** Rows. */
+  /** The number of distinct keys written. */
   get size(): number {
     return this.#latest.size;
   }
 
-  /** @param payload of a data entry; it must not change any more */
+  /** @param payload the payload of a data entry, which must not change afterwards */
   apply(position: number, payload: Uint8Array): void {
     visitKeys(payload, this.#latest);
     this.#positions.push(position);
@@ -44,7 +45,9 @@ export class UnwrittenRows {
     return this.#latest.get(key);
   }
 
-  /** Rows of `range` with these on top of what `below` finds, which is the same each time but for what these hide. */
+  /**
+   * Returns the rows of `range`, merged over those that `below` returns. Between calls, `below` may change only in rows that these hide.
+   */
   scan(range: Range, below: (range: Range) => Row[]): Row[] {
     const { start, end } = range;
     // A range mostly ends where its table does: at the next tag.
@@ -69,7 +72,7 @@ export class UnwrittenRows {
     for (let at = from; at < payloads.length; at++) visitKeys(must(payloads[at], 'in range'), { add });
   }
 
-  /** The same rows, which later ones do not change. */
+  /** Returns a copy that later entries do not affect. */
   held(): UnwrittenRows {
     const held = new UnwrittenRows();
     held.#positions = this.#positions.slice();
@@ -79,7 +82,7 @@ export class UnwrittenRows {
     return held;
   }
 
-  /** Copies the entries into memory that a thread can read; `take` finds memory of so many bytes. */
+  /** Copies the entries into shared memory for the thread. `take` must return a buffer of at least the given size. */
   pack(take: (bytes: number) => SharedArrayBuffer): PackedEntries {
     const bytes = this.bytes + this.#payloads.length * ENTRY_HEADER_BYTES;
     const memory = take(bytes);

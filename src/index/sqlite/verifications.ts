@@ -1,7 +1,7 @@
 /**
- * Verifies a replica's file in short steps while it goes on being written. A verification walks the keys in order and keeps a tally: the number of rows up to the
- * last key that it has seen, and the sum of their checksums. Each batch that is written meanwhile corrects the tallies by what it changed up to that key. At the
- * end a tally must equal the totals in the file's meta row, exactly as if the file had stood still.
+ * Verifies a replica's file in short steps while it is still being written. A verification walks the keys in order and keeps a tally: the
+ * number of rows up to the last key that it has seen, and the sum of their checksums. Each batch that is written in the meantime corrects
+ * the tallies by what it changed up to that key. At the end a tally must equal the totals in the file's meta row.
  *
  * The replica runs steps and batches one at a time.
  */

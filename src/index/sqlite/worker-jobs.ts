@@ -1,10 +1,10 @@
-/** What the main thread and a replica's thread say to each other, and how entries travel. */
+/** The messages between the main thread and a replica thread, and the format in which log entries are passed. */
 import type { ErrnoName } from '../../base/errors.js';
 import type { LogPoint } from '../../quorum/api/state-machine.js';
 
 /** A part of a file that the thread reads. */
 export interface FilePiece {
-  /** Absolute. */
+  /** An absolute path. */
   readonly path: string;
   readonly offset: number;
   readonly bytes: number;
@@ -13,12 +13,12 @@ export interface FilePiece {
 /** Entries that the thread reads from a voter's log (quorum/files/log-run.ts). */
 export interface RunFiles {
   readonly pieces: readonly FilePiece[];
-  /** Where a replica stands before and behind these entries. */
+  /** The replica's points before and after these entries. */
   readonly from: LogPoint;
   readonly to: LogPoint;
 }
 
-/** Entries on their way to a file (`putEntry`), in memory that a thread can read. */
+/** Entries packed by `putEntry`, in shared memory. */
 export interface PackedEntries {
   readonly memory: SharedArrayBuffer;
   readonly bytes: number;
@@ -41,22 +41,25 @@ export type ReplicaUse = 'working' | 'durable';
 
 /** One request. A thread serves all replicas, one request at a time, and keeps the last file open. */
 export type Job =
-  /** Opens the durable replica; `create`: a new one. It is verified if it is small or `suspect`. Answers with its point, or undefined when it is damaged. */
+  /** Opens a durable replica, or creates one. Verifies it if it is small or `suspect`. Answers with its point, or undefined if damaged. */
   | { readonly kind: 'open'; readonly path: string; readonly create: boolean; readonly suspect: boolean }
   /** Applies entries to a durable replica in one transaction. */
   | { readonly kind: 'apply'; readonly path: string; readonly run: RunFiles; readonly tallies: readonly Tally[] }
-  /** Verifies the next rows. A durable replica must stand `at` this point. */
+  /** Verifies the next rows. A durable replica must be at the point `at`. */
   | { readonly kind: 'verify'; readonly path: string; readonly use: ReplicaUse; readonly tally: Tally; readonly at?: LogPoint }
   /** Returns unused pages to the file system. Answers whether another call would return more. */
   | { readonly kind: 'shrink'; readonly path: string; readonly use: ReplicaUse }
-  /** Lets go of the file, so that it can be removed or replaced; without a path of any. */
+  /** Closes the file, so that it can be removed or replaced. Without a path, it closes whichever file is open. */
   | { readonly kind: 'close'; readonly path?: string }
-  /** Nothing more comes for now: lets go of the last batch. */
+  /** Releases the memory of the last batch. */
   | { readonly kind: 'rest' }
   /** Copies a replica's file and verifies the copy's rows; `pages`: its page structure too, whatever its size. Answers with its point. */
   | { readonly kind: 'copy'; readonly from: string; readonly to: string; readonly pages: boolean }
-  /** Looks at a working replica's file that an earlier process left, and verifies it if it is small or `wholly` is set. Answers with its point, or undefined when it is damaged. */
-  | { readonly kind: 'check'; readonly path: string; readonly wholly: boolean }
+  /**
+   * Checks a working replica that an earlier process left, and verifies it if it is small or `verifyAll` is set. Answers with its point, or
+   * undefined if it is damaged.
+   */
+  | { readonly kind: 'check'; readonly path: string; readonly verifyAll: boolean }
   /** Opens a working replica's file for writing; `create`: an empty one. Answers with its point. */
   | { readonly kind: 'stand'; readonly path: string; readonly create: boolean }
   /** Writes rows of a working replica in one transaction that brings it to `point`. Answers with the bytes of its write-ahead file. */
@@ -81,31 +84,31 @@ export interface JobAnswers {
   write: { readonly walBytes: number; readonly tallies: readonly Tally[] };
 }
 
-/** Request as posted. */
+/** A job as it is posted to the thread. */
 export interface Request {
   readonly id: number;
   readonly job: Job;
 }
 
-/** What went wrong, in a form that crosses the border. `damaged`: what must not be trusted any more: the replica's own file, the copy's source, or the log. */
+/** A job's error, in a form that can be posted. `damaged` names the untrusted file: the replica's own, a copy's source, or the log. */
 export interface JobFailure {
   readonly code: ErrnoName;
   readonly message: string;
   readonly damaged: 'none' | 'own' | 'source' | 'log';
-  /** A bug of ours: ends the process. */
+  /** True for a programmer error, which ends the process. */
   readonly bug: boolean;
 }
 
-/** alive: still at it. */
+/** The thread's reply. `alive` signals that the job is still making progress. */
 export type Reply =
   | { readonly id: number; readonly type: 'alive' }
   | { readonly id: number; readonly type: 'done'; readonly answer: unknown }
   | { readonly id: number; readonly type: 'failed'; readonly failure: JobFailure };
 
-/** Before each packed entry: position (f64), payload's length (u32), both little endian. native/io/rows/batch.cc reads them. */
+/** Each packed entry begins with its position (f64) and its payload's length (u32), little endian. native/io/rows/batch.cc reads them. */
 export const ENTRY_HEADER_BYTES = 12;
 
-/** Puts an entry at `at`; returns where it ends. */
+/** Packs an entry at offset `at`, and returns the offset of its end. */
 export function putEntry(packed: Buffer, at: number, position: number, payload: Uint8Array): number {
   packed.writeDoubleLE(position, at);
   packed.writeUInt32LE(payload.length, at + 8);
@@ -115,7 +118,7 @@ export function putEntry(packed: Buffer, at: number, position: number, payload: 
   return start + payload.length;
 }
 
-/** The chain may be a view into a large buffer, all of which would be cloned when it is posted. */
+/** Copies a point for posting. Its chain may be a view into a large buffer, all of which would otherwise be cloned. */
 export function clonePoint({ position, epoch, chain }: LogPoint): LogPoint {
   return { position, epoch, chain: Uint8Array.from(chain) };
 }

@@ -1,49 +1,51 @@
-/** The data plane's public face: immutable blobs in, verified bytes out. README.md beside this file has the formats. */
+/** The public interface of blob storage: it stores immutable blobs and returns verified bytes. ../README.md describes the formats. */
 import type { BlobId, DiskNumber, SegmentId } from '../../base/data/ids.js';
 import type { ErrnoName, OperatingError } from '../../base/errors.js';
 import type { Location } from '../../base/data/location.js';
 
-/** A stored blob. `missing`: shard numbers that did not land (recorded as disk 0 in the location); the caller records it as endangered. */
+/** A stored blob. `missing` lists the shards that were not written (disk 0 in the location), which make the blob endangered. */
 export interface StoredBlob {
   readonly location: Location;
   readonly missing: readonly number[];
 }
 
-/** A shard's record as the background scan of segments sees it. */
+/** A shard record that a scan of segments found. */
 export interface FoundRecord {
   readonly blob: BlobId;
   readonly shard: number;
   readonly disk: DiskNumber;
   readonly segment: SegmentId;
   readonly offset: number;
-  /** Header and frames. */
+  /** The size of the record, including its header. */
   readonly bytes: number;
 }
 
-/** How far a scan of one disk has come: everything in front of it was seen. Segments go by their numbers. */
+/** The progress of a scan of one disk. The scan visits segments in numerical order and has seen everything before this position. */
 export interface RecordCursor {
   readonly segment: SegmentId;
-  /** Where in the segment file the scan goes on. */
+  /** The offset in the segment file at which the scan continues. */
   readonly offset: number;
 }
 
-/** A record whose header is whole. bad: a frame does not match its checksum, or cannot be read (`code` says which). */
+/** A record with an intact header. Its state is `bad` if a frame does not match its checksum or cannot be read. */
 export interface ScannedShard extends FoundRecord {
   readonly kind: 'record';
   readonly state: 'good' | 'bad';
-  /** Why it is bad: EBADMSG, ENODATA (the file ends early) or the error of the read. */
+  /** Why the record is bad: EBADMSG, ENODATA (the file ends early) or the error of the read. */
   readonly code: ErrnoName | undefined;
-  /** What the header says of its blob; enough to put locations together again without an index. */
+  /** This field and the next three describe the blob, so that recovery can rebuild its location without an index. */
   readonly codec: number;
   readonly k: number;
   readonly m: number;
   readonly blobBytes: number;
-  /** The digest of what the record holds. Only the index can say whether it is the right one. */
+  /** The digest of the record's content. Only the index knows whether it is the expected one. */
   readonly digest: number;
   readonly cursor: RecordCursor;
 }
 
-/** Bytes that are neither zeros nor a record: a damaged header, a torn tail, something unreadable. What they were only the index can tell. */
+/**
+ * Bytes that are neither zeros nor a record: a damaged header, a torn write or an unreadable range. Only the index knows what was there.
+ */
 export interface ScannedStray {
   readonly kind: 'stray';
   readonly disk: DiskNumber;
@@ -55,15 +57,15 @@ export interface ScannedStray {
   readonly cursor: RecordCursor;
 }
 
-/** A segment was seen to its end. */
+/** Marks the end of a segment in a scan. */
 export interface ScannedSegment {
   readonly kind: 'segment';
   readonly disk: DiskNumber;
   readonly segment: SegmentId;
-  /** This is the `index`th (from 0) of `count` segments of the disk. */
+  /** The segment's position, from 0, among the disk's `count` segments. */
   readonly index: number;
   readonly count: number;
-  /** Length of the file. */
+  /** The length of the file. */
   readonly bytes: number;
   readonly cursor: RecordCursor;
 }
@@ -72,19 +74,19 @@ export interface ScannedSegment {
 export type ScannedRecord = ScannedShard | ScannedStray | ScannedSegment;
 
 export interface ScanOptions {
-  /** false: only headers are read and checked, and every record with a whole one is called good. Default true. */
+  /** If false, the scan verifies only headers and reports every record with an intact header as good. The default is true. */
   readonly frames?: boolean;
 }
 
-/** A shard that is not as its location says. */
+/** A shard whose record is absent or does not match the blob's location. */
 export interface ShardDamage {
   readonly shard: number;
   readonly code: ErrnoName;
 }
 
-/** What a comparison of a blob's parity with its data showed. */
+/** The result of comparing a blob's parity with its data. */
 export type ParityVerdict =
-  /** Fewer than k shards can be read whole. */
+  /** Fewer than k shards are intact. */
   | { readonly kind: 'unreadable' }
   /** The shards disagree, and which are wrong cannot be determined. `complete`: every shard that may still exist took part. */
   | { readonly kind: 'inconsistent'; readonly complete: boolean }
@@ -92,34 +94,34 @@ export type ParityVerdict =
   | { readonly kind: 'decided'; readonly complete: boolean; readonly digests: readonly number[]; readonly wrong: readonly number[] };
 
 export interface RebuildOptions {
-  /** Disks that get none of the shards. Draining and failed ones never do. */
+  /** Disks that must not receive any of the shards. */
   readonly avoid?: ReadonlySet<DiskNumber>;
 }
 
-/** One segment file of a disk. */
+/** The space usage of one segment file. */
 export interface SegmentUse {
   readonly disk: DiskNumber;
   readonly segment: SegmentId;
-  /** From its start to behind its last record. */
+  /** The offset at which the last record ends. */
   readonly bytes: number;
-  /** Of records that were not freed. */
+  /** The total size of the records that have not been freed. */
   readonly liveBytes: number;
   readonly liveRecords: number;
 }
 
 /** Pool space in bytes. */
 export interface PoolCapacity {
-  /** Raw free bytes of the disks that are in. */
+  /** The raw free space of the online disks. */
   readonly rawFreeBytes: number;
   readonly rawTotalBytes: number;
-  /** User data that all disks together can hold under the code, and what is left of it. */
+  /** The amount of user data that all disks together can hold under the pool's code. */
   readonly usableBytes: number;
   readonly usableFreeBytes: number;
-  /** Why nothing can be stored, whatever is free: too few disks are in (EIO), or some of them can only be read (EROFS). */
+  /** Why no blob can be stored regardless of free space: too few disks are online (EIO), or some of them are read-only (EROFS). */
   readonly refusal: OperatingError | undefined;
 }
 
-/** A reader found a bad or unreachable shard. */
+/** Describes a damaged or unreachable shard that a reader found. */
 export interface DamageReport {
   readonly blob: BlobId;
   readonly shard: number;
@@ -131,31 +133,36 @@ export interface Storage {
   /** The pool's code for new blobs. */
   readonly k: number;
   readonly m: number;
-  /** Largest blob under this code. */
+  /** The size of the largest blob under this code. */
   readonly blobBytesMax: number;
-  /** Smaller data is better kept as a row and packed (k × FRAME_BYTES, at most COMMIT_INLINE_BYTES_MAX). */
+  /** Smaller data is better stored in an index row and packed later. This is k × FRAME_BYTES, at most COMMIT_INLINE_BYTES_MAX. */
   readonly smallBytesMax: number;
   /**
-   * Encodes, places and writes `data` as a new blob. Resolves when a shard was written (not synced) on every chosen disk that is in, at
-   * least k. `data` must not change until then. A disk that fails meanwhile is declared out first and another one tried.
-   * @param streamed as in `StripeIo.store`
-   * @throws OperatingError ENOSPC: no k+m… disks with room; EIO: fewer than k shards could be written.
+   * Encodes `data` as a new blob and writes its shards. Resolves when they are written, but not yet synced. If a disk fails, its shard goes
+   * to another disk. A shard is left out only after the offline disks have been recorded in the index. `data` must not change until the
+   * promise settles.
+   * @param streamed see `StripeIo.store`
+   * @throws OperatingError ENOSPC if too few disks have room; EIO or EROFS if fewer than k shards could be written
    */
   store(data: Uint8Array, streamed?: boolean): Promise<StoredBlob>;
-  /** Reads `out.length` bytes at `offset` of a blob, verified, reconstructing where needed. @throws EIO when fewer than k shards are good. */
+  /**
+   * Fills `out` with verified bytes from `offset` in the blob, reconstructing them if necessary.
+   * @throws OperatingError EIO if fewer than k shards are good
+   */
   read(location: Location, offset: number, out: Uint8Array): Promise<void>;
-  /** Are at least k shards there and good? For recovery. */
+  /** Checks that at least k shards are present and intact. Recovery uses this. */
   verify(location: Location): Promise<boolean>;
   /**
-   * Makes everything written so far durable. Resolves false when a sync failed and shards may have been moved since it was asked (via `onMoved`), so ask again.
-   * @throws EIO while something that was written can neither be synced nor read back; what `onMoved` and `onDiskOut` threw.
+   * Makes everything written so far durable. Resolves to false if a sync failed and shards may have been moved (see `onMoved`) since the
+   * call; the caller must then call it again.
+   * @throws OperatingError EIO while written data can be neither synced nor read back; also any error of `onMoved` or `onDiskOut`
    */
   sync(): Promise<boolean>;
-  /** Why records whose sync failed could not be written elsewhere, as long as they wait for that: nothing becomes durable meanwhile. */
+  /** Why records whose sync failed could not be rewritten elsewhere. Nothing becomes durable while this is set. */
   readonly syncFailure: OperatingError | undefined;
   /**
-   * Something that was written could neither be synced nor read back. Whatever is committed meanwhile cannot become durable, and the next start would give it
-   * up (I4). Each `sync` tries again.
+   * True if written data can be neither synced nor read back. Later commits cannot become durable, and the next start would discard them
+   * (I4). Each `sync` tries again.
    */
   readonly syncBlocked: boolean;
   /**
@@ -163,87 +170,100 @@ export interface Storage {
    * entry that is in the log. The blob is then given up, and `sync` resolves false.
    */
   onLostBlob(isDeleted: (blob: BlobId) => Promise<boolean>): void;
-  /** Are as many disks in as a new blob has shards? If not, it is stored with fewer. */
+  /** True if enough disks are online for every shard of a new blob. Otherwise new blobs are stored with fewer shards. */
   readonly storesInFull: boolean;
   /** Bytes written since the last sync began. */
   readonly unsyncedBytes: number;
   /**
-   * Where the shards are now, if some were moved after a failed sync since this location was made (else the same object). Whoever writes a location
-   * into the index takes it through here, in the same turn as the transaction: the blob may have been moved before the index knew it. For locations
-   * of whole blobs alone: of what `replacedShards` says it would give the shards that are alive.
+   * Returns the location updated with any moves that followed failed syncs, or the same object if there were none. A blob can move before
+   * the index knows it, so the caller must pass a location through this method in the transaction that stores it, without awaiting in
+   * between. Do not pass the result of `replacedShards`: it would be mapped to the shards that are in use.
    */
   current(location: Location): Location;
   /**
-   * Where shards were between this location and the current one, if they were moved more than once: what `free` takes. No row may ever have named these
-   * places: moves of a blob whose row is gone are told to nobody. As `current`, for locations of whole blobs alone.
+   * Returns the intermediate places of shards that moved more than once since `location` was made, in the form that `free` takes. The index
+   * may never have held these places, because moves of a blob without a row are not recorded there. As with `current`, do not pass the
+   * result of `replacedShards`.
    */
   passed(location: Location): Location[];
   /**
-   * Gives a blob's space back now. The caller vouches for I5; waits for reads in flight on it itself. What lies on disks that are out stays until they
-   * are searched (`scan`).
-   * @throws OperatingError a disk that stays in refused for one of the shards; the others were given back. To be asked again, for the same location
+   * Frees a blob's space after the reads in flight on it have finished. The caller guarantees I5. Records on offline disks remain until
+   * `scan` finds them.
+   * @throws OperatingError if an online disk refused to free its shard. The other shards are freed; the caller retries with the same
+   * location.
    */
   free(location: Location): Promise<void>;
-  /** The same for what was stored in this leadership and no row ever spoke of. Never rejects for a disk: what is refused is tried again by itself. */
+  /** Like `free`, for a blob of this epoch that no row ever referenced. If a disk refuses, storage retries later instead of rejecting. */
   discard(location: Location): Promise<void>;
-  /** Is something left behind that only a later leadership's `scan` finds? */
+  /** True if unreferenced records remain that only a `scan` in a later epoch will find. */
   readonly leavesRecords: boolean;
-  /** Records stay behind that no row ever spoke of. @param blob they are all of this one's: `sync` need not save it */
+  /**
+   * Notes that records remain which no row ever referenced.
+   * @param blob the blob that they belong to; `sync` then need not save it
+   */
   leave(blob?: BlobId): void;
   /**
-   * Writes the shards anew, in other places (on other disks where needed), and resolves with the new location; the old one stays valid. What is good
-   * where it is is copied, and keeps its place if there is no other; what is missing, bad, or on a disk that is out is made of the others. `missing`
-   * names those of them that found no place; one that had a place keeps it. A corrupt record is set aside on the way (see `setAside`).
-   * Before a shard of a blob without digests is reconstructed, the others are compared (`compareParity`); the new location may have digests then.
-   * @throws OperatingError EIO: fewer than k shards are good, they disagree, a reconstructed shard does not match its digest, or no disk is there for
-   * any of them; ENOSPC: none has room.
+   * Writes the given shards to new places and resolves to the new location. The old location stays valid.
+   *
+   * An intact shard is copied, or keeps its place if there is no other. A shard that is missing, damaged or on an offline disk is
+   * reconstructed. If it finds no new place, it is listed in `missing` and keeps any place that it had. Corrupt records are set aside (see
+   * `setAside`). Before a shard of a blob without digests is reconstructed, the others are compared (see `compareParity`), so the new
+   * location may have gained digests.
+   * @throws OperatingError EIO if fewer than k shards are good, the shards disagree, a reconstructed shard does not match its digest, or no
+   * disk can take any of the shards; ENOSPC if no disk has room
    */
   rebuild(location: Location, shards: readonly number[], options?: RebuildOptions): Promise<StoredBlob>;
   /**
-   * Which of the shards that have a place are not there, on disks that are in? `headers` looks whether each record is in its place; `frames` reads
-   * and verifies all of it. Reports nothing to `onDamage`.
-   * @param shards only these
+   * Returns the shards that are absent or damaged on online disks. Depth `headers` checks that each record is in its place, and `frames`
+   * also verifies its content. Nothing is reported to `onDamage`.
+   * @param shards limits the check to these shards
    */
   inspect(location: Location, depth: 'headers' | 'frames', shards?: readonly number[]): Promise<ShardDamage[]>;
   /** Reads all shards of a blob without digests and compares its parity with its data. Changes nothing and reports nothing to `onDamage`. */
   compareParity(location: Location): Promise<ParityVerdict>;
   /**
-   * The segment files of a disk that is in, as its directory lists them. One that somebody deleted is not read any more, even where it was still open.
-   * @throws OperatingError ENODEV: the disk is out; its own error when it cannot be listed
+   * Lists the segment files of an online disk. A file that was deleted from outside is no longer read after this, even if it is still open.
+   * @throws OperatingError ENODEV if the disk is offline, or the error of the listing
    */
   segmentFiles(disk: DiskNumber): Promise<readonly SegmentId[]>;
   /**
-   * Everything on one disk that is in, in the order of the disk: segments of all epochs, those that grow as far as they were written when the scan
-   * came to them. Every frame is verified, off the main thread; what cannot be read is reported and stepped over. The reader sets the pace:
-   * little is read ahead of it. A record that is freed meanwhile is not damage.
-   * @param after goes on behind this
-   * @throws OperatingError ENODEV: the disk is out, or leaves; its own error when nothing on it can be read
+   * Yields everything on an online disk, segment by segment, for all epochs. A segment that is still growing is scanned as far as it was
+   * written when the scan reached it. Frames are verified off the main thread, and unreadable ranges are reported and skipped. The scan
+   * reads only a little ahead of the caller. A record that is freed during the scan is not reported as damaged.
+   * @param after the position at which to resume
+   * @throws OperatingError ENODEV if the disk is or goes offline; the disk's error if nothing on it can be read
    */
   scanRecords(disk: DiskNumber, after?: RecordCursor, options?: ScanOptions): AsyncIterable<ScannedRecord>;
   /**
-   * Keeps a copy of a corrupt record (or of stray bytes) for inspection, in `damaged/` on its disk. Bounded; the oldest go. True when it is kept now,
-   * false when it could not be: the disk has no room, or is out.
+   * Copies a corrupt record or stray bytes to `damaged/` on the same disk, for inspection. The oldest copies are deleted to bound the
+   * directory. Resolves to false if no copy could be made, for example because the disk is full or offline.
    */
   setAside(record: Pick<FoundRecord, 'disk' | 'segment' | 'offset' | 'bytes'>): Promise<boolean>;
   /**
-   * Looks into segments of earlier epochs on a disk that no scan has seen since the start: small ones, those in which something was freed, and those of
-   * which little is named (`expectNamed`). Those in which nothing is left go. At most `count` of them; the next call goes on.
-   * @throws OperatingError something could not be listed or read, and the disk is still in
+   * Scans up to `count` segments of earlier epochs that no scan has seen since the start, and deletes those that are empty. It picks small
+   * segments, segments in which a record was freed, and segments of which the index references little (see `expectNamed`). The next call
+   * continues with the remaining ones.
+   * @throws OperatingError if listing or reading failed and the disk is still online
    */
   survey(disk: DiskNumber, count: number): Promise<void>;
-  /** Says how many bytes of records rows name in each segment of a disk. What was freed before the start shows by that alone. */
+  /** Tells storage how many bytes the index references in each segment of a disk. Only this reveals what was freed before the start. */
   expectNamed(disk: DiskNumber, bytes: ReadonlyMap<SegmentId, number>): void;
-  /** Segments of earlier epochs on a disk that were scanned since the start (see `scan` and `survey`), and those of this epoch that take no more records. */
+  /** Returns a disk's closed segments of this epoch, and the older ones that `scan` or `survey` has seen since the start. */
   segments(disk: DiskNumber): SegmentUse[];
   /**
-   * All records of segments made before this leadership, disk by disk; for finding what nothing references.
-   * @throws OperatingError at its end: of some disk that is in not all was seen. Such a disk is left with its first error, the others are seen
+   * Yields all records in segments of earlier epochs, disk by disk, so that the caller can find unreferenced ones.
+   * @throws OperatingError at the end, if an online disk could not be scanned completely. The first error ends the scan of that disk only.
    */
   scan(): AsyncIterable<FoundRecord>;
-  /** Gives one unreferenced record's space back. @throws OperatingError it cannot be read, or its disk refused, and is still in */
+  /**
+   * Frees one unreferenced record.
+   * @throws OperatingError if the disk fails to read or free the record and is still online
+   */
   freeRecord(record: FoundRecord): Promise<void>;
-  /** A second old at most, but for what was stored and given back since; `anew`: as the disks say now. */
-  capacity(anew?: boolean): Promise<PoolCapacity>;
+  /**
+   * Returns the pool's capacity. The disks' figures may be a second old, adjusted for later stores and frees; `fresh` queries them again.
+   */
+  capacity(fresh?: boolean): Promise<PoolCapacity>;
   /** Bytes by which the log and the index replicas may grow on the voters' disks while deletions can still commit. Measured now. */
   indexRoomBytes(): Promise<number>;
   close(): Promise<void>;

@@ -1,9 +1,9 @@
 /**
- * How much user data disks of given sizes can hold under a code. Pure functions; `space.ts` feeds them.
+ * Computes how much user data disks of given sizes can hold under a code. These are pure functions, called by space.ts.
  *
- * With n shards to a stripe and T bytes in each, a disk of r bytes can give at most min(r, T), for a stripe has one shard on it at most, and a
- * zone at most limit × T. T fits as long as these sums reach n × T (filling disk after disk and wrapping around shows that it then
- * works out); the sum is concave in T, so the largest T is found by bisection.
+ * Suppose each stripe has n shards, and all stripes together have T bytes per shard. A disk of r bytes contributes at most min(r, T),
+ * because it holds at most one shard of a stripe, and a zone contributes at most limit × T. T fits if the contributions add up to n × T (to
+ * see this, fill one disk after another and wrap around). The sum is concave in T, so bisection finds the largest T.
  */
 import type { Zoned } from './placement.js';
 import { zoneKey } from './placement.js';
@@ -14,8 +14,8 @@ export interface SizedDisk extends Zoned {
 }
 
 /**
- * Bytes of each shard that fit if every stripe has `shards` of them.
- * @param limit shards of one stripe in one zone at most
+ * Returns the largest T (see the file header) for stripes of `shards` shards.
+ * @param limit the most shards of one stripe that a zone may hold
  */
 export function shardBytesThatFit(disks: readonly SizedDisk[], shards: number, limit: number): number {
   const zones = new Map<string, number[]>();
@@ -42,7 +42,7 @@ export function shardBytesThatFit(disks: readonly SizedDisk[], shards: number, l
   return low;
 }
 
-/** User data that fits when each shard of `shardBytes` has a header in front of it. */
+/** Converts `each` bytes per shard to bytes of user data, given that every `shardBytes` need a header of `headerBytes`. */
 export function userBytes(each: number, k: number, shardBytes: number, headerBytes: number): number {
   return Math.floor((each * k * shardBytes) / (shardBytes + headerBytes));
 }

@@ -1,14 +1,16 @@
 /**
- * Keeps a disk that is late with a write or a sync from holding up the pool. Whoever waits for several disks at one time (a store, the space for it, a sync)
- * has it watched. At every tick of the watch:
+ * Keeps one disk that is late with a write or a sync from stalling the pool. Every operation that waits for several disks at once (a store,
+ * its space allocation, a sync) is watched. On each tick of the watch:
  *
- *   a disk left meanwhile                                       ─▶ it is not waited for any more
- *   at most m disks are late, and others can take over          ─▶ gone around at once (slow-disks.ts counts that: the disk becomes suspect)
- *   at most m disks are late, and nobody can take over          ─▶ waited for, on account: a disk that the pool has waited LATE_BUDGET_MS for, alone, is put out; much sooner where other disks hold whole blobs without it
+ * - A disk that has gone offline is no longer waited for.
+ * - If at most m disks are late and other disks can take their shards, the late ones are bypassed at once. slow-disks.ts counts this.
+ * - If at most m disks are late and no others can take over, the wait is charged to their accounts. A disk whose account reaches
+ *   LATE_BUDGET_MS is taken offline. The budget is LATE_SPARE_BUDGET_MS if the other disks can hold all shards of a blob.
+ * - If more than m disks are late, the cause is load, and no disk is charged.
  *
- * An account shrinks with time (LATE_LEAK), so that only a disk which costs more than this share of the time ever gets there; one that was busy for a moment does
- * not. More than m late disks are the load. Nobody is put out where new data would have no redundancy left, or the voters no majority: redundancy
- * comes before speed, and a call that hangs for DISK_STALL_MS ends in any case. Owned by pool.ts.
+ * An account drains over time (LATE_LEAK), so a disk that is only briefly busy never reaches its budget. A disk is never taken offline if
+ * new data would then have no redundancy or the voters no majority: redundancy comes before speed, and a hung call fails after
+ * DISK_STALL_MS anyway. pool.ts owns the instance.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeater.js';
@@ -18,39 +20,39 @@ import type { Disk } from '../../disk/device/disk.js';
 import { UsualDuration } from '../../base/async/usual-duration.js';
 import { LATE_LEAK, LATE_TICK_MS, SYNC_TIMEOUT_FACTOR, SYNC_TIMEOUT_MS_MIN, WRITE_TIMEOUT_MS_MIN } from '../limits.js';
 
-/** A disk that was asked for something. */
+/** A disk with a request in flight. */
 export interface Asked {
   readonly disk: DiskNumber;
-  /** As it was then. */
+  /** The disk's object at the time of the request. A disk that goes offline and returns gets a new object. */
   readonly object: Disk | undefined;
 }
 
-/** What is waited for. */
+/** An operation that waits for several disks. */
 export interface Awaited {
   /** Disks that have not answered yet. */
   pending(): readonly Asked[];
-  /** These are not waited for any more. */
+  /** Stops waiting for these disks. */
   giveUp(disks: readonly DiskNumber[]): void;
-  /** Can others take over from these? */
+  /** Returns whether other disks can take over from the late ones. */
   spare?(late: readonly DiskNumber[]): boolean;
-  /** How long after its beginning a disk counts as late; undefined: nobody is, however long it takes. */
+  /** Returns how long after the operation's start a disk counts as late, or undefined if no disk ever does. */
   lateAfterMs(): number | undefined;
-  /** It is a store like any other: its duration counts for what is usual. */
+  /** True for an ordinary store, whose duration is a sample of the usual store time. */
   readonly usual?: boolean;
-  /** It is a store past the page cache, which takes as long as the disks themselves do; so does all that waits behind it. */
+  /** True for a store that bypasses the page cache. It runs at the speed of the disks, and so does everything queued behind it. */
   readonly streamed?: boolean;
 }
 
 export interface LateDisksOptions {
   readonly clock: Clock;
   readonly m: number;
-  readonly isIn: (asked: Asked) => boolean;
-  /** How long it may be waited for before it is put out. */
+  readonly isOnline: (asked: Asked) => boolean;
+  /** Returns how long the pool may wait for a disk before taking it offline. */
   readonly budgetMs: (disk: DiskNumber) => number;
-  /** The pool has waited for it alone for so long: it is to be put out. */
+  /** Called to take a disk offline after the pool has waited `ms` for it alone. */
   readonly tooLate: (disk: DiskNumber, ms: number) => void;
-  /** Others took over from it. */
-  readonly wentAround: (disk: DiskNumber) => void;
+  /** Called when other disks took over from a late one. */
+  readonly bypassed: (disk: DiskNumber) => void;
 }
 
 /** How long a disk was waited for. */
@@ -70,10 +72,10 @@ export class LateDisks {
     this.#options = options;
   }
 
-  /** How long the disks of a store are waited for before one is late. */
+  /** The time after which a disk counts as late with a store. */
   get timeoutMs(): number {
     if (this.#streams.size === 0) return this.#usual.timeoutMs;
-    // As for a sync; but the slowest disk has all stores before it, the others have one.
+    // The rule is that of a sync, except that the slowest disk may have all stores queued while the others have one.
     return Math.max(
       this.#usual.timeoutMs,
       SYNC_TIMEOUT_MS_MIN,
@@ -82,8 +84,8 @@ export class LateDisks {
   }
 
   /**
-   * Watches something that begins now.
-   * @returns what is called when it has ended
+   * Starts watching an operation that begins now.
+   * @returns a function to call when the operation has ended
    */
   watch(work: Awaited): () => void {
     const { clock } = this.#options;
@@ -91,19 +93,19 @@ export class LateDisks {
     let late = false;
     if (work.streamed === true) this.#streams.set(work, 0);
     const cancel = repeatEvery(clock, LATE_TICK_MS, () => {
-      late = this.#look(work, clock.monotonicMs() - startedMs) || late;
+      late = this.#tick(work, clock.monotonicMs() - startedMs) || late;
     });
     return () => {
       cancel();
       this.#streams.delete(work);
-      // What waited for one disk alone says nothing of the others.
+      // A store that waited for a single late disk is no sample of the usual duration.
       if (work.usual === true && !late) this.#usual.note(clock.monotonicMs() - startedMs);
     };
   }
 
   /**
-   * Waits for all of these, whose `done` never rejects.
-   * @returns disks that were given up
+   * Waits for all requests, bypassing late disks according to `rules`. No `done` promise may reject.
+   * @returns the disks that it stopped waiting for
    */
   async all(
     asked: readonly (Asked & { readonly done: Promise<unknown> })[],
@@ -136,15 +138,15 @@ export class LateDisks {
     return givenUp;
   }
 
-  /** Nothing is held against it any more. */
+  /** Clears a disk's account. */
   forget(disk: DiskNumber): void {
     this.#accounts.delete(disk);
   }
 
   /** Returns whether a disk is late, and the others are not. */
-  #look(work: Awaited, ms: number): boolean {
-    const { m, isIn, budgetMs, tooLate, wentAround } = this.#options;
-    const left = work.pending().filter((asked) => !isIn(asked));
+  #tick(work: Awaited, ms: number): boolean {
+    const { m, isOnline, budgetMs, tooLate, bypassed } = this.#options;
+    const left = work.pending().filter((asked) => !isOnline(asked));
     if (left.length > 0) work.giveUp(left.map(({ disk }) => disk));
     const pending = work.pending();
     if (pending.length > m && this.#streams.has(work)) this.#streams.set(work, ms);
@@ -152,7 +154,7 @@ export class LateDisks {
     if (pending.length === 0 || pending.length > m || afterMs === undefined || ms < afterMs) return left.length > 0;
     const late = pending.map(({ disk }) => disk);
     if (work.spare?.(late) === true) {
-      for (const disk of late) wentAround(disk);
+      for (const disk of late) bypassed(disk);
       work.giveUp(late);
       return true;
     }
@@ -165,7 +167,7 @@ export class LateDisks {
     return true;
   }
 
-  /** Another tick was spent on waiting for this disk, however many wait. */
+  /** Charges one tick of waiting to a disk, however many operations wait for it, and returns the account's balance. */
   #charge(disk: DiskNumber): number {
     const nowMs = this.#options.clock.monotonicMs();
     const account = this.#accounts.get(disk) ?? { ms: 0, atMs: nowMs - LATE_TICK_MS };

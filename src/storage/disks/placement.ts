@@ -1,11 +1,11 @@
 /**
- * Which disks a blob's shards go to: distinct ones, never more than the limit in one zone, each with a probability in proportion to its free
- * space, so that disks of different sizes fill together. Pure functions; `writer.ts` asks them.
+ * Chooses the disks for a blob's shards. The disks are distinct, no zone gets more than its limit, and each disk is chosen with a
+ * probability proportional to its free space, so that disks of different sizes fill up together. These are pure functions.
  *
- * How: every disk gets the probability λ × free, capped at 1, a zone's disks together at the zone's limit, with λ such that all add up to the
- * number of shards. Then systematic sampling: disks lie one after the other on a line, zone by zone in random order, each as long as its
- * probability; marks at a random start and every 1 from there choose. A stretch of length L holds at most L marks: no disk twice,
- * no zone beyond its limit.
+ * Each disk gets the probability λ × free, capped at 1, and the disks of a zone are together capped at the zone's limit. λ is chosen so
+ * that the probabilities add up to the number of shards. Systematic sampling then picks the disks: they are laid end to end on a line, zone
+ * by zone in random order, each as long as its probability, and marks are placed at a random start and at every 1 from there. An interval
+ * of length L holds at most ⌈L⌉ marks, so no disk is chosen twice and no zone exceeds its limit.
  */
 import { assert, must } from '../../base/assert.js';
 import type { Random } from '../../base/async/clock.js';
@@ -14,13 +14,13 @@ import type { DiskNumber } from '../../base/data/ids.js';
 /** A disk that could take a shard. */
 export interface Candidate {
   readonly disk: DiskNumber;
-  /** Disks with the same zone fail together; undefined: a zone of its own. */
+  /** Disks in the same zone can fail together. A disk without a zone forms a zone of its own. */
   readonly zone: string | undefined;
   /** Bytes left for shards, at least 1. */
   readonly freeBytes: number;
 }
 
-/** What is known of a disk for zones alone. */
+/** A disk and its zone. */
 export type Zoned = Pick<Candidate, 'disk' | 'zone'>;
 
 interface Zone {
@@ -39,7 +39,7 @@ function countZones(disks: readonly Zoned[]): Map<string, number> {
   return counts;
 }
 
-/** How many shards of one blob these disks could hold, with at most `limit` in a zone of which `taken` are used already. */
+/** Returns how many more shards of a blob fit on `disks`, if a zone holds at most `limit` and the `taken` disks hold one each. */
 export function shardsThatFit(disks: readonly Zoned[], limit: number, taken: readonly Zoned[] = []): number {
   const used = countZones(taken);
   let sum = 0;
@@ -48,8 +48,8 @@ export function shardsThatFit(disks: readonly Zoned[], limit: number, taken: rea
 }
 
 /**
- * Shards of one blob that may share a zone: m, so that a lost zone costs no data. Where the pool's zones are too few for that, the smallest number
- * under which a whole blob fits at all.
+ * Returns how many shards of one blob may share a zone. This is m, so that losing a zone loses no data. If the pool has too few zones for
+ * that, it is the smallest number that lets all shards fit.
  */
 export function zoneLimit(members: readonly Zoned[], k: number, m: number): number {
   let limit = Math.max(1, m);
@@ -110,9 +110,9 @@ function balance(zones: readonly Zone[], count: number): void {
 }
 
 /**
- * Chooses up to `count` of the candidates; fewer only where distinct disks and zones allow no more.
- * @param limit shards of this blob in one zone at most
- * @param taken disks that hold other shards of this blob already; they are not among the candidates
+ * Chooses `count` of the candidates, or as many as distinct disks and the zone limit allow.
+ * @param limit the most shards of this blob that a zone may hold
+ * @param taken the disks that already hold shards of this blob; they must not be among the candidates
  */
 export function choosePlaces(
   candidates: readonly Candidate[],
@@ -148,9 +148,9 @@ export function choosePlaces(
   return [...chosen];
 }
 
-/** Gives the chosen disks, in the order of their numbers, to the shards so that parity and data go round: blob n starts n disks further. */
-export function rotate(disks: readonly DiskNumber[], turn: number): DiskNumber[] {
+/** Sorts the disks by number and rotates them by `steps`, so that data and parity shards move from disk to disk with each blob. */
+export function rotate(disks: readonly DiskNumber[], steps: number): DiskNumber[] {
   const sorted = [...disks].sort((a, b) => a - b);
-  const start = turn % Math.max(1, sorted.length);
+  const start = steps % Math.max(1, sorted.length);
   return [...sorted.slice(start), ...sorted.slice(0, start)];
 }

@@ -1,6 +1,6 @@
 /**
- * What the parts of the data plane share: the disks' shelves, what is free on them, which were declared out, and how errors of disks are
- * sorted. Made once by create-storage.ts.
+ * The state that the parts of blob storage share: each disk's segments and free space, and which disks the index has recorded as offline.
+ * It also decides what an I/O error means for a disk. create-storage.ts makes the only instance.
  */
 import { must } from '../../base/assert.js';
 import type { Clock, Random } from '../../base/async/clock.js';
@@ -27,39 +27,39 @@ import { BAD_SECTORS_MAX, BAD_SECTORS_MS, LATE_BUDGET_MS, LATE_SPARE_BUDGET_MS, 
 
 export interface StorageOptions {
   readonly poolId: Uuid;
-  /** Of this leadership; blobs and segments that are made carry it. */
+  /** The leader's epoch. It is part of the id of every new blob and segment. */
   readonly epoch: number;
   /** The code of new blobs. */
   readonly k: number;
   readonly m: number;
   readonly diskSet: DiskSet;
   readonly stripeIo: StripeIo;
-  /** Default SEGMENT_BYTES_MAX; tests roll over earlier. */
+  /** Overrides SEGMENT_BYTES_MAX, so that tests fill segments sooner. */
   readonly segmentBytesMax?: number;
-  /** Default BLOB_BYTES_MAX; tests have files of many blobs sooner. */
+  /** Overrides BLOB_BYTES_MAX, so that small test files have many blobs. */
   readonly blobBytesMax?: number;
-  /** Blobs that are recorded as inconsistent are read from their data shards, which may be wrong. Otherwise such reads fail. */
+  /** If true, an inconsistent blob is read from its data shards, which may be wrong. Otherwise reading it fails. */
   readonly salvage?: boolean | undefined;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
-  /** Awaited before a shard is left out because its disk is out: the disk is declared out in the index first (I2). May come more than once. */
+  /** Records in the index that a disk is offline (I2). Storage awaits this before it leaves out a shard. It may be called repeatedly. */
   readonly onDiskOut: (disk: DiskNumber) => Promise<void>;
   /**
-   * Shards had to be written elsewhere, or are missing now, since a sync failed. Awaited: the caller swaps the location in the index (`Storage.current`
-   * of what stands there), and what `replacedShards` says is freed once that is durable.
+   * Called and awaited when a failed sync caused shards to be moved or to become missing. The callee replaces the location in the index
+   * with `Storage.current` of it, and frees the `replacedShards` once that change is durable.
    */
   readonly onMoved: (old: Location, now: StoredBlob) => Promise<void>;
-  /** A bad or unreachable shard was found by a reader; about once for each. */
+  /** Called when a reader finds a damaged or unreachable shard, usually once per shard. */
   readonly onDamage: (report: DamageReport) => void;
-  /** A segment file was not there: a count of all blobs tells what went with it. May come more than once. */
+  /** Called, possibly repeatedly, when a segment file has disappeared. The callee must check all blobs to learn what was lost. */
   readonly onFileGone: () => void;
 }
 
 /** Answers to a read that mean that this record is bad, not the disk. */
 const badRecord: ReadonlySet<ErrnoName> = new Set(['EBADMSG', 'ENODATA']);
 
-/** Is it that the disk has no room? */
+/** Returns whether the error means that the disk has no room. */
 export function isFull(error: OperatingError): boolean {
   return error.code === 'ENOSPC' || error.code === 'EDQUOT';
 }
@@ -71,12 +71,12 @@ export class Pool {
   readonly slowDisks: SlowDisks;
   readonly lateDisks: LateDisks;
   readonly tally: Tally = { unsyncedBytes: 0 };
-  /** Records stay behind that nothing points to and nobody remembers: the next leadership's scan finds them. */
+  /** True if unreferenced records remain that this process does not track. The next epoch's scan finds them. */
   leavesRecords = false;
   readonly #descriptors: DescriptorBudget;
   readonly #filesInUse: Semaphore | undefined;
   readonly #stopReleasing: () => void;
-  readonly #shelves = new Map<DiskNumber, DiskSegments>();
+  readonly #diskSegments = new Map<DiskNumber, DiskSegments>();
   readonly #declared = new Map<DiskNumber, Promise<void>>();
   /** When reads of each disk failed lately. */
   readonly #sectors = new Map<DiskNumber, number[]>();
@@ -87,9 +87,9 @@ export class Pool {
     this.#descriptors = descriptorBudget(descriptorLimit(), options.diskSet.members().length);
     this.#filesInUse = this.#descriptors.inUse === Infinity ? undefined : new Semaphore(this.#descriptors.inUse);
     this.#stopReleasing = onDescriptorShortage(() => {
-      for (const shelf of this.#shelves.values()) shelf.close();
+      for (const diskSegments of this.#diskSegments.values()) diskSegments.close();
     });
-    this.space = new Space(options.diskSet, options.clock, (disk) => this.#shelves.get(disk)?.unfilledBytes ?? 0);
+    this.space = new Space(options.diskSet, options.clock, (disk) => this.#diskSegments.get(disk)?.unfilledBytes ?? 0);
     this.slowDisks = new SlowDisks({
       clock: options.clock,
       m: options.m,
@@ -100,12 +100,12 @@ export class Pool {
     this.lateDisks = new LateDisks({
       clock: options.clock,
       m: options.m,
-      isIn: ({ disk, object }) => object !== undefined && options.diskSet.disk(disk) === object,
+      isOnline: ({ disk, object }) => object !== undefined && options.diskSet.disk(disk) === object,
       budgetMs: (disk) => this.#lateBudgetMs(disk),
       tooLate: (disk, ms) => {
         this.#tooLate(disk, ms);
       },
-      wentAround: (disk) => {
+      bypassed: (disk) => {
         this.slowDisks.lateWrite(disk, this.lateDisks.timeoutMs, () => this.#tryWriting(disk));
       },
     });
@@ -113,7 +113,7 @@ export class Pool {
       if (!disk) this.lateDisks.forget(number);
       if (disk) this.#declared.delete(number);
       else this.slowDisks.forget(number);
-      this.#shelves.get(number)?.setDisk(disk);
+      this.#diskSegments.get(number)?.setDisk(disk);
     });
   }
 
@@ -128,39 +128,39 @@ export class Pool {
   /** Closes the cached files. */
   close(): void {
     this.#stopReleasing();
-    for (const shelf of this.shelves()) shelf.close();
+    for (const diskSegments of this.allDiskSegments()) diskSegments.close();
   }
 
-  /** The shelf of a disk, which may be out. */
-  shelf(number: DiskNumber): DiskSegments {
-    let shelf = this.#shelves.get(number);
-    if (!shelf) {
+  /** Returns the segments of a disk, even if the disk is offline. */
+  segmentsOn(number: DiskNumber): DiskSegments {
+    let diskSegments = this.#diskSegments.get(number);
+    if (!diskSegments) {
       const nextSegment = (): number => makeSegmentId(this.options.epoch, this.#segments++);
       const segments = { tally: this.tally, bytesMax: this.options.segmentBytesMax ?? SEGMENT_BYTES_MAX };
-      shelf = new DiskSegments({
+      diskSegments = new DiskSegments({
         pool: this.options.poolId,
         number,
         nextSegment,
         segments,
         cachedFilesMax: this.#descriptors.cachedPerDisk,
       });
-      this.#shelves.set(number, shelf);
+      this.#diskSegments.set(number, diskSegments);
     }
-    shelf.setDisk(this.options.diskSet.disk(number));
-    return shelf;
+    diskSegments.setDisk(this.options.diskSet.disk(number));
+    return diskSegments;
   }
 
-  /** Those that were used so far. */
-  shelves(): DiskSegments[] {
-    return [...this.#shelves.keys()].map((number) => this.shelf(number));
+  /** Returns the segments of every disk that has been used so far. */
+  allDiskSegments(): DiskSegments[] {
+    return [...this.#diskSegments.keys()].map((number) => this.segmentsOn(number));
   }
 
-  /** Is it better to go around the disk? */
+  /** Returns whether reads and writes should avoid the disk. */
   isSlow(number: DiskNumber): boolean {
     return this.slowDisks.isSlow(number) || this.options.diskSet.state(number) === 'suspect';
   }
 
-  /** How long the pool waits for a disk before it does without it: as long as it takes where new data would have no redundancy then, or voters no majority. */
+  /** Returns how long the pool waits for a late disk. There is no limit if redundancy or the voters' majority depends on the disk. */
   #lateBudgetMs(number: DiskNumber): number {
     const { diskSet, k, m } = this.options;
     const others = diskSet.members().filter((each) => takesWrites(each) && each.member.number !== number);
@@ -175,7 +175,7 @@ export class Pool {
     if (!disk) return;
     const error = new OperatingError(
       'ETIMEDOUT',
-      `disk ${disk.directory} holds up the others: they waited ${Math.round(ms / 1000)} s for it alone`,
+      `disk ${disk.directory} is too slow: the other disks waited ${Math.round(ms / 1000)} s for it`,
       {
         disk: disk.directory,
         hint: 'Check the cable, the power and the kernel log (dmesg) for this disk.',
@@ -189,7 +189,7 @@ export class Pool {
     if (disk) await tryWriting(disk);
   }
 
-  /** Does the disk take new shards? Draining and failed ones do not. */
+  /** Returns whether the disk accepts new shards. Draining and failed disks do not. */
   takesShards(number: DiskNumber): boolean {
     return this.#member(number)?.state === 'active';
   }
@@ -198,7 +198,7 @@ export class Pool {
     return this.options.diskSet.members().some((each) => each.readOnly && each.member.number === number);
   }
 
-  /** Will the disk never come back? */
+  /** Returns whether the disk has failed permanently or is no longer a member. */
   failed(number: DiskNumber): boolean {
     const member = this.#member(number);
     return member === undefined || member.state === 'failed';
@@ -208,7 +208,7 @@ export class Pool {
     return this.options.diskSet.membership.members.find((member) => member.number === number);
   }
 
-  /** The data members as placement sees them: those that will be there. */
+  /** Returns the active data disks with their zones, whether they are online or not. */
   zoned(): Zoned[] {
     return this.space
       .dataMembers()
@@ -216,27 +216,27 @@ export class Pool {
       .map(zonedOf);
   }
 
-  /** Is there a disk for each shard of a new blob? Whether it has room is another question. */
+  /** True if there is a writable disk for each shard of a new blob. Free space is not considered. */
   get storesInFull(): boolean {
     const { k, m } = this.options;
     const online = this.space.dataMembers().filter((each) => takesWrites(each) && each.member.state !== 'failed');
     return shardsThatFit(online.map(zonedOf), this.zoneLimit(k, m)) >= k + m;
   }
 
-  /** Shards of one blob in one zone at most. */
+  /** Returns the most shards of one blob that a zone may hold. */
   zoneLimit(k: number, m: number): number {
     return zoneLimit(this.zoned(), k, m);
   }
 
   /**
-   * Resolves when the index says that the disk is out. Asked once for each time that it goes out.
-   * @throws what `onDiskOut` threw: then nothing may be left out because of this disk
+   * Resolves when the index has recorded the disk as offline. The index is asked once each time the disk goes offline.
+   * @throws the error of `onDiskOut`; the caller must then not leave out a shard because of this disk
    */
-  async declareOut(number: DiskNumber): Promise<void> {
+  async declareOffline(number: DiskNumber): Promise<void> {
     const declared = this.#declared.get(number);
     if (declared) return declared;
     const declaring = this.options.onDiskOut(number);
-    // Remembered only while it is out, or can only be read: should it be in again, it has to be declared anew the next time.
+    // Remember this only while the disk is offline or read-only. If it is back already, its next outage must be recorded again.
     if (!this.options.diskSet.disk(number) || this.isReadOnly(number)) this.#declared.set(number, declaring);
     try {
       await declaring;
@@ -246,15 +246,15 @@ export class Pool {
     }
   }
 
-  /** Declares all data members out that are not in, or take no writes; of the failed ones the index knows. */
+  /** Records all offline and read-only data disks as offline in the index. The index already knows the failed ones. */
   async declareAbsent(): Promise<void> {
     const absent = this.space.dataMembers().filter((each) => !takesWrites(each) && each.member.state !== 'failed');
-    await Promise.all(absent.map(({ member }) => this.declareOut(member.number)));
+    await Promise.all(absent.map(({ member }) => this.declareOffline(member.number)));
   }
 
   /**
-   * An I/O call on a disk failed: counts it, and takes the disk out if a healthy one's would not have.
-   * @param disk the object that the call was made on; nothing is said of its successor
+   * Counts a failed I/O call, and takes the disk offline if a healthy disk would not have failed in this way.
+   * @param disk the object on which the call was made; the error is not counted if the disk has a new object by now
    */
   ioFailed(number: DiskNumber, disk: unknown, kind: 'read' | 'write' | 'sync', thrown: unknown): OperatingError {
     const error = asOperatingError(thrown, { disk: String(number) });
@@ -263,7 +263,7 @@ export class Pool {
     log('warn', `${kind} on disk ${number} failed: ${error.message}`, { disk: number, code: error.code });
     if (error.code === 'ENOENT') this.options.onFileGone();
     if (isFull(error)) {
-      // A sync that found no space may have room again: whoever writes its records anew finds out by allocating, maybe on this disk.
+      // After a sync failed with ENOSPC the disk may have room again. Rewriting the records finds out, possibly by allocating on this disk.
       if (kind !== 'sync') this.space.setFull(number);
       diskSet.countError(number, kind);
     } else if (kind === 'read' && badRecord.has(error.code)) diskSet.countError(number, 'checksum');
@@ -283,7 +283,7 @@ export class Pool {
     return true;
   }
 
-  /** The member's zone, also of one that is out. */
+  /** Returns the zone of a disk, even if it is offline. */
   zoneOf(number: DiskNumber): Zoned {
     return { disk: number, zone: this.#member(number)?.zone };
   }
@@ -293,7 +293,7 @@ export function zonedOf({ member }: SetMember): Zoned {
   return { disk: member.number, zone: member.zone };
 }
 
-/** A blob's shards that are there to be read. */
+/** Returns the numbers of the shards that have a place in the location. */
 export function presentShards(location: Location): number[] {
   return location.shards.flatMap(({ disk }, shard) => (disk === 0 ? [] : [shard]));
 }

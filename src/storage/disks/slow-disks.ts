@@ -1,12 +1,12 @@
 /**
- * Keeps a slow disk from slowing the pool. A read waits for a disk only as long as reads usually take, several times over; then it goes around it: what
- * the slow disk holds is made of the others (`StripeIo.fetch` with a patience). A disk that is late again and again is suspect: reads leave it out
- * from the start, new shards go elsewhere where they can, and now and then it is asked for a few bytes, until it answers in time again.
+ * Keeps a slow disk from slowing down reads. A read waits for a disk a few times as long as reads usually take. Then it is hedged:
+ * `StripeIo.fetch` reconstructs the slow disk's shard from the others. A disk that is late repeatedly becomes suspect. Reads then skip it,
+ * new shards go elsewhere if possible, and it is probed periodically until it answers in time again.
  *
- *   quick ──late LATE_READS_MAX (LATE_WRITES_MAX) times, as nobody else──▶ suspect ──PROBES_GOOD probes in time──▶ quick
+ * A hedged read costs k reads instead of one, which would add to the load when all disks are busy. Therefore only a fraction of all reads
+ * may be hedged (HEDGE_SHARE), and at most m disks are suspect at a time. pool.ts owns the instance; reader.ts and writer.ts use it.
  *
- * Going around costs k reads for one. When all disks are slow, because much is asked of them, that would make it worse; so only a share of all reads
- * may (HEDGE_SHARE), and more than m disks are never suspect at one time. Owned by pool.ts; reader.ts and writer.ts ask it.
+ *   normal ──late LATE_READS_MAX or LATE_WRITES_MAX times──▶ suspect ──PROBES_GOOD probes in time──▶ normal
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { crashOnBug } from '../../base/errors.js';
@@ -16,17 +16,17 @@ import type { Hedging } from '../../disk/device/stripe.js';
 import { UsualDuration } from '../../base/async/usual-duration.js';
 import { READ_HEDGE_MS_MIN, SLOW_PROBE_INTERVAL_MS } from '../limits.js';
 
-/** Reads that may go around a disk, as a share of all, and how many may do so in a row before that counts. */
+/** The fraction of all reads that may be hedged. Bursts of up to HEDGES_IN_ROW_MAX are allowed. */
 const HEDGE_SHARE = 0.1;
 const HEDGES_IN_ROW_MAX = 16;
 const LATE_READS_MAX = 4;
 /** Writes are fewer and larger, and each was waited for longer. */
 const LATE_WRITES_MAX = 2;
-/** What one read in time counts against late ones: one late read in ten is no habit. */
+/** Each timely read cancels this much of a late one, so a disk that is late once in ten reads does not become suspect. */
 const IN_TIME_WEIGHT = 0.1;
 const PROBES_GOOD = 3;
 
-/** Reads a little of the disk; rejects when it cannot. */
+/** Tests a disk with a small read or write. Rejects if that fails. */
 export type Probe = () => Promise<void>;
 
 interface Suspect {
@@ -41,20 +41,20 @@ interface Suspect {
 export interface SlowDiskOptions {
   readonly clock: Clock;
   readonly m: number;
-  /** A disk became suspect (how long a read of it took at least) or is quick again (0). */
+  /** Called with the time limit that a disk exceeded when it becomes suspect, and with 0 when it has recovered. */
   readonly report: (disk: DiskNumber, ms: number) => void;
 }
 
-/** One fetch under way. */
+/** One read in flight. */
 export interface TimedFetch {
-  /** For `StripeIo.fetch`. */
+  /** The hedge timer to pass to `StripeIo.fetch`. */
   readonly hedging: Hedging;
-  /** It went around somebody, or tried to. */
-  readonly hurried: boolean;
+  /** True once the hedge delay has passed and the read has tried to bypass a disk. */
+  readonly hedged: boolean;
   /**
-   * It ended well.
-   * @param asked disks whose answer it was to wait for at first
-   * @param late those of them that did not answer in time, with what to probe them with
+   * Reports that the read succeeded.
+   * @param asked the disks that the read waited for at first
+   * @param late those that did not answer in time, each with a probe
    */
   ended(asked: readonly DiskNumber[], late: ReadonlyMap<DiskNumber, Probe>): void;
 }
@@ -71,7 +71,7 @@ export class SlowDisks {
     this.#options = options;
   }
 
-  /** Is it better not to wait for this disk? */
+  /** Returns whether the disk is suspect. */
   isSlow(disk: DiskNumber): boolean {
     return this.#suspects.has(disk);
   }
@@ -80,25 +80,28 @@ export class SlowDisks {
     return this.#suspects.size > 0;
   }
 
-  /** How long a read waits for one disk. */
-  get timeoutMs(): number {
+  /** How long a read waits for one disk before it is hedged. */
+  get hedgeDelayMs(): number {
     return this.#usual.timeoutMs;
   }
 
-  /** A read begins. @param excused asked when it is late, after so long: is that our own doing? Then nobody is gone around, nor counted as late. */
+  /**
+   * Starts timing a read.
+   * @param excused called when the read is late; returns true if our own prefetch is the cause, so that the read is not hedged yet
+   */
   begin(excused: (waitedMs: number) => boolean): TimedFetch {
     const { clock } = this.#options;
     const startedMs = clock.monotonicMs();
     const timed = {
-      hurried: false,
+      hedged: false,
       hedging: (hurry: () => void): (() => void) => {
         let cancel: Cancel = () => undefined;
         const wait = (): void => {
-          cancel = clock.after(this.timeoutMs, () => {
+          cancel = clock.after(this.hedgeDelayMs, () => {
             if (!excused(clock.monotonicMs() - startedMs)) {
-              if (!timed.hurried && this.#hedges < 1) return;
-              if (!timed.hurried) this.#hedges--;
-              timed.hurried = true;
+              if (!timed.hedged && this.#hedges < 1) return;
+              if (!timed.hedged) this.#hedges--;
+              timed.hedged = true;
               hurry();
             }
             wait();
@@ -119,7 +122,7 @@ export class SlowDisks {
   #ended(ms: number, asked: readonly DiskNumber[], late: ReadonlyMap<DiskNumber, Probe>): void {
     this.#hedges = Math.min(HEDGES_IN_ROW_MAX, this.#hedges + HEDGE_SHARE);
     // If the others took as long again, it was not worth it: all are busy, and this is how long reads take now.
-    const worth = late.size > 0 && ms < 2 * this.timeoutMs;
+    const worth = late.size > 0 && ms < 2 * this.hedgeDelayMs;
     if (!worth) this.#usual.note(ms);
     for (const disk of asked) {
       if (worth && late.has(disk)) continue;
@@ -135,14 +138,17 @@ export class SlowDisks {
     }
   }
 
-  /** A write went around it. @param probe writes a little */
+  /**
+   * Notes that a write bypassed the disk after `ms`.
+   * @param probe makes a small write
+   */
   lateWrite(disk: DiskNumber, ms: number, probe: Probe): void {
     const count = (this.#lateWrites.get(disk) ?? 0) + 1;
     this.#lateWrites.set(disk, count);
     if (count >= LATE_WRITES_MAX) this.#suspect(disk, undefined, { ms, probe });
   }
 
-  /** A write to these ended in time. */
+  /** Notes that writes to these disks finished in time. */
   wrote(disks: readonly DiskNumber[]): void {
     for (const disk of this.#lateWrites.size > 0 ? disks : []) {
       const left = (this.#lateWrites.get(disk) ?? 0) - IN_TIME_WEIGHT;
@@ -157,7 +163,7 @@ export class SlowDisks {
     if (this.#suspects.size >= Math.max(1, this.#options.m)) return;
     const suspect: Suspect = { probe, writeProbe: write?.probe, good: 0, cancel: () => undefined };
     this.#suspects.set(disk, suspect);
-    this.#options.report(disk, write?.ms ?? this.timeoutMs);
+    this.#options.report(disk, write?.ms ?? this.hedgeDelayMs);
     this.#arm(disk, suspect);
   }
 
@@ -173,7 +179,7 @@ export class SlowDisks {
     const startedMs = clock.monotonicMs();
     try {
       await suspect.probe?.();
-      let inTime = clock.monotonicMs() - startedMs <= this.timeoutMs;
+      let inTime = clock.monotonicMs() - startedMs <= this.hedgeDelayMs;
       await suspect.writeProbe?.();
       inTime &&= clock.monotonicMs() - startedMs <= TRIAL_MS;
       suspect.good = inTime ? suspect.good + 1 : 0;
@@ -186,13 +192,13 @@ export class SlowDisks {
     else this.#arm(disk, suspect);
   }
 
-  /** A read left it out: this is what it would have read. */
+  /** Notes that a read skipped a suspect disk. The probe reads from the record that was skipped. */
   leftOut(disk: DiskNumber, probe: Probe): void {
     const suspect = this.#suspects.get(disk);
     if (suspect) suspect.probe = probe;
   }
 
-  /** Nothing is held against it any more: it answers in time, or left. */
+  /** Clears a disk's history, because it answers in time again or has gone offline. */
   forget(disk: DiskNumber): void {
     this.#late.delete(disk);
     this.#lateWrites.delete(disk);
@@ -203,7 +209,7 @@ export class SlowDisks {
     this.#options.report(disk, 0);
   }
 
-  /** No more probes. */
+  /** Stops all probes. */
   close(): void {
     for (const { cancel } of this.#suspects.values()) cancel();
     this.#suspects.clear();

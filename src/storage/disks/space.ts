@@ -1,7 +1,7 @@
 /**
- * What is free on each disk, as placement and statfs need it: asked of the disks at most once in CAPACITY_AGE_MS and kept up in between as
- * records are placed. Directories that share one file system share its space. Some of each disk is kept in reserve for log, replica
- * and heal.
+ * Tracks the free space of each disk for placement and statfs. The disks are queried at most once per CAPACITY_AGE_MS, and the figures are
+ * adjusted in between as records are placed and freed. Directories on one file system share its space. Part of each disk is reserved for
+ * the log, the replica and heal.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
@@ -15,20 +15,20 @@ import { shardBytesOf } from '../format/record.js';
 import type { PoolCapacity } from '../api/storage.js';
 import { CAPACITY_TIMEOUT_MS, DISK_RESERVE_BYTES_MAX, DISK_RESERVE_BYTES_MIN, RECORD_HEADER_BYTES } from '../limits.js';
 
-/** Space of a disk of this size that new blobs do not take. */
+/** Returns the space on a disk of this size that new blobs may not use. */
 export function reserveBytes(totalBytes: number): number {
   const small = Math.min(DISK_RESERVE_BYTES_MIN, totalBytes / 8);
   return Math.floor(Math.min(DISK_RESERVE_BYTES_MAX, Math.max(totalBytes / 50, small)));
 }
 
-/** A disk is asked so often before its first figures are given up: it may be short of memory. */
+/** How many times a disk is queried for its first figures. A query can fail for lack of memory. */
 const FIRST_TRIES_MAX = 3;
 
-/** Nothing can be stored, whatever room there is: EROFS where disks are there that can be read alone. */
+/** Returns the error for a pool with too few writable disks: EROFS if some disks are read-only, otherwise EIO. */
 export function tooFewDisks(members: readonly SetMember[], message: string, cause?: unknown): OperatingError {
   const readOnly = members.some((each) => each.readOnly);
   return new OperatingError(readOnly ? 'EROFS' : 'EIO', message, {
-    hint: `Too many disks of the pool are missing, failing${readOnly ? ' or read-only' : ''} ("ostraka status" names them): bring them back.`,
+    hint: `Too many disks of the pool are missing, failing${readOnly ? ' or read-only' : ''}. Run "ostraka status" to list them, and bring them back online.`,
     cause,
   });
 }
@@ -39,7 +39,7 @@ interface Known {
   freeBytes: number;
 }
 
-/** What a disk said last. */
+/** A disk's latest figures. */
 interface Answer {
   readonly disk: Disk;
   readonly capacity: Capacity;
@@ -56,7 +56,7 @@ export class Space {
   readonly #asked = new Map<Disk, Promise<Answer | undefined>>();
   readonly #answers = new Map<DiskNumber, Answer>();
 
-  /** @param unfilledBytes what is allocated on a disk for records to come: it counts as free. */
+  /** @param unfilledBytes returns the space that is preallocated on a disk for future records, which counts as free */
   constructor(diskSet: DiskSet, clock: Clock, unfilledBytes: (disk: DiskNumber) => number) {
     this.#diskSet = diskSet;
     this.#clock = clock;
@@ -68,7 +68,7 @@ export class Space {
     return this.#diskSet.members().filter(({ member }) => member.role === 'data');
   }
 
-  /** Asks the disks anew if it was too long ago; waits only for disks that have never answered, since one may be stalling. */
+  /** Queries the disks again if the figures are old. It waits only for disks that have never answered, because a disk may stall. */
   async refresh(): Promise<void> {
     if (this.#clock.monotonicMs() - this.#askedMs >= CAPACITY_AGE_MS) void this.#ask();
     for (let tries = 0; tries < FIRST_TRIES_MAX; tries++) {
@@ -86,7 +86,7 @@ export class Space {
     return this.#asking;
   }
 
-  /** Asks all disks; what one answers that is late counts in the next round. */
+  /** Queries all disks. A late answer counts in the next round. */
   async #askAll(): Promise<void> {
     this.#askedMs = this.#clock.monotonicMs();
     const answers = new Map<DiskNumber, Answer>();
@@ -135,26 +135,26 @@ export class Space {
     return asking;
   }
 
-  /** Size of a disk as last seen. */
+  /** Returns the last known size of a disk. */
   totalBytes(disk: DiskNumber): number {
     return this.#known.get(disk)?.totalBytes ?? 0;
   }
 
-  /** A record was placed (positive) or given back (negative). */
+  /** Accounts for a record that was placed (positive `bytes`) or freed (negative). */
   take(disk: DiskNumber, bytes: number): void {
     const known = this.#known.get(disk);
     if (known) known.freeBytes -= bytes;
   }
 
-  /** The disk said ENOSPC: it is full whatever statvfs said, until it is asked again. */
+  /** Treats a disk that returned ENOSPC as full until the next query, whatever statvfs reported. */
   setFull(disk: DiskNumber): void {
     const known = this.#known.get(disk);
     if (known) known.freeBytes = 0;
   }
 
   /**
-   * Of these members, those that are in and have room for `bytes` more.
-   * @param reserve the part of the reserve to leave alone: 1 for new blobs, less for heal, which may use some of it
+   * Returns those of the members that are online and have room for `bytes` more.
+   * @param reserve the fraction of the reserve to leave unused: 1 for new blobs, less for heal
    */
   withRoom(members: readonly SetMember[], bytes: number, reserve: number): Candidate[] {
     const candidates: Candidate[] = [];
@@ -168,13 +168,13 @@ export class Space {
   }
 
   /**
-   * The space of the disks that take shards; of those that are out the size that they had when last seen.
-   * @param anew asks the disks in any case, after all that was given back before the call
+   * Returns the capacity of the active data disks. Offline disks count with their last known size.
+   * @param fresh always queries the disks, so that the result includes everything that was freed before the call
    */
-  async capacity(k: number, m: number, anew = false): Promise<PoolCapacity> {
+  async capacity(k: number, m: number, fresh = false): Promise<PoolCapacity> {
     // An answer that is on its way may be older.
-    if (anew) await this.#asking;
-    if (anew || this.#clock.monotonicMs() - this.#askedMs >= CAPACITY_AGE_MS) await this.#ask();
+    if (fresh) await this.#asking;
+    if (fresh || this.#clock.monotonicMs() - this.#askedMs >= CAPACITY_AGE_MS) await this.#ask();
     // What will be there: a draining disk's data will need room on the others.
     const members = this.dataMembers().filter(({ member }) => member.state === 'active');
     const zoned = members.map(({ member }) => ({ disk: member.number, zone: member.zone }));
@@ -200,7 +200,7 @@ export class Space {
       free.push({ ...place, bytes: Math.max(0, known.freeBytes - reserve) });
     }
     const there = shardsThatFit(free, limit);
-    const refusal = there < k ? tooFewDisks(members, `only ${there} disks of the pool take new data, ${k} are needed`) : undefined;
+    const refusal = there < k ? tooFewDisks(members, `only ${there} disks of the pool accept new data, but ${k} are needed`) : undefined;
     return { rawFreeBytes, rawTotalBytes, usableBytes: usable(all), usableFreeBytes: usable(free), refusal };
   }
 }

@@ -78,7 +78,7 @@ export class VoterSpace {
     return rooms.sort((a, b) => b - a)[acknowledgementsFor(all.length, this.#diskSet.membership.m) - 1] ?? Infinity;
   }
 
-  /** Never rejects: a failing disk is noticed by those who read and write it. */
+  /** Never rejects, because reads and writes will detect a failing disk. */
   #measureOnce(disk: Disk): Promise<void> {
     let measuring = this.#measuring.get(disk);
     if (measuring === undefined) {

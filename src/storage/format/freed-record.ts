@@ -1,7 +1,8 @@
 /**
- * How the place of a record is given back. Where the file system punches holes, nothing is left. Where it gives back whole files alone (NTFS, exFAT, NFS before 4.2) the
- * record would stay as it is, and its segment never look empty: there a mark is written over its header, which says how much is freed, and whoever walks over the segment
- * steps over that. So a delete writes one block a record, however large it is. README.md has the layout. Used by freeing.ts and writer.ts; scanner.ts and `StripeIo.scan` read the marks.
+ * Frees the space of one record. If the file system can punch holes, the record becomes a hole. Other file systems (NTFS, exFAT, NFS before
+ * 4.2) free only entire files, so the record would remain and its segment would never appear empty. There, the record's header is
+ * overwritten with a marker that holds the freed length, and scans skip that length. A delete thus writes one block per record, whatever
+ * its size. ../README.md has the layout. freeing.ts and writer.ts write markers; scanner.ts and `StripeIo.scan` read them.
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../../base/assert.js';
@@ -18,7 +19,7 @@ const PLACE_OFFSET = 48;
 const BYTES_OFFSET = 56;
 const CRC_OFFSET = RECORD_HEADER_BYTES - 4;
 
-/** The mark for freed bytes at this place of a segment. */
+/** Encodes the marker for `bytes` freed bytes at `offset` in a segment. */
 export function encodeFreed({ pool, disk, segment }: SegmentHeader, offset: number, bytes: number): Buffer {
   assert(bytes > 0 && bytes % SHARD_ALIGN_BYTES === 0, () => `${bytes} bytes freed`);
   const block = Buffer.alloc(RECORD_HEADER_BYTES);
@@ -31,7 +32,7 @@ export function encodeFreed({ pool, disk, segment }: SegmentHeader, offset: numb
   return block;
 }
 
-/** How many bytes are freed from this block on, if it is such a mark and belongs here; otherwise 0. */
+/** Returns the freed length if the block is a valid marker for this place, and 0 otherwise. */
 export function freedBytesAt(block: Buffer, offset: number, here: SegmentHeader): number {
   if (block.length !== RECORD_HEADER_BYTES || block.compare(MAGIC, 0, MAGIC.length, 0, MAGIC.length) !== 0) return 0;
   const bytes = block.readUInt32LE(BYTES_OFFSET);
@@ -39,10 +40,10 @@ export function freedBytesAt(block: Buffer, offset: number, here: SegmentHeader)
 }
 
 /**
- * Gives the place of a record back, which nobody reads any more. False: its space comes back with the whole file.
+ * Frees a record that has no readers. Resolves to false if it was only marked, so that its space returns when the file is deleted.
  * @throws OperatingError
  */
-export async function giveBack(file: DiskFile, here: SegmentHeader, offset: number, bytes: number): Promise<boolean> {
+export async function freeRecordSpace(file: DiskFile, here: SegmentHeader, offset: number, bytes: number): Promise<boolean> {
   if (await file.punch(offset, bytes)) return true;
   await file.write(offset, [encodeFreed(here, offset, bytes)]);
   return false;

@@ -1,7 +1,7 @@
 /**
- * Locations as bytes, for the rows of the index. Compact, since each file has at least one: a segment is written as its distance in
- * epochs from the blob's and a counter, an offset in units of SHARD_ALIGN_BYTES; a 4+2 blob takes about 75 bytes. README.md has
- * the layout; golden files hold it still. Also here: what two locations of one blob do not share.
+ * Encodes blob locations for index rows, and compares locations. The encoding is compact, because every file has at least one location: a
+ * segment is stored as a counter and an epoch relative to the blob's, and an offset in units of SHARD_ALIGN_BYTES. A 4+2 blob takes about
+ * 75 bytes. ../README.md has the layout, and golden files pin it.
  */
 import { assert } from '../../base/assert.js';
 import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
@@ -9,15 +9,15 @@ import { EPOCH_MAX, makeSegmentId, segmentEpoch, type BlobId } from '../../base/
 import { BLOB_SHARDS_MAX, SHARD_ALIGN_BYTES } from '../../base/limits.js';
 import type { Location, ShardPlace } from '../../base/data/location.js';
 
-/** The first byte of a location says what is known of the shards' content. */
+/** The first byte of a location tells whether it has digests or is inconsistent. */
 const FORMATS = { plain: 1, digests: 2, inconsistent: 3 } as const;
 const BLOB_COUNTERS = 2 ** 32;
 const SEGMENT_COUNTERS = 2 ** 20;
 
-/** A shard that is nowhere. */
+/** The place of a missing shard. */
 export const MISSING: ShardPlace = { disk: 0, segment: 0, offset: 0 };
 
-/** The epoch that made a blob. */
+/** Returns the epoch in which a blob was created. */
 export function blobEpoch(blob: BlobId): number {
   return Math.floor(blob / BLOB_COUNTERS);
 }
@@ -51,8 +51,8 @@ export function writeLocation(writer: ByteWriter, location: Location): void {
 }
 
 /**
- * Reads a location out of a row.
- * @throws DecodeError when it is not one.
+ * Reads a location from a row.
+ * @throws DecodeError if the bytes are not a valid location
  */
 export function readLocation(reader: ByteReader): Location {
   const version = reader.u8();
@@ -84,7 +84,7 @@ export function readLocation(reader: ByteReader): Location {
   return { blob, codec, k, m, bytes, shards, ...(version === FORMATS.inconsistent && { inconsistent: true }) };
 }
 
-/** A location as bytes of its own. */
+/** Encodes a location into a new buffer. */
 export function encodeLocation(location: Location): Buffer {
   const writer = new ByteWriter(128);
   writeLocation(writer, location);
@@ -92,8 +92,8 @@ export function encodeLocation(location: Location): Buffer {
 }
 
 /**
- * The location that `encodeLocation` made these bytes from.
- * @throws DecodeError when they are not a location and nothing else.
+ * Decodes the result of `encodeLocation`.
+ * @throws DecodeError unless the bytes are exactly one location
  */
 export function decodeLocation(bytes: Uint8Array): Location {
   const reader = new ByteReader(bytes);
@@ -102,7 +102,7 @@ export function decodeLocation(bytes: Uint8Array): Location {
   return location;
 }
 
-/** Shards of a location that are nowhere. */
+/** Returns the numbers of the shards that have no place. */
 export function missingShards(location: Location): number[] {
   return location.shards.flatMap(({ disk }, shard) => (disk === 0 ? [shard] : []));
 }
@@ -117,25 +117,25 @@ export function disputedShards({ k, m, inconsistent }: Location): number[] {
   return inconsistent ? Array.from({ length: m }, (_, row) => k + row) : [];
 }
 
-/** Is a shard with a lower number on the same disk? Both would be lost with it. */
+/** Returns whether a shard with a lower number is on the same disk, so that one disk failure would lose both. */
 export function sharesDisk({ shards }: Location, shard: number): boolean {
   const disk = shards[shard]?.disk ?? 0;
   return disk !== 0 && shards.findIndex((place) => place.disk === disk) < shard;
 }
 
-/** Is it the same record? */
+/** Returns whether two places refer to the same record. */
 export function samePlace(a: ShardPlace, b: ShardPlace): boolean {
   return a.disk === b.disk && a.segment === b.segment && a.offset === b.offset;
 }
 
-/** Is every shard in the same place? */
+/** Returns whether every shard has the same place in both locations. */
 export function samePlaces(a: Location, b: Location): boolean {
   return a.shards.every((place, shard) => samePlace(place, b.shards[shard] ?? MISSING));
 }
 
 /**
- * Those shards of `old` that `now` (of the same blob) does not hold, as a location with all others missing: what `Storage.free` takes to give
- * back only them, after the index has gone over from `old` to `now` durably.
+ * Returns a location that holds only the places of `old` that `now` no longer uses. Both must belong to the same blob. The caller passes
+ * the result to `Storage.free` once the index has durably switched from `old` to `now`.
  */
 export function replacedShards(old: Location, now: Location): Location {
   assert(old.blob === now.blob, `blobs ${old.blob} and ${now.blob} share nothing`);

@@ -1,7 +1,8 @@
 /**
- * Shard records: the first RECORD_PREFIX_BYTES of a record's header, which bind its bytes to their place and meaning (I6), and the seed of
- * its frames' checksums. Both are pure functions of the pool, the blob's location and the shard, so a reader knows them beforehand and compares;
- * a scan without an index decodes them. The rest of a record is made by `StripeIo`. README.md has the layout, byte by byte.
+ * Encodes and decodes the prefix of a shard record: the first RECORD_PREFIX_BYTES of its header, which tie the record to its place and its
+ * blob (I6). Also computes the seed of the frame checksums. Prefix and seed are pure functions of the pool, the location and the shard
+ * number, so a reader computes them and compares, while a scan without an index decodes them. `StripeIo` writes the rest of the record.
+ * ../README.md has the layout.
  */
 import { Buffer } from 'node:buffer';
 import { assert, must } from '../../base/assert.js';
@@ -21,7 +22,7 @@ const HEADER_CRC_OFFSET = RECORD_HEADER_BYTES - 4;
 /** The prefix's fields end here; zeros follow. */
 const FIELDS_END = 80;
 
-/** What a record says of itself. */
+/** The fields of a record's header. */
 export interface RecordHeader {
   readonly codec: number;
   readonly k: number;
@@ -35,11 +36,11 @@ export interface RecordHeader {
   readonly blob: BlobId;
   readonly blobBytes: number;
   readonly shardBytes: number;
-  /** The digest of the shard, by the header's table of frame checksums. */
+  /** The shard's digest, computed from the header's table of frame checksums. */
   readonly digest: number;
 }
 
-/** CRC32C of a header block but its last four bytes, as stripe I/O computes it. */
+/** Returns the CRC32C of a header block without its last four bytes, as stripe I/O computes it. */
 export function headerCrc(block: Uint8Array): number {
   assert(block.length === RECORD_HEADER_BYTES, () => `header of ${block.length} bytes`);
   return nativeIo().crc32c(block.subarray(0, HEADER_CRC_OFFSET), 0);
@@ -49,12 +50,12 @@ function headerDigest(block: Uint8Array, shardBytes: number): number {
   return nativeIo().crc32c(frameTable(block, shardBytes), 0);
 }
 
-/** Bytes of each shard of a blob. */
+/** Returns the size of each shard of a blob. */
 export function shardBytesOf(blobBytes: number, k: number): number {
   return Math.ceil(blobBytes / k / SHARD_ALIGN_BYTES) * SHARD_ALIGN_BYTES;
 }
 
-/** Bytes that each shard's record takes on its disk. */
+/** Returns the size of each of a blob's records on disk. */
 export function recordBytesOf(blobBytes: number, k: number): number {
   return RECORD_HEADER_BYTES + shardBytesOf(blobBytes, k);
 }
@@ -63,7 +64,7 @@ export function geometryOf({ k, m, bytes }: Pick<Location, 'k' | 'm' | 'bytes'>)
   return { k, m, shardBytes: shardBytesOf(bytes, k) };
 }
 
-/** A single shard seen as a blob of its own: what is read or written with this is the shard's content, data or parity. */
+/** Returns a 1+0 geometry with which a single data or parity shard can be read or written as it is. */
 export function aloneGeometry({ k, bytes }: Pick<Location, 'k' | 'bytes'>): StripeGeometry {
   return { k: 1, m: 0, shardBytes: shardBytesOf(bytes, k) };
 }
@@ -87,7 +88,7 @@ function poolBytes(pool: Uuid): { readonly bytes: Buffer; readonly seed: number 
   return poolOfBytes;
 }
 
-/** Seed of the frames' CRCs: 32 bits of (pool, blob, shard). */
+/** Returns the seed of a record's frame CRCs: a 32-bit hash of the pool, the blob and the shard number. */
 export function recordSeed(pool: Uuid, blob: BlobId, shard: number): number {
   const low = mix(poolBytes(pool).seed, blob >>> 0);
   return mix(mix(low, Math.floor(blob / 2 ** 32)), shard);
@@ -109,7 +110,7 @@ function getU64(block: Buffer, at: number): number {
   return value;
 }
 
-/** Copied where one begins: a small buffer of zeros is memory of its own to V8, and dear. */
+/** Zeros to copy into each new prefix. `Buffer.alloc` would make a separate allocation, which is slow in V8. */
 const noPrefix = new Uint8Array(RECORD_PREFIX_BYTES);
 
 /** The prefix of the record of `shard` at the place that `location` has for it. */
@@ -144,7 +145,7 @@ export function shardRecord(pool: Uuid, location: Location, shard: number, file:
   return { shard, file, offset, prefix, seed: recordSeed(pool, location.blob, shard), digest: location.digests?.[shard] };
 }
 
-/** Does a record that was found on a disk hold a shard of this blob, and not of a blob with the same number in another history of the pool? */
+/** Returns whether a record holds a shard of this blob. A diverged copy of the pool can have another blob with the same number. */
 export function belongsTo(
   record: Pick<RecordHeader, 'blob' | 'codec' | 'k' | 'm' | 'blobBytes' | 'shard' | 'digest'>,
   location: Location,
@@ -154,7 +155,7 @@ export function belongsTo(
   return sameBlob && (digests === undefined || digests[record.shard] === record.digest);
 }
 
-/** The prefix of a record of which only the header is known. */
+/** Returns the expected prefix of a record for which only the header is known. */
 export function prefixOf(pool: Uuid, header: RecordHeader): Buffer {
   const { blob, codec, k, m, blobBytes, shard, disk, segment, offset } = header;
   const nowhere = { disk: 0, segment: 0, offset: 0 };
@@ -162,25 +163,25 @@ export function prefixOf(pool: Uuid, header: RecordHeader): Buffer {
   return encodePrefix(pool, { blob, codec, k, m, bytes: blobBytes, shards }, shard);
 }
 
-/** Why this block is not the header of this record. */
+/** Checks a header block against the expected record. Returns the error code, or undefined if it matches. */
 export function headerDamage(block: Buffer, { prefix, digest }: ShardRecord, shardBytes: number): 'ENODATA' | 'EBADMSG' | undefined {
   if (block.length < RECORD_HEADER_BYTES) return 'ENODATA';
   const good = headerCrc(block) === block.readUInt32LE(HEADER_CRC_OFFSET) && block.subarray(0, RECORD_PREFIX_BYTES).equals(prefix);
   return good && (digest === undefined || digest === headerDigest(block, shardBytes)) ? undefined : 'EBADMSG';
 }
 
-/** Could a record begin here? Cheap; `decodeHeader` decides. */
+/** Cheaply tests whether a record could begin with this block. Only `decodeHeader` can confirm it. */
 export function looksLikeRecord(block: Buffer): boolean {
   return block.length >= RECORD_HEADER_BYTES && block.compare(RECORD_MAGIC, 0, RECORD_MAGIC.length, 0, RECORD_MAGIC.length) === 0;
 }
 
 /**
- * Decodes a header block (RECORD_HEADER_BYTES). Where the record lies is for the caller to compare.
- * @throws DecodeError unless every field is possible and the checksum matches.
+ * Decodes a header block of RECORD_HEADER_BYTES. The caller must check that the record is in the place that the header names.
+ * @throws DecodeError unless every field is valid and the checksum matches
  */
 export function decodeHeader(block: Buffer): RecordHeader {
   if (block.length !== RECORD_HEADER_BYTES || !looksLikeRecord(block)) throw new DecodeError('not a shard record');
-  if (headerCrc(block) !== block.readUInt32LE(HEADER_CRC_OFFSET)) throw new DecodeError('checksum of a header');
+  if (headerCrc(block) !== block.readUInt32LE(HEADER_CRC_OFFSET)) throw new DecodeError('a record header does not match its checksum');
   return decodePrefix(block, headerDigest(block, block.readUInt32LE(SCAN_FIELDS.shardBytes)));
 }
 
@@ -218,7 +219,8 @@ export function decodePrefix(block: Buffer, digest: number): RecordHeader {
     digest,
   };
   checkHeader(header);
-  if (block.readUInt32LE(76) !== recordSeed(header.pool, header.blob, header.shard)) throw new DecodeError('seed of a record');
+  if (block.readUInt32LE(76) !== recordSeed(header.pool, header.blob, header.shard))
+    throw new DecodeError('a record has the wrong checksum seed');
   if (block.readUInt16LE(14) !== 0) throw new DecodeError('reserved bytes are not zero');
   if (!block.subarray(FIELDS_END, RECORD_PREFIX_BYTES).every((byte) => byte === 0)) throw new DecodeError('reserved bytes are not zero');
   return header;

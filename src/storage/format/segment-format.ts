@@ -1,6 +1,4 @@
-/**
- * Names and headers of segment files. README.md has the layout. Used by the writer (segment.ts) and the scanner (scanner.ts).
- */
+/** The names and headers of segment files. ../README.md has the layout. */
 import { Buffer } from 'node:buffer';
 import { DecodeError } from '../../base/data/bytes.js';
 import { EPOCH_MAX, makeSegmentId, segmentEpoch, uuidBytes, type DiskNumber, type SegmentId, type Uuid } from '../../base/data/ids.js';
@@ -13,10 +11,10 @@ export const SEGMENT_HEADER_BYTES = SHARD_ALIGN_BYTES;
 const MAGIC = Buffer.from('OSTKSEGM', 'latin1');
 const VERSION = 1;
 const CRC_OFFSET = SEGMENT_HEADER_BYTES - 4;
-/** Counters of one epoch's segments lie below this. */
+/** The exclusive upper bound of segment counters in one epoch. */
 export const SEGMENT_COUNTERS = 2 ** 20;
 
-/** What a segment says of itself. */
+/** The fields of a segment's header. */
 export interface SegmentHeader {
   readonly pool: Uuid;
   readonly disk: DiskNumber;
@@ -28,7 +26,7 @@ export function segmentPath(segment: SegmentId): string {
   return `${SEGMENT_DIRECTORY}/${segmentEpoch(segment)}-${segment % SEGMENT_COUNTERS}.seg`;
 }
 
-/** The segment that a name in the segments' directory stands for; undefined: not ours. */
+/** Parses a file name in the segments directory. Returns undefined if it is not the name of a segment. */
 export function parseSegmentName(name: string): SegmentId | undefined {
   const match = /^([1-9][0-9]{0,6})-(0|[1-9][0-9]{0,6})\.seg$/.exec(name);
   const epoch = Number(match?.[1]);
@@ -48,10 +46,10 @@ export function encodeSegmentHeader({ pool, disk, segment }: SegmentHeader): Buf
   return block;
 }
 
-/** @throws DecodeError unless it is a whole header. */
+/** @throws DecodeError unless the block is an intact segment header */
 export function decodeSegmentHeader(block: Buffer): SegmentHeader {
   if (block.length !== SEGMENT_HEADER_BYTES || block.compare(MAGIC, 0, 8, 0, 8) !== 0) throw new DecodeError('not a segment');
-  if (headerCrc(block) !== block.readUInt32LE(CRC_OFFSET)) throw new DecodeError('checksum of a segment header');
+  if (headerCrc(block) !== block.readUInt32LE(CRC_OFFSET)) throw new DecodeError('a segment header does not match its checksum');
   const version = block.readUInt16LE(8);
   if (version !== VERSION) throw new DecodeError(`segment of version ${version}`);
   const disk = block.readUInt32LE(12);

@@ -1,8 +1,9 @@
 /**
- * Corrupt records are kept for inspection: copied, as far as they can be read, to a file in `damaged/` on their disk before their place is given back.
- * Called by rebuild, and by scrub for what belongs to no blob. Bounded by DAMAGED_RECORDS_MAX and DAMAGED_BYTES_MAX on each disk: the oldest go.
+ * Keeps corrupt records for inspection. The readable part of a record is copied to `damaged/` on its disk before the record is freed.
+ * Rebuild calls this, and so does scrub for bytes that belong to no blob. The oldest copies are deleted to keep each disk within
+ * DAMAGED_RECORDS_MAX and DAMAGED_BYTES_MAX.
  *
- * A name says all: TIME-EPOCH-COUNTER-OFFSET-BYTES.record, the time in milliseconds since 1970, and the place where the record was. README.md has it.
+ * A copy is named TIME-EPOCH-COUNTER-OFFSET-BYTES.record: the time in milliseconds since 1970, and the record's former place and size.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
@@ -34,7 +35,9 @@ function parseName(name: string): KeptFile | undefined {
 export class Damaged {
   readonly #pool: Pool;
   readonly #clock: Clock;
-  /** One at a time: whoever makes room must not be overtaken. Waiters are bounded by those who rebuild and scrub. */
+  /**
+   * Serializes copies, so that one cannot use the room that another has made. The waiters are bounded by concurrent rebuilds and scrubs.
+   */
   readonly #mutex = new Mutex();
 
   constructor(pool: Pool) {
@@ -49,8 +52,8 @@ export class Damaged {
 
   /** Never rejects. */
   async #keep({ disk: number, segment, offset, bytes }: Place): Promise<boolean> {
-    const shelf = this.#pool.shelf(number);
-    const { disk } = shelf;
+    const diskSegments = this.#pool.segmentsOn(number);
+    const { disk } = diskSegments;
     if (!disk || bytes > DAMAGED_BYTES_MAX) return false;
     const place = `${segmentEpoch(segment)}-${segment % SEGMENT_COUNTERS}-${offset}`;
     try {
@@ -58,7 +61,7 @@ export class Damaged {
       const kept = (await disk.list(DAMAGED_DIRECTORY)).map(parseName).filter((file) => file !== undefined);
       if (kept.some((file) => file.place === place)) return true;
       await makeRoom(disk, kept, bytes);
-      const held = await shelf.acquire(segment);
+      const held = await diskSegments.acquire(segment);
       try {
         const { seconds, nanoseconds } = this.#clock.now();
         const ms = seconds * 1000 + Math.floor(nanoseconds / 1e6);
@@ -66,13 +69,14 @@ export class Damaged {
       } finally {
         held.release();
       }
-      this.#pool.options.log('warn', `a corrupt record of disk ${number} was set aside in ${DAMAGED_DIRECTORY}/`, { disk: number, place });
+      this.#pool.options.log('warn', `a corrupt record of disk ${number} was copied to ${DAMAGED_DIRECTORY}/`, { disk: number, place });
       return true;
     } catch (thrown) {
       const error = asOperatingError(thrown);
       // The segment is gone: there is nothing to keep. A full disk is no failure of the disk.
       if (error.code === 'ENOENT') return false;
-      if (isFull(error)) this.#pool.options.log('warn', `no room on disk ${number} to set a corrupt record aside`, { disk: number, place });
+      if (isFull(error))
+        this.#pool.options.log('warn', `no room on disk ${number} to keep a copy of a corrupt record`, { disk: number, place });
       else this.#pool.ioFailed(number, disk, 'write', thrown);
       return false;
     }
@@ -92,16 +96,16 @@ async function makeRoom(disk: Disk, kept: KeptFile[], bytes: number): Promise<vo
 
 async function copy(disk: Disk, from: DiskFile, offset: number, bytes: number, path: string): Promise<void> {
   const to = await disk.open(path, { create: true, write: true });
-  let whole = false;
+  let complete = false;
   try {
     for (let at = 0; at < bytes; at += SCAN_READ_BYTES_MAX) {
       const length = Math.min(SCAN_READ_BYTES_MAX, bytes - at);
       for (const { start, content } of await readable(from, offset + at, length)) await to.write(start - offset, [content]);
     }
-    whole = true;
+    complete = true;
   } finally {
     await to.close();
-    if (!whole) await disk.unlink(path);
+    if (!complete) await disk.unlink(path);
   }
 }
 

@@ -1,8 +1,9 @@
 /**
- * Gives space back: punches freed records out (freed-record.ts), finds the records that earlier leaderships left, unlinks segments in which nothing is left.
+ * Frees space: punches out freed records (freed-record.ts), finds the records of earlier epochs, and deletes empty segments.
  *
- * Keeps I1 (space is given back, never written again), I5 together with its callers (waits for reads in flight) and I10 (what nothing points to is found). How
- * many records are left in a segment is a hint; before it is unlinked it is walked over once more, and by then nothing can be added to it.
+ * It keeps I1 (freed space is never written again), I10 (unreferenced records are found) and, together with its callers, I5 (it waits for
+ * reads in flight). A segment's count of live records is only a hint. Before a segment is deleted it is scanned once more, at a time when
+ * nothing can be added to it.
  */
 import { assert } from '../../base/assert.js';
 import { allSettled, asOperatingError, crashOnBug } from '../../base/errors.js';
@@ -10,7 +11,7 @@ import { segmentEpoch, type DiskNumber, type SegmentId } from '../../base/data/i
 import { COMPACT_LIVE_SHARE, SMALL_SEGMENT_BYTES } from '../../base/limits.js';
 import type { Location } from '../../base/data/location.js';
 import type { DiskFile } from '../../disk/device/disk.js';
-import { giveBack } from '../format/freed-record.js';
+import { freeRecordSpace } from '../format/freed-record.js';
 import { isFull, type Pool } from '../disks/pool.js';
 import { recordBytesOf, type RecordHeader } from '../format/record.js';
 import { recordAt, SegmentWalk } from '../segments/scanner.js';
@@ -29,14 +30,14 @@ interface Sealed {
   /** Behind the last record. */
   end: number;
   scanned: boolean;
-  /** While it goes on. */
+  /** Set while the segment is being scanned. */
   scan?: Scan | undefined;
 }
 
 interface Scan {
   /** Offset of the last record that it has found. */
   reached: number;
-  /** Offsets behind that, of what was freed meanwhile: it may still find them, and must not count them. */
+  /** The offsets after `reached` that were freed during the scan. The scan may still find those records, and must not count them. */
   readonly freed: Set<number>;
 }
 
@@ -44,9 +45,12 @@ export class Freeing {
   readonly #pool: Pool;
   readonly #sealed = new Map<string, Sealed>();
   readonly #checking = new Set<string>();
-  /** What `discard` could not give back yet. */
+  /** The locations that `discard` has not been able to free yet. */
   readonly #discarded = new Set<Location>();
-  /** Of segments that no scan has seen: those in which something was freed, the sizes of large ones, and what rows name there. Bounded by the number of files. */
+  /**
+   * For segments that no scan has seen: those with a freed record, the sizes of large ones, and the bytes that the index references. All
+   * three are bounded by the number of files.
+   */
   readonly #touched = new Set<string>();
   readonly #large = new Map<string, number>();
   readonly #named = new Map<string, number>();
@@ -56,18 +60,18 @@ export class Freeing {
   }
 
   /**
-   * Gives the space of a blob's shards back. May be asked again for one that rejected: what was given back already costs a call more.
-   * @throws OperatingError a disk that is still in did not give the space back
+   * Frees a blob's shards. After a rejection the caller may call it again; freeing a shard twice is harmless.
+   * @throws OperatingError if a disk failed to free its shard and is still online
    */
   async free(location: Location): Promise<void> {
     await this.#pool.pins.idle(location.blob);
     const bytes = recordBytesOf(location.bytes, location.k);
     const places = location.shards.filter(({ disk }) => disk !== 0);
-    const outcomes = await allSettled(places.map(({ disk, segment, offset }) => this.#give(disk, segment, offset, bytes)));
+    const outcomes = await allSettled(places.map(({ disk, segment, offset }) => this.#freeAt(disk, segment, offset, bytes)));
     for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
   }
 
-  /** The same for what no row speaks of: nobody would ask again, so what rejects is kept here, and tried again by `retry`. */
+  /** Like `free`, for a blob that no row references. No caller would retry, so a failure is remembered here for `retry`. */
   async discard(location: Location): Promise<void> {
     try {
       await this.free(location);
@@ -75,13 +79,13 @@ export class Freeing {
       if (this.#discarded.size < DISCARDED_BLOBS_MAX) this.#discarded.add(location);
       else this.#pool.leavesRecords = true;
       const { code, message } = asOperatingError(thrown);
-      this.#pool.options.log('warn', `space of blob ${location.blob} is not given back yet: ${message}`, { code });
+      this.#pool.options.log('warn', `could not free the space of blob ${location.blob} yet: ${message}`, { code });
     }
   }
 
-  /** Called after syncs, and at the end. */
+  /** Tries again to free the discarded blobs. Called after each sync and on close. */
   async retry(): Promise<void> {
-    // Each stays until it is given back: `leavesRecords` may be asked meanwhile.
+    // Each stays in the set until it is freed, because `leavesRecords` may be read in the meantime.
     for (const location of [...this.#discarded])
       try {
         await this.free(location);
@@ -91,16 +95,16 @@ export class Freeing {
       }
   }
 
-  /** Is there something left that only the next leadership finds? */
+  /** See `Storage.leavesRecords`. */
   get leavesRecords(): boolean {
     return this.#pool.leavesRecords || this.#discarded.size > 0;
   }
 
-  async #give(disk: DiskNumber, segment: SegmentId, offset: number, bytes: number): Promise<void> {
-    const shelf = this.#pool.shelf(disk);
-    const own = shelf.own.get(segment);
+  async #freeAt(disk: DiskNumber, segment: SegmentId, offset: number, bytes: number): Promise<void> {
+    const diskSegments = this.#pool.segmentsOn(disk);
+    const own = diskSegments.own.get(segment);
     own?.forget(offset);
-    // On a disk that is out, or can only be read, the record stays until a scan finds it.
+    // On an offline or read-only disk the record remains until a scan finds it.
     if (this.#pool.isReadOnly(disk)) {
       this.#pool.leavesRecords = true;
       return;
@@ -111,38 +115,38 @@ export class Freeing {
     if (uncounted) scan.freed.add(offset);
     let returned = false;
     const free = async (file: DiskFile): Promise<void> => {
-      returned = await giveBack(file, this.#identity(shelf, segment), offset, bytes);
+      returned = await freeRecordSpace(file, this.#identity(diskSegments, segment), offset, bytes);
     };
-    if (!(await this.#withFile(shelf, segment, 'write', free))) return;
+    if (!(await this.#withFile(diskSegments, segment, 'write', free))) return;
     if (returned) this.#pool.space.take(disk, -bytes);
     const sealed = this.#sealed.get(key);
     if (own) {
       own.freed(bytes);
-      if (!returned) await shelf.leaveSparse(own, this.#pool.space.totalBytes(disk));
-      // What keeps it from going now is tried again by `sweep`.
-      if (this.#looksEmpty(own)) shelf.unfinished.add(own);
+      if (!returned) await diskSegments.leaveSparse(own, this.#pool.space.totalBytes(disk));
+      // If the segment cannot be deleted now, `sweep` tries again.
+      if (this.#looksEmpty(own)) diskSegments.unfinished.add(own);
     } else if (sealed === undefined) this.#touched.add(key);
     else if (!uncounted) {
       sealed.records--;
       sealed.bytes -= bytes;
     }
-    if (own ? this.#looksEmpty(own) : sealed?.scanned === true && sealed.records <= 0) await this.#unlinkIfEmpty(shelf, segment);
+    if (own ? this.#looksEmpty(own) : sealed?.scanned === true && sealed.records <= 0) await this.#unlinkIfEmpty(diskSegments, segment);
   }
 
   /**
-   * Runs `work` on the file; false when there is nothing to work on: the disk is out, or leaves because of this, or the segment is gone.
-   * @throws OperatingError it failed, was accounted for, and the disk is still in: nothing is known of the file
+   * Runs `work` on a segment file. Returns false if the disk is offline, goes offline because of this call, or no longer has the file.
+   * @throws OperatingError if the call failed and the disk is still online; the error has been counted
    */
   async #withFile(
-    shelf: DiskSegments,
+    diskSegments: DiskSegments,
     segment: SegmentId,
     kind: 'read' | 'write',
     work: (file: DiskFile) => Promise<void>,
   ): Promise<boolean> {
-    const object = shelf.disk;
+    const object = diskSegments.disk;
     if (!object) return false;
     try {
-      const held = await shelf.acquire(segment);
+      const held = await diskSegments.acquire(segment);
       try {
         await work(held.file);
       } finally {
@@ -152,32 +156,37 @@ export class Freeing {
     } catch (thrown) {
       // A segment that is gone holds nothing.
       if (asOperatingError(thrown).code === 'ENOENT') return false;
-      const error = this.#pool.ioFailed(shelf.number, object, kind, thrown);
-      if (this.#isIn(shelf.number, object)) throw error;
+      const error = this.#pool.ioFailed(diskSegments.number, object, kind, thrown);
+      if (this.#isOnline(diskSegments.number, object)) throw error;
       return false;
     }
   }
 
-  #isIn(number: DiskNumber, object: unknown): boolean {
+  #isOnline(number: DiskNumber, object: unknown): boolean {
     return this.#pool.options.diskSet.disk(number) === object;
   }
 
-  /** Of the segments of this epoch that take no more records, those that hold none go, and the others keep nothing allocated. Called after syncs, and at the end. */
+  /**
+   * Deletes this epoch's closed segments that are empty, and frees the preallocated tails of the others. Called after syncs and on close.
+   */
   async sweep(): Promise<void> {
-    for (const shelf of this.#pool.shelves())
-      for (const segment of [...shelf.unfinished]) {
-        if (this.#looksEmpty(segment)) await this.#unlinkIfEmpty(shelf, segment.id);
-        else if (segment.tailBytes > 0) await this.#trim(shelf, segment);
-        if (segment.finished && !this.#looksEmpty(segment)) shelf.unfinished.delete(segment);
+    for (const diskSegments of this.#pool.allDiskSegments())
+      for (const segment of [...diskSegments.unfinished]) {
+        if (this.#looksEmpty(segment)) await this.#unlinkIfEmpty(diskSegments, segment.id);
+        else if (segment.tailBytes > 0) await this.#trim(diskSegments, segment);
+        if (segment.finished && !this.#looksEmpty(segment)) diskSegments.unfinished.delete(segment);
       }
   }
 
-  /** A file that refuses says nothing of its disk, which would go out again after each sync: one bad file is left as it is, for the next leadership's scan. */
-  async #trim(shelf: DiskSegments, segment: Segment): Promise<void> {
-    const object = shelf.disk;
+  /**
+   * Frees a segment's tail. A failure is not counted against the disk, which one bad file would take offline after every sync. The next
+   * epoch's scan deals with the file.
+   */
+  async #trim(diskSegments: DiskSegments, segment: Segment): Promise<void> {
+    const object = diskSegments.disk;
     if (!object) return;
     try {
-      const held = await shelf.acquire(segment.id);
+      const held = await diskSegments.acquire(segment.id);
       try {
         await segment.trim(held.file);
       } finally {
@@ -185,7 +194,7 @@ export class Freeing {
       }
     } catch (thrown) {
       const error = asOperatingError(thrown);
-      if (!this.#isIn(shelf.number, object)) return;
+      if (!this.#isOnline(diskSegments.number, object)) return;
       this.#pool.leavesRecords = true;
       if (!isFull(error)) segment.leaveTail();
     }
@@ -195,18 +204,18 @@ export class Freeing {
     return segment.retired && segment.writing === 0 && segment.unsyncedRecords === 0 && segment.liveRecords <= 0;
   }
 
-  async #unlinkIfEmpty(shelf: DiskSegments, segment: SegmentId): Promise<void> {
-    const key = `${shelf.number}/${segment}`;
-    const disk = shelf.disk;
+  async #unlinkIfEmpty(diskSegments: DiskSegments, segment: SegmentId): Promise<void> {
+    const key = `${diskSegments.number}/${segment}`;
+    const disk = diskSegments.disk;
     if (!disk || this.#checking.has(key)) return;
     this.#checking.add(key);
     try {
-      if (!(await this.#isEmpty(shelf, segment))) return;
-      shelf.forget(segment);
+      if (!(await this.#isEmpty(diskSegments, segment))) return;
+      diskSegments.forget(segment);
       try {
         await disk.unlink(segmentPath(segment));
       } catch (thrown) {
-        this.#pool.ioFailed(shelf.number, disk, 'write', thrown);
+        this.#pool.ioFailed(diskSegments.number, disk, 'write', thrown);
         return;
       }
       this.#sealed.delete(key);
@@ -220,41 +229,41 @@ export class Freeing {
   }
 
   /** Is there surely no record in it? @throws OperatingError it cannot be read */
-  async #isEmpty(shelf: DiskSegments, segment: SegmentId): Promise<boolean> {
+  async #isEmpty(diskSegments: DiskSegments, segment: SegmentId): Promise<boolean> {
     let walk: SegmentWalk | undefined;
-    await this.#withFile(shelf, segment, 'read', async (file) => {
-      walk = await this.#countRecords(shelf, segment, file);
+    await this.#withFile(diskSegments, segment, 'read', async (file) => {
+      walk = await this.#countRecords(diskSegments, segment, file);
     });
     if (walk === undefined) return false;
     const { recordCount: records, recordBytes: bytes, contentEnd: end } = walk;
     if (records === 0) return true;
     // The hint was wrong. This is the truth, and it can only become less.
-    const own = shelf.own.get(segment);
+    const own = diskSegments.own.get(segment);
     if (own) own.counted(records, bytes);
-    else this.#sealed.set(`${shelf.number}/${segment}`, { records, bytes, end, scanned: true });
+    else this.#sealed.set(`${diskSegments.number}/${segment}`, { records, bytes, end, scanned: true });
     return false;
   }
 
   /** Walks the file, and where there is something in it that is no record, once more: a bad read must not look like an empty segment. */
-  async #countRecords(shelf: DiskSegments, segment: SegmentId, file: DiskFile): Promise<SegmentWalk> {
+  async #countRecords(diskSegments: DiskSegments, segment: SegmentId, file: DiskFile): Promise<SegmentWalk> {
     for (let again = true; ; again = false) {
-      const walk = new SegmentWalk(file, this.#identity(shelf, segment));
+      const walk = new SegmentWalk(file, this.#identity(diskSegments, segment));
       for await (const record of walk.records()) assert(record.segment === segment, 'checked by the walk');
       if (walk.recordCount > 0 || walk.strayBlocks === 0 || !again) return walk;
     }
   }
 
-  #identity(shelf: DiskSegments, segment: SegmentId): SegmentHeader {
-    return { pool: this.#pool.options.poolId, disk: shelf.number, segment };
+  #identity(diskSegments: DiskSegments, segment: SegmentId): SegmentHeader {
+    return { pool: this.#pool.options.poolId, disk: diskSegments.number, segment };
   }
 
   /** See `Storage.scan`. */
   async *scan(): AsyncGenerator<FoundRecord, void, undefined> {
     let failed: unknown;
     for (const { member } of this.#pool.space.dataMembers()) {
-      const shelf = this.#pool.shelf(member.number);
+      const diskSegments = this.#pool.segmentsOn(member.number);
       try {
-        for (const segment of await this.#olderSegments(shelf)) yield* this.#scanSegment(shelf, segment);
+        for (const segment of await this.#olderSegments(diskSegments)) yield* this.#scanSegment(diskSegments, segment);
       } catch (thrown) {
         crashOnBug(thrown);
         failed ??= thrown;
@@ -264,31 +273,31 @@ export class Freeing {
   }
 
   /** @throws OperatingError they cannot be listed, and the disk is still in */
-  async #olderSegments(shelf: DiskSegments): Promise<SegmentId[]> {
-    const disk = shelf.disk;
+  async #olderSegments(diskSegments: DiskSegments): Promise<SegmentId[]> {
+    const disk = diskSegments.disk;
     if (!disk) return [];
     try {
       return (await listSegments(disk)).filter((segment) => segmentEpoch(segment) < this.#pool.options.epoch);
     } catch (thrown) {
-      const error = this.#pool.ioFailed(shelf.number, disk, 'read', thrown);
-      if (this.#isIn(shelf.number, disk)) throw error;
+      const error = this.#pool.ioFailed(diskSegments.number, disk, 'read', thrown);
+      if (this.#isOnline(diskSegments.number, disk)) throw error;
       return [];
     }
   }
 
-  /** @throws OperatingError it cannot be read to its end, and the disk is still in; it is as if it had not been looked at then */
-  async *#scanSegment(shelf: DiskSegments, segment: SegmentId): AsyncGenerator<FoundRecord, void, undefined> {
-    const disk = shelf.disk;
+  /** @throws OperatingError if the segment cannot be read to its end and the disk is still online; it then counts as not scanned */
+  async *#scanSegment(diskSegments: DiskSegments, segment: SegmentId): AsyncGenerator<FoundRecord, void, undefined> {
+    const disk = diskSegments.disk;
     if (!disk) return;
-    const key = `${shelf.number}/${segment}`;
+    const key = `${diskSegments.number}/${segment}`;
     const scan: Scan = { reached: 0, freed: new Set() };
     const sealed: Sealed = { records: 0, bytes: 0, end: SEGMENT_HEADER_BYTES, scanned: false, scan };
     this.#sealed.set(key, sealed);
     try {
-      const held = await shelf.acquire(segment);
+      const held = await diskSegments.acquire(segment);
       try {
-        if ((await readSegmentHeader(this.#pool, shelf.number, segment, held.file)) === 'foreign') return;
-        const walk = new SegmentWalk(held.file, this.#identity(shelf, segment));
+        if ((await readSegmentHeader(this.#pool, diskSegments.number, segment, held.file)) === 'foreign') return;
+        const walk = new SegmentWalk(held.file, this.#identity(diskSegments, segment));
         for await (const header of walk.records()) {
           scan.reached = header.offset;
           if (!scan.freed.delete(header.offset)) {
@@ -300,7 +309,7 @@ export class Freeing {
         sealed.end = walk.contentEnd;
         sealed.scanned = true;
         sealed.scan = undefined;
-        // What was allocated for records that never came. A disk that refuses, or can only be read, does not end the search.
+        // Free the space that was preallocated for records that were never written. A failure does not end the scan.
         if (walk.recordCount > 0 && walk.sizeBytes > walk.contentEnd)
           await held.file.punch(walk.contentEnd, walk.sizeBytes - walk.contentEnd).catch((thrown: unknown) => {
             asOperatingError(thrown);
@@ -312,31 +321,31 @@ export class Freeing {
     } catch (thrown) {
       this.#sealed.delete(key);
       if (asOperatingError(thrown).code === 'ENOENT') return;
-      const error = this.#pool.ioFailed(shelf.number, disk, 'read', thrown);
-      if (this.#isIn(shelf.number, disk)) throw error;
+      const error = this.#pool.ioFailed(diskSegments.number, disk, 'read', thrown);
+      if (this.#isOnline(diskSegments.number, disk)) throw error;
     }
-    if (sealed.scanned && sealed.records <= 0) await this.#unlinkIfEmpty(shelf, segment);
+    if (sealed.scanned && sealed.records <= 0) await this.#unlinkIfEmpty(diskSegments, segment);
   }
 
   /** See `Storage.survey`. */
   async survey(disk: DiskNumber, count: number): Promise<void> {
-    const shelf = this.#pool.shelf(disk);
-    let looks = 0;
-    for (const segment of await this.#olderSegments(shelf)) {
+    const diskSegments = this.#pool.segmentsOn(disk);
+    let visited = 0;
+    for (const segment of await this.#olderSegments(diskSegments)) {
       const key = `${disk}/${segment}`;
       const isSparse = (sizeBytes: number): boolean =>
         this.#touched.has(key) || (this.#named.get(key) ?? Infinity) < sizeBytes * COMPACT_LIVE_SHARE;
       const largeBytes = this.#large.get(key);
       if (this.#sealed.has(key) || (largeBytes !== undefined && !isSparse(largeBytes))) continue;
-      if (looks++ === count) return;
-      const sizeBytes = largeBytes ?? (await this.#sizeOf(shelf, segment));
+      if (visited++ === count) return;
+      const sizeBytes = largeBytes ?? (await this.#sizeOf(diskSegments, segment));
       if (sizeBytes >= SMALL_SEGMENT_BYTES && !isSparse(sizeBytes)) {
         this.#large.set(key, sizeBytes);
         continue;
       }
       this.#touched.delete(key);
       this.#named.delete(key);
-      for await (const record of this.#scanSegment(shelf, segment)) assert(record.segment === segment, 'of this segment');
+      for await (const record of this.#scanSegment(diskSegments, segment)) assert(record.segment === segment, 'of this segment');
     }
   }
 
@@ -348,9 +357,9 @@ export class Freeing {
     }
   }
 
-  async #sizeOf(shelf: DiskSegments, segment: SegmentId): Promise<number> {
+  async #sizeOf(diskSegments: DiskSegments, segment: SegmentId): Promise<number> {
     let bytes = Number.POSITIVE_INFINITY;
-    await this.#withFile(shelf, segment, 'read', async (file) => {
+    await this.#withFile(diskSegments, segment, 'read', async (file) => {
       bytes = await file.size();
     });
     return bytes;
@@ -364,7 +373,7 @@ export class Freeing {
       if (!scanned || !key.startsWith(own)) continue;
       uses.push({ disk, segment: Number(key.slice(own.length)), bytes: end, liveBytes: bytes, liveRecords: records });
     }
-    for (const { id, retired, writing, end, liveBytes, liveRecords } of this.#pool.shelf(disk).own.values())
+    for (const { id, retired, writing, end, liveBytes, liveRecords } of this.#pool.segmentsOn(disk).own.values())
       if (retired && writing === 0) uses.push({ disk, segment: id, bytes: end, liveBytes, liveRecords });
     return uses.sort((a, b) => a.segment - b.segment);
   }
@@ -373,13 +382,13 @@ export class Freeing {
   async freeRecord({ blob, shard, disk, segment, offset }: FoundRecord): Promise<void> {
     assert(segmentEpoch(segment) < this.#pool.options.epoch, `segment ${segment} is of this epoch: its records are not found but known`);
     await this.#pool.pins.idle(blob);
-    const shelf = this.#pool.shelf(disk);
+    const diskSegments = this.#pool.segmentsOn(disk);
     let header: RecordHeader | undefined;
-    await this.#withFile(shelf, segment, 'read', async (file) => {
-      header = recordAt(await file.read(offset, RECORD_HEADER_BYTES), offset, this.#identity(shelf, segment));
+    await this.#withFile(diskSegments, segment, 'read', async (file) => {
+      header = recordAt(await file.read(offset, RECORD_HEADER_BYTES), offset, this.#identity(diskSegments, segment));
     });
     if (header?.blob !== blob || header.shard !== shard) return;
-    await this.#give(disk, segment, offset, RECORD_HEADER_BYTES + header.shardBytes);
+    await this.#freeAt(disk, segment, offset, RECORD_HEADER_BYTES + header.shardBytes);
   }
 }
 

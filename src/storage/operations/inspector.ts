@@ -1,9 +1,9 @@
 /**
- * Looks at records for their own sake: scrub reads whole disks through it, check and heal ask it about single blobs. It changes nothing and takes no
- * disk out because of a sector that cannot be read; a disk of which nothing can be read any more it reports.
+ * Verifies records without returning their content. Scrub scans entire disks with it, and check and heal inspect single blobs. It changes
+ * nothing. An unreadable sector does not take a disk offline, but a disk on which all reads fail is reported as failing.
  *
- * Keeps I6: frames and headers are verified by `StripeIo`, off the main thread. What is found bad is looked at once more, since a record may be freed, or
- * its blob moved, while it is being read (I5 protects readers of blobs, not us).
+ * `StripeIo` verifies frames and headers off the main thread (I6). A record that seems damaged is checked a second time, because it may
+ * have been freed or moved during the read: I5 protects readers of blobs, but not scans.
  */
 import { DecodeError } from '../../base/data/bytes.js';
 import { allSettled, asOperatingError, crashOnBug, ignoreFailure, OperatingError, type ErrnoName } from '../../base/errors.js';
@@ -32,12 +32,12 @@ import type { DiskSegments } from '../segments/disk-segments.js';
 import type { RecordCursor, ScannedRecord, ScannedShard, ScannedStray, ScanOptions, ShardDamage } from '../api/storage.js';
 import { RECORD_HEADER_BYTES, SCAN_RANGE_BYTES, SCAN_VERIFIES_IN_FLIGHT_MAX } from '../limits.js';
 
-/** Reads that failed with no good record between them: some 40 MiB. Then it is the disk, not its sectors. */
+/** After this many failed reads without a good record in between (about 40 MiB), the disk itself is considered faulty. */
 const FAILED_READS_MAX = 64;
 
 /** One disk's scan. */
 interface Scan {
-  readonly shelf: DiskSegments;
+  readonly diskSegments: DiskSegments;
   readonly disk: Disk;
   readonly frames: boolean;
   failedReads: number;
@@ -52,21 +52,21 @@ export class Inspector {
 
   /** See `Storage.segmentFiles`. */
   async segmentFiles(number: DiskNumber): Promise<readonly SegmentId[]> {
-    const shelf = this.#pool.shelf(number);
-    const { disk } = shelf;
+    const diskSegments = this.#pool.segmentsOn(number);
+    const { disk } = diskSegments;
     if (!disk) throw gone(number);
-    const own = [...shelf.own.values()];
+    const own = [...diskSegments.own.values()];
     const segments = await listSegments(disk);
-    if (shelf.disk === disk) shelf.leaveOthers(new Set(segments), own);
+    if (diskSegments.disk === disk) diskSegments.leaveOthers(new Set(segments), own);
     return segments;
   }
 
   /** See `Storage.scanRecords`. */
   async *scan(number: DiskNumber, after?: RecordCursor, options: ScanOptions = {}): AsyncGenerator<ScannedRecord, void, undefined> {
-    const shelf = this.#pool.shelf(number);
-    const { disk } = shelf;
+    const diskSegments = this.#pool.segmentsOn(number);
+    const { disk } = diskSegments;
     if (!disk) throw gone(number);
-    const scan: Scan = { shelf, disk, frames: options.frames ?? true, failedReads: 0 };
+    const scan: Scan = { diskSegments, disk, frames: options.frames ?? true, failedReads: 0 };
     const segments = await listSegments(disk);
     for (const [index, segment] of segments.entries()) {
       if (after && segment < after.segment) continue;
@@ -82,10 +82,10 @@ export class Inspector {
     const held = await this.#acquire(scan, segment);
     if (!held) return undefined;
     try {
-      const header = await readSegmentHeader(this.#pool, scan.shelf.number, segment, held.file);
+      const header = await readSegmentHeader(this.#pool, scan.diskSegments.number, segment, held.file);
       if (header === 'foreign') return undefined;
       if (header !== 'good' && from < SEGMENT_HEADER_BYTES)
-        yield stray(scan.shelf.number, segment, { offset: 0, bytes: SEGMENT_HEADER_BYTES, code: header });
+        yield stray(scan.diskSegments.number, segment, { offset: 0, bytes: SEGMENT_HEADER_BYTES, code: header });
       return yield* this.#scanFile(scan, segment, held.file, from);
     } finally {
       held.release();
@@ -93,9 +93,9 @@ export class Inspector {
   }
 
   async #acquire(scan: Scan, segment: SegmentId): Promise<HeldFile | undefined> {
-    this.#checkIn(scan);
+    this.#checkOnline(scan);
     try {
-      return await scan.shelf.acquire(segment);
+      return await scan.diskSegments.acquire(segment);
     } catch (thrown) {
       const error = asOperatingError(thrown);
       // Unlinked since it was listed.
@@ -106,23 +106,23 @@ export class Inspector {
   }
 
   /**
-   * Stretches of good small records are read and verified at once; what stops such a stretch (a large record, damage, something unreadable) is looked at
-   * by itself, until small records follow again.
+   * Verifies runs of good small records in bulk. Whatever ends a run (a large record, damage, an unreadable block) is handled one item at a
+   * time, until small records follow again.
    */
   async *#scanFile(scan: Scan, segment: SegmentId, file: DiskFile, from: number): AsyncGenerator<ScannedRecord, number, undefined> {
-    const own = scan.shelf.own.get(segment);
+    const own = scan.diskSegments.own.get(segment);
     const sizeBytes = await file.size();
     // Of a segment that grows: what is behind this is being written just now.
     const to = Math.min(sizeBytes, own?.writtenEnd ?? sizeBytes);
     for (let at = Math.max(from, SEGMENT_HEADER_BYTES); at < to;) {
-      if (scan.frames) at = yield* this.#scanStretches(scan, segment, file, at, to);
+      if (scan.frames) at = yield* this.#scanRanges(scan, segment, file, at, to);
       if (at < to) at = yield* this.#scanEach(scan, segment, file, at, to);
     }
     return sizeBytes;
   }
 
   /** Good records, as far as they follow on each other. Returns where that ends. */
-  async *#scanStretches(
+  async *#scanRanges(
     scan: Scan,
     segment: SegmentId,
     file: DiskFile,
@@ -130,7 +130,7 @@ export class Inspector {
     to: number,
   ): AsyncGenerator<ScannedRecord, number, undefined> {
     const { poolId, stripeIo } = this.#pool.options;
-    const identity = segmentIdentity(poolId, scan.shelf.number, segment);
+    const identity = segmentIdentity(poolId, scan.diskSegments.number, segment);
     const read = async (at: number): Promise<ScannedRange | undefined> => {
       if (at >= to) return undefined;
       // What cannot be read is found out about block by block.
@@ -143,17 +143,17 @@ export class Inspector {
     let next = read(at);
     try {
       for (;;) {
-        const stretch = await next;
-        this.#checkIn(scan);
-        if (stretch === undefined || stretch.bytes === 0) return at;
-        const end = at + stretch.bytes;
+        const range = await next;
+        this.#checkOnline(scan);
+        if (range === undefined || range.bytes === 0) return at;
+        const end = at + range.bytes;
         next = read(end);
-        for (const header of headersOf(stretch)) {
+        for (const header of headersOf(range)) {
           if (header === undefined) return at;
           scan.failedReads = 0;
           at = header.offset + RECORD_HEADER_BYTES + header.shardBytes;
           yield scanned(header, undefined);
-          this.#checkIn(scan);
+          this.#checkOnline(scan);
         }
         at = end;
       }
@@ -170,19 +170,19 @@ export class Inspector {
     from: number,
     to: number,
   ): AsyncGenerator<ScannedRecord, number, undefined> {
-    const { shelf } = scan;
-    const walk = new SegmentWalk(file, { pool: this.#pool.options.poolId, disk: shelf.number, segment }, { from, to });
+    const { diskSegments } = scan;
+    const walk = new SegmentWalk(file, { pool: this.#pool.options.poolId, disk: diskSegments.number, segment }, { from, to });
     const pending: Promise<ScannedShard | undefined>[] = [];
     const items = walk.items((error) => {
       this.#readFailed(scan, error);
     });
     try {
       for await (const item of items) {
-        this.#checkIn(scan);
+        this.#checkOnline(scan);
         let end = to;
         if ('shardBytes' in item) {
           const verified = this.#verified(scan, file, item);
-          // Whoever waits for it hears of it; if the reader goes away, nobody does.
+          // The error reaches the code that awaits the promise. If the caller abandons the scan, the error is dropped.
           verified.catch(ignoreFailure);
           pending.push(verified);
           const alone = !scan.frames || item.shardBytes >= SCAN_RANGE_BYTES / 4;
@@ -195,7 +195,7 @@ export class Inspector {
           end = item.offset + RECORD_HEADER_BYTES + item.shardBytes;
         } else end = item.offset + item.bytes;
         for (const record of await drained(pending)) yield record;
-        if (!('shardBytes' in item)) yield stray(shelf.number, segment, item);
+        if (!('shardBytes' in item)) yield stray(diskSegments.number, segment, item);
         if (scan.frames) return end;
       }
       for (const record of await drained(pending)) yield record;
@@ -205,7 +205,7 @@ export class Inspector {
     }
   }
 
-  /** The record as it is; undefined when it was freed meanwhile. Never rejects but for what `#readFailed` says of the disk. */
+  /** Verifies a record. Resolves to undefined if it was freed in the meantime, and rejects only if the disk is offline or faulty. */
   async #verified(scan: Scan, file: DiskFile, header: RecordHeader): Promise<ScannedShard | undefined> {
     let code = scan.frames ? await this.#frames(file, header) : undefined;
     if (code !== undefined) {
@@ -214,7 +214,7 @@ export class Inspector {
       code = await this.#frames(file, header);
       if (code !== undefined && (await this.#stillThere(file, header)) === false) return undefined;
     }
-    this.#checkIn(scan);
+    this.#checkOnline(scan);
     if (code === undefined) scan.failedReads = 0;
     else if (code !== 'EBADMSG' && code !== 'ENODATA') this.#readFailed(scan, new OperatingError(code, 'a record cannot be read'));
     return scanned(header, code);
@@ -241,16 +241,16 @@ export class Inspector {
     }
   }
 
-  #checkIn({ shelf, disk }: Scan): void {
-    if (this.#pool.options.diskSet.disk(shelf.number) !== disk) throw gone(shelf.number);
+  #checkOnline({ diskSegments, disk }: Scan): void {
+    if (this.#pool.options.diskSet.disk(diskSegments.number) !== disk) throw gone(diskSegments.number);
   }
 
-  /** A read failed: of a sector, unless the disk is out or nothing else ever succeeds. */
+  /** Handles a failed read. It counts as a bad sector unless the disk is offline or too many reads in a row have failed. */
   #readFailed(scan: Scan, error: OperatingError): void {
-    this.#checkIn(scan);
+    this.#checkOnline(scan);
     if (error.code === 'EIO' && ++scan.failedReads < FAILED_READS_MAX) return;
-    if (error.code === 'EIO') this.#pool.options.diskSet.reportFailure(scan.shelf.number, error);
-    else this.#pool.ioFailed(scan.shelf.number, scan.disk, 'read', error);
+    if (error.code === 'EIO') this.#pool.options.diskSet.reportFailure(scan.diskSegments.number, error);
+    else this.#pool.ioFailed(scan.diskSegments.number, scan.disk, 'read', error);
     throw error;
   }
 
@@ -270,13 +270,13 @@ export class Inspector {
   async #inspectShard(location: Location, shard: number, depth: 'headers' | 'frames'): Promise<ShardDamage | undefined> {
     const { disk: number, segment, offset } = placeOf(location, shard);
     const { poolId, stripeIo, diskSet } = this.#pool.options;
-    const shelf = this.#pool.shelf(number);
-    const { disk } = shelf;
+    const diskSegments = this.#pool.segmentsOn(number);
+    const { disk } = diskSegments;
     if (!disk) return undefined;
     const geometry = geometryOf(location);
     let code: ErrnoName | undefined;
     try {
-      const held = await shelf.acquire(segment);
+      const held = await diskSegments.acquire(segment);
       try {
         const record = shardRecord(poolId, location, shard, held.file);
         if (depth === 'headers') code = headerDamage(await held.file.read(offset, RECORD_HEADER_BYTES), record, geometry.shardBytes);
@@ -288,12 +288,12 @@ export class Inspector {
       code = asOperatingError(thrown).code;
       if (code === 'ENOENT') code = 'ENODATA';
     }
-    // What a disk that is out did not answer says nothing about the record.
+    // A failure on a disk that has gone offline is no evidence about the record.
     return code === undefined || diskSet.disk(number) !== disk ? undefined : { shard, code };
   }
 }
 
-/** Undefined: a header that says impossible things under a good checksum, which ends it. */
+/** Decodes the headers of a range. Yields undefined and stops at a header that has a valid checksum but invalid fields. */
 function* headersOf({ prefixes, digests }: ScannedRange): Generator<RecordHeader | undefined, void> {
   for (const [index, digest] of digests.entries()) {
     const at = index * RECORD_PREFIX_BYTES;
@@ -314,7 +314,7 @@ async function drained(pending: Promise<ScannedShard | undefined>[]): Promise<Sc
 }
 
 function gone(number: DiskNumber): OperatingError {
-  return new OperatingError('ENODEV', `disk ${number} is out`, { disk: String(number) });
+  return new OperatingError('ENODEV', `disk ${number} is offline`, { disk: String(number) });
 }
 
 function stray(disk: DiskNumber, segment: SegmentId, { offset, bytes, code }: StrayBytes): ScannedStray {

@@ -1,6 +1,6 @@
 /**
- * Where shards went after failed syncs, for those who hold a location from before: a blob may be on its way into the index while it is moved. Bounded;
- * the oldest blob is forgotten first.
+ * Remembers where shards were moved after failed syncs. A blob can move while its location is on the way into the index, so callers may
+ * hold an outdated location. The table is bounded, and forgets the oldest blob first.
  */
 import type { BlobId } from '../../base/data/ids.js';
 import type { Location, ShardPlace } from '../../base/data/location.js';
@@ -30,7 +30,7 @@ export class Moves {
     }
   }
 
-  /** The location with all moves since it was made; the same object if there were none. */
+  /** See `Storage.current`. */
   current(location: Location): Location {
     let shards: ShardPlace[] | undefined;
     for (const { shard, from, to } of this.#moves.get(location.blob) ?? [])
@@ -38,7 +38,7 @@ export class Moves {
     return shards === undefined ? location : { ...location, shards };
   }
 
-  /** Where shards were in between, if they moved more than once: each place as a location with all others missing. */
+  /** See `Storage.passed`. Each place is returned as a location in which all other shards are missing. */
   passed(location: Location): Location[] {
     const shards = [...location.shards];
     const found: Location[] = [];
@@ -52,7 +52,7 @@ export class Moves {
     return found;
   }
 
-  /** The blob is gone. */
+  /** Forgets the moves of a blob that has been freed. */
   forget(blob: BlobId): void {
     this.#moves.delete(blob);
   }

@@ -1,9 +1,17 @@
 /**
- * Decides which shards of a blob without digests are wrong although their checksums match. README.md ("Blobs without digests") gives the reasoning.
+ * Decides which shards of a blob without digests are wrong although their checksums match.
  *
- * Any k shards define a complete stripe. A stripe is accepted only if the other shards confirm it so strongly that no second stripe could be as close.
- * Degenerate parity (zeros, or a copy of another parity shard) is what a faulty encoder stored, so it confirms nothing. If a stripe agrees with such
- * parity, its data may have been reconstructed from it.
+ * Any k shards define a complete stripe. A stripe is accepted only if the other shards confirm it so strongly that no second stripe could
+ * be as close: if e shards differ from it, at least k + 2e trusted shards must have been read. The search finds at most one wrong data
+ * shard.
+ *
+ * A parity shard after the first is degenerate if it is all zeros or equals a lower parity shard after the first. An encoder that misreads
+ * ISA-L's tables stores exactly that, so such a shard is not trusted:
+ *
+ * - If only degenerate shards differ from the stripe, they are wrong.
+ * - If a degenerate shard agrees with the stripe, data shards were probably reconstructed from it, and a majority vote would overwrite the
+ *   last correct shard. The blob is then inconsistent, unless its data is patterned and all shards agree. Data is patterned if each data
+ *   shard has fewer than eight distinct byte values or equals another; its correct parity can be degenerate.
  */
 import type { Location } from '../../base/data/location.js';
 import type { Comparison } from '../../disk/device/stripe.js';

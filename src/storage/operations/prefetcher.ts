@@ -1,9 +1,11 @@
 /**
- * Random read-ahead, as InnoDB has it: a record that small reads have asked for in many places within a short time is read into its disk's page cache as a whole.
- * So an image or a database that is cold after a start costs some seeks for each record, and not one for each page. Told by `Reader` of small reads that went well.
+ * Random read-ahead, as in InnoDB: when small reads hit many parts of a record within a short time, the entire record is loaded into the
+ * page cache. A cold disk image or database then costs a few seeks per record instead of one per page. `Reader` reports each successful
+ * small read.
  *
- * It is advice and no more: what is cached is verified when it is read (I6). A record is fetched when the reads of it have cost a quick disk about as much as all of it
- * does, so that no reader loses more than half; reads that are spread over more records than are remembered hardly ever bring that about.
+ * Prefetching is only advice to the kernel, and cached data is still verified when it is read (I6). A record is fetched once its small
+ * reads have cost a fast disk about as much as reading all of it, so no workload loses more than half of its speed. Reads that are spread
+ * over more records than are tracked rarely trigger a fetch.
  */
 import { LRUCache } from 'lru-cache';
 import { asOperatingError } from '../../base/errors.js';
@@ -13,15 +15,15 @@ import type { Location } from '../../base/data/location.js';
 import { placeOf, type Pool } from '../disks/pool.js';
 import { recordBytesOf, shardBytesOf } from '../format/record.js';
 
-/** A shard is seen as so many regions, a bit each. */
+/** A shard is divided into this many regions, each tracked by one bit. */
 const REGIONS = 32;
-/** Reads in so many of them have the record fetched. */
+/** A record is fetched once this many of its regions have been read. */
 export const PREFETCH_REGIONS_MIN = 8;
-/** What is read within so long counts together; and no record is fetched more often, however soon the kernel lets go of it. */
+/** Reads within this interval count together. A record is fetched at most once per interval, even if the kernel evicts it sooner. */
 export const PREFETCH_INTERVAL_MS = 60_000;
-/** Records that are remembered, some 150 bytes each: 2 GiB of large files. */
+/** The number of records that are tracked, at about 150 bytes each. They cover 2 GiB of large files. */
 export const PREFETCH_RECORDS_MAX = 1024;
-/** A disk that fetches is late with others for no longer than this: a record at 8 MB/s. */
+/** A prefetch excuses its disk's late reads for at most this long, which is the time to read a record at 8 MB/s. */
 export const PREFETCH_EXCUSE_MS = 250;
 /** Shorter ones have fewer frames than regions. */
 const SHARD_BYTES_MIN = 512 * KiB;
@@ -44,7 +46,7 @@ export class Prefetcher {
     this.#pool = pool;
   }
 
-  /** A little was read of a shard, `offset` bytes from its beginning. */
+  /** Notes a small read at `offset` in a shard. */
   read(location: Location, shard: number, offset: number): void {
     const shardBytes = shardBytesOf(location.bytes, location.k);
     if (shardBytes < SHARD_BYTES_MIN) return;
@@ -55,7 +57,7 @@ export class Prefetcher {
     if (++heat.count >= PREFETCH_REGIONS_MIN) heat.fetched = this.#fetch(location, shard);
   }
 
-  /** If a read of these disks is late just now, after so long, is that our own doing? Then they are not slow, and to go around one would only keep others busy, too. */
+  /** Returns whether a prefetch explains why a read of these disks is late. If so, hedging would only make other disks busy too. */
   excuses(disks: readonly DiskNumber[], waitedMs: number): boolean {
     const sinceMs = this.#pool.options.clock.monotonicMs() - PREFETCH_EXCUSE_MS;
     // One record may follow the other, while it is another of the disks that hangs.
@@ -74,12 +76,12 @@ export class Prefetcher {
   /** False: not now. */
   #fetch(location: Location, shard: number): boolean {
     const { disk, segment, offset } = placeOf(location, shard);
-    const held = this.#busy.has(disk) ? undefined : this.#pool.shelf(disk).opened(segment);
+    const held = this.#busy.has(disk) ? undefined : this.#pool.segmentsOn(disk).opened(segment);
     if (held === undefined) return false;
     this.#busy.set(disk, this.#pool.options.clock.monotonicMs());
     void held.file
       .prefetch(offset, recordBytesOf(location.bytes, location.k))
-      // What is wrong with the disk, those find out who read.
+      // The readers of the record will detect any fault of the disk.
       .catch(asOperatingError)
       .finally(() => {
         this.#busy.delete(disk);

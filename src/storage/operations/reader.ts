@@ -1,8 +1,9 @@
 /**
- * Reads blobs: opens the records that are on disks that are in, has one stripe call read and verify them, and accounts for what turned out bad. Pins the blob
- * while it reads, so that its space is not given back underneath (I5).
+ * Reads blobs: opens their records on online disks, reads and verifies them in one stripe call, and reports damaged shards. A blob is
+ * pinned during a read, so that its space cannot be freed (I5).
  *
- * Keeps I6: all bytes come from `StripeIo`, which verifies frames against prefix, seed and digest; damage is counted on the disk and reported (I8).
+ * All bytes come from `StripeIo`, which verifies frames against the prefix, the seed and the digest (I6). Damage is counted against the
+ * disk and reported (I8).
  */
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
@@ -31,9 +32,9 @@ interface Opened {
 }
 
 const OWN_BUFFERS_KEPT = 8;
-const NOBODY: ReadonlyMap<DiskNumber, Probe> = new Map();
+const NO_PROBES: ReadonlyMap<DiskNumber, Probe> = new Map();
 
-/** Whether findings are accounted for. quiet: the caller knows that some shards are suspect. */
+/** Whether damage is counted and reported. A caller that already knows of suspect shards passes `quiet`. */
 type Findings = 'report' | 'quiet';
 
 /** The shards that a read may use without comparing them first. */
@@ -91,21 +92,21 @@ export class Reader {
   }
 
   /**
-   * The one shard that holds all of a small range, open; undefined where there is none, or it is better not to wait for it. To ask it alone costs less
-   * than to prepare for what the others might be needed for.
+   * Returns the open shard that holds all of a small range, or undefined if there is none or its disk is slow. Reading it alone is cheaper
+   * than preparing the other shards for a reconstruction that is rarely needed.
    */
   #holder(location: Location, offset: number, bytes: number): Opened | undefined {
     const { shardBytes } = geometryOf(location);
     const shard = Math.floor(offset / shardBytes);
     const { disk, segment } = placeOf(location, shard);
     if (bytes > READ_ALONE_BYTES_MAX || offset + bytes > (shard + 1) * shardBytes || disk === 0) return undefined;
-    const shelf = this.#pool.shelf(disk);
-    if (!shelf.disk || this.#pool.isSlow(disk)) return undefined;
-    const held = shelf.opened(segment);
+    const diskSegments = this.#pool.segmentsOn(disk);
+    if (!diskSegments.disk || this.#pool.isSlow(disk)) return undefined;
+    const held = diskSegments.opened(segment);
     return held && { shard, disk, held };
   }
 
-  /** From one shard, if it answers in time and well. Gives its file back. */
+  /** Reads from one shard and releases its file. Falls back to the other shards if it is late or damaged. */
   #fetchAlone(location: Location, alone: Opened, offset: number, out: Uint8Array): Promise<void> {
     const { shard, disk, held } = alone;
     // Not `out` itself: when we wait no longer, it may still be written to.
@@ -127,7 +128,7 @@ export class Reader {
         this.#own.give(memory);
         if (late) return;
         if (good) {
-          timed.ended([disk], NOBODY);
+          timed.ended([disk], NO_PROBES);
           this.#prefetcher.read(location, shard, skip);
         }
         resolve(good ? undefined : this.#fetchFromAll(location, offset, out));
@@ -165,7 +166,7 @@ export class Reader {
   }
 
   /**
-   * The whole content, from shards other than those to `avoid` if there are enough.
+   * Reads the entire blob, without the shards in `avoid` if the others suffice.
    * @throws OperatingError EIO
    */
   async content(location: Location, avoid: readonly number[], findings: Findings): Promise<Buffer> {
@@ -190,7 +191,7 @@ export class Reader {
     });
   }
 
-  /** Shards of these that are there and whole. */
+  /** Returns those of the given shards that are present and intact. */
   async goodShards(location: Location, shards: readonly number[]): Promise<number[]> {
     return this.#pool.pins.with(location.blob, async () => {
       const { opened } = await this.#open(location, shards, 'report');
@@ -206,9 +207,9 @@ export class Reader {
   }
 
   /**
-   * Writes `targets`, made of shards other than those, which are missing or suspect, without their content passing through here.
-   * @returns targets that did not land
-   * @throws OperatingError EIO: fewer than k good ones are there
+   * Reconstructs `shards` from the other shards and writes them to `targets`. The content normally stays in native memory.
+   * @returns the targets that could not be written
+   * @throws OperatingError EIO if fewer than k shards are good
    */
   async remake(location: Location, shards: readonly number[], targets: readonly ShardRecord[]): Promise<readonly ShardFailure[]> {
     const { stripeIo } = this.#pool.options;
@@ -226,7 +227,7 @@ export class Reader {
       }
     });
     if (made?.enough === true) return made.targets;
-    // Fewer than k whole records: frame by frame there may be enough, with what those to avoid have left.
+    // Fewer than k records are intact, but each frame may still be good in k of them if the shards being replaced are included.
     return stripeIo.store(geometryOf(location), await this.content(location, shards, 'report'), targets);
   }
 
@@ -257,7 +258,7 @@ export class Reader {
     for (const shard of shards) this.#report(location, shard, 'EBADMSG');
   }
 
-  /** Copies one record to another place. `bad`: why it cannot be had from its own; then nothing was written. */
+  /** Copies one record to another place. If the source is unusable, `bad` holds the reason and nothing was written. */
   async copy(location: Location, shard: number, target: ShardRecord): Promise<{ bad?: ErrnoName; failures: readonly ShardFailure[] }> {
     const { stripeIo } = this.#pool.options;
     return this.#pool.pins.with(location.blob, async () => {
@@ -298,7 +299,7 @@ export class Reader {
         if (!(thrown instanceof OperatingError)) throw thrown;
         // A disk that left or came back in between has closed our files: once more with what is there now.
         const changed = opened.some(({ disk, held }) => diskSet.disk(disk) !== held.file.disk);
-        const hasty = timed !== undefined && (timed.hurried || leftOut.length > 0 || opened.length < shards.length);
+        const hasty = timed !== undefined && (timed.hedged || leftOut.length > 0 || opened.length < shards.length);
         if (attempt === 0 && (changed || hasty)) continue;
         if (attempt === 1 && changed) continue;
         if (findings === 'report') await this.#accountLost(location, opened);
@@ -325,7 +326,7 @@ export class Reader {
   /** Reads a frame's worth somewhere in a record, for its time alone. */
   async #probe(location: Location, shard: number): Promise<void> {
     const { disk, segment, offset } = placeOf(location, shard);
-    const held = await this.#pool.shelf(disk).acquire(segment);
+    const held = await this.#pool.segmentsOn(disk).acquire(segment);
     try {
       const { shardBytes } = geometryOf(location);
       await held.file.read(offset + this.#pool.options.random.below(shardBytes), FRAME_BYTES);
@@ -349,10 +350,10 @@ export class Reader {
     let over = false;
     for (const shard of this.#quick(location, shards, enough)) {
       const { disk, segment } = placeOf(location, shard);
-      const shelf = this.#pool.shelf(disk);
-      const object = shelf.disk;
+      const diskSegments = this.#pool.segmentsOn(disk);
+      const object = diskSegments.disk;
       if (!object) continue;
-      const held = shelf.acquire(segment);
+      const held = diskSegments.acquire(segment);
       if (!(held instanceof Promise)) {
         opened.push({ shard, disk, held });
         continue;
@@ -381,13 +382,13 @@ export class Reader {
   async #openedInTime(waiting: ReadonlyMap<number, Promise<void>>, enough: () => boolean): Promise<void> {
     let cancel: Cancel = () => undefined;
     let late = false;
-    const hedging = new Promise<void>((resolve) => {
-      cancel = this.#pool.options.clock.after(this.#pool.slowDisks.timeoutMs, () => {
+    const delay = new Promise<void>((resolve) => {
+      cancel = this.#pool.options.clock.after(this.#pool.slowDisks.hedgeDelayMs, () => {
         late = true;
         resolve();
       });
     });
-    await Promise.race([Promise.all(waiting.values()), hedging]);
+    await Promise.race([Promise.all(waiting.values()), delay]);
     cancel();
     while (late && waiting.size > 0 && !enough()) await Promise.race(waiting.values());
   }
@@ -418,14 +419,14 @@ export class Reader {
       const found = opened.find((each) => each.shard === shard);
       assert(found, () => `shard ${shard} was not asked for`);
       const { diskSet } = this.#pool.options;
-      // What a disk that is out did not answer says nothing about the record.
+      // A failure on a disk that has gone offline is no evidence about the record.
       if (diskSet.disk(found.disk) !== found.held.file.disk) continue;
       this.#pool.ioFailed(found.disk, found.held.file.disk, 'read', error);
       this.#report(location, shard, error.code);
     }
   }
 
-  /** The stripe call gave up without saying on whom: asks each record, once for a blob. */
+  /** Verifies each record, once per blob, after a stripe call failed without naming the bad shards. */
   async #accountLost(location: Location, opened: readonly Opened[]): Promise<void> {
     if (opened.length === 0 || !this.#isNew(`${location.blob} lost`)) return;
     this.#account(location, opened, await this.#pool.options.stripeIo.verify(geometryOf(location), this.#records(location, opened)));
@@ -446,8 +447,8 @@ export class Reader {
   }
 
   #tooFew({ k, m }: Location, there: number): OperatingError {
-    return new OperatingError('EIO', `${k} good shards are needed, ${there} of ${k + m} are on disks that are in`, {
-      hint: 'Bring the missing disks of the pool back ("ostraka status" names them).',
+    return new OperatingError('EIO', `${k} good shards are needed, but only ${there} of ${k + m} are on online disks`, {
+      hint: 'Bring the missing disks back online. "ostraka status" lists them.',
     });
   }
 }

@@ -1,10 +1,10 @@
 /**
- * Writes shards of a blob anew: what is missing or bad from the other shards, what is good but should be elsewhere by copying it. Heal, drain, rebalance and
- * compaction are its callers; the old places stay valid until the caller frees them (I1, I5).
+ * Rewrites shards of a blob in new places. A missing or damaged shard is reconstructed from the others, and an intact one is copied. Heal,
+ * drain, rebalance and compaction call this. The old places stay valid until the caller frees them (I1, I5).
  *
- *   shard ──no place, or its disk is out──▶ made of k others ──▶ written elsewhere
- *     ├────bad where it is──▶ set aside ──▶ made of k others ──▶ written elsewhere
- *     └────good where it is──▶ copied elsewhere
+ *   shard ──no place, or disk offline──▶ reconstructed ──▶ written elsewhere
+ *     ├────damaged──▶ set aside ──▶ reconstructed ──▶ written elsewhere
+ *     └────intact──▶ copied elsewhere
  */
 import { must } from '../../base/assert.js';
 import { crashOnBug, OperatingError, type ErrnoName } from '../../base/errors.js';
@@ -52,7 +52,7 @@ export class Rebuilder {
     const lost = shards.filter((shard) => !there(shard));
     const progress: Progress = { before: location, now: location, unplaced: [], placed: 0, reason: undefined };
     try {
-      // What is lost comes first: a place that it takes is no loss to what is only moving.
+      // Lost shards come first, because they need a place more than shards that are only moving.
       if (lost.length > 0) await this.#remake(progress, lost, options);
       const bad: number[] = [];
       for (const shard of shards)
@@ -64,7 +64,7 @@ export class Rebuilder {
     }
     const { now, unplaced, placed, reason } = progress;
     if (placed === 0 && shards.length > 0)
-      throw reason ?? new OperatingError('EIO', `no disk that is in can take a shard of blob ${location.blob}`);
+      throw reason ?? new OperatingError('EIO', `no online disk can take a shard of blob ${location.blob}`);
     const missing = new Set([...unplaced, ...missingShards(now)]);
     return { location: now, missing: [...missing].sort((a, b) => a - b) };
   }
@@ -107,7 +107,7 @@ export class Rebuilder {
     const fill = async (records: readonly ShardRecord[]): Promise<readonly ShardFailure[]> => {
       const copied = await reader.copy(from, shard, must(records[0], 'one place for one shard'));
       bad = copied.bad;
-      if (bad !== undefined) throw new OperatingError(bad, `shard ${shard} of blob ${from.blob} is not good where it is`);
+      if (bad !== undefined) throw new OperatingError(bad, `shard ${shard} of blob ${from.blob} is damaged or unreadable`);
       return copied.failures;
     };
     try {
@@ -125,7 +125,7 @@ export class Rebuilder {
     }
   }
 
-  /** What found no place keeps the one that it had, for its disk may come back with it; unless another shard is on that disk now. */
+  /** A shard that found no new place keeps its old one, because its disk may return, unless another shard is on that disk now. */
   #keepPlaces(now: Location, before: Location, unplaced: readonly number[]): Location {
     const used = new Set(now.shards.map(({ disk }) => disk));
     const keeps = (disk: DiskNumber): boolean => !used.has(disk) && !this.#parts.pool.failed(disk);

@@ -1,4 +1,4 @@
-/** Which segment files are on a disk, and whether one of them belongs there. Used by freeing.ts and inspector.ts. */
+/** Lists the segment files of a disk and checks that they belong there. freeing.ts and inspector.ts use it. */
 import { DecodeError } from '../../base/data/bytes.js';
 import { asOperatingError, type ErrnoName } from '../../base/errors.js';
 import type { DiskNumber, SegmentId } from '../../base/data/ids.js';
@@ -6,7 +6,10 @@ import type { Disk, DiskFile } from '../../disk/device/disk.js';
 import type { Pool } from '../disks/pool.js';
 import { decodeSegmentHeader, parseSegmentName, SEGMENT_DIRECTORY, SEGMENT_HEADER_BYTES, segmentPath } from '../format/segment-format.js';
 
-/** Ids of the segments on a disk, in their order; none where there is no directory of them yet. @throws OperatingError */
+/**
+ * Returns the ids of a disk's segments in ascending order, or none if the directory does not exist.
+ * @throws OperatingError
+ */
 export async function listSegments(disk: Disk): Promise<SegmentId[]> {
   let names: string[];
   try {
@@ -24,8 +27,9 @@ export async function listSegments(disk: Disk): Promise<SegmentId[]> {
 }
 
 /**
- * What a segment's header says: foreign: it is whole and names another pool, disk or segment: somebody copied the file here, and it is left alone.
- * A code: it cannot be read, or is torn or damaged; then the records speak for themselves.
+ * Checks a segment's header. `foreign` means that it is intact but names another pool, disk or segment: the file was copied here, and must
+ * be ignored. An error code means that the header is unreadable, torn or damaged; the records are still usable, because they identify
+ * themselves.
  */
 export async function readSegmentHeader(
   pool: Pool,
@@ -36,7 +40,7 @@ export async function readSegmentHeader(
   try {
     const header = decodeSegmentHeader(await file.read(0, SEGMENT_HEADER_BYTES));
     if (header.pool === pool.options.poolId && header.disk === disk && header.segment === segment) return 'good';
-    pool.options.log('warn', `${segmentPath(segment)} on disk ${disk} belongs elsewhere: left alone`);
+    pool.options.log('warn', `${segmentPath(segment)} on disk ${disk} belongs to another pool, disk or segment and is ignored`);
     return 'foreign';
   } catch (error) {
     return error instanceof DecodeError ? 'EBADMSG' : asOperatingError(error).code;

@@ -1,14 +1,16 @@
 /**
- * Makes what was written durable, and deals with what could not be: the heart of I2 and I4.
+ * Makes written records durable, and rescues those whose sync failed (I2, I4).
+ *
+ * A shard that cannot be rewritten elsewhere becomes missing in the blob's location, after its disk has been recorded as offline. If fewer
+ * than k shards of a blob can be read, every later round tries again. Until one succeeds `sync` rejects, because the entry that points to
+ * the blob cannot become durable (`blocked`).
+ *
+ * A lost blob that has been deleted is given up instead. Its round resolves false, so the log asks again and its next barrier covers the
+ * deletion too. No barrier falls between the entry that points to the blob and the entry that deletes it: recovery keeps both, or cuts the
+ * log before the first.
  *
  *   round: sync all disks in parallel ──all good──▶ true
- *            └─ suspects (sync failed, disk left) ─▶ rebuild each from its blob's other shards, elsewhere ─▶ tell the index (`onMoved`) ─▶ false
- *
- * A shard that cannot be written elsewhere becomes missing in the blob's location, after its disk was declared out. A blob of which fewer than k
- * shards can be read is kept and tried again by each later round; until then `sync` rejects, for what points to it cannot become durable (`blocked`).
- *
- * A lost blob that has been deleted is given up instead. Its round resolves false, so the log asks again and its next barrier covers the deletion
- * too. No barrier falls between the entry that points to the blob and the entry that deletes it: recovery keeps both, or cuts the log before the first.
+ *            └─ sync failed or disk offline ─▶ reconstruct its shards elsewhere ─▶ update the index (`onMoved`) ─▶ false
  */
 import { allSettled, asOperatingError, crashOnBug, isErrno, OperatingError, orElse } from '../../base/errors.js';
 import type { BlobId } from '../../base/data/ids.js';
@@ -26,7 +28,7 @@ import type { StoredBlob } from '../api/storage.js';
 import { MOVES_IN_FLIGHT_MAX, SYNC_TIMEOUT_FACTOR, SYNC_TIMEOUT_MS_MIN } from '../limits.js';
 import type { Fill, Writer } from './writer.js';
 
-interface News {
+interface UnreportedMove {
   readonly old: Location;
   readonly now: StoredBlob;
 }
@@ -55,7 +57,7 @@ export class Syncer {
   readonly #moving = new Set<BlobId>();
   readonly #freed = new Set<BlobId>();
   /** Moves that the index did not take yet. */
-  #untold: News[] = [];
+  #unreported: UnreportedMove[] = [];
 
   constructor(pool: Pool, reader: Reader, writer: Writer, moves: Moves, freeing: Freeing) {
     this.#freeing = freeing;
@@ -65,9 +67,9 @@ export class Syncer {
     this.#moves = moves;
   }
 
-  /** Nothing was written that is not synced, and nothing is left from earlier rounds. */
+  /** True if everything written is synced and no work remains from earlier rounds. */
   get clean(): boolean {
-    return this.#pool.tally.unsyncedBytes === 0 && !this.#running && this.#suspects.size === 0 && this.#untold.length === 0;
+    return this.#pool.tally.unsyncedBytes === 0 && !this.#running && this.#suspects.size === 0 && this.#unreported.length === 0;
   }
 
   /** See `Storage.syncFailure`. */
@@ -80,7 +82,7 @@ export class Syncer {
     return this.#unreadable.size > 0;
   }
 
-  /** See `Storage.sync`. Callers that come while a round runs share the next one. */
+  /** See `Storage.sync`. Callers that arrive during a round share the next one. */
   sync(): Promise<boolean> {
     if (!this.#running) return this.#start();
     this.#next ??= this.#afterRunning();
@@ -103,7 +105,7 @@ export class Syncer {
     return round;
   }
 
-  /** Nothing points to these records any more: they need not be rescued. */
+  /** Notes that these records are no longer referenced, so they need not be rescued. */
   forget(location: Location): void {
     if (this.#moving.has(location.blob) && missingShards(location).length === 0) this.#freed.add(location.blob);
     for (const suspect of this.#suspects) {
@@ -113,7 +115,7 @@ export class Syncer {
     }
   }
 
-  /** Nothing ever pointed to this blob, and its records stay where they are: they need not be rescued, now or when their sync fails. */
+  /** Notes that a blob was never referenced, so its records need not be rescued, even if their sync fails later. */
   leave(blob: BlobId): void {
     if (this.clean) return;
     this.#left.add(blob);
@@ -130,7 +132,7 @@ export class Syncer {
     if (this.#suspects.size === 0) this.#failure = undefined;
   }
 
-  /** Did somebody give these up since they were noted? */
+  /** Returns whether the suspects have been freed or dropped since they were noted. */
   #forgot(blob: BlobId, suspects: readonly SuspectShard[]): boolean {
     return this.#freed.delete(blob) || !suspects.some((suspect) => this.#suspects.has(suspect));
   }
@@ -141,51 +143,54 @@ export class Syncer {
     await this.#syncAll();
     this.#dropLeft();
     for (const blob of left) this.#left.delete(blob);
-    if (this.#suspects.size === 0 && this.#untold.length === 0) return true;
-    await this.#tellAgain();
+    if (this.#suspects.size === 0 && this.#unreported.length === 0) return true;
+    await this.#reportMovesAgain();
     await this.#moveAll([...this.#suspects]);
     return false;
   }
 
-  /** Syncs all disks at one time, and takes note of what is in doubt then. One that is late is waited for on its account, until it is put out: then its shelf says at once what is in doubt. */
+  /**
+   * Syncs all disks in parallel and collects the suspect shards. A late disk is waited for until its budget is spent (late-disks.ts). It
+   * then goes offline, and its unsynced shards become suspect at once.
+   */
   async #syncAll(): Promise<void> {
     const { lateDisks, options } = this.#pool;
     const startedMs = options.clock.monotonicMs();
     const failures: unknown[] = [];
     let othersMs = 0;
-    const syncs = this.#pool.shelves().map((shelf) => {
-      const object = shelf.disk;
+    const syncs = this.#pool.allDiskSegments().map((diskSegments) => {
+      const object = diskSegments.disk;
       const sync = async (): Promise<void> => {
-        const outcome = await shelf.sync();
+        const outcome = await diskSegments.sync();
         othersMs = options.clock.monotonicMs() - startedMs;
         for (const suspect of outcome.suspects) this.#suspects.add(suspect);
-        if (outcome.error) this.#pool.ioFailed(shelf.number, object, 'sync', outcome.error);
+        if (outcome.error) this.#pool.ioFailed(diskSegments.number, object, 'sync', outcome.error);
       };
       const done = sync().catch((thrown: unknown) => {
         crashOnBug(thrown);
         return failures.push(thrown);
       });
-      return { disk: shelf.number, object, done };
+      return { disk: diskSegments.number, object, done };
     });
-    const hedging = { lateAfterMs: () => Math.max(SYNC_TIMEOUT_MS_MIN, SYNC_TIMEOUT_FACTOR * othersMs) };
-    await lateDisks.all(syncs, hedging);
-    // Those that were put out meanwhile have their say, too.
+    const rules = { lateAfterMs: () => Math.max(SYNC_TIMEOUT_MS_MIN, SYNC_TIMEOUT_FACTOR * othersMs) };
+    await lateDisks.all(syncs, rules);
+    // Disks that were taken offline in the meantime still have to report their suspect shards.
     await Promise.all(syncs.map(({ done }) => done));
     if (failures.length > 0) throw failures[0];
   }
 
-  async #tellAgain(): Promise<void> {
-    while (this.#untold.length > 0) {
-      const [news] = this.#untold;
-      if (news) await this.#pool.options.onMoved(news.old, news.now);
-      this.#untold.shift();
+  async #reportMovesAgain(): Promise<void> {
+    while (this.#unreported.length > 0) {
+      const [move] = this.#unreported;
+      if (move) await this.#pool.options.onMoved(move.old, move.now);
+      this.#unreported.shift();
     }
   }
 
   async #moveAll(suspects: readonly SuspectShard[]): Promise<void> {
     const byBlob = new Map<LiveBlob, SuspectShard[]>();
     for (const suspect of suspects) byBlob.set(suspect.blob, [...(byBlob.get(suspect.blob) ?? []), suspect]);
-    this.#pool.options.log('warn', `${suspects.length} shards of ${byBlob.size} blobs are written anew: their sync failed`);
+    this.#pool.options.log('warn', `rewriting ${suspects.length} shards of ${byBlob.size} blobs because their sync failed`);
     const moves = [...byBlob].map(([blob, shards]) => this.#slots.run(() => this.#move(blob, shards)));
     const failures = (await allSettled(moves)).filter((result) => result.status === 'rejected');
     const first = failures[0];
@@ -206,12 +211,12 @@ export class Syncer {
     }
     if (unreadable) for (const suspect of suspects) if (this.#suspects.has(suspect)) this.#unreadable.add(suspect);
     throw new OperatingError(error.code, `blob ${blob} cannot be made durable: ${error.message}`, {
-      hint: 'Data that was written but never synced cannot be read back: bring missing disks back, or mount the pool anew, which gives it up.',
+      hint: 'Unsynced data cannot be read back. Bring the missing disks back online, or mount the pool again to discard that data.',
       cause: error,
     });
   }
 
-  /** Writes a blob's suspect shards elsewhere. Whatever throws, the suspects or the news of them stay for the next round. */
+  /** Rewrites a blob's suspect shards elsewhere. On failure, the suspects or the unreported move remain for the next round. */
   async #move(blob: LiveBlob, suspects: readonly SuspectShard[]): Promise<void> {
     if (this.#forgot(blob.location.blob, suspects)) return;
     const old = blob.location;
@@ -222,7 +227,7 @@ export class Syncer {
       const data = await this.#reader.content(old, shards, 'quiet');
       wasRead = true;
       for (const suspect of suspects) this.#unreadable.delete(suspect);
-      // I2: the disks whose sync failed are out of the index before a shard is left out because of them.
+      // I2: the writer records disks whose sync failed as offline before it leaves out a shard because of them.
       const location = { ...old, shards: old.shards.map((place, shard) => (shards.includes(shard) ? MISSING : place)) };
       const { stripeIo } = this.#pool.options;
       const fill: Fill = (records, watch) => stripeIo.store(geometryOf(old), data, records, watch);
@@ -235,14 +240,14 @@ export class Syncer {
     }
     const forgotten = this.#forgot(old.blob, suspects);
     for (const suspect of suspects) this.#drop(suspect);
-    // Freed while it was moved: nobody will ask for the shards that were just written.
+    // The blob was freed during the move, so nothing references the shards that were just written.
     if (forgotten) return this.#freeing.discard(replacedShards(blob.location, old));
     const now: StoredBlob = { location: blob.location, missing: missingShards(blob.location) };
     this.#moves.record(old, now.location);
     try {
       await this.#pool.options.onMoved(old, now);
     } catch (error) {
-      this.#untold.push({ old, now });
+      this.#unreported.push({ old, now });
       throw error;
     }
   }

@@ -49,7 +49,7 @@ export class UnverifiedParity {
 /** The error of a read or rebuild that would need parity which is known to be wrong. */
 export function disagreement(blob: BlobId): OperatingError {
   return new OperatingError('EIO', `the parity of blob ${blob} disagrees with its data, so no shard is reconstructed from it`, {
-    hint: 'Bring back any missing disks and run "ostraka scrub". It names the files that must be restored.',
+    hint: 'Bring back any missing disks and run "ostraka scrub". It lists the files that must be restored.',
   });
 }
 

@@ -1,9 +1,9 @@
 /**
- * Writes shards of one blob: chooses places, writes them in one stripe call, and sends what did not land elsewhere, until all landed or nothing is left to
- * try. Used by store, by rebuild and by the moves after a failed sync; sync.ts and create-storage.ts are its callers.
+ * Writes shards of one blob. It chooses places, writes the shards in one stripe call, and retries failed ones on other disks until all are
+ * written or no disk is left. Stores, rebuilds and the moves after a failed sync all use it.
  *
- * Keeps I2: a shard is left out only when no disk that is in could take it, and after the disks that are not in were declared out. A full disk that is in
- * is no reason to leave a shard out of a new blob: unless another can take it, the blob is refused with ENOSPC.
+ * A shard is left out only if no online disk can take it, and only after the offline disks have been recorded in the index (I2). A full
+ * disk is no reason to leave a shard out of a new blob: unless another disk can take it, the store fails with ENOSPC.
  */
 import { assert, must } from '../../base/assert.js';
 import { crashOnBug, OperatingError } from '../../base/errors.js';
@@ -13,7 +13,7 @@ import type { Location, ShardPlace } from '../../base/data/location.js';
 import type { Disk } from '../../disk/device/disk.js';
 import { takesWrites, type SetMember } from '../../disk/disk-set.js';
 import type { ShardFailure, ShardRecord, StoreWatch } from '../../disk/device/stripe.js';
-import { giveBack } from '../format/freed-record.js';
+import { freeRecordSpace } from '../format/freed-record.js';
 import type { Awaited } from '../disks/late-disks.js';
 import { MISSING } from '../format/location-codec.js';
 import { choosePlaces, rotate, shardsThatFit, type Zoned } from '../disks/placement.js';
@@ -24,41 +24,43 @@ import type { Place } from '../segments/disk-segments.js';
 import { tooFewDisks } from '../disks/space.js';
 
 /**
- * store: all or ENOSPC, degraded only when disks are out. heal: as many as find room, using a part of the reserve. move: like heal with all of the reserve,
- * since the barrier must go on; fails only when fewer than k shards would be left.
+ * Why shards are written:
+ * - `store` writes all shards or fails with ENOSPC. It leaves shards out only if disks are offline.
+ * - `heal` writes as many as find room, and may use half of the reserve.
+ * - `move` may use all of the reserve, because the log's barrier waits for it. It fails if fewer than k shards would be left.
  */
 export type Purpose = 'store' | 'heal' | 'move';
 
-/** The part of the reserve that each leaves alone. */
+/** The fraction of the reserve that each purpose leaves unused. */
 const reserveLeft: Readonly<Record<Purpose, number>> = { store: 1, heal: 0.5, move: 0 };
 
 /**
- * Fills the records that have a place now, as `StripeIo.store` does: resolves with those that did not land. What it throws ends the write. Who has time need
- * not have it watched.
+ * Writes the content of the placed records, like `StripeIo.store`, and resolves to those that failed. A rejection ends the write. An
+ * implementation that can wait for slow disks may ignore `watch`.
  */
 export type Fill = (records: readonly ShardRecord[], watch: StoreWatch) => Promise<readonly ShardFailure[]>;
 
 export interface WriteRequest {
   readonly purpose: Purpose;
-  /** The blob; shards that are to be written are missing in it. */
+  /** The blob's location, in which the shards to be written are missing. */
   readonly location: Location;
   readonly shards: readonly number[];
   readonly fill: Fill;
   /** For a new blob: its digests, once `fill` has computed them. */
   readonly digests?: () => readonly number[] | undefined;
-  /** It fills them past the page cache. */
+  /** True if `fill` bypasses the page cache. */
   readonly streamed?: boolean;
-  /** Disks that get none of the shards. */
+  /** Disks that must not receive any of the shards. */
   readonly avoid?: ReadonlySet<DiskNumber> | undefined;
-  /** Where the blob has unsynced shards already: its location is brought up to date. */
+  /** Set if the blob already has unsynced shards. The write updates its location. */
   readonly blob?: LiveBlob;
 }
 
 export interface WriteResult {
   readonly blob: LiveBlob;
-  /** Of the shards asked for, those that did not land. */
+  /** The requested shards that were not written. */
   readonly unplaced: readonly number[];
-  /** Why. */
+  /** Why those shards were not written. */
   readonly reason: OperatingError | undefined;
 }
 
@@ -72,11 +74,11 @@ interface Landed {
 class Write {
   readonly shards: ShardPlace[];
   readonly landed = new Map<number, Landed>();
-  /** Disks that failed in this write, as they were then: not tried again unless they come back anew. */
+  /** Disks that failed during this write. They are tried again only if they go offline and return. */
   readonly failed = new Map<DiskNumber, Disk>();
-  /** Disks that were late, as they were then: tried again only where there are no others, and then with patience. */
+  /** Disks that were late. They are tried again only if there are no others, and are then waited for. */
   readonly late = new Map<DiskNumber, Disk>();
-  patient = false;
+  waitsForLate = false;
   /** Disks that had no room after all. */
   readonly full = new Set<DiskNumber>();
   reason: OperatingError | undefined;
@@ -99,25 +101,26 @@ export class Writer {
   readonly #pool: Pool;
   readonly #wrote: (bytes: number) => void;
 
-  /** @param wrote told of each record that landed and now waits for a sync. */
+  /** @param wrote called for each record that has been written and now awaits a sync */
   constructor(pool: Pool, wrote: (bytes: number) => void) {
     this.#pool = pool;
     this.#wrote = wrote;
   }
 
   /**
-   * Writes the shards. When it resolves, those that landed are tracked for the next sync.
-   * @throws OperatingError ENOSPC (store only), EIO (for heal only if a shard does not match its digest); what `onDiskOut` threw
+   * Writes the shards, and registers the written ones for the next sync.
+   * @throws OperatingError ENOSPC (store only); EIO (for heal only if a shard does not match its digest); any error of `onDiskOut`
    */
   async write(request: WriteRequest): Promise<WriteResult> {
     const write = new Write(request);
     try {
-      // A segment may lose its trust while disks are declared out; another look follows, with nothing awaited between it and the end.
-      for (let look = 0; ; look++) {
-        assert(look < 2 * POOL_DISKS_MAX, 'each look loses a segment or ends');
+      // A segment may become distrusted while offline disks are being recorded. So check again, and await nothing between the last check
+      // and the end.
+      for (let pass = 0; ; pass++) {
+        assert(pass < 2 * POOL_DISKS_MAX, 'each pass loses a segment or ends');
         await this.#place(write);
         // I2: before a shard is left out.
-        if (write.pending.length > 0) await this.#declareOut(write);
+        if (write.pending.length > 0) await this.#declareOffline(write);
         if (!this.#dropDistrusted(write)) break;
       }
       if (request.purpose !== 'heal') this.#checkEnough(write);
@@ -128,14 +131,14 @@ export class Writer {
     }
   }
 
-  /** I2: no shard of a new blob is left out because of a disk that is in, nor before the disks that are not in are out in the index. */
-  async #declareOut(write: Write): Promise<void> {
+  /** I2: a shard of a new blob is never left out because of an online disk, nor before the index has recorded the offline disks. */
+  async #declareOffline(write: Write): Promise<void> {
     const { diskSet } = this.#pool.options;
     const stillIn = (): boolean =>
       diskSet.members().some((each) => takesWrites(each) && write.failed.get(each.member.number) === each.disk);
     if (stillIn()) await diskSet.probeNow();
     if (write.request.purpose === 'store' && stillIn())
-      throw new OperatingError('EIO', 'a disk refused a shard of a new blob, but seems well otherwise', { cause: write.reason });
+      throw new OperatingError('EIO', 'a disk failed to write a shard of a new blob, although it appears healthy', { cause: write.reason });
     await this.#pool.declareAbsent();
   }
 
@@ -169,7 +172,7 @@ export class Writer {
     if (write.late.size > 0 && !this.#othersTake(write, [])) {
       // Late is better than not at all.
       write.late.clear();
-      write.patient = true;
+      write.waitsForLate = true;
     }
     return this.#choosePlaces(write);
   }
@@ -245,13 +248,13 @@ export class Writer {
     const places: Landed[] = [];
     let givenUp = new Set<DiskNumber>();
     const takings = disks.map((disk, index) => {
-      const shelf = this.#pool.shelf(disk);
-      const object = shelf.disk;
+      const diskSegments = this.#pool.segmentsOn(disk);
+      const object = diskSegments.disk;
       const take = async (): Promise<void> => {
         try {
-          const place = await shelf.take(size, space.totalBytes(disk));
-          // Nobody waits for it any more.
-          if (givenUp.has(disk)) return this.#giveBack(place, size);
+          const place = await diskSegments.take(size, space.totalBytes(disk));
+          // The write has stopped waiting for this disk.
+          if (givenUp.has(disk)) return this.#abandon(place, size);
           space.take(disk, size);
           places.push({ shard: must(pending[index], 'no more disks than shards'), disk, place });
         } catch (thrown) {
@@ -260,16 +263,16 @@ export class Writer {
       };
       return { disk, object, done: take() };
     });
-    givenUp = await this.#pool.lateDisks.all(takings, this.#hedging(write));
+    givenUp = await this.#pool.lateDisks.all(takings, this.#lateRules(write));
     for (const { disk, object } of takings) if (givenUp.has(disk) && object) write.late.set(disk, object);
     return [...places];
   }
 
-  /** Heal has time: it waits for a slow disk, which is how that gets what it lacks. */
-  #hedging(write: Write): Pick<Awaited, 'spare' | 'lateAfterMs'> {
+  /** Heal is not urgent, so it waits for a slow disk. That is how such a disk gets its missing shards. */
+  #lateRules(write: Write): Pick<Awaited, 'spare' | 'lateAfterMs'> {
     if (write.request.purpose === 'heal') return { lateAfterMs: () => undefined };
     return {
-      spare: (late) => !write.patient && this.#othersTake(write, late),
+      spare: (late) => !write.waitsForLate && this.#othersTake(write, late),
       lateAfterMs: () => this.#pool.lateDisks.timeoutMs,
     };
   }
@@ -322,30 +325,30 @@ export class Writer {
         giveUp: (disks) => {
           store.giveUp(places.filter(({ disk }) => disks.includes(disk)).map(({ shard }) => shard));
         },
-        ...this.#hedging(write),
+        ...this.#lateRules(write),
         usual: purpose === 'store' && !streamed,
         streamed,
       });
     };
   }
 
-  /** The record is not part of the blob: nothing points to it, and its space goes back as far as possible. */
+  /** Removes a record from the blob, and frees its space if possible. */
   #giveUp(write: Write, { shard, place }: Landed): void {
     write.landed.delete(shard);
     write.shards[shard] = MISSING;
     const { k, bytes } = write.request.location;
-    this.#giveBack(place, recordBytesOf(bytes, k));
+    this.#abandon(place, recordBytesOf(bytes, k));
   }
 
-  /** Space that was taken for a record that will not come. Whole or torn, it may be there: where it cannot be punched out, a search finds it. */
-  #giveBack({ segment, offset }: Place, bytes: number): void {
+  /** Frees the space of an abandoned record. The record may be on disk, complete or torn; if it cannot be freed, a later scan finds it. */
+  #abandon({ segment, offset }: Place, bytes: number): void {
     segment.gaveUp(offset, bytes);
     const leave = (thrown?: unknown): void => {
       crashOnBug(thrown);
       this.#pool.leavesRecords = true;
     };
     const here = { pool: this.#pool.options.poolId, disk: segment.number, segment: segment.id };
-    if (segment.trusted) giveBack(segment.file, here, offset, bytes).catch(leave);
+    if (segment.trusted) freeRecordSpace(segment.file, here, offset, bytes).catch(leave);
     else leave();
   }
 
@@ -353,7 +356,7 @@ export class Writer {
     const { k } = write.request.location;
     const there = write.shards.filter(({ disk }) => disk !== 0).length;
     if (there >= k) return;
-    throw tooFewDisks(this.#pool.space.dataMembers(), `only ${there} shards of a blob could be written, ${k} are needed`, write.reason);
+    throw tooFewDisks(this.#pool.space.dataMembers(), `only ${there} shards of a blob could be written, but ${k} are needed`, write.reason);
   }
 
   /** Everything that landed is tracked from here on. */

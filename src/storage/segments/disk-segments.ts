@@ -1,6 +1,7 @@
 /**
- * The segments of one disk of the pool, over all its comings and goings in this epoch: the one that takes records, those that wait for a sync, handles
- * for reading. When the disk leaves, nothing unsynced on it is trusted any more, also after it returns: it goes on with a new segment.
+ * Manages the segments of one disk for the whole epoch, even while the disk is offline: the current segment, the segments that await a
+ * sync, and the read handles. When the disk goes offline, its unsynced records are never trusted again. If it returns, writing continues in
+ * a new segment.
  */
 import { assert } from '../../base/assert.js';
 import { allSettled, asOperatingError, crashOnBug, OperatingError } from '../../base/errors.js';
@@ -11,20 +12,20 @@ import { FileCache, type HeldFile } from './file-cache.js';
 import { Segment, type SegmentOptions, type UnsyncedShard } from './segment.js';
 import { SEGMENT_DIRECTORY } from '../format/segment-format.js';
 
-/** Space for a record. Either `landed` or `gaveUp` of the segment follows. */
+/** The space for one record. The writer must later call either `landed` or `gaveUp` on the segment. */
 export interface Place {
   readonly segment: Segment;
   readonly offset: number;
 }
 
-/** What a failed sync leaves behind: a record that has to be written elsewhere. */
+/** A record that must be rewritten elsewhere, because its sync failed. */
 export interface SuspectShard extends UnsyncedShard {
   readonly disk: DiskNumber;
 }
 
 export interface SyncOutcome {
   readonly suspects: SuspectShard[];
-  /** What the disk said, where it said anything. */
+  /** The disk's first error, if any. */
   readonly error: OperatingError | undefined;
 }
 
@@ -44,7 +45,7 @@ export class DiskSegments {
   readonly number: DiskNumber;
   /** Segments of this epoch that exist, by id. */
   readonly own = new Map<SegmentId, Segment>();
-  /** Those of them that a sync, or what follows it, may have to do something about: few, however much was written since the start. */
+  /** The segments of `own` that still need a sync or cleanup. There are few, however much has been written. */
   readonly unfinished = new Set<Segment>();
   readonly #pool: Uuid;
   readonly #nextSegment: () => SegmentId;
@@ -54,7 +55,7 @@ export class DiskSegments {
   #files: FileCache | undefined;
   #current: Segment | undefined;
   #growing: Promise<void> | undefined;
-  /** Told when the disk leaves: nobody waits for its calls any more. */
+  /** Called when the disk goes offline, to stop waiting for its calls. */
   readonly #waiting = new Set<() => void>();
   #directoryMade = false;
   /** Of a segment that could not be made. There are only so many ids, and a full disk may refuse each second. */
@@ -78,7 +79,7 @@ export class DiskSegments {
     return this.#current?.unfilledBytes ?? 0;
   }
 
-  /** The disk left (undefined) or came back. */
+  /** Notes that the disk has gone offline (undefined) or returned. */
   setDisk(disk: Disk | undefined): void {
     if (disk === this.#disk) return;
     this.#files?.drop();
@@ -97,24 +98,24 @@ export class DiskSegments {
   }
 
   #gone(): OperatingError {
-    return new OperatingError('ENODEV', `disk ${this.number} is out`, { disk: String(this.number) });
+    return new OperatingError('ENODEV', `disk ${this.number} is offline`, { disk: String(this.number) });
   }
 
-  /** A handle on a segment, if it is open. */
+  /** Returns a handle on a segment if its file is already open. */
   opened(segment: SegmentId): HeldFile | undefined {
     return this.#files?.opened(segment);
   }
 
-  /** A handle on a segment, old or of this epoch. */
+  /** Returns a handle on a segment of any epoch, opening its file if necessary. */
   acquire(segment: SegmentId): HeldFile | Promise<HeldFile> {
     if (!this.#files) throw this.#gone();
     return this.#files.acquire(segment);
   }
 
   /**
-   * Space for a record at the end of the current segment.
-   * @param diskBytes size of the disk
-   * @throws OperatingError ENOSPC; ENODEV when the disk is out; what creating and allocating threw
+   * Takes the space for a record at the end of the current segment.
+   * @param diskBytes the size of the disk
+   * @throws OperatingError ENOSPC; ENODEV if the disk is offline; any error of creating or extending the file
    */
   async take(bytes: number, diskBytes: number): Promise<Place> {
     for (let growths = 0; ; growths++) {
@@ -128,9 +129,9 @@ export class DiskSegments {
   }
 
   /**
-   * Ends the segment that takes records if it is a good part of its disk and most of it was freed. For file systems that give back whole files alone: what is left in it can
-   * be moved then, and a small disk does not stay full of it.
-   * @param diskBytes size of the disk
+   * Closes the current segment if it is large for its disk and mostly freed. This is for file systems that cannot punch holes: compaction
+   * can then move the remaining records and delete the file, so that a small disk does not stay full.
+   * @param diskBytes the size of the disk
    */
   async leaveSparse(segment: Segment, diskBytes: number): Promise<void> {
     const { end, liveBytes } = segment;
@@ -175,7 +176,7 @@ export class DiskSegments {
       await segment.extend(bytes, diskBytes);
     } catch (thrown) {
       crashOnBug(thrown);
-      // A sync failed meanwhile, and has its own say about the disk: the next growth makes another segment.
+      // If a sync failed in the meantime, it reports the disk's error, and the next attempt creates another segment.
       if (segment.trusted || disk !== this.#disk) throw thrown;
     }
   }
@@ -185,7 +186,7 @@ export class DiskSegments {
       const segment = this.#spareId ?? this.#nextSegment();
       this.#spareId = undefined;
       return Segment.create(disk, { pool: this.#pool, disk: this.number, segment }, this.#segments, () => {
-        // Whoever goes over all files may have opened it.
+        // A scan of all files may have opened it.
         this.#files?.forget(segment);
         this.#spareId = segment;
       });
@@ -194,7 +195,7 @@ export class DiskSegments {
       try {
         return await create();
       } catch (thrown) {
-        // Somebody removed the directory with all that was in it. What is new needs it again.
+        // The directory was removed from outside, so create it again.
         if (asOperatingError(thrown).code !== 'ENOENT') throw thrown;
       }
     }
@@ -205,8 +206,8 @@ export class DiskSegments {
   }
 
   /**
-   * Makes every record that landed before the call durable. Records that this cannot be said of, now or because the disk left, are taken out and
-   * returned: the caller writes them elsewhere.
+   * Makes durable every record that was written before the call. Records whose sync failed or whose disk went offline are returned as
+   * suspects and no longer tracked here. The caller must rewrite them elsewhere.
    */
   async sync(): Promise<SyncOutcome> {
     let error: OperatingError | undefined;
@@ -215,7 +216,7 @@ export class DiskSegments {
     const covered = good.map((segment) => segment.covered());
     const syncs = allSettled([...good.map((segment) => segment.file.sync()), this.#syncNames(good.length > 0)]);
     // When the disk leaves, all its segments lose their trust, whatever their syncs will say.
-    const results = (await this.#whileIn(syncs)) ?? [];
+    const results = (await this.#whileOnline(syncs)) ?? [];
     for (const result of results)
       if (result.status === 'rejected') error ??= asOperatingError(result.reason, { disk: String(this.number) });
     const namesFailed = results.at(-1)?.status === 'rejected';
@@ -236,7 +237,7 @@ export class DiskSegments {
   }
 
   /** What `work`, which never rejects, resolves with; undefined when the disk leaves before. */
-  #whileIn<T>(work: Promise<T>): Promise<T | undefined> {
+  #whileOnline<T>(work: Promise<T>): Promise<T | undefined> {
     return new Promise((resolve) => {
       const left = (): void => {
         resolve(undefined);
@@ -262,13 +263,13 @@ export class DiskSegments {
     }
   }
 
-  /** Reads nothing more from files that were not listed, and writes nothing more to those of them that were there before. */
+  /** Closes the read handles of files that are not `listed`, and stops writing to the unlisted segments among `before`. */
   leaveOthers(listed: ReadonlySet<SegmentId>, before: readonly Segment[]): void {
     this.#files?.closeOthers(listed);
     for (const segment of before) if (!listed.has(segment.id)) segment.distrust();
   }
 
-  /** The segment is gone: nothing live was in it. */
+  /** Forgets an empty segment that is being deleted. */
   forget(segment: SegmentId): void {
     this.#files?.forget(segment);
     const own = this.own.get(segment);
@@ -276,7 +277,7 @@ export class DiskSegments {
     this.own.delete(segment);
   }
 
-  /** No more records; handles that write are closed. What was not synced by now is not. */
+  /** Retires all segments and closes their write handles. Unsynced records stay unsynced. */
   async retireAll(): Promise<void> {
     this.#current = undefined;
     for (const segment of this.own.values()) {
@@ -286,7 +287,7 @@ export class DiskSegments {
     }
   }
 
-  /** Closes the handles that read. The next read opens its file again. */
+  /** Closes the read handles. The next read opens its file again. */
   close(): void {
     this.#files?.drop();
   }

@@ -1,6 +1,6 @@
 /**
- * Handles on the segment files of one disk, for reading and for giving space back: the most recently used ones stay open (descriptor-budget.ts). A handle in use is never
- * closed; one that fell out of the cache is closed by its last user.
+ * Caches handles on one disk's segment files, for reading and freeing. The most recently used files stay open (descriptor-budget.ts). A
+ * handle in use is never closed; if it has been evicted, its last user closes it.
  */
 import { LRUCache } from 'lru-cache';
 import { must } from '../../base/assert.js';
@@ -9,7 +9,7 @@ import type { SegmentId } from '../../base/data/ids.js';
 import type { Disk, DiskFile } from '../../disk/device/disk.js';
 import { segmentPath } from '../format/segment-format.js';
 
-/** A file that stays open until it is released, once. */
+/** A file that stays open until `release` is called. It must be called exactly once. */
 export interface HeldFile {
   readonly file: DiskFile;
   release(): void;
@@ -22,7 +22,7 @@ interface Entry {
   dropped: boolean;
 }
 
-/** Closing a read handle loses nothing, whatever the disk says. */
+/** Errors are ignored, because closing a read handle loses nothing. */
 function closeQuietly(file: DiskFile | undefined): void {
   file?.close().catch(ignoreFailure);
 }
@@ -31,7 +31,7 @@ async function openFile(disk: Disk, path: string): Promise<DiskFile> {
   try {
     return await disk.open(path, { write: true });
   } catch (thrown) {
-    // Reading goes on where a file system has turned read-only.
+    // Reads must still work on a file system that has become read-only.
     const { code } = asOperatingError(thrown);
     if (code !== 'EROFS' && code !== 'EACCES') throw thrown;
     return disk.open(path);
@@ -53,7 +53,10 @@ export class FileCache {
     });
   }
 
-  /** At once where the file is open already. @throws OperatingError ENOENT when there is no such segment on the disk. */
+  /**
+   * Returns a handle, synchronously if the file is already open.
+   * @throws OperatingError ENOENT if the disk has no such segment
+   */
   acquire(segment: SegmentId): HeldFile | Promise<HeldFile> {
     const held = this.opened(segment);
     if (held !== undefined) return held;
@@ -62,7 +65,7 @@ export class FileCache {
     return this.#wait(entry);
   }
 
-  /** The same, only if it is open already. */
+  /** Returns a handle only if the file is already open. */
   opened(segment: SegmentId): HeldFile | undefined {
     const entry = this.#entries.get(segment);
     if (entry?.file === undefined) return undefined;
@@ -105,12 +108,12 @@ export class FileCache {
     };
   }
 
-  /** The segment is about to be unlinked. */
+  /** Evicts a segment that is about to be deleted. */
   forget(segment: SegmentId): void {
     this.#entries.delete(segment);
   }
 
-  /** Of all but these. One that is there after all is opened anew. */
+  /** Evicts all segments that are not `listed`. If one exists after all, the next use opens it again. */
   closeOthers(listed: ReadonlySet<SegmentId>): void {
     for (const segment of [...this.#entries.keys()]) if (!listed.has(segment)) this.#entries.delete(segment);
   }

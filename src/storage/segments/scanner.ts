@@ -1,7 +1,7 @@
 /**
- * Walks over a segment file and finds its records, with nothing but the file at hand. Freed records are holes or marked (freed-record.ts), and stepped over, or zeros, which are crossed
- * in large reads; blocks that are neither zeros nor a record in its place (a torn tail, damage) are skipped one by one. Used by freeing.ts, which must know all of a file
- * (`records`), and by inspector.ts, which steps over what cannot be read (`items`).
+ * Finds the records of a segment file without an index. The walk skips holes and freed markers (freed-record.ts), and crosses zeros in
+ * large reads. Blocks that are neither zeros nor a record in its proper place, such as torn writes or damage, are skipped one by one.
+ * freeing.ts uses `records`, which fails unless it sees the entire file. inspector.ts uses `items`, which can skip unreadable blocks.
  */
 import { Buffer } from 'node:buffer';
 import { DecodeError } from '../../base/data/bytes.js';
@@ -15,13 +15,13 @@ import { RECORD_HEADER_BYTES, SCAN_READ_BYTES_MAX } from '../limits.js';
 
 /** First read where records are expected to be small, or nothing is known. */
 const READ_BYTES = 64 * KiB;
-/** Zeros between stray blocks that belong to one stretch of them: damaged records may well contain some. */
+/** Stray blocks with fewer zeros than this between them form one range, because a damaged record may contain zeros. */
 const STRAY_GAP_BYTES = 64 * KiB;
 /** So many unreadable blocks in a row are tried one by one; each of them may cost the disk seconds. Then the steps double, up to SCAN_READ_BYTES_MAX. */
 const UNREADABLE_BLOCKS = 16;
 const zeros = Buffer.alloc(SHARD_ALIGN_BYTES);
 
-/** The record that this block begins, if it belongs here. */
+/** Returns the header in this block, if it is intact and names this place. */
 export function recordAt(block: Buffer, offset: number, { pool, disk, segment }: SegmentHeader): RecordHeader | undefined {
   if (!looksLikeRecord(block)) return undefined;
   try {
@@ -34,29 +34,29 @@ export function recordAt(block: Buffer, offset: number, { pool, disk, segment }:
   }
 }
 
-/** A stretch of blocks that are no records. */
+/** A range of blocks that belong to no record. */
 export interface StrayBytes {
   readonly offset: number;
   readonly bytes: number;
-  /** EBADMSG: read, and neither zeros nor a record. Otherwise what the read failed with. */
+  /** EBADMSG if the blocks were read but are neither zeros nor a record; otherwise the error of the read. */
   readonly code: ErrnoName;
 }
 
 export interface WalkBounds {
-  /** Where to begin: a place at which a record could begin. */
+  /** The offset at which to begin. It must not lie inside a record. */
   readonly from?: number;
-  /** Where to end, if the file does not end earlier. */
+  /** The offset at which to stop, unless the file ends earlier. */
   readonly to?: number;
 }
 
 export class SegmentWalk {
-  /** Behind the last block that is not zeros; known at the end. */
+  /** The end of the last block that is not zeros. It is valid after the walk. */
   contentEnd = SEGMENT_HEADER_BYTES;
   /** Blocks that are neither zeros nor part of a record. */
   strayBlocks = 0;
   recordCount = 0;
   recordBytes = 0;
-  /** The file's size; known after the start. */
+  /** The file's size. It is valid once the walk has started. */
   sizeBytes = 0;
   readonly #file: DiskFile;
   readonly #expected: SegmentHeader;
@@ -71,7 +71,10 @@ export class SegmentWalk {
     this.#bounds = bounds;
   }
 
-  /** All records in their order. @throws OperatingError when the file cannot be read: nothing is known then of what follows. */
+  /**
+   * Yields all records in file order.
+   * @throws OperatingError if a block cannot be read; the rest of the file is then unknown
+   */
   async *records(): AsyncGenerator<RecordHeader, void, undefined> {
     const fail = (error: OperatingError): never => {
       throw error;
@@ -80,8 +83,8 @@ export class SegmentWalk {
   }
 
   /**
-   * All records in their order, and what lies between them and is not zeros.
-   * @param unreadable asked when a block cannot be read: throws to end the walk, returns to step over it
+   * Yields all records and stray ranges in file order.
+   * @param unreadable called when a block cannot be read; it throws to end the walk, or returns to skip the block
    */
   async *items(unreadable: (error: OperatingError) => void): AsyncGenerator<RecordHeader | StrayBytes, void, undefined> {
     this.sizeBytes = await this.#file.size();

@@ -1,10 +1,11 @@
 /**
- * A segment file of this epoch while it takes records: where its end is, which of its records are not synced yet, whether it can be trusted.
+ * A segment file of this epoch. It tracks the file's end, its unsynced records, and whether those can still be trusted.
+ *
+ * Space is taken only by advancing the end, so it is never used twice (I1). A failed sync is final and is never retried (I2, I4; see
+ * sync.ts).
  *
  *   open ──(grown past its limit)──▶ retired ──(all synced, no write in flight)──▶ closed
- *     └──(sync failed, disk left)──▶ distrusted: takes nothing, is never synced again; its unsynced records are written elsewhere
- *
- * Keeps I1 (space is taken by moving the end, never twice) and, with sync.ts, the rule that a failed sync is final (I2, I4).
+ *     └──(sync failed, disk offline)──▶ distrusted: never written or synced again; its unsynced records are rewritten elsewhere
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../../base/assert.js';
@@ -16,7 +17,7 @@ import type { Disk, DiskFile } from '../../disk/device/disk.js';
 import { encodeSegmentHeader, SEGMENT_COUNTERS, SEGMENT_HEADER_BYTES, segmentPath, type SegmentHeader } from '../format/segment-format.js';
 import { SEGMENT_PREALLOCATE_BYTES } from '../limits.js';
 
-/** A blob that has unsynced shards; its location follows when these are moved. */
+/** A blob that has unsynced shards. Its location is updated when they are moved. */
 export interface LiveBlob {
   location: Location;
 }
@@ -28,19 +29,19 @@ export interface UnsyncedShard {
   readonly bytes: number;
 }
 
-/** A sum over all segments. */
+/** Totals over all segments. */
 export interface Tally {
-  /** Of records that wait for a sync. */
+  /** The size of the records that await a sync. */
   unsyncedBytes: number;
 }
 
 export interface SegmentOptions {
   readonly tally: Tally;
-  /** Grown past this it takes no more records; late ones of an epoch grow longer. */
+  /** A segment that exceeds this size takes no more records. The limit grows for the later segments of an epoch. */
   readonly bytesMax: number;
 }
 
-/** How many times as long a segment gets as the first ones of its epoch: with all of one length their numbers would be used up after 1 PiB, so they last for 32. */
+/** Returns the factor by which a segment may exceed the initial size limit. It makes an epoch's ids last for 32 PiB instead of 1 PiB. */
 function growth(segment: SegmentId): number {
   return 2 ** Math.floor((8 * (segment % SEGMENT_COUNTERS)) / SEGMENT_COUNTERS);
 }
@@ -52,9 +53,9 @@ export class Segment {
   readonly number: DiskNumber;
   readonly disk: Disk;
   readonly file: DiskFile;
-  /** Records that were written or are being written, and not freed; a hint, see freeing.ts. */
+  /** The number of records that are written or being written, and not freed. It is only a hint (see freeing.ts). */
   liveRecords = 0;
-  /** Of those records. */
+  /** The total size of those records. */
   liveBytes = 0;
   retired = false;
   /** By offset of the record. */
@@ -81,8 +82,8 @@ export class Segment {
   }
 
   /**
-   * Creates the file with its header, unsynced.
-   * @param onRemoved called where the header could not be written and the file is gone again: its id may be used once more
+   * Creates the file and writes its header, without a sync.
+   * @param onRemoved called if the header could not be written and the file was removed again, so that its id can be reused
    * @throws OperatingError
    */
   static async create(disk: Disk, header: SegmentHeader, options: SegmentOptions, onRemoved: () => void): Promise<Segment> {
@@ -98,7 +99,7 @@ export class Segment {
     return new Segment(header, file, disk, options);
   }
 
-  /** False for ever once its unsynced records may be lost. */
+  /** Becomes false permanently once the segment's unsynced records may have been lost. */
   get trusted(): boolean {
     return !this.#distrusted && !this.file.poisoned;
   }
@@ -107,24 +108,24 @@ export class Segment {
     return this.#end;
   }
 
-  /** Its records are synced, and nothing is allocated for others: only what is freed changes it. */
+  /** True once the segment is closed and has no preallocated tail. From then on only freeing changes it. */
   get finished(): boolean {
     return this.#closed && this.tailBytes === 0;
   }
 
-  /** Stores that have taken space and not finished. */
+  /** The number of records that have taken space and are still being written. */
   get writing(): number {
     return this.#writing.size;
   }
 
-  /** In front of it no record is being written. */
+  /** No record before this offset is still being written. */
   get writtenEnd(): number {
     let end = this.#end;
     for (const offset of this.#writing) end = Math.min(end, offset);
     return end;
   }
 
-  /** Bytes allocated for records to come. */
+  /** The space that is preallocated for future records. */
   get unfilledBytes(): number {
     return this.retired || !this.trusted || !this.#allocates ? 0 : this.#allocatedEnd - this.#end;
   }
@@ -137,7 +138,7 @@ export class Segment {
     this.#distrusted = true;
   }
 
-  /** Takes space for a record if it is allocated already. */
+  /** Takes the space for a record and returns its offset, or undefined if the segment is full, retired or must be extended first. */
   take(bytes: number): number | undefined {
     assert(bytes % SHARD_ALIGN_BYTES === 0, () => `record of ${bytes} bytes`);
     if (this.full || this.retired || this.#end + bytes > this.#allocatedEnd) return undefined;
@@ -150,8 +151,8 @@ export class Segment {
   }
 
   /**
-   * Allocates space for at least `bytes` more. One call at a time.
-   * @param diskBytes size of the disk: a small one is allocated in small steps
+   * Preallocates at least `bytes` more. Calls must not overlap.
+   * @param diskBytes the size of the disk; a small disk is allocated in smaller steps
    * @throws OperatingError ENOSPC
    */
   async extend(bytes: number, diskBytes: number): Promise<void> {
@@ -161,7 +162,7 @@ export class Segment {
     this.#extending = true;
     try {
       await this.#allocate(bytes, blocks * SHARD_ALIGN_BYTES);
-      // Such a file system gives back whole files alone, as a rule: one that takes up a small disk would hardly ever go.
+      // A file system that cannot preallocate usually cannot punch holes either. Keep its segments small, so that they can become empty.
       if (!this.#allocates) this.#bytesMax = Math.min(this.#bytesMax, Math.max(SMALL_SEGMENT_BYTES, diskBytes / 64));
     } finally {
       this.#extending = false;
@@ -187,7 +188,7 @@ export class Segment {
     return this.#unsynced.size;
   }
 
-  /** A record landed: it waits for the next sync. */
+  /** Registers a written record for the next sync. */
   landed(offset: number, shard: UnsyncedShard): void {
     assert(this.trusted && offset < this.#end && !this.#unsynced.has(offset), () => `record at ${offset} of segment ${this.id}`);
     this.#unsynced.set(offset, shard);
@@ -195,7 +196,7 @@ export class Segment {
     this.#writing.delete(offset);
   }
 
-  /** What a sync that begins now covers: hand it to `synced` when it succeeded. */
+  /** Returns the records that a sync starting now will cover. Pass them to `synced` when it has succeeded. */
   covered(): readonly number[] {
     return [...this.#unsynced.keys()];
   }
@@ -204,7 +205,7 @@ export class Segment {
     for (const offset of covered) this.forget(offset);
   }
 
-  /** The record need not be synced: it is, or nothing points to it any more. */
+  /** Stops tracking a record, because it is synced or no longer referenced. */
   forget(offset: number): void {
     const shard = this.#unsynced.get(offset);
     if (!shard) return;
@@ -212,44 +213,48 @@ export class Segment {
     this.#tally.unsyncedBytes -= shard.bytes;
   }
 
-  /** Takes out all records that wait for a sync, which will not come. */
+  /** Removes and returns all unsynced records, for a segment that will not be synced again. */
   takeSuspects(): UnsyncedShard[] {
     const suspects = [...this.#unsynced.values()];
     this.synced(this.covered());
     return suspects;
   }
 
-  /** A store gave up a record that it had taken space for. */
+  /** Notes that a writer has abandoned a record for which it had taken space. */
   gaveUp(offset: number, bytes: number): void {
     this.#writing.delete(offset);
     this.freed(bytes);
   }
 
-  /** What a walk over the file found. */
+  /** Replaces the counts of live records with the result of a scan. */
   counted(records: number, bytes: number): void {
     this.liveRecords = records;
     this.liveBytes = bytes;
   }
 
-  /** A record is no more. */
+  /** Notes that a record has been freed. */
   freed(bytes: number): void {
     this.liveRecords--;
     this.liveBytes -= bytes;
   }
 
-  /** Takes no more records; gives back what is allocated behind the last one. Where its disk has left or refuses, freeing.ts does it later. */
+  /** Stops taking records and frees the preallocated tail. If the disk is offline or refuses, freeing.ts frees the tail later. */
   async retire(): Promise<void> {
     if (this.retired) return;
     this.retired = true;
     if (this.trusted) await this.trim(this.file).catch(ignoreFailure);
   }
 
-  /** Bytes that are allocated for records which will not come. */
+  /** The space that a retired segment still has preallocated after its last record. */
   get tailBytes(): number {
     return this.retired ? this.#allocatedEnd - this.#end : 0;
   }
 
-  /** Gives them back. @param file any handle on the segment's file @throws OperatingError */
+  /**
+   * Frees the preallocated tail.
+   * @param file any handle on the segment's file
+   * @throws OperatingError
+   */
   async trim(file: DiskFile): Promise<void> {
     const allocatedEnd = this.#allocatedEnd;
     if (this.tailBytes > 0) await file.punch(this.#end, this.tailBytes);
@@ -257,7 +262,7 @@ export class Segment {
     if (this.#allocatedEnd === allocatedEnd) this.#allocatedEnd = this.#end;
   }
 
-  /** What is allocated behind the last record stays. */
+  /** Gives up on freeing the preallocated tail. */
   leaveTail(): void {
     this.#allocatedEnd = this.#end;
   }

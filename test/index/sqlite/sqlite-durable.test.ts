@@ -10,7 +10,7 @@ import { seededRandom, systemClock, type Clock } from '../../../src/base/async/c
 import { OperatingError } from '../../../src/base/errors.js';
 import { REPLICA_STALL_MS } from '../../../src/base/limits.js';
 import { emptyPoint } from '../../../src/index/kv/point.js';
-import { INDEX_PAGE_BYTES, REPLICA_TIMEOUT_MS } from '../../../src/index/limits.js';
+import { INDEX_PAGE_BYTES, REPLICA_SLOW_CALL_MS } from '../../../src/index/limits.js';
 import type { SqliteReplicaStore } from '../../../src/index/sqlite/sqlite-durable.js';
 import { openWorkingReplica } from '../../../src/index/sqlite/sqlite-working.js';
 import type { LogEntry, LogPoint } from '../../../src/quorum/api/state-machine.js';
@@ -328,7 +328,7 @@ t.test('a call that is slow keeps its thread; the other replicas get a new one',
   void quick.then(() => (done = true));
   await turn();
   t.notOk(done, 'one thread serves both');
-  fire(REPLICA_TIMEOUT_MS);
+  fire(REPLICA_SLOW_CALL_MS);
   await quick;
   t.equal(other.point?.position, 3, 'the other one goes on');
   await applyFrom(disk, other, [data(must(entries.at(-1), 'entries').point, { key: key(1000), value: valueOf(1000) })]);
