@@ -299,7 +299,7 @@ export class SqliteFile {
     if (first === null || last === null) {
       const { contents } = this.meta();
       if (contents !== undefined && (contents.rows !== before.rows || contents.sum !== before.sum))
-        throw new DamagedFileError(`${this.path}: rows are missing or stale (${before.rows} found, ${contents.rows} written)`);
+        throw new DamagedFileError(`${this.path}: rows are missing or stale (${before.rows} rows found, ${contents.rows} written)`);
       return undefined;
     }
     if (first.compare(before.through) <= 0) throw new DamagedFileError(`${this.path}: rows are out of order`);

@@ -90,7 +90,7 @@ export class Rebuilder {
     const location = progress.now;
     const verdict = await reader.compareParity(location, replaced);
     if (verdict.kind === 'inconsistent' || (verdict.kind === 'unreadable' && location.inconsistent)) throw disagreement(location.blob);
-    // No k records are good as a whole, but each frame may still be good in k of them.
+    // No k records are entirely intact, but each frame may still be good in k of them.
     if (verdict.kind === 'unreadable') return location;
     const compared = withDigests(location, verdict.digests);
     if (!verdict.complete) return compared;

@@ -1,5 +1,5 @@
 /**
- * Keeps reads of blobs without digests from trusting parity blindly. Every parity shard after the first may be wrong under valid checksums (README.md,
+ * Keeps reads of blobs without digests from trusting parity blindly. Every parity shard after the first may be wrong under valid checksums (../README.md,
  * "Blobs without digests"), so a read that needs one has the whole blob compared first.
  */
 import { LRUCache } from 'lru-cache';
@@ -26,7 +26,7 @@ export class UnverifiedParity {
   }
 
   /**
-   * Returns the location with the digests that a comparison yields, or unchanged if no k records are good as a whole.
+   * Returns the location with the digests that a comparison yields, or unchanged if no k records are entirely intact.
    * @throws OperatingError EIO: the shards disagree
    */
   async verified(location: Location): Promise<Location> {

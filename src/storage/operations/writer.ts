@@ -189,7 +189,7 @@ export class Writer {
     return shardsThatFit(quick, limit, taken) >= Math.max(late.length, write.pending.length);
   }
 
-  /** Members that are in and may take a shard of the blob. */
+  /** The writable members that may take a shard of the blob. */
   #free(write: Write): SetMember[] {
     const { request, failed, late } = write;
     const used = new Set(write.shards.map(({ disk }) => disk));

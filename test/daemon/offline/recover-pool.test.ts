@@ -367,7 +367,7 @@ t.test(
       progress: () => undefined,
     });
     t.match((await recovery.plan()).about, { poolId: definition.poolId });
-    t.match(said.join('\n'), /something follows the export[^]*belongs to another pool/);
+    t.match(said.join('\n'), /there is extra data after the export[^]*belongs to another pool/);
     await recovery.forget();
     await run('dd', ['if=/dev/zero', `of=${join(rig.folders.state, 'filler')}`, 'bs=4k'], { mayFail: true });
     await t.rejects(recovery.plan(), { code: 'ENOSPC', hint: /--from-snapshot .*snapshots\/INDEX-/ });

@@ -67,11 +67,11 @@ t.test('it is full', async (t) => {
   });
   const count = await writeAll(own, 'ENOSPC');
   t.ok(count > 0, `${count} more files were written`);
-  t.match(await says(own), /this machine's own disk is full/);
+  t.match(await says(own), /the system disk is full/);
   await TestPool.dropCaches();
   t.same(differences(want, await digests(pool.at('tree'))), [], 'it can be read');
   await rm(join(folder, 'filler'));
-  await until('it goes on by itself', async () => !/this machine's own disk/.test(await says(own)));
+  await until('it goes on by itself', async () => !/the system disk/.test(await says(own)));
   await run('cp', ['-a', smallTree, pool.at('again')]);
   await pool.remount();
   t.same(differences(want, await digests(pool.at('again'))), []);
@@ -85,7 +85,7 @@ t.test('it turns read-only', async (t) => {
   await sleep(SEARCHED_MS);
   await writeFile(`/sys/fs/ext4/${device}/trigger_fs_error`, 'test');
   const count = await writeAll(own, 'EROFS');
-  t.match(await says(own), /this machine's own disk takes no writes/);
+  t.match(await says(own), /the system disk rejects writes/);
   await TestPool.dropCaches();
   t.same(differences(want, await digests(pool.at('tree'))), [], 'it can be read');
   // Another disk is there for the daemon's state.
