@@ -1,4 +1,4 @@
-/** Style rules that the linter does not check: the length of files and functions, calls that belong in one place, and headers. */
+/** Checks the style rules that the linter does not: the length of files and functions, calls that belong in one place, and headers. */
 import t from 'tap';
 import ts from 'typescript';
 import { readSources, type Source } from './support/sources.js';

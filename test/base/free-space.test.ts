@@ -1,4 +1,4 @@
-/** Is there room for a copy? */
+/** Tests the check for enough free space to make a copy. */
 import t from 'tap';
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, statfsSync } from 'node:fs';

@@ -1,4 +1,7 @@
-/** The benchmark's parts, on next to nothing: what it reports, that a broken step is told, and that nothing of it stays behind, also when it is killed. */
+/**
+ * Runs the parts of the benchmark on tiny inputs. Checks its report, that it reports a failed step, and that it leaves nothing behind even
+ * when it is killed.
+ */
 import { spawn } from 'node:child_process';
 import { mkdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';

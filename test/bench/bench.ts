@@ -1,6 +1,7 @@
 /**
- * `npm run bench`: Ostraka beside other file systems, on the same work in the same run (README.md). Brings each subject up, measures group by group and round by
- * round, each subject in turn, and takes them down. Prints tables; writes JSON, and a picture where asked. Ends with 1 when a step failed.
+ * `npm run bench` compares Ostraka with other file systems on the same workloads in one run (see README.md). It sets up the subjects,
+ * alternates between them in each round of each group, and tears them down. It prints tables, writes JSON and an optional chart, and exits
+ * with 1 if a step failed.
  */
 import { mkdir, mkdtemp, readFile, writeFile } from 'node:fs/promises';
 import { cpus, release, tmpdir, totalmem } from 'node:os';

@@ -1,4 +1,4 @@
-/** The benchmark of a big write, on little; and what a flame graph makes of samples. */
+/** Runs the large-write benchmark on a small input, and tests how samples become a flame graph. */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';

@@ -1,7 +1,9 @@
 /**
- * `npm run bench:write`: where the processor time of a big write goes. The same mebibytes are written, with an fsync, to Ostraka, to the null file system on its
- * channel, and, six files of a quarter each, to the disks below; and are encoded. Prints seconds of the processor and what Ostraka takes beyond the sum of the
- * parts; with --svg FILE draws a flame graph of the daemon (needs perf: Debian package linux-perf).
+ * `npm run bench:write` shows where the CPU time of a large write goes. It writes and syncs the same amount of data to Ostraka, to the null
+ * file system on the same FUSE channel, and directly to the disks (six files of a quarter each), and also encodes it. It prints CPU seconds
+ * and Ostraka's overhead over the sum of those parts.
+ *
+ * `--svg FILE` draws a flame graph of the daemon, which needs perf (Debian package linux-perf).
  */
 import { spawn } from 'node:child_process';
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';

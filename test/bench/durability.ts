@@ -1,7 +1,7 @@
 /**
- * `npm run bench:durability [-- --quick] [--heal-only]`: what users notice of a scrub (99th percentile of 4 KiB reads that reach the daemon, and of creating a file of
- * 4 KiB, with a scrub and without, in turns), and how quickly a lost disk is rebuilt beside what one disk can write (heal.ts). Six folders of one real disk.
- * Prints figures and writes bench-results/durability.json.
+ * `npm run bench:durability [-- --quick] [--heal-only]` measures the 99th percentile latency of 4 KiB reads that reach the daemon and of
+ * creating a 4 KiB file, alternately with and without a scrub. It also compares the rebuild rate of a lost disk with the write rate of one
+ * disk (heal.ts). The pool uses six directories on one real disk, and the figures are printed and written to bench-results/durability.json.
  */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

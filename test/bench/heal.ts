@@ -1,7 +1,7 @@
 /**
- * How quickly a lost disk is rebuilt, beside what one disk can write: in turns, a file as large as what is rebuilt is written and synced on that same disk, then
- * a disk of the pool goes for good and is replaced by an empty one there. The rate is that from the begin of the rebuild until all of it is durable; what a user
- * waits for in all (votes moved, the count at the end) is told apart from it.
+ * Compares the rebuild rate of a lost disk with the write rate of one disk. Each round writes and syncs a file as large as the data to
+ * rebuild, and then replaces a disk of the pool with an empty one on the same device. The rate covers the time from the start of the
+ * rebuild until it is durable; the total time, which includes moving votes and the final count, is reported separately.
  */
 import { mkdir, rename, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';

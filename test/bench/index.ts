@@ -1,6 +1,7 @@
 /**
- * What a transaction costs on the main thread: the metadata of a create, six reads and five writes, on the working replica in SQLite over a log double (so
- * without the journal's copy), and how fast a durable replica follows. Prints figures; run it by hand: node dist/test/bench/index.js [creates]
+ * Measures the main-thread cost of a create transaction (six reads and five writes) on the SQLite working replica, and how fast a durable
+ * replica follows. The log is a test double, so the copy into the journal is not included. Run it with `node dist/test/bench/index.js
+ * [creates]`.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

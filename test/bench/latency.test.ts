@@ -1,4 +1,4 @@
-/** The benchmark of what a user notices, briefly. */
+/** Runs the latency benchmark briefly. */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';

@@ -1,7 +1,8 @@
 /**
- * `npm run bench:latency [-- --quick] [--json FILE]`: what a user who waits for each answer notices of what else the pool does: 99th percentiles of a 4 KiB read and of
- * a new file of 4 KiB under nothing else, a big write, a scrub, a heal and a collection, in turns; and how long the daemon's event loop was busy at a
- * stretch meanwhile, by the histogram that `status --verbose` shows. Six folders of one real disk. Prints figures and writes bench-results/latency.json.
+ * `npm run bench:latency [-- --quick] [--json FILE]` measures the 99th percentile latency of a 4 KiB read and of creating a 4 KiB file on
+ * an idle pool and during a large write, a scrub, a heal and a collection. It also reports how long the daemon's event loop was blocked,
+ * from the histogram that `status --verbose` shows. The pool uses six directories on one real disk, and the figures are printed and written
+ * to bench-results/latency.json.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';

@@ -1,4 +1,4 @@
-/** For tests of benchmarks: a place for all that a run makes, and what it left of it. */
+/** Gives the tests of the benchmarks a directory for a run, and finds what the run left behind. */
 import { mkdir, mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Teardown } from '../support/pool.js';

@@ -1,4 +1,4 @@
-/** Runs one group of steps on one subject: what each came to, what it cost its daemons, and which failed. */
+/** Runs one group of steps on one subject, and records each step's result or failure and its cost to the subject's daemons. */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { sleep } from '../support/pool.js';

@@ -1,6 +1,7 @@
 /**
- * What the FUSE channel alone can do, and the binding fuse-native beside it: a namespace in memory (null-namespace.ts), mounted by a child, used by this process.
- * Prints figures and writes bench-results/null-fuse.json. With --serve it only mounts it, for the benchmark.
+ * Measures the FUSE channel alone and the fuse-native binding. A child process mounts an in-memory namespace (null-namespace.ts), and the
+ * figures are printed and written to bench-results/null-fuse.json. With `--serve` it only mounts the namespace, for use by the main
+ * benchmark.
  *
  *   node null-fuse.js [MiB of the large file, default 512] [small files, default 5000]
  */

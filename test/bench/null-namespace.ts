@@ -1,4 +1,7 @@
-/** A namespace in memory that costs next to nothing: what the FUSE channel alone can do. Files keep their content up to a limit; beyond it, it is zeros. */
+/**
+ * Provides an in-memory namespace that costs almost nothing, for measuring the FUSE channel alone. Files keep their content up to a size
+ * limit and read as zeros beyond it.
+ */
 import { MiB } from '../../src/base/limits.js';
 import { MemoryNamespace } from '../frontend/memory-namespace.js';
 import type { AttributeChange, Attributes, OpenPlace } from '../../src/namespace/api/namespace.js';

@@ -1,4 +1,4 @@
-/** The benchmark of many files, on a few. */
+/** Runs the many-files benchmark on a few files. */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';

@@ -1,7 +1,8 @@
 /**
- * `npm run bench:scale`: what many files cost. In one directory, in a tree that is filled folder by folder as a copy does it, and by turns in all its folders: rates with few
- * files there and with all of them, what index and log take for a file, memory at rest, and how long a mount takes after a clean stop and after a crash. Prints a table
- * and writes bench-results/scale.json. With `--mounts 100000,225000` it only grows one pool to these sizes and prints how long a mount takes at each.
+ * `npm run bench:scale` measures the cost of many files: in one directory, in a tree filled directory by directory, and in a tree filled
+ * round-robin. It prints, and writes to bench-results/scale.json, the rates with few and with all files present, the index and log bytes
+ * for each file, idle memory, and the mount time after a clean stop and after a crash. With `--mounts 100000,225000` it only grows one pool
+ * to these sizes and prints the mount time at each.
  */
 import { mkdir, mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

@@ -1,4 +1,4 @@
-/** A place of its own for tests of the command without a mount: folders, environment, and what lies in them. */
+/** Provides private directories and an environment for tests that run the command without a mount. */
 import { mkdir, mkdtemp, readFile, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

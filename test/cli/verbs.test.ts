@@ -1,4 +1,4 @@
-/** The other verbs without a mount: help, import, settings, and refusals with their messages and exit codes. */
+/** Tests help, import and settings without a mount, and the messages and exit codes of refused commands. */
 import t from 'tap';
 import { mkdir, open, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

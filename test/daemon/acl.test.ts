@@ -1,4 +1,7 @@
-/** POSIX ACLs on a real mount: set, shown, enforced, inherited, in step with the mode, kept over a remount; the umask where there are none. */
+/**
+ * Tests that POSIX ACLs on a real mount are stored, enforced, inherited, consistent with the mode and kept across a remount, and that the
+ * umask applies without them.
+ */
 import t from 'tap';
 import { mkdir, stat, writeFile } from 'node:fs/promises';
 import { TestPool } from '../support/pool.js';

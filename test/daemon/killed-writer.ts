@@ -1,4 +1,4 @@
-/** Writes and closes files in the pool of a `PoolRig`, says their names, and is killed before anything of them is durable. */
+/** This child process writes and closes files in the pool of a `PoolRig`, prints their names, and is killed before they are durable. */
 import { writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { nativeEnvironment } from '../../src/daemon/pool/environment.js';

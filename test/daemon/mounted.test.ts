@@ -1,4 +1,7 @@
-/** The command with a mounted pool: what each verb does to a daemon that runs, busy mounts, signals, unmounting from outside. */
+/**
+ * Tests the command on a mounted pool: the effect of each verb on a running daemon, busy mounts, signals, and unmounting by another
+ * program.
+ */
 import t from 'tap';
 import { spawn } from 'node:child_process';
 import { mkdir, open, readdir, readFile, rename, stat, symlink, writeFile } from 'node:fs/promises';

@@ -1,4 +1,4 @@
-/** Pools without a mount, for tests: opened and closed in this process, with their files by the namespace. */
+/** Opens and closes pools in the test's process, without a mount. Tests access their files through the namespace. */
 import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

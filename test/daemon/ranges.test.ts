@@ -1,4 +1,4 @@
-/** Holes, shared copies and files without names through a real kernel, as programs use them. */
+/** Tests holes, shared copies and unnamed files on a real mount. */
 import t from 'tap';
 import { execFile } from 'node:child_process';
 import { createHash, randomBytes } from 'node:crypto';

@@ -1,4 +1,7 @@
-/** Names that are replaced all the time, as by `ln -sfn`, editors and deployments: whoever uses them meets the old or the new, and never an error. */
+/**
+ * Tests names that are replaced continually, as by `ln -sfn`, editors and deployments. A caller must get the old file or the new one, and
+ * never an error.
+ */
 import t from 'tap';
 import { mkdir } from 'node:fs/promises';
 import { cannotRun, buildAgent, ext4 } from '../posix/targets.js';

@@ -1,4 +1,4 @@
-/** Files that are opened with O_TRUNC while others append to them: the kernel and the pool agree on what is left. */
+/** Opens files with O_TRUNC while other processes append to them, and checks that the kernel and the pool agree on the result. */
 import t from 'tap';
 import { mkdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,4 +1,7 @@
-/** A daemon without a mount: started for a command, refused to others with its name and pid, ends with the last command that is connected. */
+/**
+ * Tests a daemon without a mount. It starts for a command, is identified by name and pid when others are refused, and exits when the last
+ * command disconnects.
+ */
 import t from 'tap';
 import { readFile } from 'node:fs/promises';
 import { spawn, type ChildProcess } from 'node:child_process';

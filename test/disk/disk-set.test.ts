@@ -1,4 +1,4 @@
-/** The watch over a pool's disks, over simulated disks and a clock that the test moves; init and import of disks. */
+/** Tests the monitoring, initialisation and import of a pool's disks, with simulated disks and a manual clock. */
 import t from 'tap';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { seededRandom } from '../../src/base/async/clock.js';

@@ -1,4 +1,4 @@
-/** What disks answer when something goes wrong. */
+/** Provides a helper for asserting on the errors of failed disk calls. */
 import { OperatingError } from '../../src/base/errors.js';
 
 /** The operating error with which `work` fails. */

@@ -1,4 +1,4 @@
-/** A clock that stands still until a test moves it. */
+/** Provides a clock that advances only when a test moves it. */
 import type { Cancel, Clock, Time } from '../../src/base/async/clock.js';
 
 interface Timer {

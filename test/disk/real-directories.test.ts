@@ -1,4 +1,4 @@
-/** The watch over disks, init and import on real directories, with real locks between processes. */
+/** Tests the monitoring, initialisation and import of disks on real directories, with real locks between processes. */
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdir, mkdtemp, open, readdir, rename, rm, symlink, writeFile } from 'node:fs/promises';

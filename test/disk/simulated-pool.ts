@@ -1,4 +1,4 @@
-/** A pool's disks on a simulated machine, watched, for tests of the disk set. */
+/** Provides a pool's monitored disks on a simulated machine, for tests of the disk set. */
 import type { Test } from 'tap';
 import { seededRandom } from '../../src/base/async/clock.js';
 import { newUuid } from '../../src/base/data/ids.js';

@@ -1,4 +1,7 @@
-/** Rows about blobs that cannot be read: every job does its work on all other blobs, says so at its end, and gives away nothing that they may name. */
+/**
+ * Tests jobs on a pool with unreadable blob rows. Each job must process all other blobs, report the damage when it ends, and free nothing
+ * that those rows may refer to.
+ */
 import t, { type Test } from 'tap';
 import { must } from '../../src/base/assert.js';
 import { systemClock } from '../../src/base/async/clock.js';

@@ -1,4 +1,7 @@
-/** A job's surroundings without the daemon: a context that a test can pause, end and read, and disks that come, go and fail as it says. */
+/**
+ * Provides a job's environment without the daemon: a context that a test can pause, cancel and inspect, and disks whose state the test
+ * controls.
+ */
 import { systemClock, type Clock } from '../../src/base/async/clock.js';
 import type { SetMember } from '../../src/disk/disk-set.js';
 import type { MemberState } from '../../src/disk/identity/membership.js';

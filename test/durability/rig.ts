@@ -1,6 +1,6 @@
 /**
- * A pool for tests of the durability services: the real data plane on simulated disks (test/storage/rig.ts), a real namespace, an index in memory. Disks
- * go, come, fail, drain and join as the test says.
+ * Provides a pool for tests of the durability services: the real storage layer on simulated disks (test/storage/rig.ts), a real namespace
+ * and an in-memory index. The test controls when disks leave, return, fail, drain and join.
  */
 import { must } from '../../src/base/assert.js';
 import { seededRandom, systemClock } from '../../src/base/async/clock.js';

@@ -1,4 +1,4 @@
-/** Who looks at all blobs of a pool asks for some hundred rows at a time, and then others have their turn. */
+/** Tests that code which scans all blobs of a pool reads a few hundred rows at a time and yields in between. */
 import t from 'tap';
 import { systemClock } from '../../src/base/async/clock.js';
 import { makeBlobId, makeSegmentId } from '../../src/base/data/ids.js';

@@ -1,4 +1,4 @@
-/** `/.ostraka` on a real mount: found by name, seen by nothing that walks, readable by programs, changed by none. */
+/** Tests `/.ostraka` on a real mount. Programs can open and read it by name, but cannot change it and do not see it in listings. */
 import {
   link,
   mkdir,

@@ -1,6 +1,6 @@
 /**
- * Loaded into a daemon (`NODE_OPTIONS=--import=…`): it finds a bug in itself when it has carried out a batch of requests and answered none of them, once it has served some. A
- * daemon that goes on after it does so, too, at another place.
+ * This module is loaded into a daemon with `NODE_OPTIONS=--import=…`. After serving some requests, the daemon hits a simulated bug when it
+ * has executed a batch but not yet replied. The daemon that takes over does the same at another point.
  */
 import { FuseFrontEnd } from '../../src/frontend/fuse/front-end.js';
 

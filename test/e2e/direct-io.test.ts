@@ -1,6 +1,6 @@
 /**
- * Long files pass the disks' page cache by, short ones go through it, both in the same segments and durable by the same sync (I4); scrub reads what the disks have, not what
- * the kernel remembers of them (I6).
+ * Tests that large files bypass the disks' page cache and small files use it, while both share segments and become durable by the same sync
+ * (I4). Scrub must read the disks and not the kernel's cache (I6).
  */
 import t from 'tap';
 import { spawn } from 'node:child_process';

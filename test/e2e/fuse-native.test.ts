@@ -1,4 +1,4 @@
-/** `ostraka mount --binding fuse-native`: programs on a real pool, and what another mount by our own channel then shows. */
+/** Runs programs on a real pool mounted with `--binding fuse-native`, and checks the result through a mount with the default binding. */
 import { mkdir, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,4 @@
-/** The keeper (native/fuse/keeper.cc) by itself, with a program in the daemon's place; with real ones see `restart.test.ts`. */
+/** Tests the keeper (native/fuse/keeper.cc) with a stand-in for the daemon. restart.test.ts tests it with real daemons. */
 import t from 'tap';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';

@@ -1,4 +1,7 @@
-/** What programs expect of a local file system beyond reading and writing: locks, direct I/O, handles for NFS, listings of folders that change, tools. */
+/**
+ * Tests what programs expect of a local file system besides reads and writes: locks, direct I/O, NFS handles, listings of changing
+ * directories, and common tools.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises';

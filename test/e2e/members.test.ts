@@ -1,6 +1,6 @@
 /**
- * The disks of a pool change by `ostraka disk`, and the daemon is killed in the midst of it: asked again, it goes on, and nothing is lost. What the command says of a
- * disk that leaves can be relied on, mounted or not.
+ * Changes a pool's disks with `ostraka disk` and kills the daemon during the change. Repeating the command must finish it without loss.
+ * What the command reports about a departing disk must be true whether or not the pool is mounted.
  */
 import { mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-/** One owner (I9), refusals at mount, damaged superblocks, clean stop. */
+/** Tests that a pool has one owner (I9), and covers refused mounts, damaged superblocks and a clean stop. */
 import t from 'tap';
 import { mkdir, open, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,4 +1,6 @@
-/** Quotas on a real mount, with the programs that people use: what they are told, what df shows, and that the numbers are right after a kill. */
+/**
+ * Tests quotas on a real mount with ordinary programs: the errors that they get, what df shows, and that the totals are right after a kill.
+ */
 import { randomBytes } from 'node:crypto';
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import t from 'tap';

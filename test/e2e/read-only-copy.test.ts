@@ -1,4 +1,7 @@
-/** Disks that can only be read, as an SSD at the end of its life: what has no other copy is read, and made whole from there; they get no vote, and are drained. */
+/**
+ * Tests disks that can only be read, like a worn-out SSD. Data with no other copy is read and healed from them. They do not vote, and they
+ * can be drained.
+ */
 import { randomBytes } from 'node:crypto';
 import { mkdir, open, readdir, rename } from 'node:fs/promises';
 import t from 'tap';

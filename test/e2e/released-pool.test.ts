@@ -1,6 +1,6 @@
 /**
- * A pool of format version 1 opens whole. `golden/pool-format-1.tar.gz` holds the disks and the definition of a 4+2 pool that commit 0fb6daf wrote
- * under /mnt, and must never be made again by a later version.
+ * Tests that a pool of format version 1 opens intact. `golden/pool-format-1.tar.gz` holds the disks and the definition of a 4+2 pool that
+ * commit 0fb6daf wrote under /mnt. Never regenerate it with a later version.
  */
 import { lstat, mkdir, readFile, readlink, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,6 +1,7 @@
 /**
- * A mount outlives its daemon: programs that use it notice a pause and nothing else. The daemon is replaced on request, finds a bug in itself, or is killed; then what started it
- * has kept the connection to the kernel, our own keeper or a service manager (which the keeper stands for here; `long/operations/systemd.test.ts` has the real one).
+ * Tests that programs notice only a pause when a mount's daemon is replaced on request, hits a bug or is killed. The keeper or a service
+ * manager holds the connection to the kernel meanwhile. Here the keeper stands in for the service manager;
+ * `long/operations/systemd.test.ts` uses a real one.
  */
 import t, { type Test } from 'tap';
 import { foldersOf } from '../../src/daemon/config/folders.js';

@@ -1,4 +1,4 @@
-/** Small files are in the kernel's cache when they have been opened, with the right content, whoever changes them at that moment. */
+/** Tests that opening a small file puts the right content into the kernel's cache, even if the file changes at that moment. */
 import t from 'tap';
 import { randomBytes } from 'node:crypto';
 import { appendFile, readFile, stat, truncate, writeFile } from 'node:fs/promises';

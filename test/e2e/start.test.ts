@@ -1,4 +1,7 @@
-/** `npm start`: makes the demo pool, mounts it, stays in the foreground, unmounts on Ctrl-C; a second start finds the files again. */
+/**
+ * Tests that `npm start` creates and mounts the demo pool, stays in the foreground and unmounts on Ctrl-C, and that a second start finds
+ * the same files.
+ */
 import t from 'tap';
 import { spawn } from 'node:child_process';
 import { mkdir, mkdtemp, readFile, rm, writeFile, rename } from 'node:fs/promises';

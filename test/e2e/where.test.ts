@@ -1,4 +1,4 @@
-/** Where a file is: `ostraka where`, and attributes that nobody wrote. What they say is held against the disks themselves. */
+/** Compares the file locations from `ostraka where` and from the virtual extended attributes with the contents of the disks. */
 import { randomBytes } from 'node:crypto';
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

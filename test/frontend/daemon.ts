@@ -1,4 +1,4 @@
-/** Runs memory-daemon.js in a child and talks to it. Whatever happens, the mount, the child and the folder are gone after the test. */
+/** Runs memory-daemon.js in a child process and controls it. The mount, the child and the directory are always removed after the test. */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { access, constants, mkdtemp, rmdir } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

@@ -1,6 +1,6 @@
 /**
- * A process that serves a MemoryNamespace at a mount point until SIGTERM: `node memory-daemon.js MOUNTPOINT [JSON]`. A process must not do
- * blocking I/O on its own mount, so tests have the mount in this child. Speaks JSON lines: on stdout events, on stdin commands.
+ * `node memory-daemon.js MOUNTPOINT [JSON]` serves a MemoryNamespace until SIGTERM. Tests run it as a child because a process must not do
+ * blocking I/O on its own mount. It reads commands from stdin and writes events to stdout, as JSON lines.
  */
 import { createInterface } from 'node:readline';
 import { AssertionError } from '../../src/base/assert.js';

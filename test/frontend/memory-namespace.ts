@@ -1,6 +1,6 @@
 /**
- * A namespace in plain Maps: what POSIX asks of one, with no disks below. The reference model for tests of front ends and of the real
- * namespace. It does not simulate faults by itself; `failWrites` makes writes to one inode fail.
+ * Implements a POSIX namespace in plain Maps, as the reference model for tests of the front ends and the real namespace. It has no faults
+ * of its own, but `failWrites` makes writes to one inode fail.
  */
 import { systemClock, type Clock, type Time } from '../../src/base/async/clock.js';
 import { OperatingError } from '../../src/base/errors.js';

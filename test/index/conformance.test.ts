@@ -1,4 +1,7 @@
-/** One suite for the index store and its replicas, on every engine: random transactions against a plain model, replicas that follow, copy and come back. */
+/**
+ * Runs one suite for the index store and its replicas on every engine. It compares random transactions with a plain model, and tests how
+ * replicas follow, are copied and reopen.
+ */
 import t, { type Test } from 'tap';
 import { must } from '../../src/base/assert.js';
 import { seededRandom, type Random } from '../../src/base/async/clock.js';

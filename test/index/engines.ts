@@ -1,4 +1,6 @@
-/** The engines on which the conformance suite runs: each makes a machine with a state directory and disks, in memory or in a folder. */
+/**
+ * Defines the engines for the conformance suite. Each creates a machine with a state directory and disks, in memory or in a real directory.
+ */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { mkdirSync } from 'node:fs';
 import { tmpdir } from 'node:os';

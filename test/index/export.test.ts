@@ -1,4 +1,4 @@
-/** Index exports: golden bytes, back and forth, and that nothing damaged, cut off, reordered or put together is ever taken for whole. */
+/** Tests index exports: golden bytes, round trips, and that a damaged, truncated, reordered or spliced export is never accepted. */
 import t from 'tap';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,6 +1,6 @@
 /**
- * A quorum log in the process: applies what is appended to the working replica and keeps it in an array. Faults that it can play: no
- * majority (`writable`), a full journal (`room`), durability that is held back until `flush`.
+ * Provides an in-process quorum log that applies entries to the working replica and keeps them in an array. It can simulate a lost quorum
+ * (`writable`), a full journal (`room`), and durability that is delayed until `flush`.
  */
 import { assert, must } from '../../src/base/assert.js';
 import { OperatingError } from '../../src/base/errors.js';

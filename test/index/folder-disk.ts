@@ -1,4 +1,7 @@
-/** A disk over a folder, by plain file calls: as much of one as replicas use. `calls` records the names and syncs that were asked for. */
+/**
+ * Implements the part of a disk that replicas use, with plain file calls on a directory. `calls` records the requested name operations and
+ * syncs.
+ */
 import { constants } from 'node:fs';
 import { mkdir, open, readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-/** An index that answers nothing at once, as an engine on another machine would: whoever has to wait for it does so. */
+/** Wraps an index so that it always answers asynchronously, as an engine on another machine would. */
 import type { IndexStore } from '../../src/index/api/index-store.js';
 import { over } from '../simulation/world/override.js';
 

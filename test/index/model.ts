@@ -1,4 +1,4 @@
-/** A plain model of the index: a map by the key's hexadecimal digits, sorted when asked. And random transactions for it. */
+/** Provides a plain model of the index, a map keyed by hexadecimal strings, and generates random transactions for it. */
 import type { Random } from '../../src/base/async/clock.js';
 import type { LogEntry } from '../../src/quorum/api/state-machine.js';
 import { decodeWrites } from '../../src/index/kv/entry.js';

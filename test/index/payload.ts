@@ -1,4 +1,4 @@
-/** Payloads of log entries, made of a list of writes. */
+/** Builds the payload of a log entry from a list of writes. */
 import { encodeWrites, writeBytes } from '../../src/index/kv/entry.js';
 import { ENTRY_HEADER_BYTES, putEntry } from '../../src/index/sqlite/worker-jobs.js';
 

@@ -1,4 +1,4 @@
-/** Damages files in place, as a disk would. */
+/** Damages files in place, as a failing disk would. */
 import { closeSync, openSync, readFileSync, writeSync } from 'node:fs';
 
 export function overwrite(path: string, offset: number, bytes: Uint8Array): void {

@@ -1,4 +1,4 @@
-/** Entries in a file, as a voter's log has them: what durable replicas are given. */
+/** Writes entries to a file in the layout of a voter's log, as input for durable replicas. */
 import { rmSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { must } from '../../src/base/assert.js';

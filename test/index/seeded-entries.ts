@@ -1,4 +1,4 @@
-/** A history that is the same in every process: the entry behind a point follows from its position alone. */
+/** Generates a history that is the same in every process, because each entry depends only on its position. */
 import { seededRandom } from '../../src/base/async/clock.js';
 import { keyOf } from '../../src/index/kv/keys.js';
 import type { LogEntry, LogPoint } from '../../src/quorum/api/state-machine.js';

@@ -1,4 +1,4 @@
-/** The index store over a log double and replicas in memory: order of transactions, room in the journal, errors. */
+/** Tests the index store over a fake log and in-memory replicas: the order of transactions, journal space, and errors. */
 import t from 'tap';
 import { OperatingError } from '../../src/base/errors.js';
 import { LOG_ENTRY_BYTES_MAX } from '../../src/base/limits.js';

@@ -1,4 +1,4 @@
-/** What must hold between the rows of every committed state, crash or not, as the pool's own check has it. Throws with what does not. */
+/** Uses the pool's own check to verify the consistency of the rows of a committed state, and throws if it finds a fault. */
 import { strict as assert } from 'node:assert';
 import { systemClock } from '../../src/base/async/clock.js';
 import type { BlobId } from '../../src/base/data/ids.js';

@@ -1,4 +1,6 @@
-/** Many at one time: replacing files while others read them, packing and collecting all the while. What is read is always one version, whole (I3, I5). */
+/**
+ * Replaces files while other callers read them and while packing and collection run. Every read must return one complete version (I3, I5).
+ */
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { systemClock, seededRandom } from '../../src/base/async/clock.js';

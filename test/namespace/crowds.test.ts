@@ -1,6 +1,6 @@
 /**
- * Programs that do anything to the same few names at one time, with an index that answers late or a journal that is full now and then. Whoever comes first: nothing
- * stays of what is gone, and what was written to a file before it was closed is there under the name that it was given meanwhile.
+ * Runs arbitrary concurrent operations on a few names, with an index that answers late or a journal that is sometimes full. In any order,
+ * deleted files must leave nothing behind, and data written before a close must be found under the file's latest name.
  */
 import t from 'tap';
 import { must } from '../../src/base/assert.js';

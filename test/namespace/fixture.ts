@@ -1,4 +1,4 @@
-/** A pool in memory for tests of the namespace: index, data plane, namespace, and what tests do with them again and again. */
+/** Provides an in-memory pool (index, storage and namespace) and common helpers for tests of the namespace. */
 import type t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { systemClock, seededRandom, type Clock } from '../../src/base/async/clock.js';

@@ -1,4 +1,7 @@
-/** Random histories: what processes see, what a crash at any commit leaves (I3, I4, I10), and that nothing is left when everything was deleted. */
+/**
+ * Runs random histories. It checks what processes see, what a crash at any commit leaves (I3, I4, I10), and that deleting everything leaves
+ * nothing behind.
+ */
 import t from 'tap';
 import { systemClock } from '../../src/base/async/clock.js';
 import { Collector } from '../../src/durability/space/collector.js';

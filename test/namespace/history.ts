@@ -1,6 +1,6 @@
 /**
- * Random histories of file operations against a plain model. The model knows each file's content as processes see it, and remembers which contents a
- * crash may bring back: any that the file had, and exactly the last one from the moment when all writers had closed it.
+ * Runs random file operations against a plain model. The model tracks each file's visible content and the contents that a crash may
+ * restore: any earlier version, or only the latest once all writers have closed the file.
  */
 import { strict as assert } from 'node:assert';
 import { createHash } from 'node:crypto';

@@ -1,6 +1,6 @@
 /**
- * A process may end at any moment (I4): whatever it has noted by then of what is not saved, the next one makes of it, and of the pages that the kernel has cached, the
- * file that everybody saw.
+ * Ends the process at arbitrary moments (I4). From its records of unsaved data and the kernel's cached pages, the next process must restore
+ * the file that programs saw.
  */
 import t from 'tap';
 import type { Awaitable } from '../../src/base/async/awaitable.js';

@@ -1,4 +1,7 @@
-/** While disks are out nothing is moved to where it would be protected less (I2): what every voter has stays in the index, what is whole stays whole. */
+/**
+ * Tests that no data moves to a less protected place while disks are offline (I2). Inline data stays in the index, and intact blobs stay
+ * intact.
+ */
 import t from 'tap';
 import { PACK_LACKING_BYTES_MIN } from '../../src/namespace/limits.js';
 import { ManualClock } from '../disk/manual-clock.js';

@@ -1,4 +1,4 @@
-/** Settings that change while the namespace is open. */
+/** Tests settings that change while the namespace is open. */
 import t from 'tap';
 import { BufferPool } from '../../src/base/data/buffers.js';
 import { ReadCache } from '../../src/namespace/read/read-cache.js';

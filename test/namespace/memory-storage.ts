@@ -1,7 +1,7 @@
 /**
- * A data plane in memory, for tests of what lies above it. Blobs are kept in a map as they were stored. Faults that callers must survive: stores that
- * fail (`failStores`), that wait (`hold`), that leave shards missing (`missing`), a full pool (`capacityBytes`); reads that fail (`failReads`).
- * What must not happen is an assertion: reading or freeing what is not there.
+ * Implements the storage layer as a map of blobs, for tests of the layers above it. It can simulate stores that fail (`failStores`), wait
+ * (`hold`) or leave shards missing (`missing`), a full pool (`capacityBytes`) and reads that fail (`failReads`). Reading or freeing a blob
+ * that does not exist fails an assertion.
  */
 import { assert, must } from '../../src/base/assert.js';
 import { OperatingError, type ErrnoName } from '../../src/base/errors.js';

@@ -1,4 +1,4 @@
-/** Orders of events that random tests hit too rarely, each forced by holding a store, a read or the index back. */
+/** Tests orders of events that random tests rarely hit. Each is forced by delaying a store, a read or the index. */
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { systemClock } from '../../src/base/async/clock.js';

@@ -1,4 +1,4 @@
-/** What a user can make large is done step by step: others have their turn in between. */
+/** Tests that operations whose size the user controls run in steps and yield in between. */
 import t from 'tap';
 import { systemClock, type Clock } from '../../src/base/async/clock.js';
 import { makeBlobId } from '../../src/base/data/ids.js';

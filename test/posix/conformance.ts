@@ -1,4 +1,4 @@
-/** The suite on both kinds of target: ext4 proves that it is right, Ostraka that it holds. The quick tests run a part, the long ones all. */
+/** Runs the suite on ext4, which validates the cases, and on Ostraka. The quick tests run a subset, and the long tests run everything. */
 import { chmod } from 'node:fs/promises';
 import type { Test } from 'tap';
 import { TestPool } from '../support/pool.js';

@@ -1,4 +1,4 @@
-/** Numbers of Linux's interface that the suite needs (x86-64 and arm64 alike unless said), by their names. */
+/** Defines the Linux constants that the suite needs. They are the same on x86-64 and arm64 unless noted. */
 import { constants } from 'node:fs';
 
 export const {

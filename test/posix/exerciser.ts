@@ -1,7 +1,6 @@
 /**
- * One file under random operations of every kind that changes or reads content, against a shadow copy in memory: reads and writes, plain and through a mapping,
- * truncation, holes, zeros, copied ranges, syncs, closing, forgotten caches, another mount. What is read must be what the shadow has, at every moment, by every
- * way. One seed makes one history.
+ * Runs seeded random operations on one file and compares every read with a shadow copy in memory. The operations are reads and writes
+ * (plain and mapped), truncation, holes, zeroed and copied ranges, syncs, closes, dropped caches and remounts.
  */
 import type { Random } from '../../src/base/async/clock.js';
 import * as c from './constants.js';

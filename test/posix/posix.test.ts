@@ -1,4 +1,4 @@
-/** A part of the conformance suite; test/long/posix/posix.test.ts runs all of it. */
+/** Runs a subset of the conformance suite. test/long/posix/posix.test.ts runs all of it. */
 import t from 'tap';
 import { longOnly } from '../support/tier.js';
 import { onExt4, onOstraka } from './conformance.js';

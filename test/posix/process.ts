@@ -1,6 +1,6 @@
 /**
- * A user of the file system under test: one process (agent.cc) with a uid, a gid and groups, which executes the system calls that it is told, one after the other.
- * Calls may be started without waiting for the ones before; they run in the order in which they were started.
+ * Controls one process (agent.cc) that executes system calls with a given uid, gid and groups. A caller may start calls without waiting for
+ * earlier ones, and they run in that order.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { createInterface } from 'node:readline';

@@ -1,6 +1,6 @@
 /**
- * What a case works with: a directory of its own on the target, and users whose working directory it is. Helpers state what must be, and throw a Mismatch where it
- * is not; one case states as much as it likes.
+ * Gives a case its own directory on the target, and users whose working directory it is. Its assertion helpers throw a Mismatch, and a case
+ * may use any number of them.
  */
 import {
   AT_SYMLINK_NOFOLLOW,

@@ -1,6 +1,6 @@
 /**
- * Runs the cases against a target, a directory of some file system. A case is right on every target, but for those in the target's list of exceptions: these must
- * fail, with the message that the list says. What the cases left behind is described at the end, for a comparison after another mount.
+ * Runs the cases against a target, which is a directory on some file system. Every case must pass, except that the target's listed
+ * exceptions must fail with the listed message. At the end, the suite describes the remaining files for comparison after a remount.
  */
 import type { Test } from 'tap';
 import { Mismatch, Processes, Sandbox } from './sandbox.js';

@@ -1,4 +1,7 @@
-/** Targets of the suite: directories of real file systems, gone after the test whatever happens; and the program that users are made of. */
+/**
+ * Provides the suite's targets, which are directories on real file systems and are always removed after the test. It also provides the
+ * agent program that acts as a user.
+ */
 import { chmod, mkdir, mkdtemp, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

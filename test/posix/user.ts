@@ -1,4 +1,6 @@
-/** System calls by their names, with their arguments in their order, made by one process. Relative paths start at the directory of the case. */
+/**
+ * Wraps the system calls of one process as methods with the usual names and argument order. Relative paths start at the case's directory.
+ */
 import * as c from './constants.js';
 import type { Answer, Process } from './process.js';
 

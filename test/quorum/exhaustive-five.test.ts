@@ -1,5 +1,6 @@
 /**
- * The exhaustive check with five voters, of which two may be missing. Depth: one flush, while which more arrives; marks are written at once.
+ * Runs the exhaustive check with five voters, of which two may be missing. It covers one flush during which more entries arrive, with marks
+ * written immediately.
  */
 import t from 'tap';
 import { Explorer, nothing, type Run } from './explorer.js';

@@ -1,7 +1,7 @@
 /**
- * The exhaustive small-scope check of the quorum log: every order in which calls complete, every crash, every set of up to m missing voters;
- * then every crash during the recoveries from these. What is demanded is in `check` (explorer.ts). Depth: 3 voters, from the first promise through
- * two flushes; recoveries of these in one order. 5 voters: exhaustive-five.test.ts.
+ * Checks the quorum log exhaustively in a small scope: every completion order, every crash, every set of up to m missing voters, and every
+ * crash during the resulting recoveries (in one order). It covers three voters from the first promise through two flushes, and `check` in
+ * explorer.ts has the assertions. exhaustive-five.test.ts covers five voters.
  */
 import t from 'tap';
 import { must } from '../../src/base/assert.js';

@@ -1,9 +1,9 @@
 /**
- * Explores what can become of a scenario on simulated voters: every order in which calls that change disks complete (orders that lead to the
- * same state, or to one that differs only in which voter is which, count once), and in each state every kind of crash, followed by a recovery
- * with every set of up to m voters missing. What must hold after each recovery is in `check`.
+ * Explores a scenario on simulated voters in every order in which calls that change disks can complete. In each state it tries every kind
+ * of crash, recovers with every set of up to m voters missing, and calls `check`.
  *
- * Calls that change nothing complete at once: with one process they commute with all others.
+ * Orders that reach the same state, up to a permutation of the voters, count once. Calls that change nothing complete immediately, because
+ * with one process they commute with all others.
  */
 import { assert, must } from '../../src/base/assert.js';
 import { checksum } from '../../src/base/native/checksums.js';

@@ -1,6 +1,6 @@
 /**
- * Two processes on the same voters without locks: the old leader is stopped in every state of a flush, a new one takes over and serves, then
- * the old one goes on with its calls. What either acknowledged must be in the history that is found in the end (I4, I9).
+ * Runs two processes on the same voters without locks. The old leader is paused in every state of a flush, a new one takes over, and the
+ * old one then resumes. The final history must contain everything that either acknowledged (I4, I9).
  */
 import { must } from '../../src/base/assert.js';
 import { journalMemory, memoryJournal } from '../../src/quorum/files/journal.js';

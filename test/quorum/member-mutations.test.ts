@@ -1,4 +1,4 @@
-/** What the rules for changes of members are for: each is left out in turn, and something acknowledged is lost, which with all rules is not. */
+/** Removes each rule for membership changes, and checks that an acknowledged entry is then lost which survives with all rules in place. */
 import t from 'tap';
 import { nothing, Run, Violation } from './explorer.js';
 import { anyStart } from './member-starts.js';

@@ -1,4 +1,7 @@
-/** Starts of a pool with any of its disks, after changes of its voters: what a start that leads must find, and what one after it must find again. */
+/**
+ * Starts a pool from any subset of its disks after its voters changed. It checks what a start that becomes leader must find, and that the
+ * next start finds it too.
+ */
 import { AssertionError } from '../../src/base/assert.js';
 import { nothing, Run, Violation, type Scenario } from './explorer.js';
 import type { MemberWorld } from './member-world.js';

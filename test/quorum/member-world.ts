@@ -1,6 +1,6 @@
 /**
- * A pool whose voters change, for tests: disks with superblocks, of which some vote. Opening it goes by the newest membership on the disks that are there,
- * as the daemon does. Superblocks are the real ones; the watch over disks is left out.
+ * Provides a pool whose voters can change. Like the daemon, it opens with the newest membership on the available disks. It uses real
+ * superblocks but no disk monitoring.
  */
 import { must } from '../../src/base/assert.js';
 import type { Disk } from '../../src/disk/device/disk.js';

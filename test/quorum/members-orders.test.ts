@@ -1,6 +1,6 @@
 /**
- * One more voter: every order in which the calls of the change complete, and every crash. Depth: 3 voters become 4, an entry before and one meanwhile; calls for a
- * superblock but its rename, and those for marks, complete at once.
+ * Adds a fourth voter to three, in every completion order and with every crash, with one entry before the change and one during it. Calls
+ * for marks, and superblock calls other than the rename, complete immediately.
  */
 import t from 'tap';
 import { must } from '../../src/base/assert.js';

@@ -1,7 +1,7 @@
 /**
- * Voters that change while the log is used: every crash in a change, with every disk missing at the recovery; then starts with any of the disks, also those
- * that a change has left behind. Depth: 3 voters become 4, then 3 others, with entries before, between and after. Every order in which the calls of a
- * change complete: members-orders.test.ts.
+ * Changes the voters of a log in use, from three to four and then to three others, with entries before, between and after. It tries every
+ * crash with each disk missing at recovery, and then starts from any subset of the disks, including those that a change left behind.
+ * members-orders.test.ts covers every completion order.
  */
 import t from 'tap';
 import { must } from '../../src/base/assert.js';

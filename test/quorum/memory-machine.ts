@@ -1,6 +1,6 @@
 /**
- * A state machine in memory for tests of the quorum log: it keeps the entries that it was given, so a test can compare histories. Durable
- * replicas live in their store under the id of the disk and stand where their last `apply` left them, whatever crashes.
+ * Provides an in-memory state machine that keeps its entries, so that tests of the quorum log can compare histories. Durable replicas are
+ * stored by disk id, and keep the state of their last `apply` across any crash.
  */
 import { assert, must } from '../../src/base/assert.js';
 import { OperatingError } from '../../src/base/errors.js';

@@ -1,6 +1,6 @@
 /**
- * What the rules of the quorum log are for: each is left out in turn, and the check must find that a promise breaks. The same scenarios pass with
- * all rules in force (exhaustive.test.ts, fencing.test.ts and the control runs here).
+ * Removes each rule of the quorum log, and requires that the check finds a broken guarantee. The same scenarios pass with all rules in
+ * place (exhaustive.test.ts and the control runs here).
  */
 import t from 'tap';
 import { check, Explorer, nothing, Run, Violation } from './explorer.js';

@@ -1,7 +1,7 @@
 /**
- * Random histories from seeds, deeper than the exhaustive check goes: voters leave and return, calls fail, disks are full, voters are wiped and
- * damaged, replicas too, data of unacknowledged entries is lost, processes die and the power goes in the midst of anything. After every recovery
- * the promises must hold. A failing seed is in the name of its test: `SEED=n node …/random.test.js` runs it alone.
+ * Runs seeded random histories that are deeper than the exhaustive check, and verifies the guarantees after every recovery. They include
+ * voters that leave and return, failed calls, full disks, wiped or damaged voters and replicas, lost data of unacknowledged entries,
+ * crashes and power cuts. A test's name contains its seed, and `SEED=n node …/random.test.js` runs it alone.
  */
 import t from 'tap';
 import { assert, must } from '../../src/base/assert.js';

@@ -1,6 +1,6 @@
 /**
- * A pool's voters on simulated disks for tests of the quorum log: opens logs over them, lets the test choose the order in which calls
- * complete, crashes, and copies the state of the disks so that one crash can be recovered from in many ways.
+ * Provides a pool's voters on simulated disks for tests of the quorum log. A test can open logs, choose the order in which calls complete,
+ * crash, and copy the disks to recover from one crash in many ways.
  */
 import { assert, must } from '../../src/base/assert.js';
 import { checksum } from '../../src/base/native/checksums.js';

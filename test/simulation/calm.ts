@@ -1,9 +1,12 @@
 /**
- * A calm: all disks are back, and in its time everything must be whole. What nobody can know of without reading everything is looked for as an operator would:
- * by a restart, in which recovery reads the logs of all voters, and a scrub. Then nothing is excused any more.
+ * Runs a calm: a phase without faults in which all disks return and the pool must become fully healthy in time. Hidden damage is found as
+ * an operator would find it, by a restart (recovery reads every voter's log) and a scrub. After that, no fault excuses any damage.
  *
- *   faults end ─▶ the operator is answered; jobs go on ─▶ disks that do not come back are replaced ─▶ restart, scrub ─▶ all is whole, on the media too
- *     ─▶ drained disks are empty, and leave ─▶ heal counts, check finds nothing
+ * 1. Faults end, the operator's requests are answered, and jobs continue.
+ * 2. Disks that do not return are replaced.
+ * 3. After the restart and the scrub, everything must be intact, also on the media.
+ * 4. Drained disks must be empty, and are removed.
+ * 5. Heal counts the blobs, and check must find nothing.
  */
 import { must } from '../../src/base/assert.js';
 import type { CheckResult } from '../../src/daemon/jobs/check-job.js';

@@ -1,6 +1,4 @@
-/**
- * Runs a history: a world, its clients, and what goes wrong, step by step, and checks what must hold after each crash, in each calm, and at the end.
- */
+/** Runs a history step by step on a world and its clients, and checks the invariants after each crash, in each calm and at the end. */
 import { onBug, reportedBug } from '../../src/base/bugs.js';
 import { must } from '../../src/base/assert.js';
 import { OperatingError } from '../../src/base/errors.js';

@@ -1,4 +1,4 @@
-/** Whole pools in simulation: some histories hold all invariants, and a seed is a run: the same one twice does the same, call by call. */
+/** Simulates complete pools. Some histories must keep all invariants, and running one seed twice must produce the same calls. */
 import t from 'tap';
 import { byTier } from '../support/tier.js';
 import { run } from './driver.js';

@@ -1,6 +1,6 @@
 /**
- * Histories: lists of steps made from a seed. Each step has a seed of its own, so that a history still means something when some of its steps are left out;
- * that is how a failing one is shrunk.
+ * Generates histories, which are lists of steps, from a seed. Each step has its own seed, so a failing history can be shrunk by leaving
+ * steps out.
  */
 import { must } from '../../src/base/assert.js';
 import { seededRandom, type Random } from '../../src/base/async/clock.js';

@@ -1,4 +1,4 @@
-/** `npm run simulate`: histories from seeds, until the time is over or one fails. README.md says how to read what it prints. */
+/** `npm run simulate` runs seeded histories until the time is up or one fails. README.md explains its output. */
 import { randomBytes } from 'node:crypto';
 import { parseArgs } from 'node:util';
 import { run, type Result } from './driver.js';

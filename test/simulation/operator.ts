@@ -1,6 +1,6 @@
 /**
- * The operator of a pool in simulation: starts, pauses and cancels jobs, and changes the disks, by the requests that the command makes. Answers may come
- * late, or never, when the daemon dies meanwhile; what was answered must stand from then on, whatever happens (I4, I7).
+ * Simulates an operator, who starts, pauses and cancels jobs and changes disks with the same requests as the command. An answer may be
+ * late, or never come if the daemon dies. A change that was confirmed must survive any later fault (I4, I7).
  */
 import { seededRandom, type Random } from '../../src/base/async/clock.js';
 import { OperatingError } from '../../src/base/errors.js';

@@ -1,6 +1,6 @@
 /**
- * Looks at the media behind everybody's back, with an index beside them: is every shard that a row points to there and good, and is there a record that no
- * row knows of? Shares only the formats with what it checks.
+ * Compares the simulated media directly with an index. Every shard that a row refers to must be present and intact, and every record must
+ * be known to a row. It shares only the formats with the code that it checks.
  */
 import { strict as assert } from 'node:assert';
 import { must } from '../../src/base/assert.js';

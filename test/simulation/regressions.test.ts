@@ -1,4 +1,4 @@
-/** Histories in which the simulation once found something, shrunk and named after what went wrong. */
+/** Replays shrunk histories in which the simulation found a bug. Each is named after that bug. */
 import t from 'tap';
 import type { Operation } from './clients/client.js';
 import { run } from './driver.js';

@@ -1,4 +1,4 @@
-/** Makes a failing history short: leaves out steps, many at first, as long as it still fails in the same way. */
+/** Shortens a failing history by leaving out steps, many at a time at first, as long as it still fails in the same way. */
 import { run } from './driver.js';
 import type { History } from './history.js';
 import type { Mutation } from './mutations/mutation.js';

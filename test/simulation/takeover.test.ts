@@ -1,4 +1,4 @@
-/** What a process strands that was taken over, and writes when its successor has searched already (I10). */
+/** Tests that the records which a replaced process writes after its successor's search for stranded data are still freed (I10). */
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { seededRandom } from '../../src/base/async/clock.js';

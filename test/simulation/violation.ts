@@ -1,4 +1,4 @@
-/** What a simulation throws when a promise was broken: which one, and how. Anything else that it throws is a bug as well. */
+/** Defines the error that a simulation throws for a broken guarantee. Any other error from a simulation is also a bug. */
 
 /** The invariants of a pool, as src/README.md numbers them, and what else is checked. */
 export type Rule =

@@ -1,6 +1,6 @@
 /**
- * Watches what processes do while they do it, for rules that no look at the outcome would show broken: where they write in segments (I1), and what their
- * entries say of shards that were left out (I2). What it finds is thrown by the driver after the step.
+ * Observes running processes for violations that the final state would not show: where they write in segments (I1), and what their entries
+ * record about missing shards (I2). The driver throws its findings after each step.
  */
 import { segmentEpoch } from '../../src/base/data/ids.js';
 import { MiB } from '../../src/base/limits.js';

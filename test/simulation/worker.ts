@@ -1,4 +1,4 @@
-/** A process that runs the histories which it is sent, one after the other (workers.ts). */
+/** This worker process runs the histories that workers.ts sends it, one at a time. */
 import { run } from './driver.js';
 import type { History } from './history.js';
 

@@ -1,4 +1,4 @@
-/** Runs histories in a few processes at the same time. A history is the same wherever it runs. */
+/** Runs histories in a few parallel processes. A history behaves the same in any process. */
 import { fork, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';

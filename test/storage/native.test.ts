@@ -1,4 +1,4 @@
-/** The suite on directories of this machine, with native I/O. */
+/** Runs the storage suite on real directories with native I/O. */
 import t from 'tap';
 import { nativeRig } from './rig.js';
 import { storageSuite } from './suite.js';

@@ -1,6 +1,6 @@
 /**
- * Pools for the tests of storage/: simulated disks (all faults, power cuts) or real directories (the same calls natively), behind a disk set that
- * a test drives by hand, and an index that is a Map.
+ * Provides pools for the tests of storage/, on simulated disks (with all faults and power cuts) or on real directories. The test controls
+ * the disk set, and the index is a Map.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

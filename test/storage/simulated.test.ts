@@ -1,4 +1,4 @@
-/** The suite on simulated disks. */
+/** Runs the storage suite on simulated disks. */
 import t from 'tap';
 import { simulatedRig } from './rig.js';
 import { storageSuite } from './suite.js';

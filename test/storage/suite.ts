@@ -1,4 +1,4 @@
-/** What must hold on simulated and on real disks alike. */
+/** Defines the storage tests that run on both simulated and real disks. */
 import type { Test } from 'tap';
 import { must } from '../../src/base/assert.js';
 import { FRAME_BYTES, KiB } from '../../src/base/limits.js';

@@ -1,7 +1,7 @@
 /**
- * A machine that boots a real systemd: a Debian made by debootstrap, run by systemd-nspawn without a service manager on this side. The tree is made once
- * ($OSTRAKA_TEST_CACHE, else $XDG_CACHE_HOME, else /var/cache) and never changed: each machine writes to an overlay of its own, which stays from boot to
- * boot. The project and the node that runs us are there at the same paths, read-only. Whatever happens, it is gone after the test.
+ * Boots a real systemd in a Debian tree from debootstrap, using systemd-nspawn without a service manager on the host. The tree is built
+ * once (in $OSTRAKA_TEST_CACHE, $XDG_CACHE_HOME or /var/cache), and each container writes to its own overlay, which survives its reboots.
+ * The project and Node are mounted read-only at their host paths, and the container is always removed after the test.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { access, mkdir, mkdtemp, readFile, readdir, realpath, rename, rm, rmdir, stat, writeFile } from 'node:fs/promises';

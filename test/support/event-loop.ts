@@ -1,4 +1,4 @@
-/** Whether work on the main thread lets others have their turn. */
+/** Measures whether work on the main thread yields to the event loop. */
 import type { Awaitable } from '../../src/base/async/awaitable.js';
 
 /** How often the event loop goes round until `work` is done: promises that resolve at once do not let it. */

@@ -1,4 +1,7 @@
-/** A disk that hangs, for real: its file system is frozen (fsfreeze), so that it reads and never writes. And what a pool must be like afterwards. */
+/**
+ * Makes a disk really hang by freezing its file system (fsfreeze), so that reads work and writes block. It also checks the pool's state
+ * afterwards.
+ */
 import type { Test } from 'tap';
 import { open } from 'node:fs/promises';
 import { TestPool, until, type Teardown } from './pool.js';

@@ -1,4 +1,4 @@
-/** What a test has on the machine goes, also when the test is killed in the midst of it. */
+/** Tests that a test's resources are cleaned up even if the test is killed. */
 import t from 'tap';
 import { readDefinition } from '../../src/daemon/config/pool-definition.js';
 import { sharedPath } from '../../src/daemon/config/shared-files.js';

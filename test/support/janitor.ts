@@ -1,6 +1,6 @@
 /**
- * Takes away all that a program of ours has on the machine, when that program ends: well, by a signal, or by kill -9. It is a process of its own, which reads the
- * folders to look after, a line each, and waits for the end of its standard input.
+ * Cleans up after a test or benchmark when it exits, even by `kill -9`. The janitor is a separate process that reads the directories to
+ * clean from stdin, one on each line, and acts when stdin closes.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { readdir, readFile, rm } from 'node:fs/promises';

@@ -1,4 +1,4 @@
-/** Trees with all that a file system keeps of them: owners, modes, times, devices, hard links, extended attributes, ACLs, holes. */
+/** Builds and describes trees with all their metadata: owners, modes, times, devices, hard links, extended attributes, ACLs and holes. */
 import { lstat, readdir, readlink, stat } from 'node:fs/promises';
 import { run } from './run.js';
 import { sha256 } from './tree.js';

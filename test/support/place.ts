@@ -1,6 +1,6 @@
 /**
- * Where a test has a program keep its data: on a pool of six loop disks. With OSTRAKA_PLACE=ext4 the same test runs on a plain ext4 instead, which tells
- * what is wrong with the test from what is wrong with us.
+ * Provides a directory for a program's data on a pool of six loop disks. With OSTRAKA_PLACE=ext4 it is on plain ext4 instead, which
+ * separates faults of the test from faults of Ostraka.
  */
 import { chmod, mkdir, readFile, readdir, readlink } from 'node:fs/promises';
 import { release } from 'node:os';

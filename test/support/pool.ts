@@ -1,6 +1,6 @@
 /**
- * A pool for end-to-end tests: directories (or loop devices) as disks, its own configuration, state and run folders, and the
- * real command in child processes. Whatever happens, its mounts, loop devices, processes and files are gone after the test.
+ * Provides a pool for end-to-end tests, with directories or loop devices as disks and private configuration, state and run directories. It
+ * runs the real command in child processes. Its mounts, loop devices, processes and files are always removed after the test.
  */
 import { mkdtemp, mkdir, rename, rm, readFile, writeFile, stat, statfs } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

@@ -1,6 +1,6 @@
 /**
- * Running programs from tests: never through a shell, never without a limit, never blocking this process (a test may be the
- * one that waits for a file system it serves or probes).
+ * Runs programs for tests without a shell and with a time limit. It never blocks, because the test's process may be serving or probing the
+ * file system that the program waits for.
  */
 import { spawn } from 'node:child_process';
 

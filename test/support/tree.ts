@@ -1,4 +1,4 @@
-/** Real input for end-to-end tests: trees that every machine with a compiler and npm has, and comparing them with everything. */
+/** Provides real input trees for end-to-end tests, which exist on every machine with a compiler and npm, and compares trees in full. */
 import { lstat, readdir, readlink, mkdir } from 'node:fs/promises';
 import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';

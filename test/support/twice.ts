@@ -1,4 +1,4 @@
-/** The same program on the mount and on this machine's own file system: what comes out must be the same. */
+/** Runs the same program on the mount and on the local file system, and requires the same result. */
 import type t from 'tap';
 import { mkdir } from 'node:fs/promises';
 import { describeFully } from './metadata.js';

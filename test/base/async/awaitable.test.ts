@@ -1,4 +1,4 @@
-/** What comes at once or later: in which order things are done, and that an end is never left out. */
+/** Tests the helpers for results that may be immediate or promised: the order of their steps, and that the final step always runs. */
 import t from 'tap';
 import { each, withFinally, repeat, withRollback, when, type Awaitable } from '../../../src/base/async/awaitable.js';
 

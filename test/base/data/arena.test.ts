@@ -1,4 +1,4 @@
-/** Memory that is cut from pieces, and what lies side by side in it. */
+/** Tests the arena, which allocates buffers from larger chunks, and the handling of buffers that are adjacent in memory. */
 import t from 'tap';
 import { Arena, joined } from '../../../src/base/data/arena.js';
 import { seededRandom } from '../../../src/base/async/clock.js';

@@ -1,4 +1,4 @@
-/** The map for numbers against the language's own. */
+/** Compares the map for numeric keys with the built-in `Map`. */
 import t from 'tap';
 import { seededRandom } from '../../../src/base/async/clock.js';
 import { NumberMap } from '../../../src/base/data/number-map.js';

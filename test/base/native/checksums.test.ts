@@ -1,4 +1,4 @@
-/** Checksums over any number of parts. */
+/** Tests checksums of data that is split into any number of parts. */
 import t from 'tap';
 import { checksum } from '../../../src/base/native/checksums.js';
 

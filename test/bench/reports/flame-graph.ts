@@ -1,4 +1,7 @@
-/** What `perf script -F comm,ip,sym` prints, as a flame graph: an SVG in which each call is as wide as the time that was seen in it. The threads stand at the bottom. */
+/**
+ * Draws the output of `perf script -F comm,ip,sym` as an SVG flame graph. Each call is as wide as the time sampled in it, and the threads
+ * form the bottom row.
+ */
 import { escape } from './picture.js';
 
 const WIDTH = 1200;

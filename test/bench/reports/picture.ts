@@ -1,6 +1,6 @@
 /**
- * A run's ratios as an SVG: for each figure a bar from 1 to what the first subject reached against bindfs (or the second subject), on a logarithmic axis, and a mark
- * where each other subject stands. Readable on light and dark pages.
+ * Draws a run's ratios as an SVG chart that is readable on light and dark pages. For each figure, a bar on a logarithmic axis runs from 1
+ * to the first subject's ratio to bindfs (or to the second subject), and marks show the other subjects.
  */
 import { figuresOf, ratioOf, type Report } from './report.js';
 import { stepsByFigure } from '../workloads/workloads.js';

@@ -1,4 +1,4 @@
-/** A run's report: what bench-results/*.json holds, medians and ratios drawn from it, and its tables. */
+/** Defines the report of a run (bench-results/*.json), computes its medians and ratios, and formats its tables. */
 import type { Sample } from '../measure-group.js';
 import { stepsByFigure } from '../workloads/workloads.js';
 

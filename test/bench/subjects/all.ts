@@ -1,4 +1,4 @@
-/** Subjects by their names, as `--subjects` takes them. */
+/** Maps the names that `--subjects` accepts to benchmark subjects. */
 import { resolve } from 'node:path';
 import { Bindfs, Ext4, Folder, Mergerfs } from './plain.js';
 import { NullFileSystem, Ostraka } from './ostraka.js';

@@ -1,4 +1,7 @@
-/** Disks for subjects: images on loop devices, with direct I/O, so that a sync is one of the disk below and no page is cached twice. */
+/**
+ * Provides disks for benchmark subjects as images on loop devices. They use direct I/O, so a sync reaches the underlying disk and no page
+ * is cached twice.
+ */
 import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { must } from '../../../src/base/assert.js';

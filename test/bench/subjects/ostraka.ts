@@ -1,4 +1,7 @@
-/** Ostraka itself, 4+2 on six disks: this checkout, another one to compare with, or with two disks missing from the beginning; and a null file system on its channel. */
+/**
+ * Defines the Ostraka subjects, with a 4+2 code on six disks: this checkout, another checkout, and a pool with two disks missing from the
+ * start. It also defines a null file system on Ostraka's FUSE channel.
+ */
 import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';

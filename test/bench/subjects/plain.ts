@@ -1,4 +1,7 @@
-/** Subjects without redundancy: one ext4, the same behind bindfs (a FUSE server in C), six disks in mergerfs, a folder that is there already. */
+/**
+ * Defines the subjects without redundancy: ext4, ext4 behind bindfs (a FUSE server in C), mergerfs over six disks, and an existing
+ * directory.
+ */
 import { mkdir } from 'node:fs/promises';
 import { run } from '../../support/run.js';
 import { LoopDisks } from './loop-disks.js';

@@ -1,4 +1,4 @@
-/** Peers that survive the loss of two of six disks: btrfs in the kernel, zfs-fuse, GlusterFS. */
+/** Defines the other subjects that survive the loss of two of six disks: btrfs, zfs-fuse and GlusterFS. */
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { sleep, until } from '../../support/pool.js';

@@ -1,6 +1,6 @@
 /**
- * What is measured: a file system that the benchmark brings up and takes down. Each has a folder of its own below the run's root for all that it needs; its
- * daemons carry MARK in their environment, by which they are found again.
+ * Defines a subject: a file system that the benchmark sets up, measures and tears down. Each has its own directory under the run's root,
+ * and its daemons carry MARK in their environment so that they can be found.
  */
 import { spawn } from 'node:child_process';
 import { mkdir, open, readFile } from 'node:fs/promises';

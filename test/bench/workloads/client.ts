@@ -1,4 +1,4 @@
-/** Runs the C++ program that makes a workload's system calls (client.cc), under a limit. */
+/** Runs the C++ program that makes a workload's system calls (client.cc), with a time limit. */
 import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import { packageRoot } from '../../../src/base/package-root.js';

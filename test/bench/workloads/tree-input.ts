@@ -1,4 +1,7 @@
-/** The input of tar, rsync, git and find: a sample of this machine's headers, Python and npm files, always the same on the same machine. In shared memory. */
+/**
+ * Builds the input for tar, rsync, git and find in shared memory. It is a sample of this machine's headers, Python and npm files, and is
+ * always the same on one machine.
+ */
 import { cp, lstat, mkdir, readdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { seededRandom } from '../../../src/base/async/clock.js';

@@ -1,4 +1,4 @@
-/** A user of a pool who waits for each answer: what the benchmarks of quiet and busy pools time. */
+/** Models an interactive user that waits for each reply. The benchmarks of idle and busy pools time its operations. */
 import { constants } from 'node:fs';
 import { mkdir, open, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,6 +1,6 @@
 /**
- * What is measured: groups of steps. A group begins with nothing in its folder; its steps build on each other. "Cold" is after the kernel's caches (and the
- * subject's own, where it can be told to) were dropped. A figure is a rate, or the seconds of a whole program's run.
+ * Defines the benchmark's groups of steps. A group starts with an empty directory, and its steps build on each other. A "cold" step runs
+ * after dropping the kernel's caches and, where possible, the subject's own; a figure is either a rate or a program's run time in seconds.
  */
 import { mkdir, readdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,4 +1,7 @@
-/** `ostraka systemd` and `install-helper` without systemd: what they write, where, and that they take it away again. test/long/operations/systemd.test.ts boots one. */
+/**
+ * Tests which files `ostraka systemd` and `install-helper` write and remove, without running systemd. test/long/operations/systemd.test.ts
+ * boots a real one.
+ */
 import t from 'tap';
 import { mkdir, readFile, readdir, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-/** `ostraka init`: what it makes, and every refusal with its message and exit code, with nothing changed anywhere. */
+/** Tests what `ostraka init` creates, and that each refusal has the right message and exit code and changes nothing. */
 import t from 'tap';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';

@@ -1,4 +1,4 @@
-/** `ostraka settings` stores settings on the disks, and says so when it cannot. */
+/** Tests that `ostraka settings` stores settings on the disks, and reports when it cannot. */
 import { readFile, rename, rm, writeFile } from 'node:fs/promises';
 import t from 'tap';
 import { Place, disks } from '../place.js';

@@ -1,4 +1,4 @@
-/** The end of a process is seen, also of one that nobody takes notice of, and of no other. */
+/** Tests that waiting for a process detects its exit, even if its parent does not reap it, and is not misled by other processes. */
 import { spawn } from 'node:child_process';
 import { readFile } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';

@@ -1,4 +1,4 @@
-/** Codes and voters by the number of disks. */
+/** Tests the choice of code and voters for each number of disks. */
 import t from 'tap';
 import { checkCode, defaultCode, formatCode, parseCode, planVoters } from '../../../src/daemon/config/code.js';
 

@@ -1,4 +1,4 @@
-/** `-o` options. */
+/** Tests the parsing of `-o` mount options. */
 import t from 'tap';
 import { parseMountOptions } from '../../../src/daemon/config/mount-options.js';
 

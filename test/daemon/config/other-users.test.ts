@@ -1,4 +1,7 @@
-/** What other users of the machine may have put in our way: links at names that they can guess, folders that should be ours, names that a terminal obeys. */
+/**
+ * Tests the defences against other local users: links at predictable names, directories that should belong to the daemon's user, and names
+ * with terminal control characters.
+ */
 import { chmodSync, chownSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

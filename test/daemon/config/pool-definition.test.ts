@@ -1,4 +1,7 @@
-/** Definitions of pools that come and change while something fails, or somebody else is at them. What fails are Node's own calls: no file system does so on demand. */
+/**
+ * Tests creating and changing pool definitions during failures and concurrent changes. The failures are injected into Node's own calls,
+ * because no file system fails on demand.
+ */
 import t, { type Test } from 'tap';
 import fs from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';

@@ -1,4 +1,4 @@
-/** Settings: what can be given and how it is shown. */
+/** Tests which values the settings accept, and how they are displayed. */
 import t from 'tap';
 import { defaultSettings, effectiveSettings, settingKey, settingKeys } from '../../../src/daemon/config/settings.js';
 

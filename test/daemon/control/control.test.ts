@@ -1,4 +1,4 @@
-/** The control socket: requests and answers, errors that travel, bounds, a dead daemon's socket. */
+/** Tests the control socket: requests and replies, forwarded errors, limits, and the stale socket of a dead daemon. */
 import t from 'tap';
 import { mkdtemp, rm, stat, writeFile } from 'node:fs/promises';
 import { createConnection } from 'node:net';

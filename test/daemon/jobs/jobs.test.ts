@@ -1,4 +1,4 @@
-/** The runner of long jobs: one of each kind, turns, pauses, what survives a restart, and how a run ends. */
+/** Tests the runner of long jobs: one job of each kind, scheduling, pauses, the state that survives a restart, and how a run ends. */
 import t from 'tap';
 import { systemClock } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';

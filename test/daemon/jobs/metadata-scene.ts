@@ -1,4 +1,4 @@
-/** A pool in this process whose metadata files tests damage. */
+/** Provides an in-process pool whose metadata files tests can damage. */
 import { readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';

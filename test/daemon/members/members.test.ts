@@ -1,4 +1,7 @@
-/** Members of an open pool change: disks added, replaced, removed, on real directories, without a mount; and what is finished after a daemon that died. */
+/**
+ * Tests adding, replacing and removing disks of an open pool on real directories, without a mount, and finishing such a change after the
+ * daemon died.
+ */
 import t from 'tap';
 import { mkdir, mkdtemp, rename, rm, writeFile as putFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

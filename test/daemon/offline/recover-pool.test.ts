@@ -1,4 +1,4 @@
-/** Recoveries that are cut off, wherever that is: nothing of the pool is served or given back until one of them is finished. */
+/** Interrupts a recovery at each point, and checks that the pool serves and frees nothing until a recovery has finished. */
 import t from 'tap';
 import { execFileSync } from 'node:child_process';
 import { existsSync } from 'node:fs';

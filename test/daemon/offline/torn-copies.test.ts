@@ -1,4 +1,4 @@
-/** Shards that were being copied when the power went, in a pool that was recovered once: none takes the place of a good one. */
+/** Tests that a shard copy torn by a power cut never replaces a good shard in a pool that was recovered earlier. */
 import t from 'tap';
 import { open, rename } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-/** What was committed outlives the daemon, also where the next one starts before all disks are mounted. */
+/** Tests that committed changes survive the daemon, even if the next daemon starts before all disks are mounted. */
 import t from 'tap';
 import { rename } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';

@@ -1,6 +1,6 @@
 /**
- * Rows that are read while a pool is opened, each damaged in turn: the pool can be opened and read, says what is wrong where nothing may be changed, and a check
- * repairs it without losing a file. Nothing that such a row protects is given away.
+ * Damages each of the rows that are read when a pool opens. The pool must still open for reading and report the damage if it refuses
+ * changes, and a check must repair it without losing a file. Nothing that such a row protects may be freed.
  */
 import t, { type Test } from 'tap';
 import { rename } from 'node:fs/promises';

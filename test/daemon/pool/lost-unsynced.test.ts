@@ -1,6 +1,6 @@
 /**
- * More than m disks go at once, as when their enclosure loses its power, with records that were not synced. Nothing that comes after those can become durable (I4):
- * so nothing is taken, and the pool says so (I8).
+ * Tests the loss of more than m disks at once while they hold unsynced records, as when an enclosure loses power. No later change can
+ * become durable (I4), so the pool must refuse changes and report why (I8).
  */
 import { randomBytes } from 'node:crypto';
 import { readdir, rename, rm } from 'node:fs/promises';

@@ -1,4 +1,4 @@
-/** More of a blob is lost than its code can make anew: what is good beside it can be read. */
+/** Tests that intact data stays readable when a blob has lost more than its code can rebuild. */
 import t from 'tap';
 import { open, readdir } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-/** Which settings are in force when the pool definition and the disks disagree. */
+/** Tests which settings apply when the pool definition and the disks disagree. */
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,4 @@
-/** Log lines: what repeats is written once in a while, with how often it came. */
+/** Tests the logger, which writes a repeated line only occasionally and adds a count. */
 import { readFile, stat, truncate, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,4 @@
-/** The meter of the event loop misses no turn, and tells work from waiting and from sleep. */
+/** Tests that the event-loop meter misses no tick, and distinguishes work from waiting and from sleep. */
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';

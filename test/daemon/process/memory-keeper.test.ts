@@ -1,4 +1,4 @@
-/** When the daemon has garbage looked for, and when it gives memory back. */
+/** Tests when the daemon triggers garbage collection and when it releases memory. */
 import t from 'tap';
 import { keepMemory } from '../../../src/daemon/process/memory-keeper.js';
 import { MiB } from '../../../src/base/limits.js';

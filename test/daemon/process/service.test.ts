@@ -1,4 +1,7 @@
-/** The daemon as a service: what it says to a service manager, signs of life that are more than a timer, lines for the journal. */
+/**
+ * Tests the daemon as a service: its notifications to the service manager, a watchdog that checks more than a timer, and log lines for
+ * journald.
+ */
 import t from 'tap';
 import { spawn, type ChildProcess } from 'node:child_process';
 import { writeFile } from 'node:fs/promises';

@@ -1,4 +1,4 @@
-/** A process that becomes the next daemon of its mount, as `ostraka restart` has it do. */
+/** Tests a process that becomes the next daemon of its own mount, as it does for `ostraka restart`. */
 import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,6 +1,4 @@
-/**
- * What every `Disk` must do, whether real or simulated. `diskConformance` is run by simulated.test.ts and by the native disk's test.
- */
+/** Defines the conformance suite for every `Disk`. simulated.test.ts and native-disk.test.ts run it. */
 import type { Test } from 'tap';
 import { OperatingError } from '../../../src/base/errors.js';
 import type { Disk } from '../../../src/disk/device/disk.js';

@@ -1,4 +1,4 @@
-/** What every `StripeIo` must do about digests and comparisons. The expected values come from the reference codec. */
+/** Defines the conformance suite for the digests and comparisons of every `StripeIo`. The expected values come from the reference codec. */
 import type { Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { seededRandom } from '../../../src/base/async/clock.js';

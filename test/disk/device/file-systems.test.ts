@@ -1,4 +1,6 @@
-/** What is given back on a disk is free again, and what is written over takes no new room, whatever its file system: btrfs needs to be asked for both. */
+/**
+ * Tests on several file systems that freed ranges become free space and that overwriting takes no new space. btrfs must be asked for both.
+ */
 import t from 'tap';
 import { Buffer } from 'node:buffer';
 import { statfs } from 'node:fs/promises';

@@ -1,4 +1,7 @@
-/** The real disk: the suite of all disks, and what only a real one can meet: other processes, links, moved directories, calls that hang. */
+/**
+ * Runs the disk conformance suite on the real disk, and tests what only a real disk meets: other processes, links, moved directories and
+ * hung calls.
+ */
 import t from 'tap';
 import type { Test } from 'tap';
 import { execFileSync, spawnSync } from 'node:child_process';

@@ -1,4 +1,4 @@
-/** Stripes on real directories: the suite of all stripe I/O, and what only a real file system or a hanging disk can bring about. */
+/** Runs the stripe conformance suite on real directories, and tests cases that need a real file system or a hung disk. */
 import t from 'tap';
 import type { Test } from 'tap';
 import { spawnSync } from 'node:child_process';

@@ -1,4 +1,6 @@
-/** The space that is kept for a full disk: taken while there is plenty, let go when there is none, and taken anew. */
+/**
+ * Tests the reserve for a full disk. It is allocated while there is ample space, released when there is none, and allocated again later.
+ */
 import t from 'tap';
 import { seededRandom } from '../../../src/base/async/clock.js';
 import { MiB } from '../../../src/base/limits.js';

@@ -1,4 +1,4 @@
-/** The simulated disks: the suite of all disks, and the faults that they are there for. */
+/** Runs the disk conformance suite on simulated disks, and tests the faults that they simulate. */
 import t from 'tap';
 import { seededRandom } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';

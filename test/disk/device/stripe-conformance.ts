@@ -1,6 +1,6 @@
 /**
- * What every `StripeIo` must do, on whatever disks. Run over simulated disks by stripe.test.ts and over real ones by the native tests. `damage` flips
- * a bit of a file behind the back of the disk.
+ * Defines the conformance suite for every `StripeIo`. stripe.test.ts runs it on simulated disks and native-stripe.test.ts on real ones.
+ * `damage` flips a bit of a file without going through the disk.
  */
 import type { Test } from 'tap';
 import { seededRandom } from '../../../src/base/async/clock.js';

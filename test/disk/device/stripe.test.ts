@@ -1,4 +1,4 @@
-/** The reference code and the simulated stripes. */
+/** Tests the reference codec and the simulated stripe I/O. */
 import t from 'tap';
 import { seededRandom } from '../../../src/base/async/clock.js';
 import { RECORD_HEADER_BYTES } from '../../../src/storage/limits.js';

@@ -1,4 +1,4 @@
-/** Members of a pool that change, and the states of its disks, on simulated disks. What a change needs of the log is in test/quorum. */
+/** Tests membership changes and disk states on simulated disks. test/quorum covers the log's part in a change. */
 import t from 'tap';
 import { OperatingError } from '../../../src/base/errors.js';
 import type { DiskOpener } from '../../../src/disk/identity/disk-opener.js';

@@ -1,4 +1,4 @@
-/** Superblocks: the bytes, what damage does to them, and the file in a disk's directory. */
+/** Tests the superblock's encoding, its handling of damage, and its file in a disk's directory. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,4 @@
-/** Rows that do not say any more where a blob is, for the test of the check. */
+/** Defines the cases of check.test.ts in which rows no longer give a blob's location. */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { IndexStore } from '../../../src/index/api/index-store.js';

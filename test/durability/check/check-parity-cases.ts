@@ -1,4 +1,4 @@
-/** The cases of the rules about parity, for check.test.ts. parity.test.ts has them with real shards. */
+/** Defines the cases of check.test.ts for the parity rules. parity.test.ts tests those rules with real shards. */
 import type { Case } from './check-pool.js';
 
 const nothing = async (): Promise<void> => undefined;

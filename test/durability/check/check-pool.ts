@@ -1,4 +1,4 @@
-/** A small sound pool with a bit of everything, and what breaks rows of it one at a time; for the tests of the check. */
+/** Builds a small, healthy pool with some of everything for the tests of the check, and provides helpers that damage single rows. */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { FindingCode } from '../../../src/durability/check/finding.js';

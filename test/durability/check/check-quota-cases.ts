@@ -1,4 +1,4 @@
-/** What can be wrong with quotas, for the test of the check. */
+/** Defines the cases of check.test.ts for damaged quotas. */
 import { encodeQuota } from '../../../src/index/schema/quota-row.js';
 import * as tables from '../../../src/index/schema/tables.js';
 import { inos, putInode, putQuota, quotaOf, type Case } from './check-pool.js';

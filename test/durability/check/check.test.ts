@@ -1,6 +1,6 @@
 /**
- * One break for each rule of the check, on a copy of a sound pool: the check finds it, and no other rule cries but those that follow from it; the repair
- * leaves nothing to find, or says that it cannot, and no name or byte of others is touched.
+ * Breaks each rule of the check in a copy of a healthy pool. The check must report that fault and only its consequences. The repair must
+ * fix it or report that it cannot, and must leave other files' names and bytes unchanged.
  */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';

@@ -1,4 +1,4 @@
-/** How long a job sleeps between two steps, and what ends that. */
+/** Tests how long a job sleeps between steps, and what wakes it. */
 import t from 'tap';
 import { Pace } from '../../../src/durability/jobs/pace.js';
 import { ManualClock } from '../../disk/manual-clock.js';

@@ -1,4 +1,7 @@
-/** Snapshots on disks: on so many of them, whole or not there at all, whatever fails or crashes on the way; old ones go. */
+/**
+ * Tests that an index backup reaches the required number of disks, that each copy is complete or absent after any failure or crash, and
+ * that old backups are deleted.
+ */
 import t, { type Test } from 'tap';
 import { seededRandom, systemClock } from '../../../src/base/async/clock.js';
 import { newUuid } from '../../../src/base/data/ids.js';

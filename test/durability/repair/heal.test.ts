@@ -1,4 +1,7 @@
-/** Heal: only what is missing, the most endangered first, done only when a count finds every blob whole. */
+/**
+ * Tests that heal rebuilds only missing shards, starts with the most endangered blobs, and finishes only when a count finds every blob
+ * intact.
+ */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { OperatingError } from '../../../src/base/errors.js';

@@ -1,4 +1,7 @@
-/** Drain and rebalance: disks are emptied and evened out, nothing is lost or unprotected on the way, and both go on after an interruption. */
+/**
+ * Tests that drain empties disks and rebalance evens them out, that neither loses data or redundancy, and that both resume after an
+ * interruption.
+ */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { systemClock } from '../../../src/base/async/clock.js';

@@ -1,4 +1,7 @@
-/** Scrub: finds by count what was damaged, on all disks, both ways; hands it to heal; goes on where it was; never deletes. */
+/**
+ * Tests that scrub finds exactly the damaged records on all disks, passes them to heal, resumes where it stopped and never deletes
+ * anything.
+ */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { systemClock, type Clock } from '../../../src/base/async/clock.js';

@@ -1,4 +1,4 @@
-/** Collection of long contents, stranded records, endangered blobs and moved shards. */
+/** Tests the collection of long contents, stranded records, endangered blobs and moved shards. */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { systemClock } from '../../../src/base/async/clock.js';

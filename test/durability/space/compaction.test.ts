@@ -1,4 +1,4 @@
-/** Compaction: what many small files took comes back when most of them go, the files that are left are whole, and nothing else is touched. */
+/** Tests that compaction frees the space of many deleted small files, keeps the remaining files intact and touches nothing else. */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { MiB } from '../../../src/base/limits.js';

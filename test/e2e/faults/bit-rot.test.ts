@@ -1,4 +1,7 @@
-/** Bits flipped in shard records of two disks: every byte still reads right, and the errors stand with the right disks (I6, I8). */
+/**
+ * Flips bits in the shard records of two disks. Every byte must still read correctly, and the errors must be counted on the right disks
+ * (I6, I8).
+ */
 import t from 'tap';
 import { open, readdir, stat } from 'node:fs/promises';
 import { basename, join } from 'node:path';

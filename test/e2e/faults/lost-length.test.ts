@@ -1,6 +1,7 @@
 /**
- * Write-back that grew a file fails on a real mount, and the kernel keeps the longer length (I3, I4): nothing that is appended behind what is lost becomes a file with
- * zeros in the middle, by whatever handle; closed and opened anew, the file is as it was and can be written.
+ * Tests stale sizes on a real mount: a write-back that grew a file fails, and the kernel keeps the larger size (I3, I4). An append through
+ * any handle must not produce a file with zeros in the middle. After it is closed and reopened, the file has its old content and can be
+ * written.
  */
 import t from 'tap';
 import { appendFile, open, readFile, rename, writeFile } from 'node:fs/promises';

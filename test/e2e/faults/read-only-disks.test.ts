@@ -1,6 +1,6 @@
 /**
- * Disks whose file systems are mounted read-only: all of them, as on a rescue system or after a controller's errors, or so many that no majority of the voters is
- * left. What can be read serves readers; nothing is written, and a disk among enough others that can be written stays out.
+ * Tests disks whose file systems are mounted read-only: all of them, as on a rescue system, or enough that no quorum remains. The pool
+ * serves reads and writes nothing. A read-only disk among enough writable ones stays offline.
  */
 import { randomBytes } from 'node:crypto';
 import { readFile, writeFile } from 'node:fs/promises';

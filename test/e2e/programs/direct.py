@@ -1,6 +1,8 @@
 """
-One file in the folder argv[1], written and read through the page cache, past it (O_DIRECT, aligned and not) and by shared memory, in a random order
-(seed argv[2], argv[3] operations), always compared with a copy in memory.
+Usage: direct.py FOLDER SEED OPERATIONS
+
+Writes and reads one file in random order through the page cache, with O_DIRECT (aligned and unaligned) and through a shared mapping, and
+compares it with a copy in memory.
 """
 import mmap, os, random, sys
 

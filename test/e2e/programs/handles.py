@@ -1,4 +1,7 @@
-"""File handles (name_to_handle_at(2)), as NFS servers use them: `take FOLDER STATE` makes files and keeps their handles, `use FOLDER STATE` opens them."""
+"""
+Tests file handles (name_to_handle_at(2)) as NFS servers use them. `take FOLDER STATE` creates files and saves their handles, and `use
+FOLDER STATE` opens them.
+"""
 import ctypes, errno, json, os, sys
 
 libc = ctypes.CDLL(None, use_errno=True)

@@ -1,6 +1,8 @@
-"""Uses a mount in every way that a replaced daemon could disturb: says "ready", waits for a line, and goes on with all of it.
+"""
+Usage: holding.py FOLDER [saved]
 
-holding.py FOLDER [saved]     saved: with everything synced that it has written, as the daemon may be killed
+Uses a mount in every way that a takeover could disturb, prints "ready", waits for a line and then continues each use. With `saved` it first
+syncs everything that it wrote, because the daemon may be killed.
 """
 import fcntl
 import mmap

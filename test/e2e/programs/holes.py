@@ -1,5 +1,9 @@
-"""Writes into files in several threads and asks at once where their data begins, for which the kernel has to write back. Says "ready" after some rounds, and when it is told to end "well" or what failed.
-holes.py FOLDER [lossy]: lossy: daemons die meanwhile, and with them some of what was written"""
+"""
+Usage: holes.py FOLDER [lossy]
+
+Writes to files in several threads and immediately seeks their data, which forces the kernel to write back. It prints "ready" after some
+rounds and, when told to stop, "well" or the failure. With `lossy` it allows for daemons that die and lose some writes.
+"""
 import os
 import sys
 import threading

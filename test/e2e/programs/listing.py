@@ -1,6 +1,8 @@
 """
-A folder that changes while it is listed (argv[1]: a folder to work in): what is there all the time is seen exactly once, and a place remembered with
-telldir(3) stays that place.
+Usage: listing.py FOLDER
+
+Lists a directory while it changes. An entry that exists throughout must appear exactly once, and a position from telldir(3) must stay
+valid.
 """
 import ctypes, os, sys
 

@@ -1,4 +1,8 @@
-"""Locks of all kinds between processes and open files in the folder argv[1]: each line is one promise that was kept."""
+"""
+Usage: locks.py FOLDER
+
+Tests all kinds of locks between processes and open files, and prints one line for each check that passed.
+"""
 import errno, fcntl, os, select, signal, struct, sys
 
 path = os.path.join(sys.argv[1], 'locked')

@@ -1,5 +1,11 @@
-"""A Maildir in use: `maildir.py DIR deliver NAME COUNT HOW` delivers as mail servers do (HOW: rename, link or module: Python's own), and prints each message once it is
-durable; `DIR read NAME` moves what is new to cur, sets and clears flags and verifies, until told to stop by a line; `DIR verify` prints how often each message is there."""
+"""
+Uses a Maildir as mail software does.
+
+- `maildir.py DIR deliver NAME COUNT HOW` delivers messages and prints each once it is durable. HOW is rename, link or module (Python's
+  own).
+- `maildir.py DIR read NAME` moves new messages to cur, changes their flags and verifies them until it reads a line.
+- `maildir.py DIR verify` prints how often each message is present.
+"""
 import hashlib, mailbox, os, sys, threading
 
 directory, what, *rest = sys.argv[1:]

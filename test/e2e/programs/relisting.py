@@ -1,5 +1,8 @@
 """
-Folders that were listed, change, and are listed again (argv[1]: a folder to work in): every change shows at once, whoever makes it, and `..` is where the folder is.
+Usage: relisting.py FOLDER
+
+Lists directories, changes them and lists them again. Every change must show at once, whichever process made it, and `..` must be the
+current parent.
 """
 import ctypes, os, subprocess, sys
 

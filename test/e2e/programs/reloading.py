@@ -1,4 +1,7 @@
-"""A daemon as the keeper sees it, which becomes the next one: it says "ready" while it does not listen to signals, and "stopped" when it was told to stop after that."""
+"""
+Stands in for a daemon that replaces itself under the keeper. It prints "ready" while it does not handle signals, and "stopped" when it is
+then told to stop.
+"""
 import os
 import signal
 import socket

@@ -1,5 +1,11 @@
-"""Times of files: `order DIR` changes files in many ways, some dated by the kernel, others by the file system, and counts those that look older than an earlier one;
-`take DIR STATE` makes one change to each of many files and writes down the times that are seen, `same DIR STATE` prints which are others now."""
+"""
+Checks file timestamps.
+
+- `order DIR` changes files in many ways, timestamped by the kernel or by the file system, and counts those that look older than an earlier
+  change.
+- `take DIR STATE` makes one change to each of many files and records their times.
+- `same DIR STATE` prints the files whose times now differ.
+"""
 import ctypes, json, mmap, os, sys, time
 
 libc = ctypes.CDLL(None, use_errno=True)

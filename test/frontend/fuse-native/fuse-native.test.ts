@@ -1,6 +1,6 @@
 /**
- * Mounts by the package fuse-native: values and paths without it, then real mounts of the in-memory namespace in a child. What programs see of a pool is in
- * test/e2e/fuse-native.test.ts, all that a file system does in test/posix.
+ * Tests the fuse-native binding: first its values and paths without the package, then real mounts of the in-memory namespace.
+ * test/e2e/fuse-native.test.ts covers real pools, and test/posix covers POSIX conformance.
  */
 import { spawn } from 'node:child_process';
 import * as fs from 'node:fs/promises';

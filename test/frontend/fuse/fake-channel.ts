@@ -1,4 +1,4 @@
-/** A channel without a kernel: requests are put in, replies come out as bytes. */
+/** Provides a FUSE channel without a kernel. A test injects requests and receives the replies as bytes. */
 import type { RequestChannel } from '../../../src/frontend/fuse/front-end.js';
 import { Notify } from '../../../src/frontend/fuse/wire/protocol.js';
 

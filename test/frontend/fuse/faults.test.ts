@@ -1,4 +1,4 @@
-/** What goes wrong on real mounts: nobody hangs, nobody else is disturbed, the caller gets an errno, and nothing is left behind. */
+/** Tests failures on real mounts. The caller must get an errno, no process may hang or be disturbed, and nothing may be left behind. */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import * as fs from 'node:fs/promises';

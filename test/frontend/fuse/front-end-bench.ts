@@ -1,4 +1,4 @@
-/** A front end without a kernel, and requests for it. */
+/** Provides a front end without a kernel, and builds requests for it. */
 import { FuseFrontEnd, type FrontEndOptions } from '../../../src/frontend/fuse/front-end.js';
 import { FakeChannel, settled } from './fake-channel.js';
 import type { MemoryNamespace } from '../memory-namespace.js';

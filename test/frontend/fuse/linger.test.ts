@@ -1,4 +1,4 @@
-/** The event loop stays awake for brief requests, and sleeps again where that is in vain. A FIFO stands for the kernel, from which nothing comes. */
+/** Tests that the event loop keeps polling for short requests, and sleeps again when none arrive. An idle FIFO stands in for the kernel. */
 import { openSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

@@ -1,4 +1,4 @@
-/** Plays recorded requests to a front end over an in-memory namespace whose clock stands still. */
+/** Replays recorded requests to a front end over an in-memory namespace with a fixed clock. */
 import type { Clock } from '../../../src/base/async/clock.js';
 import { FuseFrontEnd } from '../../../src/frontend/fuse/front-end.js';
 import { FakeChannel, isAnswer, settled } from './fake-channel.js';

@@ -1,4 +1,4 @@
-/** Real programs on a real mount of the in-memory namespace: what they do must come out as on any file system. */
+/** Runs real programs on a mount of the in-memory namespace. Their results must be the same as on any file system. */
 import { createHash, randomBytes } from 'node:crypto';
 import * as fs from 'node:fs/promises';
 import { join } from 'node:path';

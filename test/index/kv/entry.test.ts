@@ -1,4 +1,4 @@
-/** Log entries: golden bytes, a strict decoder, fuzz. */
+/** Tests the encoding of log entries with golden bytes, invalid input and fuzzing. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

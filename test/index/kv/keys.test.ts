@@ -1,4 +1,4 @@
-/** Keys: bytewise order is the order of elements, every key comes apart again, golden bytes, a fuzzed reader. */
+/** Tests that keys sort bytewise in the order of their elements and decode to the same values, and checks golden bytes and fuzzed input. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,4 @@
-/** Own rows over others, against a list; and how much of the others is read for it. */
+/** Compares an overlay of changed rows with a plain list, and checks how many underlying rows it reads. */
 import t from 'tap';
 import { seededRandom } from '../../../src/base/async/clock.js';
 import type { Range, Row } from '../../../src/index/api/index-store.js';

@@ -1,4 +1,4 @@
-/** A walk over many rows: each once and in order, whatever happens to rows meanwhile, and never more in memory than a page. */
+/** Tests that a paged scan returns each row once and in order despite concurrent changes, and holds at most one page in memory. */
 import t from 'tap';
 import type { Range, Row } from '../../../src/index/api/index-store.js';
 import { pages } from '../../../src/index/kv/pages.js';

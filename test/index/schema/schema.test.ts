@@ -1,4 +1,4 @@
-/** Rows and their keys: golden files hold the bytes still, everything reads back, and no bytes from a disk make a decoder do anything but throw. */
+/** Tests rows and their keys against golden files and in round trips. A decoder may react to invalid bytes only by throwing. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,4 @@
-/** A durable replica in a folder of its own, and rows to put into it. */
+/** Provides a durable replica in its own directory, and rows to store in it. */
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { systemClock, type Clock } from '../../../src/base/async/clock.js';

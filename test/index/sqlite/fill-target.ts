@@ -1,6 +1,6 @@
 /**
- * A process that fills a working replica with 100,000 rows of 1000 bytes through the index store and reads them back, and says how much its memory grew and
- * how long its write-ahead file became. Run by sqlite-working.test.ts.
+ * sqlite-working.test.ts runs this process. It writes 100,000 rows of 1000 bytes to a working replica through the index store, reads them
+ * back, and prints its memory growth and the size of its write-ahead file.
  */
 import { statSync } from 'node:fs';
 import { must } from '../../../src/base/assert.js';

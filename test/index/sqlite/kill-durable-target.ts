@@ -1,4 +1,7 @@
-/** A process to be killed: applies seeded entries to a durable replica in a folder, 100 to a batch, for ever. Says each position that became durable. */
+/**
+ * This process applies seeded entries to a durable replica in batches of 100 until a test kills it. It prints each position that became
+ * durable.
+ */
 import { must } from '../../../src/base/assert.js';
 import { systemClock } from '../../../src/base/async/clock.js';
 import { SqliteReplicaStore } from '../../../src/index/sqlite/sqlite-durable.js';

@@ -1,6 +1,6 @@
 /**
- * A process to be killed: opens the working replica in a folder and applies seeded entries for ever, from where the replica stands. Says the position before
- * which everything is committed. Run by sqlite-working.test.ts.
+ * This process applies seeded entries to a working replica, from the replica's current position, until sqlite-working.test.ts kills it. It
+ * prints the position before which everything is committed.
  */
 import { must } from '../../../src/base/assert.js';
 import { systemClock } from '../../../src/base/async/clock.js';

@@ -1,4 +1,4 @@
-/** Durable replicas read what they apply from a log: whatever is wrong with that, they stand where they stood. */
+/** Tests that a durable replica keeps its position when the log that it reads is damaged in any way. */
 import { execFileSync } from 'node:child_process';
 import { readFileSync, renameSync, rmSync, symlinkSync, truncateSync, writeFileSync } from 'node:fs';
 import { rm } from 'node:fs/promises';

@@ -1,4 +1,4 @@
-/** Replicas on a disk that anybody may have had: SQLite is led nowhere else by them. */
+/** Tests that replica files on an untrusted disk cannot make SQLite access any other path. */
 import { execFileSync } from 'node:child_process';
 import {
   closeSync,

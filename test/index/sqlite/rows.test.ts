@@ -1,4 +1,7 @@
-/** Rows as native code writes and verifies them, against a map: new ones, old ones and both by turns; what the file says that it holds is what it does hold. */
+/**
+ * Compares the rows that native code writes and verifies with a map, for new, existing and mixed keys. What the file records about its
+ * contents must match them.
+ */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-/** Durable replicas in SQLite: net effect of batches, damage of every kind, atomic copies, a disk that fails, is full or hangs. */
+/** Tests durable replicas in SQLite: the net effect of batches, all kinds of damage, atomic copies, and failing, full or hung disks. */
 import { execFileSync, spawn } from 'node:child_process';
 import { closeSync, mkdirSync, openSync, readdirSync, readFileSync, statSync, truncateSync, writeFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-/** Replicas give the space of deleted rows back to the file system, in steps, and keep some for the rows to come. */
+/** Tests that replicas release the space of deleted rows to the file system in steps, and keep some for future rows. */
 import { statSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';

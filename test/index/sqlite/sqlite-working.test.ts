@@ -1,4 +1,4 @@
-/** The working replica in SQLite: what a kill leaves, another boot's file, damage, memory. */
+/** Tests the working replica in SQLite: its state after a kill, a file from another boot, damage, and memory use. */
 import { execFile, spawn } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, statfsSync, writeFileSync } from 'node:fs';
 import { rm } from 'node:fs/promises';

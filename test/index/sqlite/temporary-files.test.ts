@@ -1,4 +1,4 @@
-/** Replicas use no files but their own: the machine's temporary folder may be full, or on a file system that has turned read-only. */
+/** Tests that replicas use only their own files, because the machine's temporary directory may be full or read-only. */
 import { Buffer } from 'node:buffer';
 import { mkdirSync, statSync } from 'node:fs';
 import { rm } from 'node:fs/promises';

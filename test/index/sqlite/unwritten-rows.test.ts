@@ -1,4 +1,4 @@
-/** Rows that are not written yet, against a map: whatever is asked in between, and whichever entries that has sorted. */
+/** Compares the buffer of unwritten rows with a map, under any sequence of queries and the sorting that they cause. */
 import t from 'tap';
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';
 import { decodeWrites } from '../../../src/index/kv/entry.js';

@@ -1,4 +1,7 @@
-/** `unmount` returns while a disk is frozen, says so, and loses nothing. The freeze lasts until after the command, so only a stop that gives up on the disk can end. */
+/**
+ * Tests that `unmount` returns while a disk is frozen, reports that disk and loses nothing. The freeze outlasts the command, so the daemon
+ * can stop only by giving up on the disk.
+ */
 import { mkdir, readdir, readFile, rename } from 'node:fs/promises';
 import t from 'tap';
 import { freeze, HUNG, MiB } from '../../support/hanging-disk.js';

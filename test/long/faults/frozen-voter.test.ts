@@ -1,4 +1,4 @@
-/** A voter that hangs for most of a minute while much is written (I4, I7, I8). */
+/** Tests a voter that hangs for most of a minute under heavy writes (I4, I7, I8). */
 import t from 'tap';
 import { filled, freeze, HUNG, MiB, wholeAgain, writeSmall } from '../../support/hanging-disk.js';
 import { TestPool, until } from '../../support/pool.js';

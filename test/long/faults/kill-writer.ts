@@ -1,13 +1,13 @@
 /**
- * A writer for kill.test.ts: a process that creates, appends, overwrites, replaces, renames and unlinks files in a folder of its own, small ones and big
- * ones, until the mount dies under it, and knows byte by byte what was acknowledged: what a returned fsync, O_SYNC write, close, rename or unlink has
- * promised. It outlives the daemon, so that no acknowledgement is forgotten with it, and verifies its folder when the pool is mounted again.
+ * This is the writer process of kill.test.ts. It creates, appends to, overwrites, replaces, renames and unlinks small and large files in
+ * its own directory until the mount dies, and tracks every byte that an fsync, O_SYNC write, close, rename or unlink acknowledged. It
+ * outlives the daemon, and verifies its directory when the pool is mounted again.
  *
- * On standard input `go`, `stop`, `verify`, `verify all`, one a line; an answer in JSON to each, `go`'s when it was stopped or the mount died. `verify` reads what was
- * touched since the last one and some of the rest.
+ * It reads the commands `go`, `stop`, `verify` and `verify all` from stdin, one on each line, and answers each in JSON. It answers `go`
+ * when it is stopped or the mount dies. `verify` reads the files touched since the last verification and a sample of the rest.
  *
- * Of the one operation that was in doubt, either outcome is right, and of a file that was open and unsynced what it may be on its way (`Way`). Nothing else
- * may be found, and what is found then counts as acknowledged.
+ * The one operation in doubt may have either outcome, and an open, unsynced file may be in any of its intermediate states (`Way`). Anything
+ * else is a failure. The state that is found then counts as acknowledged.
  */
 import {
   closeSync,

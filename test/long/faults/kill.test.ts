@@ -1,9 +1,10 @@
 /**
- * `kill -9` of the daemon, 200 times (OSTRAKA_KILLS), at random moments of a mixed load on loop devices, every fourth time also in the recovery from the kill before (I3,
- * I4, I10). `kill-writer.ts` says what is written and verifies it: of what was acknowledged no byte may be lost or torn. At the end the same from the disks after a clean
- * stop; then all is unlinked, and the space must come back.
+ * Kills the daemon 200 times (OSTRAKA_KILLS) at random moments of a mixed load, and every fourth time also during the recovery (I3, I4,
+ * I10). `kill-writer.ts` verifies that no acknowledged byte is lost or torn, and does so again after a clean stop. Finally all files are
+ * deleted, and their space must be freed.
  *
- * Two pools at a time, each with two writers and now and then a tree copied by cp. OSTRAKA_SEED repeats a run's moments and contents, as far as two machines do the same.
+ * Two pools on loop devices run at a time, each with two writers and an occasional `cp` of a tree. OSTRAKA_SEED repeats a run's moments and
+ * contents, as far as timing allows.
  */
 import t from 'tap';
 import { spawn, type ChildProcess } from 'node:child_process';

@@ -1,4 +1,4 @@
-/** Disks that go away: any two, mounted or not; then a third; then all back (I2, I6, I7, I8). */
+/** Removes any two disks of a mounted or unmounted pool, then a third, and then returns them all (I2, I6, I7, I8). */
 import t from 'tap';
 import { rename, writeFile } from 'node:fs/promises';
 import { basename } from 'node:path';

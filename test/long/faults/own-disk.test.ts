@@ -1,6 +1,6 @@
 /**
- * The machine's own disk fails the daemon, not the pool's disks: it is full, or its file system has turned read-only after an error. The pool can be read, writes
- * are refused in time, `status` says why, and it goes on by itself (I8).
+ * Tests a system disk that is full or has become read-only after an error. The pool stays readable, refuses writes in time, shows the
+ * reason in `status` and recovers automatically (I8).
  */
 import { mkdir, readdir, rm, statfs, writeFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';

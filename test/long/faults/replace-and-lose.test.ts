@@ -1,6 +1,6 @@
 /**
- * The main job on real input: a tree and a large file are copied in, a disk is replaced, the pool is scrubbed, two other disks are removed, and every
- * byte is compared. The last step reads the shards that the replacement rebuilt.
+ * Copies a real tree and a large file into a pool, replaces a disk, scrubs, removes two other disks and compares every byte. The last step
+ * reads the shards that the replacement rebuilt.
  *
  * OSTRAKA_LARGE_FILE_MIB sets the size of the large file. OSTRAKA_ISAL_DIR names a folder with another build of libisal.so.2 for the daemon.
  */

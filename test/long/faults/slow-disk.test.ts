@@ -1,6 +1,6 @@
 /**
- * A disk that hangs, for real, and one that is merely slow (bindfs with a limited rate): the pool goes on without it, says so, takes it back by itself, and
- * everything is whole then (I2, I4, I7, I8).
+ * Tests a disk that really hangs and one that is only slow (bindfs with a rate limit). The pool must continue without the disk, report it,
+ * take it back automatically and end up healthy (I2, I4, I7, I8).
  */
 import t, { type Test } from 'tap';
 import { mkdir } from 'node:fs/promises';

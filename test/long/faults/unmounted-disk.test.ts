@@ -1,4 +1,7 @@
-/** Disks that are file systems of their own: one is not mounted at start (missing is not new), full ones, and the same after import. */
+/**
+ * Tests disks that are separate file systems: one that is not mounted at the start and must not be taken for a new disk, full ones, and the
+ * same cases after an import.
+ */
 import t from 'tap';
 import { readdir, rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';

@@ -1,4 +1,4 @@
-/** Voters that are lost: two of five are rebuilt, three of five leave a pool that can be read and says what to do (I4, I7, I8). */
+/** Tests lost voters. Two of five are rebuilt; losing three leaves a readable pool that reports the remedy (I4, I7, I8). */
 import t from 'tap';
 import { open, readdir, rename, rm, stat, writeFile, readFile } from 'node:fs/promises';
 import { join } from 'node:path';

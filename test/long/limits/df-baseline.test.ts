@@ -1,10 +1,10 @@
 /**
- * Space comes back (I10), on loop devices with ext4 and with xfs: files of all sizes are written, overwritten, truncated, appended to and deleted, with a
- * `kill -9` and a mount in between, and a few stay. The collector and the compactor alone must bring what `segments/` takes on each disk down to what is
- * left of the files, and to where it began when these go as well; `df` of the mount follows. Nothing here asks how quickly. Small files that stay lie side
- * by side: packs with holes all over wait for the packer's round, every five minutes (test/namespace/packing/repack.test.ts).
+ * Tests that space is freed (I10) on ext4 and xfs, after files of all sizes are written, overwritten, truncated, appended to and deleted,
+ * with a `kill -9` in between. The collector and the compactor alone must shrink each disk's `segments/` to the size of the remaining
+ * files, and to its initial size once those are deleted too. `df` of the mount must follow, with no requirement on speed.
  *
- * `quorum/`, the index and its log, is counted apart: how its files get shorter is their own matter.
+ * The remaining small files are adjacent, because packs with scattered holes wait for the packer's scan every five minutes
+ * (test/namespace/packing/repack.test.ts). The index and its log in `quorum/` shrink by their own rules and are counted separately.
  */
 import t from 'tap';
 import { mkdir, open, readdir, readFile, rm, stat, statfs, truncate, writeFile } from 'node:fs/promises';

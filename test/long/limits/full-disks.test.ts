@@ -1,8 +1,7 @@
 /**
- * Disks filled to the last block and recovered (I4, I8, I10), on loop devices with file systems of their own: by files until nothing more goes in, and by another program
- * outside of the pool, which takes the reserves as well. ENOSPC comes from `open`, `write`, `fsync` or `close`, never after a `close` that said yes: each file
- * whose close returned is verified to the byte, also from the disks after kills and mounts while they are full. After deleting it works again, and `df`
- * comes back to where it was.
+ * Fills disks to the last block, both through the pool and from another program that also takes the reserves (I4, I8, I10). ENOSPC must
+ * come from `open`, `write`, `fsync` or `close`: every file that closed successfully is verified, also after kills and remounts of the full
+ * pool. After deletion the pool must accept writes again, and `df` must return to its initial value.
  */
 import t from 'tap';
 import { createHash } from 'node:crypto';

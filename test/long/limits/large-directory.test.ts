@@ -1,6 +1,6 @@
 /**
- * A directory of very many entries (OSTRAKA_ENTRIES, default 100,000): made, listed from cold, looked up, renamed and removed; every name is there once. The rates are printed, to be
- * read, not judged.
+ * Creates, lists with cold caches, looks up, renames and removes the entries of a very large directory (OSTRAKA_ENTRIES, default 100,000).
+ * Every name must appear once. The rates are printed but not asserted.
  */
 import t from 'tap';
 import { mkdir, readdir } from 'node:fs/promises';

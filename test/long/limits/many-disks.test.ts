@@ -1,6 +1,6 @@
 /**
- * A pool of 64 disks with code 16+4: everything on all of them, read back with four disks gone, healed after one was replaced, grown by the 65th; the daemon stays
- * below its limit of memory.
+ * Tests a pool of 64 disks with a 16+4 code: writing to all disks, reading without four, healing after a replacement, and adding a 65th.
+ * The daemon must stay below its memory limit.
  */
 import t from 'tap';
 import { readdir } from 'node:fs/promises';

@@ -1,8 +1,7 @@
 /**
- * The daemon stays below 300 MiB resident while 2 GiB go in and out, 50,000 small files are made, all are read cold, pages of the large one are overwritten at random, and
- * all goes, in one mount: what one kind of work leaves in memory is there when the next one begins. Peaks when it was written, on a 4+2 pool of six
- * disks with five voters, of the first two: 155 MiB and 213 MiB; with a thread for each voter's replica they had been 185 MiB and 289 MiB. In November 2026 167 and 247 (and 299, with
- * what the test runner had the daemon load).
+ * Tests that the daemon stays below 300 MiB resident while 2 GiB are written and read, 50,000 small files are created and read cold, pages
+ * of the large file are overwritten at random, and everything is deleted. All phases share one mount, so memory that one phase retains
+ * counts in the next.
  */
 import t from 'tap';
 import { TestPool } from '../../support/pool.js';

@@ -1,6 +1,6 @@
 /**
- * A pool grows from 6 disks to 7, the new one of another size; it is rebalanced; one of the old is drained, with a kill of the daemon in the midst, and removed. All of it
- * while the pool is mounted and used (I2, I7, I10).
+ * Grows a pool from six disks to seven with a disk of another size, rebalances it, and then drains and removes an old disk. The daemon is
+ * killed during the drain, and the pool is mounted and in use throughout (I2, I7, I10).
  */
 import t from 'tap';
 import { readdir } from 'node:fs/promises';

@@ -1,4 +1,7 @@
-/** Long jobs of a real pool: scrub finds by count what rotted and has it healed, mounted or not, and goes on after kill -9; a disk is added, another one drained. */
+/**
+ * Tests long jobs on a real pool. Scrub must find and heal exactly the damaged records, mounted or not, and resume after `kill -9`. The
+ * tests also add one disk and drain another.
+ */
 import t from 'tap';
 import { open, readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-/** What a pool does about its metadata files by itself: the verification after the start, and the trimming of idle logs. */
+/** Tests the automatic upkeep of metadata files: verification after the start, and trimming of idle logs. */
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,4 @@
-/** Scrub and check of damaged index replicas, as the operator sees them. */
+/** Tests what scrub and check report to the operator about damaged index replicas. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { mkdir, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,6 +1,6 @@
 /**
- * A disk is pulled (its device answers errors, then it is gone) while programs write, and is replaced by an empty one: nobody gets an error, the pool heals to whole, and
- * then survives the loss of two other disks (I2, I6, I7).
+ * Pulls a disk while programs write (its device returns errors and then disappears), and replaces it with an empty one. No program may get
+ * an error, and the pool must heal and then survive the loss of two other disks (I2, I6, I7).
  */
 import t from 'tap';
 import { open } from 'node:fs/promises';

@@ -1,6 +1,6 @@
 /**
- * 1 % of all frames on two of six disks are corrupted at random: scrub of the pool, which is not mounted, finds each record that has one, by count, has each repaired, and a second
- * one finds nothing. Afterwards two other disks may be lost (I6, I7, I8).
+ * Corrupts 1% of the frames on two of six disks at random. A scrub of the unmounted pool must find and repair exactly the affected records,
+ * and a second scrub must find nothing. The pool must then survive the loss of two other disks (I6, I7, I8).
  */
 import t from 'tap';
 import { open, readdir } from 'node:fs/promises';

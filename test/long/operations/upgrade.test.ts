@@ -1,6 +1,6 @@
 /**
- * An upgrade from the released version, with that version's own program. The test builds it from the repository's history; OSTRAKA_RELEASE names a
- * folder in which it is built already.
+ * Tests an upgrade from the released version, using that version's own program. The test builds it from the repository's history, unless
+ * OSTRAKA_RELEASE names a directory with an existing build.
  */
 import { mkdtemp, open, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

@@ -1,6 +1,7 @@
 /**
- * One file after the other under random operations against a shadow copy (OSTRAKA_EXERCISE_SECONDS long, default 25; OSTRAKA_SEED for the first one). The seed of
- * what went wrong is printed with the operations before it. First on ext4, which shows that the exerciser is right.
+ * Runs random operations on one file after another and compares each with a shadow copy, first on ext4 to validate the exerciser.
+ * OSTRAKA_EXERCISE_SECONDS sets the duration (default 25) and OSTRAKA_SEED the first seed. A failure prints its seed and the preceding
+ * operations.
  */
 import { writeFile } from 'node:fs/promises';
 import t, { type Test } from 'tap';

@@ -1,4 +1,4 @@
-/** The whole conformance suite on a mount by the package fuse-native. */
+/** Runs the full conformance suite on a mount with the fuse-native binding. */
 import t from 'tap';
 import { onOstraka } from '../../posix/conformance.js';
 import { cannotRun } from '../../posix/targets.js';

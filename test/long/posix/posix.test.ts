@@ -1,4 +1,4 @@
-/** The whole conformance suite, on ext4 and on Ostraka. */
+/** Runs the full conformance suite on ext4 and on Ostraka. */
 import t from 'tap';
 import { onExt4, onOstraka } from '../../posix/conformance.js';
 import { cannotRun } from '../../posix/targets.js';

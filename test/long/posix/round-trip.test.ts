@@ -1,4 +1,4 @@
-/** Real trees through ordinary tools, and everything equal afterwards, also from the disks after unmount and mount. */
+/** Copies real trees with ordinary tools and checks that they are identical, also after a remount. */
 import t from 'tap';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { basename, join } from 'node:path';

@@ -1,6 +1,6 @@
 /**
- * A sparse file of 100 GiB: 4 KiB written at random places, through write(2) and through a mapping; read back in another mount and without two disks. What was
- * never written takes no space, and is skipped by those who ask for data.
+ * Writes 4 KiB blocks at random offsets of a sparse 100 GiB file, with write(2) and through a mapping, and reads them after a remount and
+ * without two disks. Holes must take no space and must be skipped by a seek for data.
  */
 import t from 'tap';
 import { stat } from 'node:fs/promises';

@@ -1,12 +1,14 @@
 /**
- * Random operations of every kind on one tree, by several users (`../posix/stress.cc`, of the kind of fsstress):
+ * Runs random operations of every kind on one tree as several users (`../posix/stress.cc`, similar to fsstress).
  *
- *   - by one process at a time: each result, and the tree that is left, is what it is on ext4;
- *   - by several processes at once: no errno that no disk gives, the tree is the same in the next mount, with all its times, and `ostraka check` finds nothing;
- *   - with a kill -9 of the daemon in the middle: the tree is what ext4 has after as many operations as were answered, and it checks;
- *   - while the daemon is replaced all the time (`ostraka restart`): nobody notices, all results are those of ext4.
+ * - With one process, each result and the final tree must match ext4.
+ * - With several processes, no errno may occur that a local file system would not return. The tree and its times must survive a remount,
+ *   and `ostraka check` must find nothing.
+ * - After a `kill -9` of the daemon, the tree must match ext4 after the answered operations, and must pass the check.
+ * - During repeated `ostraka restart`, all results must match ext4.
  *
- * OSTRAKA_STRESS_SECONDS for each of them (default 15), OSTRAKA_STRESS_PROCESSES (4), OSTRAKA_SEED for the first history.
+ * OSTRAKA_STRESS_SECONDS sets the duration of each (default 15), OSTRAKA_STRESS_PROCESSES the number of processes (default 4), and
+ * OSTRAKA_SEED the first seed.
  */
 import t, { type Test } from 'tap';
 import { spawn } from 'node:child_process';

@@ -1,6 +1,6 @@
 /**
- * Backup programs with their repositories on the mount, of a tree on the mount: restic and borg. Backup, a second one after changes, a full check of all data, prune, and
- * what is restored is what was backed up; also after kill -9 of the daemon in the middle of a backup.
+ * Runs restic and borg with both the source tree and the repository on the mount: two backups, a full check, a prune and a restore. The
+ * restored tree must match, also after the daemon is killed during a backup.
  */
 import t from 'tap';
 import { spawn } from 'node:child_process';

@@ -1,6 +1,6 @@
 /**
- * What developers do all day, on the mount and beside it, with the same outcome: git (several working trees, clones and pushes at once, gc meanwhile), npm ci of a real
- * project from tarballs, and make -j of C sources, which must see by times alone what is to be made again.
+ * Runs developer tools on and off the mount and compares the results: git (several work trees, concurrent clones, pushes and gc), `npm ci`
+ * from tarballs, and `make -j`, which relies on timestamps to decide what to rebuild.
  */
 import t from 'tap';
 import { copyFile, mkdir, readFile, writeFile } from 'node:fs/promises';

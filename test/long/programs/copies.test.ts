@@ -1,6 +1,6 @@
 /**
- * Programs that copy trees with all that belongs to them: rsync -aHAXS, GNU tar with ACLs, extended attributes and holes, cp. What came from an ext4 is compared on the
- * mount, and once more after its way back, with everything that lstat, getfattr and getfacl tell.
+ * Copies trees with all their metadata and holes, using `rsync -aHAXS`, GNU tar and cp. A tree from ext4 is compared on the mount and again
+ * after it is copied back, using everything that lstat, getfattr and getfacl report.
  */
 import t from 'tap';
 import { mkdir, open, readFile, rm, stat, statfs, writeFile } from 'node:fs/promises';

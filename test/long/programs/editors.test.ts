@@ -1,6 +1,6 @@
 /**
- * How editors and tools save, on the mount and on this machine's own file system: vim with each way of making backups, sed -i, patch, and the ways as bare system calls. Of
- * files with several names, symbolic links, modes, owners, ACLs and attributes the same is left as there.
+ * Saves files as editors and tools do: vim with each backup method, `sed -i`, patch, and the equivalent system calls. Hard links, symbolic
+ * links, modes, owners, ACLs and attributes must end up the same as on the local file system.
  */
 import t from 'tap';
 import { Place, lacking } from '../../support/place.js';

@@ -1,6 +1,7 @@
 /**
- * A Maildir on the mount: several programs deliver at a time (by rename, by link and unlink, and by Python's own module), two readers move what is new, set and clear flags and
- * verify every message that they see. Each message is there once and whole; also after a kill -9 of the daemon, when it was said to be durable.
+ * Tests a Maildir on the mount. Several programs deliver concurrently (by rename, by link and unlink, and with Python's module) while two
+ * readers move, flag and verify messages. Each message must be present once and intact, and one that was reported durable must survive a
+ * `kill -9` of the daemon.
  */
 import t, { type Test } from 'tap';
 import { spawn, type ChildProcess } from 'node:child_process';

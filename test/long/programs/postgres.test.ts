@@ -1,6 +1,6 @@
 /**
- * PostgreSQL, as a user of its own, with its cluster on the mount: initdb, pgbench with several clients, then kill -9 of the server, and of our daemon under it.
- * What a client was told is committed must be there afterwards, the books of pgbench must balance, and amcheck and pg_dump must find nothing wrong.
+ * Runs PostgreSQL with its cluster on the mount: initdb, pgbench with several clients, and `kill -9` of the server and of the daemon.
+ * Committed transactions must survive, pgbench's balances must add up, and amcheck and pg_dump must find no errors.
  */
 import t from 'tap';
 import { spawn, type ChildProcess } from 'node:child_process';

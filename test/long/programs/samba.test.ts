@@ -1,6 +1,6 @@
 /**
- * Samba exports the mount and smbclient uses it: smbd on loopback at an unprivileged port, with a configuration, passwords and state of its own. Streams and DOS
- * attributes lie in extended attributes, so those are used as well.
+ * Exports the mount with a private smbd on an unprivileged loopback port, and uses it with smbclient. Samba stores streams and DOS
+ * attributes in extended attributes, so those are tested too.
  */
 import t from 'tap';
 import { spawn } from 'node:child_process';

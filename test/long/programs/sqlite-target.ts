@@ -1,6 +1,6 @@
 /**
- * A writer of sqlite.test.ts: transactions on a database that others write to as well, each printed when it is committed. `sqlite-target.js FILE MODE WRITER
- * COUNT`: the mode is `wal` or `delete`, with synchronous=FULL, so that what was printed has to be there whatever is killed.
+ * `sqlite-target.js FILE MODE WRITER COUNT` is a writer for sqlite.test.ts that prints each transaction after committing it to a shared
+ * database. MODE is `wal` or `delete`. It uses synchronous=FULL, so every printed transaction must survive any kill.
  */
 import Database from 'better-sqlite3';
 import { writeSync } from 'node:fs';

@@ -1,6 +1,6 @@
 /**
- * SQLite on the mount, in WAL and rollback mode, with several processes that write to one database at a time: locks and shared memory between them work, a writer may be
- * killed (-9) while the others go on, and so may our daemon under all of them. What was committed is there, and integrity_check finds nothing.
+ * Tests SQLite on the mount in WAL and rollback mode, with several concurrent writers that share locks and memory. After a writer or the
+ * daemon is killed, committed transactions must be present and integrity_check must pass.
  */
 import t from 'tap';
 import Database from 'better-sqlite3';

@@ -1,4 +1,4 @@
-/** Space comes back whatever is damaged beside it, refused for a moment, or cut out of the middle of a file (I10). */
+/** Tests that space is freed despite unrelated damage and temporary refusals, and when a range is cut from the middle of a file (I10). */
 import t from 'tap';
 import { systemClock } from '../../../src/base/async/clock.js';
 import { Collector } from '../../../src/durability/space/collector.js';

@@ -1,4 +1,4 @@
-/** Truncation on a full pool. test/long/limits/full-pool-frees.test.ts does the same through a mount. */
+/** Tests truncation on a full pool. test/long/limits/full-pool-frees.test.ts does the same through a mount. */
 import t, { type Test } from 'tap';
 import { codeOf, contentOf, O_RDWR, openPool, pattern, ROOT, root, writeFile } from '../fixture.js';
 import { MemoryStorage } from '../memory-storage.js';

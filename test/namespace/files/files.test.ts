@@ -1,4 +1,4 @@
-/** Writing and reading files: round trips of all sizes and orders, what close and rename make visible, errors of write-back. */
+/** Tests writing and reading files: round trips of all sizes and orders, what close and rename make visible, and write-back errors. */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { systemClock, type Time } from '../../../src/base/async/clock.js';

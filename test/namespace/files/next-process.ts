@@ -1,4 +1,4 @@
-/** What a namespace leaves in the memory that outlives its process, and the next one behind the same mount. */
+/** Simulates a takeover: the memory in which a namespace leaves its state, and the next namespace that serves the same mount. */
 import { COLUMNS, SlotTable } from '../../../src/base/data/slot-table.js';
 import type { TakenOverFile } from '../../../src/namespace/files/files.js';
 import type { Handle, Ino } from '../../../src/namespace/api/namespace.js';

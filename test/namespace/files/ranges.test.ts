@@ -1,4 +1,7 @@
-/** Holes, zeros, shared copies and files without names: against a plain buffer, in random order, with and without commits in between. */
+/**
+ * Compares holes, zeroed ranges, shared copies and unnamed files with a plain buffer, in random order and with or without commits in
+ * between.
+ */
 import t from 'tap';
 import { seededRandom } from '../../../src/base/async/clock.js';
 import { CHANGE_STEP_ROWS } from '../../../src/base/limits.js';

@@ -1,4 +1,7 @@
-/** One namespace after the other behind a mount that stays (I4): open files go on, and nothing that was lost with the first passes for saved. */
+/**
+ * Tests the takeover of a mount by a new namespace (I4). Open files must keep working, and data lost with the old namespace must never be
+ * reported as saved.
+ */
 import t from 'tap';
 import { seededRandom, systemClock, type Random } from '../../../src/base/async/clock.js';
 import { COLUMNS, SlotTable } from '../../../src/base/data/slot-table.js';

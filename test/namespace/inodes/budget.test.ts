@@ -1,4 +1,4 @@
-/** The memory of dirty data: who waits for it, and behind whom. */
+/** Tests the memory budget for dirty data: which writers wait for it, and in what order. */
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';

@@ -1,4 +1,4 @@
-/** Pools of buffers: what is kept, and for how long. */
+/** Tests which buffers the buffer pools keep, and for how long. */
 import t from 'tap';
 import { BUFFERS_REST_MS, MiB } from '../../../src/base/limits.js';
 import { BufferPool } from '../../../src/base/data/buffers.js';

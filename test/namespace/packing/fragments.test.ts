@@ -1,4 +1,7 @@
-/** Files in many small pieces become whole again in the background: nothing of them changes, whatever happens meanwhile (I3, I5), and their space comes back. */
+/**
+ * Tests background defragmentation. A file's content must not change under any concurrent operation (I3, I5), and the old space must be
+ * freed.
+ */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { seededRandom, systemClock } from '../../../src/base/async/clock.js';

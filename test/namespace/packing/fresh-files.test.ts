@@ -1,4 +1,4 @@
-/** New small files are packed from memory, and whatever changes them meanwhile wins (I3). */
+/** Tests that new small files are packed from memory, and that a concurrent change takes precedence (I3). */
 import t from 'tap';
 import { checkRows } from '../check.js';
 import { contentOf, O_WRONLY, openPool, pattern, root, ROOT, rowsByTable, until, writeFile, type Pool } from '../fixture.js';

@@ -1,4 +1,4 @@
-/** Packs of which most was deleted are packed anew: their space comes back, no file changes, whatever happens meanwhile (I3, I5). */
+/** Tests that mostly deleted packs are repacked and their space freed, and that no file changes under any concurrent operation (I3, I5). */
 import t from 'tap';
 import { parseBlobKey, tableRange, TABLES } from '../../../src/index/schema/tables.js';
 import { checkRows } from '../check.js';

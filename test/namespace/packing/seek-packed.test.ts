@@ -1,4 +1,4 @@
-/** SEEK_DATA and SEEK_HOLE while the extents under them are put together. */
+/** Tests SEEK_DATA and SEEK_HOLE while the file's extents are being merged. */
 import t from 'tap';
 import { contentOf, O_RDONLY, O_RDWR, openPool, pattern, root, ROOT, until, type Pool } from '../fixture.js';
 

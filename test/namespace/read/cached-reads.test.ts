@@ -1,4 +1,7 @@
-/** Content that is given without being read: only what is the whole committed file, is in memory, and cannot be at odds with the kernel's cache. */
+/**
+ * Tests that content is offered without a read only if it is the entire committed file, is in memory, and cannot conflict with the kernel's
+ * cache.
+ */
 import t from 'tap';
 import { KiB, MiB } from '../../../src/base/limits.js';
 import { extentKey } from '../../../src/index/schema/tables.js';

@@ -1,4 +1,4 @@
-/** What a reader asks of the index: a file of many extents is read right wherever it is read, and by few rows. */
+/** Tests that a file with many extents reads correctly at every offset, and that a read fetches few index rows. */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { KiB, MiB } from '../../../src/base/limits.js';

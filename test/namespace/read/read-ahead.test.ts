@@ -1,4 +1,4 @@
-/** What sequential readers have fetched ahead: what of it stays, and that the disks read everything once. */
+/** Tests which read-ahead data stays cached for sequential readers, and that the disks read everything only once. */
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';

@@ -1,4 +1,7 @@
-/** Which names new directories have: what is said not to be there is not there, whatever was added, and new files are made without a look into the index. */
+/**
+ * Tests the cache of the names in new directories. It must never report an existing name as absent, and creating a file must need no index
+ * lookup.
+ */
 import t from 'tap';
 import { seededRandom } from '../../../src/base/async/clock.js';
 import type { IndexStore } from '../../../src/index/api/index-store.js';

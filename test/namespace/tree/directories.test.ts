@@ -1,4 +1,4 @@
-/** Names, attributes and extended attributes: what POSIX wants of each, and errors by their codes. */
+/** Tests the POSIX behaviour and error codes of names, attributes and extended attributes. */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { Ino, Namespace } from '../../../src/namespace/api/namespace.js';

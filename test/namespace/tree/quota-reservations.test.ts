@@ -1,4 +1,4 @@
-/** What was written and does not count yet takes its room in a quota all the same: once, and in the right one. */
+/** Tests that written but uncommitted data reserves its space exactly once, and in the right quota. */
 import t from 'tap';
 import type { Ino } from '../../../src/namespace/api/namespace.js';
 import { codeOf, O_RDWR, openPool, pattern, ROOT, root, type Pool } from '../fixture.js';

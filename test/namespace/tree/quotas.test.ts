@@ -1,4 +1,7 @@
-/** Quotas on directories: what counts, what is refused, what moves along, and that the numbers are right whatever happens and after any crash. */
+/**
+ * Tests directory quotas: what counts, what is refused, how usage follows a move, and that the totals are right after any operation or
+ * crash.
+ */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { seededRandom, systemClock } from '../../../src/base/async/clock.js';

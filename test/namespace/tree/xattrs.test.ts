@@ -1,4 +1,4 @@
-/** Many extended attributes: their bound, and that each one costs the same. */
+/** Tests the limit on the number of extended attributes, and that the cost of each does not grow with their number. */
 import t from 'tap';
 import { XATTR_VALUE_BYTES_MAX } from '../../../src/base/limits.js';
 import { TABLES } from '../../../src/index/schema/tables.js';

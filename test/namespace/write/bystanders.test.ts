@@ -1,4 +1,4 @@
-/** Who opened a file after something of it was lost has lost nothing, and neither has its next process anything to tell it. */
+/** Tests that a handle opened after a file lost data gets no error for that loss, either before or after a takeover. */
 import t from 'tap';
 import { codeOf, O_RDONLY, O_RDWR, openPool, pattern, root, ROOT, writeFile } from '../fixture.js';
 import { newTable, next, opened } from '../files/next-process.js';

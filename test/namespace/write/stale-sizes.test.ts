@@ -1,6 +1,7 @@
 /**
- * After an upload is lost that changed a file's length, the kernel keeps the length that it would have made, and sends what is written next to where it would
- * lie. No file may come of that which nobody wrote: zeros in the place of what is lost, or a new end on an old beginning.
+ * Tests stale sizes. After a write-back that changed a file's size is lost, the kernel keeps that size and sends later writes at offsets
+ * based on it. The result must never be a file that no program wrote, such as zeros in place of the lost data or a new end on an old
+ * beginning.
  */
 import t from 'tap';
 import { systemClock } from '../../../src/base/async/clock.js';

@@ -1,4 +1,4 @@
-/** The C++ behind the channel, by itself, under the sanitizers. */
+/** Runs the C++ code of the FUSE channel on its own under the sanitizers. */
 import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../../src/base/package-root.js';

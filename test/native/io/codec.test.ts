@@ -1,4 +1,4 @@
-/** The native codec against the plain one in TypeScript, and its checks of arguments. */
+/** Compares the native codec with the reference codec in TypeScript, and tests its argument checks. */
 import t from 'tap';
 import { seededRandom } from '../../../src/base/async/clock.js';
 import { FRAME_BYTES } from '../../../src/base/limits.js';

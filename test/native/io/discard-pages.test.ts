@@ -1,4 +1,4 @@
-/** Memory that goes back to the system while its array lives on. */
+/** Tests releasing an array's pages to the system while the array stays allocated. */
 import t from 'tap';
 import { readFileSync } from 'node:fs';
 import { MiB } from '../../../src/base/limits.js';

@@ -1,4 +1,4 @@
-/** Which groups a process is in, as /proc tells it. */
+/** Tests reading a process's groups from /proc. */
 import t from 'tap';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';

@@ -1,4 +1,4 @@
-/** The plain C++ behind the native module under address and undefined-behaviour sanitizers, where a compiler is there. */
+/** Runs the C++ code of the native module under the address and undefined-behaviour sanitizers, if a compiler is installed. */
 import t from 'tap';
 import { execFile, spawnSync } from 'node:child_process';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-/** The native module when its environment ends: processes and workers that stop with I/O in flight, with disks open, with a thread that hangs. */
+/** Tests the native module when a process or worker exits with I/O in flight, with open disks or with a hung thread. */
 import t from 'tap';
 import { spawn } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';

@@ -1,4 +1,4 @@
-/** POSIX ACLs: who may by them, what is inherited, the mode that goes along. */
+/** These cases test POSIX ACLs: access, inheritance, and the corresponding mode bits. */
 import * as c from '../constants.js';
 import { ALICE, BOB, GUESTS, STAFF, type Who } from '../process.js';
 import type { Sandbox } from '../sandbox.js';

@@ -1,4 +1,4 @@
-/** Extended attributes: namespaces, flags, sizes, rights. */
+/** These cases test the namespaces, flags, sizes and permissions of extended attributes. */
 import * as c from '../constants.js';
 import { ALICE, BOB, outcome, ROOT } from '../process.js';
 import type { Kind, Sandbox } from '../sandbox.js';

@@ -1,4 +1,4 @@
-/** Every system call that takes a path, in every role that a path has in it: the table behind the families of path errors and of kinds of files. */
+/** Lists every system call that takes a path, once for each path argument. The cases for path errors and file types use this table. */
 import * as c from '../constants.js';
 import type { Answer } from '../process.js';
 import { timespecs, type Path, type User } from '../user.js';

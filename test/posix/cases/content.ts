@@ -1,4 +1,4 @@
-/** read, write and their kin; lengths; holes; copies between descriptors. */
+/** These cases test read, write and their variants, file sizes, holes, and copies between descriptors. */
 import * as c from '../constants.js';
 import { outcome, type Answer } from '../process.js';
 import type { Sandbox } from '../sandbox.js';

@@ -1,4 +1,4 @@
-/** All families, in the order in which they run. */
+/** Lists all families of cases in the order in which they run. */
 import type { Family } from '../suite.js';
 import { acls } from './acls.js';
 import { attributes } from './attributes.js';

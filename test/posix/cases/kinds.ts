@@ -1,6 +1,6 @@
 /**
- * Every call with a path on every kind of file: for the owner, for root, and for a user whom the modes give reading only. The directory is alice's, mode 755;
- * what lies in it is alice's, mode 644 (directories 755).
+ * These cases run every call that takes a path on every file type, as the owner, as root and as a user with read permission only. The
+ * directory (mode 755) and its contents (mode 644, directories 755) belong to alice.
  */
 import { readFileSync } from 'node:fs';
 import { ALICE, BOB, ROOT, type Who } from '../process.js';

@@ -1,4 +1,4 @@
-/** flock, fcntl's byte-range locks and those of open file descriptions: conflicts, ranges, waiting, and the end of locks. */
+/** These cases test flock, fcntl byte-range locks and open file description locks: conflicts, ranges, waiting and release. */
 import * as c from '../constants.js';
 import { ALICE, BOB, outcome, ROOT, type Answer } from '../process.js';
 import type { Sandbox } from '../sandbox.js';

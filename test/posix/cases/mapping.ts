@@ -1,4 +1,4 @@
-/** mmap: shared and private, beside read and write, at the end of a file, after its name is gone. */
+/** These cases test shared and private mappings: together with read and write, at the end of a file, and after an unlink. */
 import * as c from '../constants.js';
 import type { Sandbox } from '../sandbox.js';
 import { family, type Family } from '../suite.js';

@@ -1,4 +1,4 @@
-/** link, unlink, symlink, readlink, mkdir, rmdir, mknod: what each does to names, links and kinds. */
+/** These cases test the effects of link, unlink, symlink, readlink, mkdir, rmdir and mknod on names, link counts and file types. */
 import * as c from '../constants.js';
 import { NULL_DEVICE, type Sandbox } from '../sandbox.js';
 import { family, type Family } from '../suite.js';

@@ -1,4 +1,4 @@
-/** open: flags one by one and together; what descriptors may be used for. */
+/** These cases test the flags of open, alone and combined, and which operations each descriptor permits. */
 import * as c from '../constants.js';
 import { ALICE, BOB, type Answer } from '../process.js';
 import type { Sandbox } from '../sandbox.js';

@@ -1,4 +1,4 @@
-/** chmod, chown, umask, set-gid directories, and the set-id bits that go when a file changes. */
+/** These cases test chmod, chown, umask, set-gid directories, and the clearing of set-id bits when a file changes. */
 import * as c from '../constants.js';
 import { ALICE, BOB, GUESTS, ROOT, STAFF, type Answer, type Who } from '../process.js';
 import type { Sandbox } from '../sandbox.js';

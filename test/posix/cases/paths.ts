@@ -1,4 +1,4 @@
-/** Errors that the manual names for every call with a path: what is wrong lies in the path, whatever the call, for every user. */
+/** These cases test the errors that the man pages list for a bad path, for every call that takes one and for every user. */
 import { O_RDONLY, O_WRONLY, PATH_MAX } from '../constants.js';
 import { ALICE, BOB, ROOT } from '../process.js';
 import { KINDS, type Kind, type Sandbox } from '../sandbox.js';

@@ -1,4 +1,4 @@
-/** Who may do what: mode bits of the class that applies, and only those; sticky directories; what root may do without any of them. */
+/** These cases test permissions: only the mode bits of the applicable class count, sticky directories, and root's privileges. */
 import * as c from '../constants.js';
 import { ALICE, BOB, GUESTS, outcome, ROOT, STAFF, type Answer, type Who } from '../process.js';
 import type { Sandbox } from '../sandbox.js';

@@ -1,4 +1,4 @@
-/** EROFS: what a read-only mount refuses, to everybody, and what it still does. */
+/** These cases test which operations a read-only mount refuses with EROFS, and which still work. */
 import * as c from '../constants.js';
 import { ALICE, outcome, ROOT, type Answer } from '../process.js';
 import { KINDS, type Sandbox } from '../sandbox.js';

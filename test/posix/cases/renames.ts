@@ -1,4 +1,6 @@
-/** rename and renameat2: every kind of file over every other, with every flag; loops; what happens to links and to what is open. */
+/**
+ * These cases test rename and renameat2: every file type over every other with every flag, loops, and the effects on links and open files.
+ */
 import * as c from '../constants.js';
 import type { Kind, Sandbox } from '../sandbox.js';
 import { family, type Family } from '../suite.js';

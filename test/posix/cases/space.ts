@@ -1,4 +1,4 @@
-/** statfs, and what belongs to the file system as a whole. */
+/** These cases test statfs and other properties of the file system as a whole. */
 import * as c from '../constants.js';
 import { ALICE, ROOT } from '../process.js';
 import type { Sandbox } from '../sandbox.js';

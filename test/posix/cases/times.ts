@@ -1,4 +1,4 @@
-/** utimensat, and which times each call moves: those of the file, and those of its directory. */
+/** These cases test utimensat, and which timestamps of a file and its directory each call updates. */
 import * as c from '../constants.js';
 import { ALICE, BOB, ROOT, type Answer } from '../process.js';
 import { decodeStat, type Moment, type Stat, type User } from '../user.js';

@@ -1,4 +1,4 @@
-/** The journal: what the next process of the same boot finds. */
+/** Tests what the next process of the same boot finds in the journal. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-/** What durable replicas are given is read from a voter's log, and nothing of that is believed. */
+/** Tests that the entries for durable replicas are read from a voter's log and are verified before use. */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { seededRandom } from '../../../src/base/async/clock.js';

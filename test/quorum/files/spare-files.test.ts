@@ -1,4 +1,7 @@
-/** A log file that left the log becomes the next one: whatever a power cut leaves of that, and wherever the disk fails, nothing is missing, and what it held before never comes back. */
+/**
+ * Tests the reuse of a trimmed log file as the next one. After any power cut or disk failure, no entry may be missing and the file's old
+ * entries must not reappear.
+ */
 import t, { type Test } from 'tap';
 import { MiB } from '../../../src/base/limits.js';
 import type { Survival } from '../../support/simulated/file.js';

@@ -1,4 +1,4 @@
-/** Where a voter's entries are, against a plain list of them: as the log grows, loses its first files, is cut, and gets other entries instead. */
+/** Compares the table of a voter's entry positions with a plain list as the log grows, is trimmed, is truncated and is rewritten. */
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { EntryTable, rowsOf } from '../../../src/quorum/format/entry-table.js';

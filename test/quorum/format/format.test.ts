@@ -1,4 +1,4 @@
-/** The formats of records and voters' files: held still by golden files, and no bytes from a disk do harm. */
+/** Tests the formats of records and voter files against golden files, and that invalid bytes from a disk do no harm. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,6 @@
-/** What is read of the window: the same array for those that follow in step, since what is made of it is made once. And where batches end. */
+/**
+ * Tests where batches end, and that readers at the same position of the window get the same array, so that derived data is computed once.
+ */
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
 import { OperatingError } from '../../../src/base/errors.js';

@@ -1,4 +1,4 @@
-/** Who waits for company before a flush, and for how long. The clock stands still unless a test moves it. */
+/** Tests when a flush waits to group more commits, and for how long. The clock advances only when a test moves it. */
 import t from 'tap';
 import type { QuorumLog } from '../../../src/quorum/api/quorum-log.js';
 import { COMMIT_DELAY_MS } from '../../../src/quorum/limits.js';

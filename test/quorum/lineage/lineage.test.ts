@@ -1,4 +1,4 @@
-/** The lineage record: its bytes, its bound, and its file after damage. */
+/** Tests the lineage record's encoding, its size limit, and its file after damage. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,4 @@
-/** Who waits for room in the log when a flush begins to sync data must not be what that sync waits for. */
+/** Tests that a flush's data sync never waits for a caller that is itself waiting for space in the log. */
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
 import { journalMemory, memoryJournal } from '../../../src/quorum/files/journal.js';

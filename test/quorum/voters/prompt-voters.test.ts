@@ -1,4 +1,4 @@
-/** Which voters a flush waits for: the quickest ones, as many as it needs; the others follow. */
+/** Tests that a flush waits only for as many of the fastest voters as it needs, and that the others follow. */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { QuorumLog } from '../../../src/quorum/api/quorum-log.js';

@@ -1,4 +1,4 @@
-/** When replicas are fed: late, by whole batches, and not again and again with the little that came meanwhile. */
+/** Tests that replicas receive entries late and in full batches, and not in a stream of small updates. */
 import t from 'tap';
 import { REPLICA_BATCHES_BEHIND_MAX, REPLICA_INTERVAL_MS } from '../../../src/quorum/limits.js';
 import { ReplicaFeeder, type FedVoter } from '../../../src/quorum/voters/replica-feeder.js';

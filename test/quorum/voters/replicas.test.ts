@@ -1,4 +1,4 @@
-/** What the quorum log does with durable replicas: when they follow, and how far. (Which of them is fed when: replica-feeder.test.ts.) */
+/** Tests when and how far durable replicas follow the quorum log. replica-feeder.test.ts covers which replica is updated when. */
 import t from 'tap';
 import { journalMemory, memoryJournal } from '../../../src/quorum/files/journal.js';
 import { RECORD_HEADER_BYTES } from '../../../src/quorum/format/record.js';

@@ -1,4 +1,4 @@
-/** Voters that are slower than others: what they need stays in the others' logs for a while, and not for ever. */
+/** Tests that the other voters' logs keep the entries that a slow voter needs, but only for a limited time. */
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
 import { journalMemory, memoryJournal } from '../../../src/quorum/files/journal.js';

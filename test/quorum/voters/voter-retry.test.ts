@@ -1,4 +1,4 @@
-/** A voter whose disk takes no more is back soon after it does again, and its log is not read all the time until then. */
+/** Tests that a voter returns soon after its disk accepts writes again, and that its log is not read continually until then. */
 import t from 'tap';
 import type { QuorumLog } from '../../../src/quorum/api/quorum-log.js';
 import { VOTER_RETRY_MS } from '../../../src/quorum/limits.js';

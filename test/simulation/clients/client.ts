@@ -1,6 +1,6 @@
 /**
- * One program that uses the pool: it works in a directory of its own, one call after the other (now and then two at once on one file), beside the
- * model of it. Several of them run at the same time. Every answer is compared with the model; after a crash what is there is compared with what may be.
+ * Simulates one of several concurrent programs that use the pool. It works in its own directory, one call at a time and occasionally two on
+ * one file. It compares every answer with the model and, after a crash, the pool's state with the allowed states.
  */
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';

@@ -1,4 +1,4 @@
-/** A client's operations on contents of files. */
+/** Implements a client's operations on file contents. */
 import type { Awaitable } from '../../../src/base/async/awaitable.js';
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';

@@ -1,12 +1,12 @@
 /**
- * The plain model of one client's part of the namespace: a directory of its own with everything below. It knows what processes see now, and which
- * states a crash may bring back, given the position up to which recovery found the log:
+ * Models one client's directory tree: what processes see now, and which states a crash may restore, given the position up to which the log
+ * was recovered.
  *
- *   names     each change was committed between two known positions; before: not there, behind: there, between: either (I3, I4); so was each of modes and
- *             extended attributes
- *   contents  each version, with the modification time that it was given, exists since a position; a commit makes it, or a later one, the least that a crash
- *             leaves (I3, I4)
- *   durable   what was acknowledged as durable is the least that a crash leaves, wherever the log ends
+ * - Each change of a name, mode or extended attribute commits between two known positions. It must be absent if the log ends before them,
+ *   present if it ends after them, and may be either in between (I3, I4).
+ * - Each version of a file's content, with its modification time, exists from some position on. After its commit, a crash must leave that
+ *   version or a later one (I3, I4).
+ * - Whatever was acknowledged as durable must survive, wherever the log ends.
  */
 import { must } from '../../../src/base/assert.js';
 import type { Handle, Ino } from '../../../src/namespace/api/namespace.js';

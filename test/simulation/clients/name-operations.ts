@@ -1,4 +1,4 @@
-/** A client's operations on names: each is begun in the model, made, and settled there by what it was answered. */
+/** Implements a client's operations on names. Each starts in the model, runs on the pool, and is settled in the model by its result. */
 import type { Awaitable } from '../../../src/base/async/awaitable.js';
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';

@@ -1,4 +1,4 @@
-/** A client's operations on ranges of files: fallocate(2), copy_file_range(2), and lseek(2) with SEEK_DATA and SEEK_HOLE. */
+/** Implements a client's operations on file ranges: fallocate(2), copy_file_range(2), and lseek(2) with SEEK_DATA and SEEK_HOLE. */
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
 import type { AllocateMode, Handle, OpenPlace } from '../../../src/namespace/api/namespace.js';

@@ -1,6 +1,6 @@
 /**
- * What a client of the simulation has: the process that it talks to, the model, and the ways to read everything. An answer that comes after a crash is
- * nobody's; an error that no fault explains is a bug.
+ * Holds a simulated client's state: the process that it calls, its model, and helpers that read everything. An answer that arrives after a
+ * crash is discarded, and an error that no fault explains is a bug.
  */
 import type { Awaitable } from '../../../src/base/async/awaitable.js';
 import { must } from '../../../src/base/assert.js';

@@ -1,4 +1,7 @@
-/** A process that was taken over and does not know: its users go on, until their calls fail (I9). Nobody compares what they wrote; it goes at the end. */
+/**
+ * Simulates a stale process that does not know that it was replaced. Its users continue until their calls fail (I9). Their writes are not
+ * compared with a model, and are deleted at the end.
+ */
 import type { Random } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import type { Ino } from '../../../src/namespace/api/namespace.js';

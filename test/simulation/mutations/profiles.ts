@@ -1,6 +1,6 @@
 /**
- * Histories that aim at one rule each: what it is there for happens soon and often in them. Made from seeds, as those of history.ts are; the places, moments
- * and disks differ. With all rules in force they pass.
+ * Generates histories that each target one rule, by causing the situation that it handles early and often. The seed varies the places,
+ * moments and disks. They pass with all rules in place.
  */
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';
 import type { Operation } from '../clients/client.js';

@@ -1,6 +1,6 @@
 /**
- * What goes wrong with disks. Faults are dealt to so many disks at most as the pool promises to survive the loss of; a disk counts as impaired from its
- * first fault until everything was seen whole again (`Driver.calm`), so that many faults of one disk are one loss.
+ * Injects disk faults into at most as many disks as the pool can lose. A disk counts as impaired from its first fault until the pool is
+ * verified healthy again (`Driver.calm`), so several faults on one disk count as one loss.
  */
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';

@@ -1,4 +1,4 @@
-/** Puts something between two parts: an object that is another one, but for some of its members. */
+/** Wraps an object and replaces some of its members. */
 import type { Disk, DiskFile } from '../../../src/disk/device/disk.js';
 import type { DiskOpener } from '../../../src/disk/identity/disk-opener.js';
 import type { SimulatedDisk } from '../../support/simulated/disk.js';

@@ -1,6 +1,6 @@
 /**
- * Replicas of the simulation. A durable one takes time and fails with its disk; what its last completed step left survives everything but the loss of
- * its disk. A working one outlives the daemon as it stood some entries ago, and the boot not at all.
+ * Provides the simulation's replicas. A durable replica takes time, fails with its disk, and keeps its last completed step unless that disk
+ * is lost. A working replica survives a daemon crash in a slightly older state, and does not survive a reboot.
  */
 import { assert, must } from '../../../src/base/assert.js';
 import { OperatingError } from '../../../src/base/errors.js';

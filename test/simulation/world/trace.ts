@@ -1,6 +1,6 @@
 /**
- * What was appended to the log, entry by entry, as the journal got it: the history of which recovery must find a prefix (I4). And a digest of everything
- * that happened, by which two runs of one seed are compared.
+ * Records every entry that the journal receives, as the history of which recovery must find a prefix (I4). It also keeps a digest of all
+ * events, for comparing two runs of one seed.
  */
 import { createHash } from 'node:crypto';
 import { assert, must } from '../../../src/base/assert.js';

@@ -1,6 +1,6 @@
 /**
- * Time that passes only when the simulation says so. Everything that will happen (timers, completions of calls on disks) stands in one queue, ordered
- * by its time and then by the order in which it was asked for; between two events all promises settle. So a run depends on its seed alone.
+ * Provides virtual time, which advances only under the simulation's control. Timers and disk completions share one queue, ordered by time
+ * and then by submission, and all promises settle between two events. A run therefore depends only on its seed.
  */
 import type { Cancel, Clock, Time } from '../../../src/base/async/clock.js';
 

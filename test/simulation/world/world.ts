@@ -1,7 +1,7 @@
 /**
- * A machine with a pool on it: simulated disks, what outlives a process and what outlives a boot, and the processes that own the pool, one after the
- * other. A process runs the real `openPool` over an environment in which nothing is real. Recovery is checked against the trace here (I4); everything
- * that users see is checked by model.ts.
+ * Simulates a machine with a pool: its disks, the state that survives a process or a reboot, and the successive processes that own the
+ * pool. Each process runs the real `openPool` in a simulated environment. This file checks recovery against the trace (I4), and model.ts
+ * checks what users see.
  */
 import { must } from '../../../src/base/assert.js';
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';

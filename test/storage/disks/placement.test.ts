@@ -1,4 +1,4 @@
-/** Placement and capacity, as properties over many random pools. */
+/** Tests the properties of placement and capacity on many random pools. */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';

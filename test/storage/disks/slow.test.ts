@@ -1,4 +1,7 @@
-/** A slow disk does not slow the pool: reads go around it, then leave it out, new shards go elsewhere, and it is back when it answers in time. */
+/**
+ * Tests that a slow disk does not slow the pool. Reads work around it and then skip it, new shards go elsewhere, and it is used again once
+ * it answers in time.
+ */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { DiskNumber } from '../../../src/base/data/ids.js';

@@ -1,4 +1,7 @@
-/** Records, segment headers and locations: golden bytes, a reader written from the format page alone, and what decoders do with nonsense. */
+/**
+ * Tests records, segment headers and locations with golden bytes, with a reader written only from the format's documentation, and with
+ * invalid input.
+ */
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,6 +1,6 @@
 /**
- * I6, I8: whatever happens to the bytes of records (flips, lost and misdirected writes, stale records, torn tails), no wrong byte is handed out, and
- * it is counted on the right disk and reported.
+ * Damages records with bit flips, lost and misdirected writes, stale records and torn tails. No wrong byte may be returned, and the damage
+ * must be reported and counted on the right disk (I6, I8).
  */
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';

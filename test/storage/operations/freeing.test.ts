@@ -1,4 +1,7 @@
-/** I10: space that a disk does not give back at once is not forgotten; a search that cannot see everything says so and gives up nothing that it did not see. */
+/**
+ * Tests that space which a disk cannot free at once is freed later (I10). A search that cannot see everything must report that, and must
+ * free nothing that it did not see.
+ */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { KiB, MiB } from '../../../src/base/limits.js';

@@ -1,4 +1,7 @@
-/** Shards that are written elsewhere because their sync failed, while the index refuses the news, or the blob is committed, freed or given up. */
+/**
+ * Tests shards that are rewritten elsewhere after a failed sync, while the index refuses the new location or the blob is committed, freed
+ * or abandoned.
+ */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { OperatingError } from '../../../src/base/errors.js';

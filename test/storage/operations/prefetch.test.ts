@@ -1,4 +1,4 @@
-/** Which records small reads have fetched into the page cache, and which not. */
+/** Tests which records small reads prefetch into the page cache. */
 import t from 'tap';
 import { OperatingError } from '../../../src/base/errors.js';
 import { KiB, MiB, READ_ALONE_BYTES_MAX } from '../../../src/base/limits.js';

@@ -1,4 +1,4 @@
-/** Rebuilding and moving of shards: what is lost is made of the others, what is good is copied, what is corrupt is kept for inspection. */
+/** Tests rebuilding and moving shards. Lost shards are reconstructed, intact ones are copied, and corrupt ones are kept for inspection. */
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { DiskNumber } from '../../../src/base/data/ids.js';

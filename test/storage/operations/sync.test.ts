@@ -1,6 +1,6 @@
 /**
- * I2, I4, I7: what `sync` called durable survives a power cut together with the loss of m disks, whatever syncs failed and disks vanished before. On
- * simulated disks, where the adversary decides what of the unsynced survives.
+ * Tests that data which `sync` reported as durable survives a power cut together with the loss of m disks, after any failed syncs and
+ * vanished disks (I2, I4, I7). The simulated disks choose which unsynced data survives.
  */
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';

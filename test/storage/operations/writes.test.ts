@@ -1,4 +1,4 @@
-/** I2: where shards go when disks fail, are full or leave while a blob is written; I5: space is given back only when nobody reads. */
+/** Tests where shards go when disks fail, fill up or leave during a write (I2), and that space is freed only when no read uses it (I5). */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { OperatingError } from '../../../src/base/errors.js';

@@ -1,4 +1,4 @@
-/** Scans over whole disks, for scrub: everything is seen, every damage is told apart from what was freed, and nothing stops at a bad sector. */
+/** Tests the disk scans for scrub. They must see every record, distinguish damage from freed space, and continue past bad sectors. */
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { makeSegmentId } from '../../../src/base/data/ids.js';

@@ -1,4 +1,4 @@
-/** How long segment files grow. */
+/** Tests how large segment files grow. */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { seededRandom } from '../../../src/base/async/clock.js';

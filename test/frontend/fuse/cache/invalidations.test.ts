@@ -1,4 +1,6 @@
-/** Regression: each failed write of a full pool started a thread of its own, thousands of them. */
+/**
+ * Tests that invalidations of the kernel's cache do not each start a thread. The failed writes of a full pool can cause thousands of them.
+ */
 import t from 'tap';
 import { Invalidations } from '../../../../src/frontend/fuse/cache/invalidations.js';
 

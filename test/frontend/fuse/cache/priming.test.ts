@@ -1,4 +1,4 @@
-/** When the kernel is given a file's content with its OPEN, and when not. */
+/** Tests when the front end sends a file's content to the kernel together with the reply to OPEN. */
 import t from 'tap';
 import { PRIMED_BYTES_MAX } from '../../../../src/frontend/fuse/cache/priming.js';
 import { Opcode } from '../../../../src/frontend/fuse/wire/protocol.js';

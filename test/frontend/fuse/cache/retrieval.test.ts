@@ -1,4 +1,4 @@
-/** What the kernel has cached, asked for while nobody is served: a kernel of this test's own answers. */
+/** Tests the retrieval of the kernel's cached pages while no requests are served, against a fake kernel. */
 import t from 'tap';
 import { Opcode } from '../../../../src/frontend/fuse/wire/protocol.js';
 import { Retrieval } from '../../../../src/frontend/fuse/cache/retrieval.js';

@@ -1,6 +1,6 @@
 /**
- * A daemon that takes a mount over is sent what the last one had not answered. Each request here changes something that must not be done twice, nor refused because it was done:
- * once the last daemon had carried it out, once it had not.
+ * Tests the unanswered requests that the kernel resends after a takeover. Each request must take effect once and must not be refused as a
+ * repeat, whether or not the previous daemon had executed it.
  */
 import t from 'tap';
 import { Buffer } from 'node:buffer';

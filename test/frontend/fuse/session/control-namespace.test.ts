@@ -1,4 +1,7 @@
-/** `/.ostraka` over a namespace that has something of that name already, as pools from before may: it comes first, and can be moved out of the way. */
+/**
+ * Tests `/.ostraka` over a namespace that already has an entry of that name, as older pools may. That entry takes precedence and can be
+ * renamed.
+ */
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { ControlDirectory, CONTROL_INO } from '../../../../src/frontend/fuse/session/control-directory.js';

@@ -1,4 +1,7 @@
-/** What outlives a daemon of its mount (frontend/fuse/session/mount-state.ts), as the next one reads it: also one of another version. */
+/**
+ * Tests how the next daemon, possibly of another version, reads the mount state that its predecessor left
+ * (frontend/fuse/session/mount-state.ts).
+ */
 import t, { type Test } from 'tap';
 import { readFile, writeFile } from 'node:fs/promises';
 import { OPEN_FILES_MAX } from '../../../../src/base/limits.js';

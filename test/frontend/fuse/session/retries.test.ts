@@ -1,4 +1,4 @@
-/** Lookups after an ESTALE: what they find is held, for a time, and by a bounded number. */
+/** Tests that inodes found by lookups after an ESTALE are held for a limited time and in limited numbers. */
 import t from 'tap';
 import { OperatingError } from '../../../../src/base/errors.js';
 import { Retries } from '../../../../src/frontend/fuse/session/retries.js';

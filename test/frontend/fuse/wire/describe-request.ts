@@ -1,4 +1,4 @@
-/** A request as plain values, for golden files and comparisons. */
+/** Converts a request to plain values, for golden files and comparisons. */
 import * as decode from '../../../../src/frontend/fuse/wire/decode.js';
 import { Opcode, opcodeName } from '../../../../src/frontend/fuse/wire/protocol.js';
 import { Request } from '../../../../src/frontend/fuse/wire/request.js';

@@ -1,7 +1,7 @@
 /**
- * Records what the running kernel really sends, as root: `node record-golden.js` mounts an in-memory namespace, has a child do one of
- * everything there, and writes test/golden/fuse-session.json: requests in order, what they decode to, and our replies to them when the same
- * session is played to a front end without a kernel (the clock stands still, so that they are always the same).
+ * `node record-golden.js`, run as root, mounts an in-memory namespace and records the kernel's requests while a child performs one of each
+ * operation. It writes the requests, their decoded values and the replies to test/golden/fuse-session.json. The replies come from replaying
+ * the session without a kernel and with a fixed clock, so they are reproducible.
  */
 import { mkdtempSync, rmdirSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

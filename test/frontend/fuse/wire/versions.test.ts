@@ -1,4 +1,4 @@
-/** Kernels from Linux 5.4 on: what is agreed with each, and that the layouts agreed on are the ones spoken. */
+/** Tests protocol negotiation with kernels from Linux 5.4 on, and that messages use the negotiated layouts. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
