@@ -7,7 +7,10 @@ export const VERIFY_QUERY_ROWS = 512;
 export const VERIFY_STEP_MS = 25;
 /** One step reads this much of a durable replica's file from the media. */
 export const VERIFY_READ_BYTES = 1 * MiB;
-/** SQLite's check of all pages cannot be done in steps. Up to this size it takes less than half a second; of a larger file only the free list is checked that way. */
+/**
+ * SQLite's check of all pages cannot run in steps. Up to this size it takes less than half a second. In a larger file, SQLite checks only
+ * the free list.
+ */
 export const VERIFY_PAGES_BYTES_MAX = 64 * MiB;
 /** A shrink journals the pages that it moves. On a nearly full disk it is tried with ever smaller steps, down to this one. */
 export const SHRINK_BYTES_MIN = 16 * KiB;
@@ -50,7 +53,10 @@ export const WORKING_CHECKPOINT_COMMITS = 8;
 export const WORKING_VIEW_WAL_BYTES_MAX = 1024 * MiB;
 /** The page cache of the one durable replica that is being written. A batch that exceeds it spills early, which costs an extra sync. */
 export const REPLICA_CACHE_BYTES = 4 * MiB;
-/** A replica up to this size is verified when it is opened (10 ms); a larger one in the background after the start, and when it is copied. */
+/**
+ * A replica up to this size is verified when it is opened, which takes 10 ms. A larger one is verified in the background after the start,
+ * and when it is copied.
+ */
 export const REPLICA_CHECK_BYTES_MAX = 1 * MiB;
 /** A replica of an earlier version (another page size, or unable to shrink) is rewritten when it is opened, up to this size. */
 export const REPLICA_REWRITE_BYTES_MAX = 64 * MiB;

@@ -53,7 +53,10 @@ function opened(path: string, use: ReplicaUse): SqliteFile {
   return open;
 }
 
-/** Opens a file, and verifies it if it is small or `verifyAll` is set. Undefined when it is damaged. Other errors are thrown: they say nothing about the file. */
+/**
+ * Opens a file, and verifies it if it is small or `verifyAll` is set. Returns undefined if it is damaged. Other errors are thrown, because
+ * they do not imply damage.
+ */
 function openVerified(
   path: string,
   use: ReplicaUse,
@@ -228,7 +231,10 @@ function isDamaged(path: string, alive: () => void): boolean {
   }
 }
 
-/** Bytes 18 and 19 of the header say that a file has a write-ahead file, and are copied with the rest (https://www.sqlite.org/fileformat.html). A copy has none. */
+/**
+ * Clears the WAL flags in bytes 18 and 19 of the header (https://www.sqlite.org/fileformat.html). They are copied with the rest of the
+ * file, but a copy has no write-ahead log.
+ */
 function leaveWalMode(path: string): void {
   const descriptor = openSync(path, 'r+');
   try {

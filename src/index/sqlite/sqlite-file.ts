@@ -285,8 +285,9 @@ export class SqliteFile {
   }
 
   /**
-   * Verifies the order and the checksums of the rows that follow a tally. If there are none, compares the tally with the meta row and returns undefined.
-   * @throws DamagedFileError, SQLite's errors.
+   * Verifies the order and the checksums of the rows that follow a tally. If there are none, it compares the tally with the meta row and
+   * returns undefined.
+   * @throws DamagedFileError; SQLite's errors
    */
   verifyNext(before: Tally, progress: () => void): { tally: Tally; bytes: number } | undefined {
     this.#progress = progress;
@@ -309,9 +310,9 @@ export class SqliteFile {
   }
 
   /**
-   * Has SQLite check the structures that no read of a row touches: of `all` pages, or of the free list alone, which a partial check of the schema table includes
+   * Has SQLite check the structures that reading rows does not touch. If `all` is false, it checks only the schema table and the free list
    * (https://www.sqlite.org/pragma.html#pragma_integrity_check).
-   * @throws DamagedFileError, SQLite's errors.
+   * @throws DamagedFileError; SQLite's errors
    */
   verifyPages(all: boolean): void {
     const answer = this.#db.pragma(all ? 'quick_check(1)' : 'quick_check(sqlite_schema)', { simple: true });

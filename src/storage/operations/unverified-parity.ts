@@ -1,6 +1,6 @@
 /**
- * Keeps reads of blobs without digests from trusting parity blindly. Every parity shard after the first may be wrong under valid checksums (../README.md,
- * "Blobs without digests"), so a read that needs one has the whole blob compared first.
+ * Verifies parity before a read of a blob without digests relies on it. Every parity shard after the first may be wrong despite valid
+ * checksums (see parity-verdict.ts), so all shards are compared before a read uses one.
  */
 import { LRUCache } from 'lru-cache';
 import { OperatingError } from '../../base/errors.js';
