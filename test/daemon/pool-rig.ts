@@ -16,7 +16,7 @@ import type { Teardown } from '../support/pool.js';
 export const caller = { uid: 0, gid: 0, pid: 1 };
 export const O_RDWR = 2;
 
-/** A pool on directories of its own, opened and closed in this process. */
+/** A pool on private directories that is opened and closed in this process. */
 export class PoolRig {
   readonly folders: Folders;
   readonly warnings: string[] = [];

@@ -43,7 +43,7 @@ export class DurabilityRig {
     public namespace: PoolNamespace & Namespace,
   ) {}
 
-  /** @param members disks that belong to the pool from the start; the others can join */
+  /** Creates the rig. The first `members` disks belong to the pool from the start, and the others can join later. */
   static async create(test: Test, shape: PoolShape, members = shape.disks): Promise<DurabilityRig> {
     const backend = simulatedBackend(shape);
     const pool = Object.assign(new Rig(backend, shape), { backend });
@@ -63,7 +63,7 @@ export class DurabilityRig {
     await this.pool.stop();
   }
 
-  /** Ends in order, and begins anew. */
+  /** Stops the storage layer and the namespace cleanly, and starts them again. */
   async restart(): Promise<void> {
     await this.#stop();
     await this.pool.start(systemClock);
@@ -78,7 +78,7 @@ export class DurabilityRig {
     return this.pool.diskSet;
   }
 
-  /** What services are made of. */
+  /** The options for constructing the services. */
   get options(): ConstructorParameters<typeof Heal>[0] & { index: IndexStore } {
     const log = (level: string, message: string): void => {
       if (level !== 'info') this.warnings.push(message);
@@ -104,7 +104,7 @@ export class DurabilityRig {
     this.files.set(name, data);
   }
 
-  /** Files of one blob each. */
+  /** Writes `count` files of one blob each. */
   async writeMany(prefix: string, count: number): Promise<void> {
     for (let file = 0; file < count; file++) await this.write(`${prefix}${file}`, 100 * KiB);
   }
@@ -114,7 +114,7 @@ export class DurabilityRig {
     this.files.delete(name);
   }
 
-  /** Files whose content is not what was written. */
+  /** Returns the files whose content differs from what was written. */
   async differing(): Promise<string[]> {
     const wrong: string[] = [];
     for (const [name, data] of this.files) {
@@ -132,7 +132,7 @@ export class DurabilityRig {
     return found;
   }
 
-  /** How many shards of all blobs each disk has; 0: nowhere. */
+  /** Counts the shards on each disk. Disk number 0 counts the missing shards. */
   async shardsByDisk(): Promise<Map<DiskNumber, number>> {
     const counts = new Map<DiskNumber, number>();
     for (const { shards } of (await this.locations()).values())
@@ -140,7 +140,7 @@ export class DurabilityRig {
     return counts;
   }
 
-  /** Of shards, on all disks that are in. */
+  /** Counts the shard records on all online disks. */
   async countRecords(): Promise<number> {
     let count = 0;
     for (const { member, disk } of this.disks.members())
@@ -155,7 +155,7 @@ export class DurabilityRig {
     this.disks.membership = { ...membership, version: membership.version + 1, members };
   }
 
-  /** A disk that the pool did not have joins it, empty. */
+  /** Adds an empty disk to the pool. */
   async join(disk: DiskNumber): Promise<void> {
     const { membership } = this.disks;
     const first = must(membership.members[0], 'a member');
@@ -170,7 +170,7 @@ export class DurabilityRig {
     this.disks.membership = { ...membership, version: membership.version + 1, members };
   }
 
-  /** Gives back what can be given back. */
+  /** Frees all space that can be freed. */
   async collect(): Promise<void> {
     await this.storage.sync();
     const collector = new Collector({ namespace: this.namespace, storage: this.storage, clock: systemClock, log: () => undefined });

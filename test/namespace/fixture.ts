@@ -26,18 +26,18 @@ export interface Pool {
   readonly log: FakeLog;
   readonly working: MemoryWorkingReplica;
   readonly storage: MemoryStorage;
-  /** With the interface's signatures, as a front end calls it. */
+  /** The namespace, which also has the signatures that a front end calls. */
   readonly namespace: PoolNamespace & Namespace;
-  /** Those in force; some may be changed. */
+  /** The settings in effect. A test may change some of them. */
   readonly settings: { -readonly [Key in keyof NamespaceOptions['settings']]: NamespaceOptions['settings'][Key] };
   readonly invalidated: Ino[];
-  /** Messages of the log. */
+  /** The messages that the namespace has logged. */
   readonly logged: string[];
 }
 
 export interface PoolSettings {
   storage?: MemoryStorage;
-  /** What the index has been through before. */
+  /** Log entries that are applied to the index before the namespace opens. */
   entries?: readonly LogEntry[];
   epoch?: number;
   clock?: Clock;
@@ -46,11 +46,11 @@ export interface PoolSettings {
   unsaved?: NamespaceOptions['unsaved'];
   written?: NamespaceOptions['written'];
   inherited?: NamespaceOptions['inherited'];
-  /** Puts something between the namespace and its index. */
+  /** Wraps the index that the namespace uses. */
   wrap?: (index: IndexStore) => IndexStore;
 }
 
-/** An index as it was after these entries. */
+/** Builds an index by applying these entries. */
 export function indexAfter(entries: readonly LogEntry[]): { index: IndexStore; log: FakeLog; working: MemoryWorkingReplica } {
   const working = new MemoryWorkingReplica(true);
   for (const entry of entries) working.apply(entry);
@@ -92,7 +92,7 @@ export async function openPool(test: typeof t | Test, options: PoolSettings = {}
   return { ...parts, storage, namespace, settings, invalidated, logged };
 }
 
-/** What a subtest has of tap. */
+/** The part of a tap test that registers clean-up actions. */
 export interface Test {
   teardown(action: () => Promise<void> | void): void;
 }
@@ -104,7 +104,7 @@ export async function readAll(namespace: PoolNamespace, ino: Ino, handle: number
   return out;
 }
 
-/** A whole file by its inode, as a new reader sees it. */
+/** Reads an entire file through a new handle. */
 export async function contentOf(namespace: PoolNamespace, ino: Ino): Promise<Buffer> {
   const handle = await namespace.open(ino, O_RDONLY, root);
   try {
@@ -123,7 +123,7 @@ export async function contentOf(namespace: PoolNamespace, ino: Ino): Promise<Buf
   }
 }
 
-/** Makes a file with a content and closes it. */
+/** Creates a file, writes `data` to it and closes it. */
 export async function writeFile(namespace: PoolNamespace, parent: Ino, name: string, data: Uint8Array): Promise<Ino> {
   const { attributes, handle } = await namespace.create(parent, name, 0o644, O_WRONLY, root);
   for (let at = 0; at < data.length; at += 50_000) await namespace.write(attributes.ino, handle, at, data.subarray(at, at + 50_000), root);
@@ -132,7 +132,7 @@ export async function writeFile(namespace: PoolNamespace, parent: Ino, name: str
   return attributes.ino;
 }
 
-/** Gives back the space of everything that nothing refers to any more. */
+/** Frees the space of everything that is no longer referenced. */
 export async function collect({ namespace, storage, index }: Pool): Promise<void> {
   const collector = new Collector({ namespace, storage, clock: systemClock, log: () => undefined });
   for (let round = 0; round < 3; round++) {
@@ -152,7 +152,7 @@ export async function codeOf(action: () => unknown): Promise<string> {
   }
 }
 
-/** Waits until `condition` holds; fails the test when it never does. */
+/** Waits until `condition` holds, and fails the test if it never does. */
 export async function until(condition: () => boolean): Promise<void> {
   for (let turn = 0; turn < 10_000; turn++) {
     if (condition()) return;
@@ -173,7 +173,7 @@ export function countScanned(working: MemoryWorkingReplica): { rows: number } {
   return scanned;
 }
 
-/** Rows of the index by the letter of their table. */
+/** Returns the rows of the index, grouped by the letter of their table. */
 export async function rowsByTable(index: Pick<IndexStore, 'scan'>): Promise<Map<string, Row[]>> {
   const tables = new Map<string, Row[]>();
   let start = Buffer.from([0]);
@@ -189,7 +189,7 @@ export async function rowsByTable(index: Pick<IndexStore, 'scan'>): Promise<Map<
   }
 }
 
-/** Bytes that differ at every offset and for every seed. */
+/** Returns pseudo-random bytes that depend on the offset and the seed. */
 export function pattern(bytes: number, seed: number): Buffer {
   const out = Buffer.allocUnsafe(bytes);
   let state = (seed * 2654435761 + 12345) >>> 0;
@@ -200,7 +200,7 @@ export function pattern(bytes: number, seed: number): Buffer {
   return out;
 }
 
-/** Makes the first row of a range unreadable, until `mend` is called. */
+/** Makes the first row of a range unreadable, and returns its key and a function that restores it. */
 export async function damageRow(index: IndexStore, range: Range): Promise<{ key: Buffer; mend: () => Promise<void> }> {
   const [row] = await index.scan({ ...range, limit: 1 });
   const { key, value } = must(row, 'a row to damage');

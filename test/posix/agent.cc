@@ -1,5 +1,5 @@
-// A user of a file system, for the conformance suite: runs as the uid, gid and groups that it is given, reads one command a line, executes exactly the system
-// call that it names, and answers with one line. It knows nothing of what is expected.
+// This program acts as a user for the conformance suite, with the given uid, gid and groups. It reads one command on each line, executes
+// exactly that system call and answers with one line. It does not know the expected results.
 //
 //   agent UID GID [GROUP,...]     agent pause (does nothing until it is killed)
 //

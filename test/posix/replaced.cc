@@ -1,8 +1,8 @@
-// Names that rename(2) replaces all the time, and processes that use what has them: on a local file system no call ever fails.
+// Replaces names continually with rename(2) while other processes use them. On a local file system no call fails.
 //
-//   replaced DIRECTORY COUNT      prints each kind of call with the errors it met in COUNT tries, such as "open ESTALE 3"
+//   replaced DIRECTORY COUNT
 //
-// Ends with 0 when there were none.
+// It prints the errors that each kind of call met in COUNT tries, such as "open ESTALE 3", and exits with 0 if there were none.
 #include <cerrno>
 #include <csignal>
 #include <cstdio>

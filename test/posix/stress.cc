@@ -1,10 +1,11 @@
-// Random operations on names, attributes and content in one tree, of the kind of fsstress: one seed makes one history of calls. Several of these may share a
-// tree; one alone gives the same results on every file system that does what ext4 does.
+// Runs seeded random operations on the names, attributes and contents of one tree, like fsstress. Several processes may share a tree. A
+// single process gets the same results on every file system that behaves like ext4.
 //
-//   stress DIRECTORY SEED COUNT FLAGS      COUNT 0: until SIGTERM. FLAGS: l a line for each operation with its result · h keeps descriptors open · - neither
+//   stress DIRECTORY SEED COUNT FLAGS
 //
-// Run as root: each operation is made as root or as one of two users. Ends with 3 at an errno that no local file system gives, with 4 when the file system is
-// gone (the daemon was killed), and says so.
+// With COUNT 0 it runs until SIGTERM. FLAGS may contain l (print each operation and its result) and h (keep descriptors open), or be - for
+// neither. Run it as root: each operation runs as root or as one of two users. It prints a message and exits with 3 after an errno that no
+// local file system returns, and with 4 when the file system is gone because the daemon was killed.
 #include <algorithm>
 #include <cerrno>
 #include <csetjmp>

@@ -1,4 +1,4 @@
-// Files that one process opens with O_TRUNC while another appends to them, at the same moment: what is left is nothing, or what was appended after it.
+// Opens files with O_TRUNC while they are appended to concurrently. Each file must end up empty or hold only the appended data.
 //
 //   truncated DIRECTORY COUNT       leaves files 0 to COUNT-1
 #include <atomic>

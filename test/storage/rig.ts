@@ -25,7 +25,7 @@ import { createStorage } from '../../src/storage/create-storage.js';
 import type { DamageReport, Storage, StoredBlob } from '../../src/storage/api/storage.js';
 import { ManualClock } from '../disk/manual-clock.js';
 
-/** Ways to get at the disks of a pool. */
+/** Gives access to a pool's disks, simulated or real. */
 export interface Backend {
   readonly stripeIo: StripeIo;
   readonly directories: readonly string[];
@@ -38,14 +38,14 @@ export interface PoolShape {
   readonly k: number;
   readonly m: number;
   readonly seed?: number;
-  /** Of each disk. */
+  /** The capacity of each disk. */
   readonly capacityBytes?: readonly number[] | number;
   readonly zones?: readonly (string | undefined)[];
-  /** Small by default, so that every test rolls over. */
+  /** The default is small, so that every test fills a segment and starts another. */
   readonly segmentBytesMax?: number;
 }
 
-/** Disks that go and come as the test says; a reported failure takes one out at once. */
+/** A disk set that the test controls. A reported failure takes a disk offline immediately. */
 export class ManualDiskSet implements DiskSet {
   membership: Membership;
   readonly counts = new Map<string, number>();
@@ -100,7 +100,7 @@ export class ManualDiskSet implements DiskSet {
   readonly slow = new Map<DiskNumber, number>();
   endangered = false;
   leaving: DiskNumber | undefined;
-  /** In, for reading alone. */
+  /** The disks that are online for reading only. */
   readonly readOnly = new Set<DiskNumber>();
 
   reportSlow(number: DiskNumber, ms: number): void {
@@ -161,7 +161,7 @@ export class ManualDiskSet implements DiskSet {
   }
 }
 
-/** A pool with its storage, as a daemon would have it. */
+/** A pool with its storage layer, set up as in the daemon. */
 export class Rig {
   readonly random: Random;
   readonly clock = new ManualClock();
@@ -172,18 +172,18 @@ export class Rig {
   storage!: Storage;
   salvage = false;
   epoch = 0;
-  /** The index: where each committed blob is. */
+  /** Stands in for the index, and holds the location of each committed blob. */
   readonly locations = new Map<BlobId, Location>();
   readonly declaredOut: DiskNumber[] = [];
   readonly moved: { old: Location; now: StoredBlob }[] = [];
   readonly damage: DamageReport[] = [];
   filesGone = 0;
-  /** Replaces what happens when a disk is to be declared out. */
+  /** Called to declare a disk offline. A test may replace it. */
   onDiskOut: (disk: DiskNumber) => Promise<void> = async (disk) => {
     this.declaredOut.push(disk);
   };
 
-  /** Who else is told of shards that a failed sync moved. */
+  /** An extra callback for shards that moved after a failed sync. */
   onMoved: (old: Location, now: StoredBlob) => Promise<unknown> = async () => undefined;
 
   constructor(backend: Backend, shape: PoolShape) {
@@ -217,7 +217,7 @@ export class Rig {
     });
   }
 
-  /** Opens the disks that are there and starts a new leadership. */
+  /** Opens the available disks and starts a new epoch. */
   async start(clock: Clock = this.clock): Promise<this> {
     this.diskSet = this.#makeDiskSet();
     for (const { member } of this.diskSet.members()) await this.diskSet.bringBack(member.number).catch(() => undefined);
@@ -258,7 +258,7 @@ export class Rig {
     return this.random.bytes(bytes);
   }
 
-  /** Stores and commits. */
+  /** Stores a blob and commits its location. */
   async put(data: Uint8Array): Promise<Location> {
     const { location } = await this.storage.store(data);
     this.locations.set(location.blob, location);
@@ -271,7 +271,7 @@ export class Rig {
     return out;
   }
 
-  /** Syncs until all is durable. */
+  /** Syncs until everything is durable, and returns the number of rounds. */
   async syncAll(): Promise<number> {
     for (let rounds = 1; rounds <= 10; rounds++) if (await this.storage.sync()) return rounds;
     throw new Error('sync does not come to an end');
@@ -290,7 +290,7 @@ export class Rig {
 export interface SimulatedBackend extends Backend {
   readonly machine: SimulatedMachine;
   medium(number: DiskNumber): SimulatedMedium;
-  /** Power is cut; what of the unsynced survives is by default the adversary's choice. */
+  /** Cuts the power. By default the simulation chooses which unsynced data survives. */
   powerCut(survival?: Survival): void;
 }
 
@@ -314,14 +314,14 @@ export function simulatedBackend(shape: PoolShape): SimulatedBackend {
   };
 }
 
-/** The simulated pool, started. */
+/** Creates and starts a pool on simulated disks. */
 export async function simulatedRig(shape: PoolShape): Promise<Rig & { readonly backend: SimulatedBackend }> {
   const rig = new Rig(simulatedBackend(shape), shape);
   await rig.start();
   return rig as Rig & { readonly backend: SimulatedBackend };
 }
 
-/** The same on directories of the machine. */
+/** Creates and starts a pool on real directories. */
 export async function nativeRig(shape: PoolShape): Promise<Rig> {
   const root = await mkdtemp(join(tmpdir(), 'ostraka-storage-'));
   const directories: string[] = [];
@@ -339,7 +339,7 @@ export async function nativeRig(shape: PoolShape): Promise<Rig> {
   return rig.start();
 }
 
-/** The code that a call rejects with. */
+/** Returns the error code with which `work` rejects, or 'resolved'. */
 export async function codeOf(work: Promise<unknown>): Promise<string> {
   try {
     await work;

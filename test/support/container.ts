@@ -10,12 +10,12 @@ import { packageRoot } from '../../src/base/package-root.js';
 import { sleep, until, type Teardown } from './pool.js';
 import { run, type RunResult } from './run.js';
 
-/** Goes up when the packages change. */
+/** Increase this when the list of packages changes. */
 const TREE_VERSION = 1;
 const PACKAGES = ['systemd', 'systemd-sysv', 'dbus', 'fuse3', 'libisal2', 'libstdc++6', 'mount'];
 const PROGRAMS = ['debootstrap', 'systemd-nspawn', 'nsenter', 'unshare'];
 const PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
-/** Hierarchies of control groups that nspawn may use: hybrid ones, or the one. */
+/** The control-group hierarchies that nspawn may use, in the hybrid or the unified layout. */
 const HIERARCHIES = ['/sys/fs/cgroup/systemd', '/sys/fs/cgroup/unified', '/sys/fs/cgroup'];
 const GROUP = `ostraka-test-${process.pid}`;
 const BOOT_LIMIT_MS = 90_000;
@@ -27,7 +27,7 @@ async function isFile(path: string): Promise<boolean> {
   );
 }
 
-/** Why no machine can be booted here; undefined: it can. */
+/** Returns why no container can be booted on this host, or undefined if one can. */
 export async function cannotBoot(): Promise<string | undefined> {
   if (process.platform !== 'linux' || process.geteuid?.() !== 0) return 'booting a container needs root on Linux';
   if (!(await isFile('/dev/fuse'))) return 'there is no /dev/fuse';
@@ -45,7 +45,7 @@ export async function cannotBoot(): Promise<string | undefined> {
   return probe.code === 0 ? undefined : `systemd-nspawn does not work here: ${probe.stderr.slice(-600)}`;
 }
 
-/** Arguments of sh(1) that run systemd-nspawn in a control group of this test's own, which can be removed afterwards. */
+/** Returns arguments for sh(1) that run systemd-nspawn in a private control group, which can be removed afterwards. */
 function nspawn(args: readonly string[]): string[] {
   const enter = HIERARCHIES.map(
     (path) => `if [ -f ${path}/cgroup.procs ]; then mkdir -p ${path}/${GROUP}; echo $$ >${path}/${GROUP}/cgroup.procs; fi`,
@@ -57,14 +57,14 @@ function nspawnEnvironment(): NodeJS.ProcessEnv {
   return { ...process.env, SYSTEMD_NSPAWN_UNIFIED_HIERARCHY: '1' };
 }
 
-/** The codename of this machine where it is a Debian: native modules were built against its libraries. */
+/** Returns the host's Debian codename if it has one, because the native modules were built against its libraries. */
 async function codename(): Promise<string> {
   const text = await readFile('/etc/os-release', 'utf8').catch(() => '');
   const field = (name: string): string | undefined => new RegExp(`^${name}="?([^"\n]*)`, 'm').exec(text)?.[1];
   return (field('ID') === 'debian' ? field('VERSION_CODENAME') : undefined) ?? 'bookworm';
 }
 
-/** The tree, made unless it is there. */
+/** Returns the path of the Debian tree, and builds the tree if it is not cached. */
 async function debianTree(): Promise<string> {
   const { OSTRAKA_TEST_CACHE: own, XDG_CACHE_HOME: xdg } = process.env;
   const cache = own ?? (xdg !== undefined && isAbsolute(xdg) ? xdg : '/var/cache');
@@ -115,7 +115,7 @@ export class Container {
     return container;
   }
 
-  /** Where a file of the machine lies here. */
+  /** Returns the host path of a file in the container. */
   file(path: string): string {
     return join(this.#root, path);
   }
@@ -125,7 +125,7 @@ export class Container {
     await writeFile(this.file(path), text);
   }
 
-  /** Boots, and waits until everything that starts at boot has. */
+  /** Boots the container and waits until its start-up has finished. */
   async boot(binds: readonly Bind[]): Promise<void> {
     const readOnly = new Set([packageRoot, await realpath(join(packageRoot, 'node_modules')), await realpath(process.execPath)]);
     const child = spawn(
@@ -157,7 +157,7 @@ export class Container {
     return /^(running|degraded)$/.test(stdout.trim());
   }
 
-  /** Runs a program in the machine. */
+  /** Runs a program in the container. */
   run(command: readonly string[], options: { mayFail?: boolean; limitMs?: number; env?: NodeJS.ProcessEnv } = {}): Promise<RunResult> {
     if (this.#leader === undefined) throw new Error('the machine is not up');
     return run('nsenter', ['-t', String(this.#leader), '-a', '--wd', ...command], {
@@ -166,7 +166,7 @@ export class Container {
     });
   }
 
-  /** Starts a program in the machine; its process here is an nsenter's. */
+  /** Starts a program in the container. The returned process is the nsenter that runs it. */
   start(command: readonly string[]): ChildProcess {
     const child = spawn('nsenter', ['-t', String(this.#leader ?? 0), '-a', '--wd', ...command], {
       stdio: ['pipe', 'pipe', 'inherit'],
@@ -180,15 +180,15 @@ export class Container {
     return (await this.run(['journalctl', '--boot', '--no-pager', ...args], { mayFail: true })).stdout;
   }
 
-  /** A property of a unit, as `systemctl show` has it. */
+  /** Returns a property of a unit, as `systemctl show` prints it. */
   async show(unit: string, property: string): Promise<string> {
     return (await this.run(['systemctl', 'show', '--value', '-p', property, unit])).stdout.trim();
   }
 
-  /** Shuts down as an operator would, and waits until it is off. */
+  /** Shuts the container down cleanly and waits until it is off. */
   async powerOff(): Promise<void> {
     const child = this.#nspawn;
-    // systemd stops all processes for a moment at the end, and an nsenter stays stopped when its program was.
+    // At the end of a shutdown systemd briefly stops all processes, and nsenter stays stopped once its program was.
     for (const each of this.#started) each.kill('SIGKILL');
     await this.run(['systemctl', 'poweroff'], { mayFail: true });
     await until('the machine is off', async () => child?.exitCode !== null, 120_000);
@@ -216,7 +216,7 @@ async function removeAllGroups(): Promise<void> {
   for (const hierarchy of HIERARCHIES) await removeGroups(join(hierarchy, GROUP));
 }
 
-/** Control groups go innermost first. */
+/** Removes control groups, innermost first. */
 async function removeGroups(path: string): Promise<void> {
   if (!(await stat(path).catch(() => undefined))?.isDirectory()) return;
   for (const entry of await readdir(path, { withFileTypes: true })) if (entry.isDirectory()) await removeGroups(join(path, entry.name));

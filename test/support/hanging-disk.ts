@@ -9,10 +9,10 @@ import { run } from './run.js';
 import { differences, digests, randomFile, sha256, smallTree } from './tree.js';
 
 export const MiB = 1024 ** 2;
-/** The first disk holds data and votes. */
+/** The disk to freeze. The first disk both holds data and votes. */
 export const HUNG = 0;
 
-/** Freezes a disk's file system; whatever happens, it is thawed before the pool is taken down. */
+/** Freezes a disk's file system and returns a function that thaws it. The test's teardown also thaws it, before removing the pool. */
 export async function freeze(t: Teardown, pool: TestPool, i: number): Promise<() => Promise<void>> {
   const directory = pool.disks[i] ?? '';
   const thaw = async (): Promise<void> => void (await run('fsfreeze', ['-u', directory], { mayFail: true }));
@@ -34,7 +34,7 @@ export async function writeDurably(pool: TestPool, name: string, want: Map<strin
   }
 }
 
-/** Small files, many: what makes the log grow. Every hundredth is waited for. */
+/** Writes many small files to make the log grow, and syncs every hundredth. */
 export async function writeSmall(pool: TestPool, prefix: string, count: number, want: Map<string, string>): Promise<void> {
   for (let n = 0; n < count; n++) {
     const name = `${prefix}-${n}`;
@@ -57,7 +57,7 @@ export async function filled(pool: TestPool): Promise<Map<string, string>> {
   return digests(pool.mountpoint);
 }
 
-/** All disks and voters are in, every blob is whole, and two other disks can be done without. */
+/** Waits until all disks and voters are online and every blob is intact, then checks that the pool works without two other disks. */
 export async function wholeAgain(t: Test, pool: TestPool, want: Map<string, string>): Promise<void> {
   const well = async (): Promise<boolean> => {
     const { disks, voters, endangered_blobs } = await pool.status();

@@ -22,18 +22,18 @@ export class Janitor {
     this.#finished = new Promise((resolve) => this.#child.once('close', resolve).once('error', resolve));
   }
 
-  /** From now on these are removed in the end, with all mounts, processes and loop devices below them. Their names must be like no others. */
+  /** Adds directories to remove at the end, with their mounts, processes and loop devices. Their names must be unique. */
   watch(...folders: readonly string[]): void {
     for (const folder of folders) this.#child.stdin?.write(`${folder}\n`);
   }
 
-  /** This process may end without `finish`; the janitor begins then. */
+  /** Lets this process exit without calling `finish`. The janitor then starts to clean up. */
   unref(): void {
     this.#child.unref();
     if (this.#child.stdin instanceof Socket) this.#child.stdin.unref();
   }
 
-  /** Resolves when everything is gone. */
+  /** Starts the clean-up and resolves when it has finished. */
   async finish(): Promise<void> {
     this.#child.stdin?.end();
     await this.#finished;
@@ -42,7 +42,7 @@ export class Janitor {
 
 let own: Janitor | undefined;
 
-/** For tests: what is left below these folders when this process has ended, however it does, goes. */
+/** Arranges for these directories to be cleaned up when this process exits, however it exits. */
 export function leaveNothing(...folders: readonly string[]): void {
   if (own === undefined) {
     own = new Janitor();
@@ -55,7 +55,7 @@ function isWithin(path: string, folders: readonly string[]): boolean {
   return folders.some((folder) => path === folder || path.startsWith(`${folder}/`));
 }
 
-/** Mount points below the folders, and of files of theirs elsewhere; innermost first. */
+/** Returns the mount points under the directories, and the places where their files are mounted, innermost first. */
 async function mountsOf(folders: readonly string[]): Promise<string[]> {
   const lines = (await readFile('/proc/self/mountinfo', 'utf8')).split('\n').map((line) => line.split(' '));
   // The path of a file that is mounted somewhere begins at its file system's root.
@@ -66,7 +66,7 @@ async function mountsOf(folders: readonly string[]): Promise<string[]> {
     .reverse();
 }
 
-/** Processes that were started with one of these folders, or something below it, in their environment. */
+/** Returns the processes that were started with one of these directories, or a path under it, in their environment. */
 export async function pidsOf(folders: readonly string[]): Promise<number[]> {
   const found: number[] = [];
   for (const name of await readdir('/proc')) {
@@ -86,7 +86,7 @@ async function loopsOf(folders: readonly string[]): Promise<string[]> {
     .map(([name = '']) => name);
 }
 
-/** A daemon that was killed leaves its journal in shared memory. `config`: its folder of definitions. */
+/** Deletes the journals that killed daemons left in shared memory. `config` is the directory of their pool definitions. */
 export async function forgetJournals(config: string): Promise<void> {
   for (const name of await readdir(config).catch(() => [])) {
     if (!name.endsWith('.json')) continue;
@@ -98,7 +98,7 @@ export async function forgetJournals(config: string): Promise<void> {
   }
 }
 
-/** Removes everything; nothing in it may stop the rest. */
+/** Removes everything. A step that fails must not prevent the others. */
 async function clean(folders: readonly string[]): Promise<void> {
   const unmountAll = async (): Promise<void> => {
     for (const place of await mountsOf(folders)) await run('umount', ['-l', place], { mayFail: true, limitMs: 20_000 }).catch(String);

@@ -3,12 +3,12 @@ import { lstat, readdir, readlink, stat } from 'node:fs/promises';
 import { run } from './run.js';
 import { sha256 } from './tree.js';
 
-/** getfattr and getfacl write bytes of a name that are not plain as \ooo. */
+/** Decodes the \ooo escapes that getfattr and getfacl use for special bytes in a name. */
 function plainName(text: string): string {
   return text.replace(/\\([0-7]{3})/g, (_, digits: string) => String.fromCharCode(parseInt(digits, 8)));
 }
 
-/** What `# file: NAME` is followed by, for each name, in a stable order. */
+/** Maps each name to the lines that follow its `# file: NAME`, in a stable order. */
 function paragraphs(text: string): Map<string, string> {
   const found = new Map<string, string>();
   for (const paragraph of text.split('\n\n')) {
@@ -20,8 +20,8 @@ function paragraphs(text: string): Map<string, string> {
 }
 
 /**
- * One line for each path below a folder, in bytes as latin1: type and mode, owner, mtime (ns), device, size, link target or SHA-256, the first of its names, number of
- * links, extended attributes, ACL. With `allTimes` ctime and atime, too.
+ * Describes each path under a directory in one line, with bytes decoded as latin1: type and mode, owner, mtime (ns), device, size, link
+ * target or SHA-256, first hard link, link count, extended attributes and ACL. `allTimes` adds ctime and atime.
  */
 export async function describeFully(root: string, allTimes = false): Promise<Map<string, string>> {
   const limits = { cwd: root, limitMs: 120_000 };
@@ -52,7 +52,7 @@ function bytesOf(root: string, path: string): Buffer {
   return Buffer.concat([Buffer.from(`${root}/`), Buffer.from(path, 'latin1')]);
 }
 
-/** Bytes that a file takes up, as its file system counts them. */
+/** Returns the bytes that the file system has allocated to a file. */
 export async function allocatedBytes(path: string): Promise<number> {
   return (await stat(path)).blocks * 512;
 }

@@ -12,15 +12,15 @@ const MiB = 1024 ** 2;
 
 export class Place {
   private constructor(
-    /** Undefined: an ext4. */
+    /** The pool, or undefined on plain ext4. */
     readonly pool: TestPool | undefined,
-    /** The folder under test. */
+    /** The directory under test. */
     readonly root: string,
-    /** Files beside it, on this machine's own file system. */
+    /** A scratch directory on the local file system. */
     readonly scratch: string,
   ) {}
 
-  /** @param diskBytes of each of the six disks; an ext4 gets four times as much */
+  /** Creates the place. `diskBytes` is the size of each of the six disks; a plain ext4 is four times as large. */
   static async create(t: Teardown, diskBytes = 512 * MiB): Promise<Place> {
     const plain = process.env.OSTRAKA_PLACE === 'ext4';
     const pool = await TestPool.create(t, plain ? { disks: 1, loopBytes: 4 * diskBytes, raw: true } : { loopBytes: diskBytes });
@@ -43,25 +43,25 @@ export class Place {
     return join(this.scratch, ...parts);
   }
 
-  /** What is read afterwards comes from the disks. */
+  /** Remounts the pool and drops the kernel's caches, so that later reads come from the disks. */
   async fresh(): Promise<void> {
     await this.pool?.remount();
     await TestPool.dropCaches();
   }
 
-  /** kill -9 of the daemon, then `between`, then the pool is mounted again. */
+  /** Kills the daemon with SIGKILL, runs `between`, and mounts the pool again. */
   async crash(between: () => Promise<void> = async () => undefined): Promise<void> {
     await this.pool?.kill9();
     await between();
     await this.pool?.mount();
   }
 
-  /** Why `crash` would do nothing here. */
+  /** The reason why `crash` would do nothing, or false if it works. */
   get cannotCrash(): string | false {
     return this.pool === undefined && 'an ext4 has no daemon that could be killed';
   }
 
-  /** Processes whose working folder or program lies here. */
+  /** Returns the processes whose working directory or executable is in this place. */
   async pids(): Promise<number[]> {
     const found: number[] = [];
     for (const name of await readdir('/proc')) {
@@ -73,7 +73,7 @@ export class Place {
     return found;
   }
 
-  /** kill -9 of all `pids`; returns when they are gone. */
+  /** Kills all of `pids` with SIGKILL and waits until they have exited. */
   async killAll(): Promise<void> {
     for (let round = 0; round < 500; round++) {
       const pids = (await this.pids()).filter((pid) => pid !== process.pid);
@@ -85,7 +85,7 @@ export class Place {
   }
 }
 
-/** Why programs cannot be run on a mount here, to skip a test with; false: they can. */
+/** Returns a reason to skip a test that runs these programs on a mount, or false if it can run. */
 export async function lacking(...programs: readonly string[]): Promise<string | false> {
   if (process.platform !== 'linux' || process.geteuid?.() !== 0) return 'mounting loop devices needs root on Linux';
   for (const program of programs)
@@ -94,13 +94,13 @@ export async function lacking(...programs: readonly string[]): Promise<string | 
   return false;
 }
 
-/** Why a daemon that dies takes its mount along, whoever keeps the connection; false: it does not. */
+/** Returns why a mount cannot survive its daemon's death on this kernel, or false if it can. */
 export function cannotResend(): string | false {
   const [major = 0, minor = 0] = release().split('.').map(Number);
   return (major < 6 || (major === 6 && minor < 9)) && `Linux ${release()} cannot send requests again (6.9 can)`;
 }
 
-/** A shell script, with `$1` and so on. */
+/** Runs a bash script with `args` as `$1`, `$2` and so on. */
 export function shell(script: string, args: readonly string[] = [], options: RunOptions = {}): Promise<RunResult> {
   return run('bash', ['-euc', script, 'bash', ...args], options);
 }

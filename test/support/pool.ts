@@ -9,7 +9,7 @@ import { fileURLToPath } from 'node:url';
 import { forgetJournals, leaveNothing, pidsOf } from './janitor.js';
 import { run, type RunResult } from './run.js';
 
-/** The built command beside the built tests. */
+/** The path of the built `ostraka` command. */
 export const mainProgram = fileURLToPath(new URL('../../src/cli/main.js', import.meta.url));
 
 export interface StatusDisk {
@@ -22,7 +22,7 @@ export interface StatusDisk {
   readonly errors: number;
 }
 
-/** What `ostraka status --json` promises. */
+/** The fields of `ostraka status --json` that tests rely on. */
 export interface Status {
   readonly health: string;
   readonly pool: string;
@@ -39,26 +39,26 @@ export interface Status {
   readonly daemon_pid: number | null;
 }
 
-/** What a test's disks may be. */
+/** The file systems that loop disks can use. */
 export type FileSystem = 'ext4' | 'xfs' | 'btrfs';
 
 export interface PoolOptions {
-  /** How many disks (default 6). */
+  /** The number of disks (default 6). */
   readonly disks?: number;
   readonly name?: string;
-  /** More arguments for init. */
+  /** Extra arguments for `ostraka init`. */
   readonly initArguments?: readonly string[];
-  /** Each disk a loop device with a file system of its own, of this size; or a size for each. */
+  /** Makes each disk a loop device with its own file system. Gives one size for all disks, or a size for each. */
   readonly loopBytes?: number | readonly number[];
   readonly fileSystem?: FileSystem;
-  /** Do not init. */
+  /** Creates only the disks, without running `ostraka init`. */
   readonly raw?: boolean;
 }
 
-/** Of the shared memory, so much is left to others. */
+/** The shared memory that disk images leave free for other programs. */
 const MEMORY_LEFT_BYTES = 1024 ** 3;
 
-/** What a test object must offer (tap's does). */
+/** The part of a tap test that registers clean-up actions. */
 export interface Teardown {
   teardown(action: () => Promise<void> | void): void;
 }
@@ -69,13 +69,13 @@ export class TestPool {
   readonly disks: string[] = [];
   readonly env: NodeJS.ProcessEnv;
   readonly loops: string[] = [];
-  /** Backing files of the loop devices. */
+  /** The backing files of the loop devices. */
   readonly images: string[] = [];
   #memory: string | undefined;
   #memoryBytes = 0;
 
   private constructor(
-    /** Folder of everything this pool has on the machine. */
+    /** The directory that holds this pool's files. */
     readonly root: string,
     name: string,
   ) {
@@ -90,7 +90,7 @@ export class TestPool {
     };
   }
 
-  /** Makes the disks and, unless `raw`, the pool. */
+  /** Creates the disks and, unless `raw` is set, the pool. */
   static async create(t: Teardown, options: PoolOptions = {}): Promise<TestPool> {
     const root = await mkdtemp(join(tmpdir(), 'ostraka-test-'));
     leaveNothing(root);
@@ -108,7 +108,7 @@ export class TestPool {
     return pool;
   }
 
-  /** Makes disk `i` a file system of its own on a loop device, in memory where there is room: so a test does not wait for this machine's disk. */
+  /** Puts disk `i` on a loop device with its own file system. The image is in memory if there is room, which is faster. */
   async attach(i: number, bytes: number, fileSystem: FileSystem = 'ext4'): Promise<void> {
     const memory = await statfs('/dev/shm').catch(() => undefined);
     const inMemory = memory !== undefined && memory.bavail * memory.bsize > MEMORY_LEFT_BYTES + 2 * (bytes + this.#memoryBytes);
@@ -139,9 +139,9 @@ export class TestPool {
   }
 
   /**
-   * Cuts the power: the daemon is killed, and at once each disk's image is copied as it is; everything else is lost: what file systems hold back in memory, the journal
-   * in shared memory, the working replica. Then the disks are as after a boot: their file systems recovered and mounted again. Only loop disks. A disk's own
-   * volatile cache is not emulated: of what a file system had given to a device, all is kept.
+   * Simulates a power cut on loop disks. It kills the daemon and immediately copies each disk's image, which loses the file systems'
+   * unwritten data, the journal in shared memory and the working replica. It then mounts the copies, as after a boot. A disk's volatile
+   * cache is not simulated, so everything that reached a device survives.
    */
   async cutPower(): Promise<void> {
     await this.kill9();
@@ -158,12 +158,12 @@ export class TestPool {
     await rm(join(this.root, 'state'), { recursive: true, force: true });
   }
 
-  /** Lines of the daemon's log. */
+  /** Returns the lines of the daemon's log. */
   async daemonLog(): Promise<string[]> {
     return (await readFile(join(this.root, 'state', `${this.name}.log`), 'utf8').catch(() => '')).split('\n');
   }
 
-  /** Runs `ostraka ARGS`, as it is: what a test runner would have each Node of its descendants load takes 45 MiB of a daemon's memory, and a thread. */
+  /** Runs `ostraka ARGS` without the test runner's preloaded modules, which would cost a daemon 45 MiB and a thread. */
   ostraka(
     args: readonly string[],
     options: { mayFail?: boolean; limitMs?: number; env?: NodeJS.ProcessEnv; cwd?: string } = {},
@@ -185,7 +185,7 @@ export class TestPool {
     return this.ostraka(['unmount', this.name]);
   }
 
-  /** Unmounts and mounts again: what is read afterwards comes from the disks. */
+  /** Unmounts the pool and mounts it again, so that later reads do not come from the daemon's caches. */
   async remount(): Promise<void> {
     await this.unmount();
     await this.mount();
@@ -195,7 +195,7 @@ export class TestPool {
     return JSON.parse((await this.ostraka(['status', this.name, '--json'])).stdout) as Status;
   }
 
-  /** Pulls loop disk `i`: its device answers nothing but errors; a moment later its file system is unmounted and the device is gone. */
+  /** Pulls loop disk `i`. Its device first returns only errors, and is unmounted and detached a moment later. */
   async pullDisk(i: number): Promise<void> {
     await run('truncate', ['-s', '0', this.images[i] ?? '']);
     await run('losetup', ['-c', this.loops[i] ?? '']);
@@ -212,7 +212,7 @@ export class TestPool {
     return JSON.parse(stdout.slice(stdout.indexOf('{')));
   }
 
-  /** kill -9 of the daemon, and of the process that would start it again; waits until they are gone. */
+  /** Kills the daemon, and the process that would restart it, with SIGKILL. Waits until both have exited. */
   async kill9(): Promise<void> {
     const pid = await this.pid();
     const parent = Number(/^PPid:\s+(\d+)$/m.exec(await readFile(`/proc/${pid}/status`, 'utf8').catch(() => ''))?.[1] ?? '0');
@@ -221,12 +221,12 @@ export class TestPool {
     await this.killPid(pid);
   }
 
-  /** The daemon's, as it wrote it down. */
+  /** Returns the daemon's pid from its pid file. */
   async pid(): Promise<number> {
     return Number(await readFile(join(this.root, 'run', `${this.name}.pid`), 'utf8'));
   }
 
-  /** Mounts, and kills the daemon while it starts, after so long. */
+  /** Starts a mount, and kills the daemon `afterMs` after it appears. */
   async killAtMount(afterMs: number): Promise<void> {
     const mounting = this.ostraka(['mount', this.name, this.mountpoint], { mayFail: true });
     await until('the daemon starts', async () => (await this.starting()).length > 0, 60_000, 40);
@@ -235,7 +235,7 @@ export class TestPool {
     await mounting;
   }
 
-  /** Daemons of this pool that live. */
+  /** Returns the pids of this pool's running daemons. */
   private async starting(): Promise<number[]> {
     const found: number[] = [];
     for (const pid of await pidsOf([this.root]))
@@ -260,17 +260,17 @@ export class TestPool {
     throw new Error(`process ${pid} does not die`);
   }
 
-  /** A path below the mount point. */
+  /** Returns a path under the mount point. */
   at(...parts: readonly string[]): string {
     return join(this.mountpoint, ...parts);
   }
 
-  /** A scratch path beside the disks. */
+  /** Returns a scratch path outside the mount and the disks. */
   scratch(...parts: readonly string[]): string {
     return join(this.root, 'scratch', ...parts);
   }
 
-  /** VmHWM (peak resident) and VmRSS of the daemon, bytes. */
+  /** Returns the daemon's peak (VmHWM) and current (VmRSS) resident memory in bytes. */
   async memory(): Promise<{ peakBytes: number; residentBytes: number }> {
     const pid = (await this.status()).daemon_pid;
     const text = await readFile(`/proc/${pid ?? 0}/status`, 'utf8');
@@ -278,7 +278,7 @@ export class TestPool {
     return { peakBytes: field('VmHWM'), residentBytes: field('VmRSS') };
   }
 
-  /** Forgets the kernel's cached pages and names, so that reads reach the daemon and the disks. */
+  /** Drops the kernel's cached pages and names, so that reads reach the daemon and the disks. */
   static async dropCaches(): Promise<void> {
     await run('sync', []);
     await writeFile('/proc/sys/vm/drop_caches', '3');
@@ -328,7 +328,7 @@ export async function until(what: string, condition: () => Promise<boolean>, lim
   }
 }
 
-/** True when the path is there. */
+/** Returns whether the path exists. */
 export function exists(path: string): Promise<boolean> {
   return stat(path).then(
     () => true,

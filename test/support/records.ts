@@ -12,10 +12,10 @@ import { decodeLocation, encodeLocation } from '../../src/storage/format/locatio
 import { headerCrc } from '../../src/storage/format/record.js';
 import { RECORD_HEADER_BYTES } from '../../src/storage/limits.js';
 
-/** More blobs than any test that uses this has. */
+/** This exceeds the number of blobs in any test that uses this module. */
 const BLOBS_MAX = 1000;
 
-/** The shard in the record at this offset. */
+/** Returns the shard in the record at this offset. */
 export function shardAt(file: SimulatedFile, offset: number): Buffer {
   const shardBytes = file.read(offset, RECORD_HEADER_BYTES).readUInt32LE(SCAN_FIELDS.shardBytes);
   return Buffer.from(file.read(offset + RECORD_HEADER_BYTES, shardBytes));

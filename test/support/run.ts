@@ -14,16 +14,19 @@ export interface RunResult {
 export interface RunOptions {
   readonly cwd?: string;
   readonly env?: NodeJS.ProcessEnv;
-  /** Killed after this (default 120 s). */
+  /** The time after which the program is killed (default 120 s). */
   readonly limitMs?: number;
   /** Do not throw on a non-zero exit. */
   readonly mayFail?: boolean;
 }
 
-/** The names of a large tree, with what belongs to them, have room. */
+/** The limit on a program's output. It is enough for the names and metadata of a large tree. */
 const OUTPUT_LENGTH_MAX = 256 * 1024 * 1024;
 
-/** Runs a program to its end. @throws Error with its output when it fails, unless `mayFail`; when it says more than anybody asked for. */
+/**
+ * Runs a program until it exits.
+ * @throws Error if it fails (with its output) and `mayFail` is not set, or if its output exceeds the limit.
+ */
 export function run(command: string, args: readonly string[], options: RunOptions = {}): Promise<RunResult> {
   return new Promise((resolve, reject) => {
     const limitMs = options.limitMs ?? 120_000;
@@ -66,7 +69,7 @@ export function run(command: string, args: readonly string[], options: RunOption
   });
 }
 
-/** Sends a signal to a process that may be gone. */
+/** Sends a signal to a process that may already have exited. */
 export function kill(pid: number, signal: NodeJS.Signals): void {
   try {
     process.kill(pid, signal);

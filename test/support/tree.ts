@@ -6,7 +6,7 @@ import { dirname, join } from 'node:path';
 import { packageRoot } from '../../src/base/package-root.js';
 import { run } from './run.js';
 
-/** Headers and npm packages: thousands of small files, links, some large ones. */
+/** These trees of headers and npm packages contain thousands of small files, some large ones, and links. */
 export const realTrees: readonly string[] = [
   '/usr/include',
   join(packageRoot, 'node_modules', 'typescript'),
@@ -16,7 +16,7 @@ export const realTrees: readonly string[] = [
 /** A small real tree for tests that repeat it often. */
 export const smallTree = join(packageRoot, 'node_modules', 'zod');
 
-/** One line for each file, link and folder: type, mode, owner, mtime (ns), size, link target, SHA-256 of the content. */
+/** Describes each file, link and directory in one line: type, mode, owner, mtime (ns), size, link target and SHA-256. */
 export async function describeTree(root: string): Promise<Map<string, string>> {
   const lines = new Map<string, string>();
   const folders = [''];
@@ -36,7 +36,7 @@ export async function describeTree(root: string): Promise<Map<string, string>> {
   return lines;
 }
 
-/** Differences between two descriptions, at most 20 lines. */
+/** Returns at most 20 lines of differences between two descriptions. */
 export function differences(want: ReadonlyMap<string, string>, got: ReadonlyMap<string, string>): string[] {
   const out: string[] = [];
   for (const [path, line] of want) if (got.get(path) !== line) out.push(`${path}: want ${line}, got ${got.get(path) ?? 'nothing'}`);
@@ -63,7 +63,7 @@ export async function randomFile(path: string, bytes: number): Promise<string> {
   return sha256(path);
 }
 
-/** SHA-256 of each file below a folder, by relative path; an unreadable file's value is its error code. */
+/** Maps the relative path of each file under a directory to its SHA-256, or to the error code if it is unreadable. */
 export async function digests(root: string): Promise<Map<string, string>> {
   const out = new Map<string, string>();
   for (const entry of await readdir(root, { recursive: true, withFileTypes: true })) {

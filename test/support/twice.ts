@@ -5,19 +5,19 @@ import { describeFully } from './metadata.js';
 import { shell, type Place } from './place.js';
 import { differences } from './tree.js';
 
-/** Long enough for a build while other things run. */
+/** This is long enough for a build on a busy machine. */
 const LIMIT_MS = 600_000;
 
 export interface Twice {
-  /** Folder on the mount. */
+  /** The directory on the mount. */
   readonly ours: string;
-  /** Folder beside it. */
+  /** The directory on the local file system. */
   readonly local: string;
 }
 
 /**
- * Runs a script in a folder of its own on both; `$1` is a folder that holds what both need. What it prints must be the same.
- * @returns the folders
+ * Runs a script in a new directory on each file system, and asserts that it prints the same. `$1` is the shared `input` directory.
+ * @returns the two directories
  */
 export async function runTwice(checks: Pick<typeof t, 'equal'>, place: Place, name: string, script: string, input: string): Promise<Twice> {
   const both = { ours: place.at(name), local: place.beside(name) };
@@ -30,7 +30,7 @@ export async function runTwice(checks: Pick<typeof t, 'equal'>, place: Place, na
   return both;
 }
 
-/** Modes, owners, links, attributes, ACLs and content are the same, but for paths that match `unless`. */
+/** Asserts that modes, owners, links, attributes, ACLs and content are equal, except for paths that match `unless`. */
 export async function sameTrees(checks: Pick<typeof t, 'same'>, { ours, local }: Twice, unless = /^$/): Promise<void> {
   const [want, got] = [await describeFully(local), await describeFully(ours)].map(
     (tree) => new Map([...tree].filter(([path]) => !unless.test(path)).map(([path, line]) => [path, line.replace(/ mtime -?\d+/, '')])),

@@ -1,3 +1,4 @@
+/** Tests the histogram that counts durations by powers of two, and its text form. */
 import t from 'tap';
 import { Histogram } from '../../../src/base/async/histogram.js';
 import { histogramText, formatMicroseconds } from '../../../src/cli/pools/front-end-status.js';

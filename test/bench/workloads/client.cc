@@ -1,10 +1,11 @@
-// The program that the benchmark measures with: plain system calls, one loop for each workload, so that the loop costs next to nothing beside them.
+// The benchmark measures with this program. Each workload is one loop of plain system calls, so the program adds almost no cost.
 //
 //   client [-l SECONDS] [-p PID,PID…] [-b BYTES] WORKLOAD ARGUMENT…
 //
-// Prints one JSON object: operations done and asked for, seconds, processor seconds of this process with its children (clientSeconds) and of the
-// processes PID (daemonSeconds; to the nanosecond, threads that ended included). A loop that runs into the limit stops and reports what it did.
-// Small files have BYTES bytes, 4096 at most. Contents are pseudo-random and checked when read. Any failed call ends it with exit 1 and a message.
+// It prints one JSON object with the operations done and requested, the elapsed seconds, the CPU seconds of this process and its children
+// (clientSeconds), and those of the processes PID (daemonSeconds, to the nanosecond and including threads that exited). A loop that reaches
+// the time limit stops and reports what it did. Small files have BYTES bytes, at most 4096. Contents are pseudo-random and verified when
+// read. If a call fails, the program prints a message and exits with 1.
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>

@@ -1,3 +1,4 @@
+/** Tests the FUSE front end without a kernel, including error mapping, malformed requests, interrupts, writes and flow control. */
 import t from 'tap';
 import type { Clock } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';

@@ -1,3 +1,4 @@
+/** Fuzzes the FUSE decoder and front end. The decoder may throw only DecodeError, and each well-framed request must get one reply. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,3 +1,4 @@
+/** Tests the parsing of the mount table, and real mounts: mounting, unmounting, dead mounts, interrupts and write-back errors. */
 import { once } from 'node:events';
 import * as fs from 'node:fs/promises';
 import { join } from 'node:path';

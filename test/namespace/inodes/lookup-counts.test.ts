@@ -1,3 +1,4 @@
+/** Compares the table of the kernel's lookup counts with a map, and checks that it holds three million inodes in a small heap. */
 import t from 'tap';
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';

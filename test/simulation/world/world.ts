@@ -37,22 +37,22 @@ export interface Shape {
   readonly disks: number;
   readonly code: Code;
   readonly durability: 'interval' | 'close';
-  /** Of each disk; of those that are added later about as much. */
+  /** The capacity of each initial disk. Disks that are added later are scaled from it. */
   readonly capacityMiB?: number;
-  /** Of segments, at which they take no more. */
+  /** The size at which a segment takes no more records. */
   readonly segmentKiB?: number;
-  /** Their file systems give back whole files alone. */
+  /** The disks' file systems cannot punch holes, so they free only entire files. */
   readonly wholeFiles?: boolean;
 }
 
-/** Small, so that it fills up; the longest entry takes a quarter of it. */
+/** The journal is small so that it fills up. The longest entry takes a quarter of it. */
 const JOURNAL_RING_BYTES = 1 * MiB;
 const SEGMENT_KIB = 512;
-/** Of blobs as large as they become here. */
+/** The shard size of the largest blobs in the simulation. */
 export const SHARD_BYTES_MAX = 32 * KiB;
-/** Room for a few hundred of the histories' files on each disk. */
+/** This is enough for a few hundred of the histories' files on each disk. */
 const CAPACITY_MIB = 512;
-/** Opening takes seconds even with stalling disks; more than this is a hang. */
+/** Opening takes only seconds even with stalling disks, so a longer time is a hang. */
 const OPEN_LIMIT_MS = 30 * 60_000;
 
 const directoryOf = (number: DiskNumber): string => `/disk${number}`;
@@ -66,29 +66,29 @@ export class World {
   readonly random: Random;
   membership: Membership;
   definition: PoolDefinition;
-  /** The one that users talk to. */
+  /** The process that clients call. */
   process: PoolProcess | undefined;
-  /** What must not be lost by the death of the daemon; what must not be lost by a power cut. */
+  /** The log positions that must survive a daemon crash (committed) and a power cut (durable). */
   committedPosition = 0;
   durablePosition = 0;
-  /** How much of what users did is left by the recoveries since they were last asked. */
+  /** The position up to which the recoveries since the last `takeLeftPosition` kept the clients' changes. */
   #leftPosition = Infinity;
   readonly counts = { crashes: 0, powerCuts: 0, faults: 0, calls: 0, recoveries: 0, cuts: 0 };
-  /** How often each thing was done or happened. */
+  /** How often each operation or event occurred. */
   readonly tally = new Map<string, number>();
   /** Directories of all disks that ever belonged to the pool. */
   readonly #directories = new Map<DiskNumber, string>();
   #newDirectories = 0;
   #boot = 1;
-  /** Somebody set a quota in this history: a refusal, or a write that is lost later, may be due to it. */
+  /** Whether this history has set a quota, which may explain a refusal or a write that is lost later. */
   quotas = false;
   #thin = false;
-  /** Where the next process runs. */
+  /** The host on which the next process runs. */
   #host = 1;
   #journal = journalMemory(JOURNAL_RING_BYTES);
   #workingLeft: ReplicaState | undefined;
   #unfinishedRecoveries = 0;
-  /** Goes on until the next one leads. */
+  /** The replaced process, which keeps running until the next one leads. */
   #rival: PoolProcess | undefined;
 
   constructor(
@@ -138,19 +138,19 @@ export class World {
     this.#follow(this.membership);
   }
 
-  /** Something was done, or happened. */
+  /** Counts an operation or event. */
   count(what: string, times = 1): void {
     if (times > 0) this.tally.set(what, (this.tally.get(what) ?? 0) + times);
   }
 
-  /** As the daemon keeps the pool's definition. */
+  /** Updates the pool definition for a new membership, as the daemon does. */
   #follow(membership: Membership): void {
     this.membership = membership;
     this.definition = following(this.definition, membership);
     for (const { number, directory } of membership.members) this.#directories.set(number, directory);
   }
 
-  /** A disk that hangs keeps what it was asked; others answer in their own time. */
+  /** Schedules a disk call. A hung disk holds its calls, and other disks answer after a random delay. */
   #schedule({ disk, kind, path }: SimulatedOperation, run: () => void): void {
     this.counts.calls++;
     const { random } = this;
@@ -170,7 +170,7 @@ export class World {
     return must(this.#directories.get(number), `disk ${number}`);
   }
 
-  /** An empty disk, so many times as large as those that the pool began with. Returns its directory. */
+  /** Creates an empty disk that is `times` as large as the initial ones, and returns its directory. */
   newDisk(times: number): string {
     const directory = `/new${++this.#newDirectories}`;
     this.#addDisk(directory, { capacityBytes: Math.floor(this.#capacityBytes * times) });
@@ -185,12 +185,12 @@ export class World {
     return (this.shape.capacityMiB ?? CAPACITY_MIB) * MiB;
   }
 
-  /** The clock of the process that has this pool open. */
+  /** Returns the clock of the process that has this pool open. */
   clockOf(pool: Pool): ProcessClock {
     return must(this.process?.pool === pool ? this.process : this.#rival, 'it is open in one').clock;
   }
 
-  /** Makes the pool. */
+  /** Creates the pool. */
   async create(): Promise<void> {
     for (const { directory, id } of this.membership.members) this.#addDisk(directory, { capacityBytes: this.#capacityBytes, id });
     const process = new PoolProcess(this.time, this.#journal, 'init', this.#host);
@@ -203,7 +203,7 @@ export class World {
     process.clock.die();
   }
 
-  /** Begins to open the pool; the promise is settled by letting time pass. */
+  /** Starts to open the pool. The promise settles only as virtual time advances. */
   open(readOnly = false): { readonly process: PoolProcess; readonly opening: Promise<Pool> } {
     const process = new PoolProcess(this.time, this.#journal, `boot ${this.#boot}`, this.#host);
     this.process = process;
@@ -236,7 +236,7 @@ export class World {
     return this.within(this.open(readOnly).opening, OPEN_LIMIT_MS, 'opening the pool');
   }
 
-  /** The process ends without a word; with `power` so does everything that is not synced; with `enclosure` what is not synced on disks alone. */
+  /** Kills the process. With `power`, everything unsynced is lost too; with `enclosure`, only the disks lose their unsynced data. */
   crash(power: boolean, enclosure = false): void {
     const { process } = this;
     this.counts.crashes++;
@@ -255,8 +255,8 @@ export class World {
   }
 
   /**
-   * Did all disks lose what was not synced, and are there entries that recovery kept with fewer shards than they should have? Until these are healed no more
-   * is promised to survive.
+   * Whether all disks lost their unsynced data and recovery kept entries whose blobs lack shards. Until those are healed, the pool does not
+   * promise to survive further losses.
    */
   get thin(): boolean {
     const rows = this.process?.pool === undefined ? undefined : this.process.working?.rows();
@@ -264,7 +264,7 @@ export class World {
     return this.#thin;
   }
 
-  /** All disks are without power for a moment, while the machine goes on: more of them than the code allows lose what was not synced. */
+  /** Cuts the power of all disks while the machine keeps running, so that more than m disks lose their unsynced data. */
   #loseCaches(): void {
     for (const { number } of this.membership.members) {
       const medium = this.medium(number);
@@ -274,7 +274,7 @@ export class World {
     }
   }
 
-  /** Closes the pool in order. */
+  /** Closes the pool cleanly. */
   async stop(): Promise<void> {
     const process = must(this.process, 'a running process');
     await this.within(must(process.pool, 'an open pool').close(), OPEN_LIMIT_MS, 'closing the pool');
@@ -284,7 +284,7 @@ export class World {
     this.process = undefined;
   }
 
-  /** Another host takes the pool over, while the process here goes on and does not know. Its clients' calls are nobody's from now on. */
+  /** Moves the pool to another host while the old process keeps running unaware. Its clients' calls are ignored from now on. */
   takeOver(): PoolProcess {
     const process = must(this.process, 'a running process');
     this.#host++;
@@ -317,7 +317,7 @@ export class World {
     this.#workingLeft = undefined;
   }
 
-  /** What the process had told its users. */
+  /** Records the positions that the process has acknowledged to its users. */
   #remember(process: PoolProcess): void {
     const { log, fenced } = process;
     if (log === undefined || fenced) return;
@@ -325,7 +325,7 @@ export class World {
     if (log.writable && process !== this.#rival) this.committedPosition = Math.max(this.committedPosition, log.head.position);
   }
 
-  /** Lets time pass until `work` settles. */
+  /** Advances virtual time until `work` settles. */
   async within<T>(work: Promise<T>, limitMs: number, what: string): Promise<T> {
     let outcome: { value: T } | { error: unknown } | undefined;
     work.then(
@@ -339,14 +339,14 @@ export class World {
     return settled.value;
   }
 
-  /** The position up to which the log kept what users did before the crashes that came since this was asked last. */
+  /** Returns the position up to which the log kept the clients' changes across the crashes since the last call. */
   takeLeftPosition(): number {
     const position = this.#leftPosition;
     this.#leftPosition = Infinity;
     return position;
   }
 
-  /** The last words of the process, for a report. */
+  /** Returns the process's last log messages, for a report. */
   describe(): string {
     return `\n  ${(this.process?.messages ?? []).slice(-12).join('\n  ')}`;
   }
@@ -422,7 +422,7 @@ export class World {
     };
   }
 
-  /** The log is open: what it recovered must be a prefix of the history that holds everything that was promised (I4). */
+  /** Checks that the recovered log is a prefix of the history and contains everything that was promised (I4). */
   #recovered(process: PoolProcess, { log, cutEntries }: OpenedLog): void {
     process.log = log;
     this.counts.cuts += cutEntries;
@@ -450,7 +450,7 @@ export class World {
     this.committedPosition = this.durablePosition = log.durablePosition;
   }
 
-  /** The longest prefix of the history that has these rows. Recoveries that did not come to their end may have left their first entries behind it. */
+  /** Finds the longest prefix of the history that yields these rows. Unfinished recoveries may have left their first entries after it. */
   #prefixThatIs(rows: Rows, end: number): number {
     let differing: string | undefined;
     for (let position = Math.min(end, this.trace.position); position >= end - this.#unfinishedRecoveries && position >= 0; position--) {
@@ -461,7 +461,7 @@ export class World {
     throw new Violation('I4 prefix', `recovered ${end} entries of ${this.trace.position}: ${differing ?? 'more than there were'}`);
   }
 
-  /** No durable replica is ahead of what is durable, and each is a state of the history. */
+  /** Checks that each durable replica is a state of the history, and is not ahead of the durable position. */
   checkReplicas(): void {
     const log = this.process?.log;
     for (const { number, id } of this.membership.members) {

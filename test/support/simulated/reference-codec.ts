@@ -42,7 +42,7 @@ function accumulate(target: Uint8Array, coefficient: number, source: Uint8Array)
   for (let i = 0; i < target.length; i++) target[i] = at(target, i) ^ at(product, at(source, i));
 }
 
-/** Inverts a k × k matrix by Gauss and Jordan. Every square part of a Cauchy matrix below an identity can be. */
+/** Inverts a k × k matrix by Gauss-Jordan elimination. Any k rows of the encoding matrix are invertible. */
 function invert(rows: Uint8Array[]): Uint8Array[] {
   const k = rows.length;
   const left = rows.map((row) => Uint8Array.from(row));
@@ -66,7 +66,7 @@ function invert(rows: Uint8Array[]): Uint8Array[] {
   return right;
 }
 
-/** Parity shard `shard` (k … k+m-1) of k data shards of equal length. */
+/** Computes parity shard `shard` (k … k+m-1) from k data shards of equal length. */
 export function encodeShard(data: readonly Uint8Array[], shard: number): Uint8Array {
   const row = encodingRow(data.length, shard);
   const out = new Uint8Array(must(data[0], 'one data shard at least').length);
@@ -76,7 +76,7 @@ export function encodeShard(data: readonly Uint8Array[], shard: number): Uint8Ar
   return out;
 }
 
-/** Shard `wanted` from any k others of equal length, by their numbers. */
+/** Reconstructs shard `wanted` from any k other shards of equal length, keyed by their numbers. */
 export function reconstructShard(k: number, good: ReadonlyMap<number, Uint8Array>, wanted: number): Uint8Array {
   const used = [...good].slice(0, k);
   assert(used.length === k, `${k} shards are needed, ${used.length} given`);

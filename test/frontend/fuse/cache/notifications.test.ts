@@ -1,3 +1,4 @@
+/** Tests that all notifications are sent to the kernel, a few at a time. */
 import t from 'tap';
 import { Buffer } from 'node:buffer';
 import { IN_FLIGHT_MAX, Notifications } from '../../../../src/frontend/fuse/cache/notifications.js';

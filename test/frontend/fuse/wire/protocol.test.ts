@@ -1,3 +1,4 @@
+/** Tests the FUSE wire format against a session recorded from a real kernel, and with extreme and invalid values. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
