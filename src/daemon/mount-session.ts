@@ -101,7 +101,7 @@ export class MountSession {
     this.#state = await open();
     if (this.#takeover !== undefined && (this.#state?.complete !== true || outdated)) {
       // The kernel would show its cached state for a week.
-      log('error', 'the mount of the last daemon cannot be continued, and the pool is mounted again', { outdated });
+      log('error', 'the mount of the previous daemon cannot be taken over, so the pool is mounted again', { outdated });
       for (const path of new Set([this.#options.mountpoint, definition.lastMountpoint]))
         if (typeof path === 'string') await removeWaitingMount(path, definition.name).catch(ignoreFailure);
       closeSync(this.#takeover.connection);
@@ -165,7 +165,7 @@ export class MountSession {
       log,
       changeDefinition(folders, definition.name, (known) => ({ ...known, lastMountpoint: mount.mountpoint })),
     );
-    log('info', takeover !== undefined ? 'took over the mount of the last daemon' : 'mounted', {
+    log('info', takeover !== undefined ? 'took over the mount of the previous daemon' : 'mounted', {
       mountpoint: mount.mountpoint,
       binding,
       epoch: pool.log.epoch,
@@ -201,7 +201,7 @@ export class MountSession {
     } catch (error) {
       if (!lazy || asOperatingError(error).code !== 'EBUSY') throw error;
     }
-    this.#options.log('warn', 'the mount is in use and is detached', { mountpoint: mount.mountpoint });
+    this.#options.log('warn', 'the mount is in use, so it is being detached', { mountpoint: mount.mountpoint });
     const ended = mount.unmount({ lazy: true });
     const late = systemClock.sleep(LAZY_LIMIT_MS).then(() => 'late' as const);
     if ((await Promise.race([ended, late])) !== 'late') return;

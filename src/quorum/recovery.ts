@@ -12,6 +12,7 @@
 import { AssertionError, must } from '../base/assert.js';
 import { asOperatingError, crashOnBug, ignoreFailure, OperatingError } from '../base/errors.js';
 import { EPOCH_MAX } from '../base/data/ids.js';
+import { plural } from '../base/plural.js';
 import type { Disk } from '../disk/device/disk.js';
 import { majorityOf } from './api/acknowledgements.js';
 import { outcomeOf } from './api/audit.js';
@@ -139,7 +140,10 @@ class Attempt {
     lineage.begin(epoch);
     const promised = await this.each(voters, ({ disk }) => lineage.promise(disk).then(() => true));
     if (promised.length < this.majority)
-      throw new OperatingError('EIO', `only ${promised.length} voters recorded the leadership, and ${this.majority} are needed`);
+      throw new OperatingError(
+        'EIO',
+        `only ${plural(promised.length, 'voter')} recorded the leadership, and ${plural(this.majority, 'is', 'are')} needed`,
+      );
     await lineage.establish();
   }
 
@@ -227,7 +231,7 @@ class Attempt {
       .filter((voter) => !isUsable(voter))
       .map((voter) => `voter ${voter.number} is ${voter.state}: ${voter.reason ?? ''}`);
     return (
-      `${usable} of ${this.options.voters.length} voters can be used, but ${this.majority} are needed (${unusable.join('; ')}). ` +
+      `${usable} of ${plural(this.options.voters.length, 'voter')} can be used, but ${plural(this.majority, 'is', 'are')} needed (${unusable.join('; ')}). ` +
       'Bring back their disks, and a mounted pool becomes writable automatically'
     );
   }

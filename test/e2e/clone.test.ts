@@ -23,7 +23,7 @@ t.test('files closed in the original survive kill -9 after the copy was unmounte
   await writeFile(pool.scratch('mnt', 'theirs'), 'theirs');
   await pool.ostraka(['unmount', 'copy']);
   await pool.ostraka(['restart', pool.name]);
-  t.notMatch((await pool.daemonLog()).join('\n'), /cannot be continued/, "the state of the original's mount is still there");
+  t.notMatch((await pool.daemonLog()).join('\n'), /cannot be taken over/, "the state of the original's mount is still there");
   await pool.ostraka(['mount', 'copy', pool.scratch('mnt')]);
   await pool.ostraka(['unmount', 'copy']);
   const names = Array.from({ length: 10 }, (_, index) => `file${index}`);

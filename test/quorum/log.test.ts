@@ -237,7 +237,7 @@ void t.test('without a majority nothing is acknowledged; when voters return ever
   log.setVoterDisk(3, undefined);
   await waiting;
   t.notOk(log.writable, 'two of three are gone');
-  t.match(log.readOnlyReason, /1 of 3 voters are online, but 2 are needed/);
+  t.match(log.readOnlyReason, /1 of 3 voters is online, but 2 are needed/);
   t.equal(log.reserve(1), undefined);
   t.throws(() => log.append(Buffer.from('x')), { code: 'EROFS' });
   await t.rejects(log.durable(log.head.position), { code: 'EROFS' });
@@ -401,7 +401,7 @@ void t.test('a disk that returns with the promise of a start that came to nothin
   world.clock.advance(VOTER_RETRY_MS);
   await quiet();
   t.same(states(log), ['behind', 'online', 'online']);
-  t.match(log.voters()[0]?.reason, /promised epoch 5 to another start/);
+  t.match(log.voters()[0]?.reason, /promised epoch 5 to another process/);
   t.equal(world.messages.filter((message) => message.includes('voter 1')).length, 1, 'the operator is told once');
   await log.durable(put(log, 'c'));
   await log.close();

@@ -1,5 +1,6 @@
 /** `ostraka check`: verifies the consistency of a pool, like fsck, and repairs it on request. */
 import type { Command } from 'commander';
+import { plural } from '../../base/plural.js';
 import type { ControlClient } from '../../daemon/client/control-client.js';
 import type { CheckResult, FindingList, FindingReport } from '../../daemon/jobs/check-job.js';
 import type { ProblemCode } from '../../daemon/control/status-report.js';
@@ -146,7 +147,7 @@ async function all(client: ControlClient, list: FindingList, first = 0): Promise
 }
 
 function scopeOf({ rows, position, records }: CheckResult): string {
-  return `${rows} rows of the index (log position ${position})${!records ? '' : `, ${records.blobs} blobs on the disks`}`;
+  return `${plural(rows, 'row')} of the index (log position ${position})${!records ? '' : `, ${plural(records.blobs, 'blob')} on the disks`}`;
 }
 
 function print(
@@ -174,7 +175,7 @@ function print(
     for (const finding of repaired) output.line(`  ${finding.message}${where(finding)}: ${finding.repair ?? ''}.`);
   }
   output.line();
-  output.line(`Checked ${scope}. Faults: ${result.total} found, ${result.repaired} repairs made, ${result.left} left.`);
+  output.line(`Checked ${scope}. Faults: ${result.total} found, ${plural(result.repaired, 'repair')} made, ${result.left} left.`);
   if (repairRequested && options.dryRun !== true && left.length > 0) {
     output.line(colours.red('These faults remain and need your attention:'));
     for (const finding of left) printFinding(output, finding, 'none');

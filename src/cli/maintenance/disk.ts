@@ -118,7 +118,7 @@ Example:
       });
       if (options.json === true) output.json(answer);
       else {
-        const votes = answer.disk.voter ? ', and a voter' : '';
+        const votes = answer.disk.voter ? ', and is a voter' : '';
         output.line(`${answer.disk.path} is now disk ${answer.disk.number} of pool "${name}"${votes}.`);
         output.line(`It receives new data. To move some of the existing data to it, run: ostraka rebalance ${name}`);
       }

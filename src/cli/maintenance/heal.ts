@@ -1,5 +1,6 @@
 /** `ostraka heal`: rebuilds missing and damaged shards, and reports whether all blobs are intact. */
 import type { Command } from 'commander';
+import { plural } from '../../base/plural.js';
 import type { HealResult } from '../../durability/repair/heal.js';
 import { isActive } from '../../durability/jobs/progress.js';
 import type { JobAnswer } from '../../daemon/jobs/jobs.js';
@@ -78,11 +79,11 @@ export function countText(
   found: Pick<HealResult, 'whole' | 'blobs' | 'endangeredBlobs' | 'outBlobs' | 'damagedRows' | 'countedAt'>,
 ): string {
   const when = `counted ${formatSince(found.countedAt, nowSeconds())}`;
-  if (found.whole) return `All ${found.blobs} blobs are intact, ${when}.`;
+  if (found.whole) return `${found.blobs === 1 ? '' : 'All '}${plural(found.blobs, 'blob is', 'blobs are')} intact, ${when}.`;
   const lacking = [
-    found.endangeredBlobs > 0 ? `${found.endangeredBlobs} lack shards` : '',
-    found.outBlobs > 0 ? `${found.outBlobs} have shards on offline disks` : '',
-    found.damagedRows > 0 ? `${found.damagedRows} have a damaged row in the index` : '',
+    found.endangeredBlobs > 0 ? `${plural(found.endangeredBlobs, 'lacks', 'lack')} shards` : '',
+    found.outBlobs > 0 ? `${plural(found.outBlobs, 'has', 'have')} shards on offline disks` : '',
+    found.damagedRows > 0 ? `${plural(found.damagedRows, 'has', 'have')} a damaged row in the index` : '',
   ].filter((part) => part !== '');
-  return `Of ${found.blobs} blobs, ${lacking.join(', ')}; ${when}.`;
+  return `Of ${plural(found.blobs, 'blob')}, ${lacking.join(', ')}; ${when}.`;
 }

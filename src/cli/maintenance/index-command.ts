@@ -4,6 +4,7 @@ import { join, resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import type { Command } from 'commander';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { plural } from '../../base/plural.js';
 import type { ControlClient } from '../../daemon/client/control-client.js';
 import type { ExportResult, BackupResult } from '../../daemon/jobs/backup-job.js';
 import type { Context } from '../shared/context.js';
@@ -85,7 +86,7 @@ async function exportToFile(context: Context, name: string, path: string): Promi
     { quiet: true },
   );
   const { rows, bytes, position } = result;
-  context.output.line(`Exported ${rows} rows, as of log position ${position}, to ${path} (${formatBytes(bytes)}).`);
+  context.output.line(`Exported ${plural(rows, 'row')}, as of log position ${position}, to ${path} (${formatBytes(bytes)}).`);
 }
 
 /** The daemon writes a temporary file, which is unlinked before it is read. It therefore disappears however this process ends. */
@@ -134,6 +135,6 @@ async function backUpIndex(context: Context, name: string): Promise<void> {
     { quiet: true },
   );
   context.output.line(
-    `Wrote index backup ${result.name} (${result.rows} rows, ${formatBytes(result.bytes)}) to ${result.disks.join(', ')}.`,
+    `Wrote index backup ${result.name} (${plural(result.rows, 'row')}, ${formatBytes(result.bytes)}) to ${result.disks.join(', ')}.`,
   );
 }

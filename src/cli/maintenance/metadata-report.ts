@@ -1,13 +1,12 @@
 /** Prints what scrub and check found in the pool's metadata. */
+import { plural } from '../../base/plural.js';
 import { describeItem, PART_NAMES, type MetadataPart, type MetadataReport } from '../../durability/metadata/report.js';
 import type { AuditState } from '../../quorum/api/audit.js';
 import type { Output } from '../shared/output.js';
 
 /** For example "Metadata verified: 5 index replicas, 1 working replica, 5 logs, 6 superblocks, 6 lineage records, 3 index backups." */
 function verifiedText({ verified }: MetadataReport): string {
-  const parts = (Object.keys(PART_NAMES) as MetadataPart[]).map(
-    (part) => `${verified[part]} ${PART_NAMES[part]}${verified[part] === 1 ? '' : 's'}`,
-  );
+  const parts = (Object.keys(PART_NAMES) as MetadataPart[]).map((part) => plural(verified[part], PART_NAMES[part]));
   return `Metadata verified: ${parts.join(', ')}.`;
 }
 

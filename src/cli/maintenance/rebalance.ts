@@ -1,5 +1,6 @@
 /** `ostraka rebalance`: makes the disks of a pool about equally full. */
 import { InvalidArgumentError, type Command } from 'commander';
+import { plural } from '../../base/plural.js';
 import type { JobAction, JobAnswer } from '../../daemon/jobs/jobs.js';
 import { jobReport } from '../../daemon/control/status-report.js';
 import { isActive } from '../../durability/jobs/progress.js';
@@ -85,7 +86,7 @@ function print(output: Output, { job }: JobAnswer): void {
   const found = job.result as RebalanceResult | null;
   if (found === null) return;
   const even = found.even ? 'The disks are balanced' : 'The disks are as balanced as the code and the zones allow';
-  output.line(`${even}; ${formatBytes(found.movedBytes)} in ${found.movedShards} shards were moved.`);
+  output.line(`${even}; ${formatBytes(found.movedBytes)} in ${plural(found.movedShards, 'shard was', 'shards were')} moved.`);
   const percent = (level: number): string => `${(level * 100).toFixed(1)} %`;
   output.table(
     ['DISK', 'BEFORE', 'NOW'],

@@ -5,6 +5,7 @@ import type { Command } from 'commander';
 import { systemClock } from '../../base/async/clock.js';
 import { descriptorLimit, learnDescriptorLimit } from '../../base/async/descriptors.js';
 import { OperatingError } from '../../base/errors.js';
+import { plural } from '../../base/plural.js';
 import type { Folders } from '../../daemon/config/folders.js';
 import { readDefinition, type PoolDefinition } from '../../daemon/config/pool-definition.js';
 import { refuseMountedPool } from '../../daemon/client/pool-status.js';
@@ -127,7 +128,7 @@ function throttledNotes(output: Output): (text: string) => void {
 
 function printPlan(output: Output, { from, about, rows, voters, newVoters, givenUp, givenUpPaths }: RecoveryPlan): void {
   output.line(
-    `The index comes from ${from}: ${rows} rows, dated ${about.created}, log position ${about.position} of epoch ${about.epoch}.`,
+    `The index comes from ${from}: ${plural(rows, 'row')}, dated ${about.created}, log position ${about.position} of epoch ${about.epoch}.`,
   );
   output.line('Current voters:');
   for (const voter of voters) output.line(`  ${voter}`);
@@ -135,7 +136,9 @@ function printPlan(output: Output, { from, about, rows, voters, newVoters, given
   output.line('  - all changes after that position: newer files will be missing, and deleted files will reappear;');
   output.line('  - data that has been freed since then: the affected files are listed at the end, and reading them fails with EIO.');
   if (givenUp > 0) {
-    output.line(`${givenUp} known changes will be discarded, because the first of them needs data from the missing disks. They affect:`);
+    output.line(
+      `${plural(givenUp, 'known change')} will be discarded, starting with one that needs data from the missing disks. This affects:`,
+    );
     for (const path of typedPaths(givenUpPaths.slice(0, SHOWN_FILES))) output.line(`  ${path}`);
     if (givenUpPaths.length > SHOWN_FILES) output.line(`  and ${givenUpPaths.length - SHOWN_FILES} more`);
   }
@@ -151,13 +154,14 @@ async function printReport(output: Output, name: string, report: RecoveryReport,
   output.line();
   output.line(colours.green(`Pool "${name}" can be mounted again.`));
   output.line(
-    `Restored ${report.rows} rows. Found ${report.blobs} blobs and ${report.records} records on the disks; ${report.movedShards} shards had moved.`,
+    `Restored ${plural(report.rows, 'row')}. Found ${plural(report.blobs, 'blob')} and ${plural(report.records, 'record')} on the disks; ${plural(report.movedShards, 'shard')} had moved.`,
   );
-  if (report.endangeredBlobs > 0) output.line(`${report.endangeredBlobs} blobs lack shards; heal rebuilds them when the pool is mounted.`);
-  if (report.waitingBlobs > 0) output.line(`${report.waitingBlobs} blobs cannot be read until more disks are back.`);
+  if (report.endangeredBlobs > 0)
+    output.line(`${plural(report.endangeredBlobs, 'blob lacks', 'blobs lack')} shards; heal rebuilds them when the pool is mounted.`);
+  if (report.waitingBlobs > 0) output.line(`${plural(report.waitingBlobs, 'blob')} cannot be read until more disks are back.`);
   if (report.unknownBlobs > 0)
     output.line(
-      `About ${report.unknownBlobs} blobs (${formatBytes(report.unknownBytes)}) were written after that index and belong to no file. They are kept. To delete them, run: ostraka recover ${name} --discard-unknown`,
+      `Data that is newer than that index belongs to no file: about ${plural(report.unknownBlobs, 'blob')} (${formatBytes(report.unknownBytes)}). It is kept. To delete it, run: ostraka recover ${name} --discard-unknown`,
     );
   if (report.setAside.length > 0)
     output.line(`The old logs are kept at ${report.setAside.join(', ')}. Delete them once you have checked your files.`);
@@ -166,7 +170,11 @@ async function printReport(output: Output, name: string, report: RecoveryReport,
     return;
   }
   const paths = typedPaths(report.lostFiles);
-  output.line(colours.red(`${paths.length} files have lost data (${report.lostBlobCount} blobs); reading it fails with EIO:`));
+  output.line(
+    colours.red(
+      `${plural(paths.length, 'file has', 'files have')} lost data (${plural(report.lostBlobCount, 'blob')}); reading it fails with EIO:`,
+    ),
+  );
   for (const path of paths.slice(0, SHOWN_FILES)) output.line(`  ${path}`);
   await writeFile(listPath, paths.map((path) => path + '\n').join(''), { mode: 0o600 });
   output.line(`All of them are listed in ${listPath}`);

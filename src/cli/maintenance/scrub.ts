@@ -3,6 +3,7 @@ import type { Command } from 'commander';
 import { InvalidArgumentError } from 'commander';
 import { systemClock } from '../../base/async/clock.js';
 import { isErrno, orElse } from '../../base/errors.js';
+import { plural } from '../../base/plural.js';
 import { reachDaemon } from '../../daemon/client/control-client.js';
 import { readDefinition } from '../../daemon/config/pool-definition.js';
 import type { FullScrubResult } from '../../durability/metadata/full-scrub.js';
@@ -190,30 +191,34 @@ function printResult(output: Output, found: FullScrubResult, clean: boolean): vo
   const { colours } = output;
   if (found.metadata !== undefined) printMetadata(output, found.metadata, ['damaged', 'unverified', 'repaired']);
   output.line(
-    `${found.disks} disks read: ${formatBytes(found.bytes)} in ${found.records} records of ${found.segments} segments, every frame verified.`,
+    `${plural(found.disks, 'disk')} read: ${formatBytes(found.bytes)} in ${plural(found.records, 'record')} of ${plural(found.segments, 'segment')}, every frame verified.`,
   );
   const damaged = found.badRecords + found.missingRecords;
   if (damaged === 0)
     output.line(clean ? colours.green('No record is damaged or missing.') : 'The records that were read match their checksums.');
   else {
-    const text = `${found.badRecords} records were damaged and ${found.missingRecords} missing; ${found.repairedRecords} are repaired.`;
+    const text = `${plural(found.badRecords, 'record was', 'records were')} damaged and ${found.missingRecords} missing; ${plural(found.repairedRecords, 'is', 'are')} repaired.`;
     output.line(found.repairedRecords >= damaged ? colours.yellow(text) : colours.red(text));
   }
   // The result of a scrub by an earlier version has no such fields.
   if (found.comparedBlobs > 0)
     output.line(
-      `Parity was compared with data in ${found.comparedBlobs} blobs without digests; ${found.wrongShards} shards were identified as wrong.`,
+      `Parity was compared with data in ${plural(found.comparedBlobs, 'blob')} without digests; ${plural(found.wrongShards, 'shard was', 'shards were')} identified as wrong.`,
     );
   if (found.inconsistentBlobs > 0) {
     output.line(
-      colours.red(`In ${found.inconsistentBlobs} blobs parity and data disagree beyond repair. These files may have wrong content:`),
+      colours.red(
+        `In ${plural(found.inconsistentBlobs, 'blob')} parity and data disagree beyond repair. These files may have wrong content:`,
+      ),
     );
     for (const path of typedPaths(found.inconsistentFiles)) output.line(`  ${path}`);
     output.line('"ostraka check" lists all such files. Reading the affected parts fails with EIO.');
     output.line('Restore the files from a backup, or delete them. To copy them as they are, mount the pool with "-o salvage".');
   }
   if (found.unreferencedRecords > 0)
-    output.line(`${found.unreferencedRecords} records belong to no file. They are freed once the daemon has confirmed that.`);
+    output.line(
+      `${plural(found.unreferencedRecords, 'record belongs', 'records belong')} to no file. The space is freed once the daemon has confirmed that.`,
+    );
   if (found.strayBytes > 0)
     output.line(`${formatBytes(found.strayBytes)} could not be parsed as records: damaged data, or writes torn by a power cut.`);
   for (const { disk, reason } of found.skippedDisks) output.line(colours.red(`Disk ${disk} was skipped: ${reason}`));

@@ -177,7 +177,7 @@ function serviceText(options: UnitOptions): string {
     `ExecReload=${commandLine([...command, 'restart', pool])}`,
     '# A helper that waits on the mount cannot be killed and exits only when the next daemon serves it, so systemd must not wait for it.',
     'KillMode=process',
-    '# Two threads for each disk, plus those that hang on a dead disk.',
+    '# Three threads for each disk, plus those that hang on a dead disk.',
     'TasksMax=2048',
     ...(user ? [] : ['# When memory runs out, kill other processes first.', 'OOMScoreAdjust=-900']),
     hardening(user),

@@ -2,6 +2,7 @@
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import { plural } from '../../base/plural.js';
 import { ControlClient, reachDaemon } from '../../daemon/client/control-client.js';
 import type { StopProgress } from '../../daemon/control/control-protocol.js';
 import { daemonPaths, type Folders } from '../../daemon/config/folders.js';
@@ -99,7 +100,7 @@ function progressText({ step, dirty_bytes, unsynced_bytes, changes, late_disks }
   const left = [
     ...(dirty_bytes > 0 ? [`${formatBytes(dirty_bytes)} to store`] : []),
     ...(unsynced_bytes > 0 ? [`${formatBytes(unsynced_bytes)} to sync`] : []),
-    ...(changes > 0 ? [`${changes} index changes`] : []),
+    ...(changes > 0 ? [`${plural(changes, 'index change')}`] : []),
   ];
   const late = late_disks.length === 0 ? '' : `; waiting for ${late_disks.join(', ')}`;
   return `${doing}…${left.length === 0 ? '' : ` left: ${left.join(', ')}`}${late}`;

@@ -1,4 +1,5 @@
 /** Prints what `ostraka status --verbose` adds: the FUSE connection, and the count and latency of each operation. */
+import { plural } from '../../base/plural.js';
 import type { DurationsReport, FrontEndReport } from '../../daemon/control/front-end-report.js';
 import { STALL_MS } from '../../daemon/process/loop-delay.js';
 import type { Output } from '../shared/output.js';
@@ -39,15 +40,15 @@ export function printFrontEnd(output: Output, frontEnd: FrontEndReport | null): 
     ...protocolFields(frontEnd),
     [
       'requests',
-      `${frontEnd.requests}, ${frontEnd.under_way} in progress, ${frontEnd.failures} failed, ${frontEnd.interrupts} interrupts; ` +
-        `${frontEnd.open_files} open files`,
+      `${frontEnd.requests}, ${frontEnd.under_way} in progress, ${frontEnd.failures} failed, ${plural(frontEnd.interrupts, 'interrupt')}; ` +
+        `${plural(frontEnd.open_files, 'open file')}`,
     ],
   ];
   const stalls = frontEnd.loop_stalls;
   if (stalls !== undefined)
     fields.push(['stalls', `${stalls.count} of over ${STALL_MS} ms in the event loop, ${stalls.own} caused by its own work`]);
   const refused = frontEnd.refused_replies + frontEnd.refused_notifications;
-  if (refused > 0) fields.push(['refused', output.colours.red(`${refused} messages to the kernel, which is a bug`)]);
+  if (refused > 0) fields.push(['refused', output.colours.red(`${plural(refused, 'message')} to the kernel, which is a bug`)]);
   for (const [label, text] of fields) output.line(`${label.padStart(10)}  ${text}`);
   output.line();
   const row = (name: string, durations: DurationsReport, failures: string): string[] => [

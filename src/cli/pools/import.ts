@@ -1,5 +1,6 @@
 /** `ostraka import`: registers an existing pool on this machine, using only what is on its disks. */
 import type { Command } from 'commander';
+import { plural } from '../../base/plural.js';
 import { importPool } from '../../daemon/offline/import-pool.js';
 import type { Context } from '../shared/context.js';
 
@@ -13,7 +14,7 @@ export function addImport(program: Command, { folders, output }: Context): void 
     .action(async (options: { disk: string[]; name?: string }) => {
       const { definition, missing } = await importPool({ folders, directories: options.disk, name: options.name });
       for (const directory of missing) output.warning(`a disk or witness of this pool was not given; it was last seen at ${directory}`);
-      output.line(`Imported pool "${definition.name}" (${definition.code}, ${definition.members.length} members).`);
+      output.line(`Imported pool "${definition.name}" (${definition.code}, ${plural(definition.members.length, 'member')}).`);
       output.line(`It keeps the settings that are stored on its disks. Show them with: ostraka settings ${definition.name}`);
       output.line(`Mount it with: ostraka mount ${definition.name} MOUNTPOINT`);
     });

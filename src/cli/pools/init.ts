@@ -1,5 +1,6 @@
 /** `ostraka init`: creates a pool from empty directories, each normally on its own disk. */
 import type { Command } from 'commander';
+import { plural } from '../../base/plural.js';
 import { formatCode, parseCode } from '../../daemon/config/code.js';
 import { createPool } from '../../daemon/offline/create-pool.js';
 import type { Context } from '../shared/context.js';
@@ -37,7 +38,7 @@ export function addInit(program: Command, { folders, output }: Context): void {
       for (const note of notes) output.line(note);
       const data = membership.members.filter(({ role }) => role === 'data').length;
       const voters = membership.members.filter(({ voter }) => voter).length;
-      output.line(`Pool "${name}" is ready: ${data} ${data === 1 ? 'disk' : 'disks'}, code ${formatCode(membership)}, ${voters} voters.`);
+      output.line(`Pool "${name}" is ready: ${plural(data, 'disk')}, code ${formatCode(membership)}, ${plural(voters, 'voter')}.`);
       output.line(`Mount it with: ostraka mount ${name} MOUNTPOINT`);
     });
 }

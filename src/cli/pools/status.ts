@@ -1,5 +1,6 @@
 /** `ostraka status`: shows the disks, health and space of a pool, as text or JSON. */
 import type { Command } from 'commander';
+import { plural } from '../../base/plural.js';
 import { readDefinition } from '../../daemon/config/pool-definition.js';
 import { poolStatus } from '../../daemon/client/pool-status.js';
 import { jobOf, type JobReport, type StatusReport } from '../../daemon/control/status-report.js';
@@ -120,7 +121,7 @@ function hasMissingDisks({ problems }: StatusReport): boolean {
 }
 
 function endangeredText({ colours }: Output, report: StatusReport): string {
-  if (report.endangered_blobs > 0) return colours.red(`${report.endangered_blobs} blobs lack shards`);
+  if (report.endangered_blobs > 0) return colours.red(`${plural(report.endangered_blobs, 'blob lacks', 'blobs lack')} shards`);
   return hasMissingDisks(report) ? colours.red('every blob with a shard on an unavailable disk') : 'nothing';
 }
 
@@ -129,7 +130,7 @@ function lastCountText(report: StatusReport): string {
   if (count === null) return 'not yet ("ostraka heal" counts all blobs)';
   const { whole, blobs, endangered_blobs: endangeredBlobs, out_blobs: outBlobs, damaged_rows: damagedRows, counted_at: countedAt } = count;
   // An old count must not contradict what is known now.
-  if (whole && report.health !== 'good') return `${blobs} blobs, ${formatSince(countedAt, nowSeconds())}`;
+  if (whole && report.health !== 'good') return `${plural(blobs, 'blob')}, ${formatSince(countedAt, nowSeconds())}`;
   return countText({ whole, blobs, endangeredBlobs, outBlobs, damagedRows, countedAt });
 }
 

@@ -1,5 +1,6 @@
 /** `ostraka where FILE`: shows the blobs of a file and the disk that holds each shard. */
 import type { Command } from 'commander';
+import { plural } from '../../base/plural.js';
 import type { ControlClient } from '../../daemon/client/control-client.js';
 import type { BlobPlace, WhereAnswer } from '../../daemon/requests/where.js';
 import type { Context } from '../shared/context.js';
@@ -54,8 +55,8 @@ function shardText({ shards, code }: BlobPlace, disk: number): string {
 
 function print(output: Output, { file, blobs, disks, ...found }: Found): void {
   const codes = [...new Set(blobs.map(({ code }) => code))].join(', ');
-  const parts = [`${formatBytes(found.size)} in ${found.extents} ${found.extents === 1 ? 'extent' : 'extents'}`];
-  if (blobs.length > 0) parts.push(`${blobs.length} ${blobs.length === 1 ? 'blob' : 'blobs'} (${codes})`);
+  const parts = [`${formatBytes(found.size)} in ${plural(found.extents, 'extent')}`];
+  if (blobs.length > 0) parts.push(`${plural(blobs.length, 'blob')} (${codes})`);
   if (found.inline_bytes > 0) parts.push(`${formatBytes(found.inline_bytes)} in the index itself, on every voter`);
   if (found.pending_bytes > 0) parts.push(`${formatBytes(found.pending_bytes)} not committed yet`);
   output.line(`${output.colours.bold(file)}: ${parts.join('; ')}`);
@@ -72,5 +73,5 @@ function print(output: Output, { file, blobs, disks, ...found }: Found): void {
   if (blobs.length > SHOWN_MAX) output.line(`… and ${blobs.length - SHOWN_MAX} more; --json lists all of them`);
   output.line();
   for (const { number, path } of disks) output.line(`disk ${number}: ${path}`);
-  if (missing > 0) output.line(output.colours.red(`${missing} shards are missing and wait to be rebuilt`));
+  if (missing > 0) output.line(output.colours.red(`${plural(missing, 'shard is', 'shards are')} missing and waiting to be rebuilt`));
 }

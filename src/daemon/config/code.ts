@@ -1,6 +1,7 @@
 /** Chooses and validates the erasure code and the voters of a new pool. These are pure functions, called by `init`. */
 import { OperatingError } from '../../base/errors.js';
 import { BLOB_SHARDS_MAX } from '../../base/limits.js';
+import { plural } from '../../base/plural.js';
 
 /** k data and m parity shards. */
 export interface Code {
@@ -46,7 +47,7 @@ export function checkCode(code: Code, zones: readonly (string | undefined)[]): v
   if (zones.length < needed)
     throw new OperatingError(
       'EINVAL',
-      `code ${formatCode(code)} needs ${needed} disks, and ${zones.length} ${zones.length === 1 ? 'is' : 'are'} given`,
+      `code ${formatCode(code)} needs ${plural(needed, 'disk')}, and ${plural(zones.length, 'is', 'are')} given`,
       {
         hint: `Give more disks, or choose a smaller code such as ${formatCode(defaultCode(zones.length))}.`,
       },
@@ -88,7 +89,7 @@ export interface VoterPlan {
 export function planVoters(code: Code, zones: readonly (string | undefined)[], witnesses: number): VoterPlan {
   const wanted = 2 * code.m + 1;
   if (witnesses > code.m)
-    throw new OperatingError('EINVAL', `${witnesses} witnesses are too many for code ${formatCode(code)}`, {
+    throw new OperatingError('EINVAL', `${plural(witnesses, 'witness is', 'witnesses are')} too many for code ${formatCode(code)}`, {
       hint: `Of its ${wanted} voters at most ${code.m} may be witnesses, so that the disks alone are a majority.`,
     });
   const data = spread(zones).slice(0, wanted - witnesses);

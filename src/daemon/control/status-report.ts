@@ -2,6 +2,7 @@
  * The status that `ostraka status --json` prints. The daemon fills it in for an open pool, and the superblocks provide it for a closed one.
  * The field names are stable, because scripts depend on them.
  */
+import { plural } from '../../base/plural.js';
 import type { DiskState } from '../../disk/disk-set.js';
 import type { MemberState } from '../../disk/identity/membership.js';
 import type { Job, JobState } from '../../durability/jobs/progress.js';
@@ -237,5 +238,5 @@ export function shownState(device: DiskState, member: MemberState, healing: bool
 export function summaryOf({ state, mountpoint, health, disks, messages }: StatusReport): string {
   const there = disks.filter(({ present }) => present).length;
   const where = `${state === 'read-only' ? 'Read-only' : 'Mounted'} at ${mountpoint ?? '?'}`;
-  return [`${where}: health ${health}, ${there} of ${disks.length} disks.`, ...messages].join(' ');
+  return [`${where}: health ${health}, ${there} of ${plural(disks.length, 'disk')}.`, ...messages].join(' ');
 }

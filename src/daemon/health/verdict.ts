@@ -3,6 +3,7 @@
  * every command shows its result (I8). Each problem has a level, and the pool's health is the worst level. A pool is
  * `good` only if it is open, its disks have just answered, and no problem was found.
  */
+import { plural } from '../../base/plural.js';
 import type { Membership } from '../../disk/identity/membership.js';
 import type { DiskReport, HealthProblem, PoolHealth, ProblemCode, TroubleReport, VoterReport } from '../control/status-report.js';
 import { DISK_FREE_BYTES_MIN, FREE_INODES_MIN, POOL_FREE_BYTES_MIN, STATE_FREE_BYTES_MIN } from '../limits.js';
@@ -69,7 +70,6 @@ function problem(code: ProblemCode, health: HealthProblem['health'], message: st
   return { code, health, message: /[.!?]$/.test(message) ? message : `${message}.` };
 }
 
-const counted = (count: number, one: string, many: string): string => `${count} ${count === 1 ? one : many}`;
 const named = ({ report }: DiskFacts): string => `${report.role === 'data' ? 'Disk' : 'Witness'} ${report.number} (${report.path})`;
 const isUnavailable = ({ report }: DiskFacts): boolean => report.state === 'offline' || report.state === 'failed';
 const holdsData = ({ report, emptied }: DiskFacts): boolean => report.role === 'data' && !emptied;
@@ -85,7 +85,7 @@ function* writeProblems({ open, deadMount }: HealthFacts): Generator<HealthProbl
 
 function* diskProblems({ disks, code: { k, m } }: HealthFacts): Generator<HealthProblem> {
   const offline = disks.filter((disk) => holdsData(disk) && isUnavailable(disk)).length;
-  const tally = `${counted(offline, 'disk is', 'disks are')} unavailable, and the code tolerates ${m}`;
+  const tally = `${plural(offline, 'disk is', 'disks are')} unavailable, and the code tolerates ${m}`;
   if (offline > m) yield problem('disks-missing', 'failing', `${tally}. Some files cannot be read until disks return`);
   else if (offline > 0) yield problem('disks-missing', 'degraded', `${tally}. Reconnect or replace ${offline === 1 ? 'it' : 'them'}`);
   const members = disks.filter(({ report }) => report.role === 'data').length;
@@ -115,7 +115,11 @@ function* voterProblems({ voters, votersNeeded, disks, open }: HealthFacts): Gen
     yield problem('voter', 'degraded', `The copy of the index on ${path} is ${state}${reason === null ? '' : `: ${reason}`}`);
   }
   if (voters.length > 0 && usable < votersNeeded && open?.readOnlyReason === undefined)
-    yield problem('no-quorum', 'failing', `Only ${usable} of ${voters.length} voters are usable, and a change needs ${votersNeeded}`);
+    yield problem(
+      'no-quorum',
+      'failing',
+      `Only ${usable} of ${plural(voters.length, 'voter')} can be used, and a change needs ${votersNeeded}`,
+    );
 }
 
 function* spaceProblems({ disks, code: { k, m }, open, stateFolder }: HealthFacts): Generator<HealthProblem> {
@@ -155,13 +159,13 @@ function* spaceProblems({ disks, code: { k, m }, open, stateFolder }: HealthFact
 function* dataProblems(open: OpenPoolFacts): Generator<HealthProblem> {
   const { lostBlobs, endangeredBlobs, damagedRows, scrubDamage, checkFindings, troubles } = open;
   if (lostBlobs > 0)
-    yield problem('blobs-lost', 'failing', `${counted(lostBlobs, 'blob has', 'blobs have')} too few intact shards to be read`);
+    yield problem('blobs-lost', 'failing', `${plural(lostBlobs, 'blob has', 'blobs have')} too few intact shards to be read`);
   if (endangeredBlobs > 0) {
-    const blobs = counted(endangeredBlobs, 'blob has', 'blobs have');
+    const blobs = plural(endangeredBlobs, 'blob has', 'blobs have');
     yield problem('blobs-endangered', 'endangered', `${blobs} missing or damaged shards. Heal rebuilds them as soon as the disks allow`);
   }
   if (damagedRows > 0) {
-    const rows = counted(damagedRows, 'row of the index is', 'rows of the index are');
+    const rows = plural(damagedRows, 'row of the index is', 'rows of the index are');
     yield problem('index-damaged', 'endangered', `${rows} damaged. Unmount the pool and run "ostraka check --repair"`);
   }
   if (scrubDamage !== undefined)
@@ -171,7 +175,7 @@ function* dataProblems(open: OpenPoolFacts): Generator<HealthProblem> {
       `A scrub left damage unrepaired, which is reported until a scrub finds none: ${scrubDamage}`,
     );
   if (checkFindings > 0) {
-    const faults = counted(checkFindings, 'fault that was', 'faults that were');
+    const faults = plural(checkFindings, 'fault that was', 'faults that were');
     yield problem(
       'check-damage',
       'degraded',

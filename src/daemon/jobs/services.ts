@@ -7,6 +7,7 @@ import type { Cancel, Clock } from '../../base/async/clock.js';
 import { asOperatingError, type OperatingError } from '../../base/errors.js';
 import type { BlobId } from '../../base/data/ids.js';
 import type { Log } from '../../base/log.js';
+import { plural } from '../../base/plural.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import type { Membership } from '../../disk/identity/membership.js';
 import { Collector } from '../../durability/space/collector.js';
@@ -202,7 +203,7 @@ export class Services {
   troubles(): Trouble[] {
     const found = [...this.#failures].map(([service, error]) => ({ service, error }));
     const { failure, waitingBlobs } = this.#collector.status();
-    const collection = waitingBlobs > 0 ? `freeing the space of ${waitingBlobs} deleted blobs` : 'collection of freed space';
+    const collection = waitingBlobs > 0 ? `freeing the space of ${plural(waitingBlobs, 'deleted blob')}` : 'collection of freed space';
     if (failure !== undefined) found.push({ service: collection, error: failure });
     const { trouble } = this.#options.working;
     if (trouble !== undefined) found.push({ service: 'writing the working replica', error: trouble });

@@ -17,6 +17,7 @@ import { asOperatingError, ignoreFailure, OperatingError } from '../../base/erro
 import { newUuid, type DiskNumber } from '../../base/data/ids.js';
 import { POOL_DISKS_MAX } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
+import { plural } from '../../base/plural.js';
 import { takesWrites, type DiskSet, type SetMember } from '../../disk/disk-set.js';
 import type { Member, Membership, MemberState } from '../../disk/identity/membership.js';
 import { changeMembers } from '../../quorum/change-membership.js';
@@ -202,7 +203,7 @@ export class MembershipChanger {
     const { k, m, members } = this.membership;
     const left = members.filter((member) => member.role === 'data' && member.state === 'active' && member.number !== number).length;
     if (left >= k + m) return;
-    throw new OperatingError('EINVAL', `code ${formatCode({ k, m })} needs ${k + m} disks, and ${left} would be left`, {
+    throw new OperatingError('EINVAL', `code ${formatCode({ k, m })} needs ${plural(k + m, 'disk')}, and ${left} would be left`, {
       hint: 'Add a disk first, or replace this one: ostraka disk replace NAME OLD NEWDIR.',
     });
   }
@@ -217,7 +218,7 @@ export class MembershipChanger {
     if (others.length >= k || diskSet.disk(number) === undefined) return;
     throw new OperatingError(
       'EBUSY',
-      `disk ${number} is needed: new data requires ${k} disks, and only ${others.length} others are online`,
+      `disk ${number} is needed: new data requires ${plural(k, 'disk')}, and only ${plural(others.length, 'other is', 'others are')} online`,
       {
         hint: 'Bring back the offline disks first. "ostraka disk list" shows them.',
       },
@@ -227,9 +228,13 @@ export class MembershipChanger {
   async #refuseLoss(number: DiskNumber): Promise<void> {
     const lost = await this.#options.blobsThatNeed(number);
     if (lost === 0) return;
-    throw new OperatingError('EIO', `${lost} blobs cannot be read without disk ${number}, because other disks are offline or damaged`, {
-      hint: 'Bring back this disk or the other ones.',
-    });
+    throw new OperatingError(
+      'EIO',
+      `${plural(lost, 'blob')} cannot be read without disk ${number}, because other disks are offline or damaged`,
+      {
+        hint: 'Bring back this disk or the other ones.',
+      },
+    );
   }
 
   async #setState(number: DiskNumber, state: MemberState): Promise<void> {

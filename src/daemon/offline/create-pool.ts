@@ -7,6 +7,7 @@ import { dirname, join, resolve } from 'node:path';
 import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { newUuid } from '../../base/data/ids.js';
 import { POOL_DISKS_MAX } from '../../base/limits.js';
+import { plural } from '../../base/plural.js';
 import type { Membership } from '../../disk/identity/membership.js';
 import { LOCK_FILE } from '../../disk/device/native-disk.js';
 import { withDirectory } from '../../disk/identity/disk-opener.js';
@@ -219,7 +220,7 @@ function remarks(
   const voters = plan.data.length + witnesses + (plan.ownWitness ? 1 : 0);
   if (plan.tolerated < code.m)
     warnings.push(
-      `with ${voters} voters, losing ${plan.tolerated + 1} of them makes the pool read-only; ${2 * code.m + 1 - voters} more witnesses (--witness) would avoid that.`,
+      `with ${plural(voters, 'voter')}, losing ${plan.tolerated + 1} of them makes the pool read-only; ${plural(2 * code.m + 1 - voters, 'more witness', 'more witnesses')} (--witness) would avoid that.`,
     );
   return { warnings, notes };
 }

@@ -2,6 +2,7 @@
 import { resolve } from 'node:path';
 import { systemClock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
+import { plural } from '../../base/plural.js';
 import { withDirectory } from '../../disk/identity/disk-opener.js';
 import { findPools } from '../../disk/identity/find-pools.js';
 import type { Member, Membership } from '../../disk/identity/membership.js';
@@ -99,7 +100,7 @@ function checkEnough(membership: Membership, missing: readonly Member[]): void {
   if (absent.length <= membership.m) return;
   throw new OperatingError(
     'EIO',
-    `pool "${membership.poolName}" has code ${formatCode(membership)}, and ${absent.length} of its disks were not given`,
+    `pool "${membership.poolName}" has code ${formatCode(membership)}, and ${plural(absent.length, 'of its disks was', 'of its disks were')} not given`,
     {
       hint: `At most ${membership.m} may be missing. Also give the disks that were last seen at ${absent.map(({ directory }) => directory).join(', ')}.`,
     },

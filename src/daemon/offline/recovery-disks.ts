@@ -7,6 +7,7 @@ import { assert, must } from '../../base/assert.js';
 import { OperatingError } from '../../base/errors.js';
 import { EPOCH_MAX, segmentEpoch } from '../../base/data/ids.js';
 import type { Log } from '../../base/log.js';
+import { plural } from '../../base/plural.js';
 import { takesWrites, type DiskSet } from '../../disk/disk-set.js';
 import { compareMemberships, type Membership } from '../../disk/identity/membership.js';
 import { readSuperblock } from '../../disk/identity/superblock-file.js';
@@ -66,9 +67,13 @@ export class RecoveryDisks {
       for (const { disk } of voters)
         if (disk !== undefined && compareMemberships((await readSuperblock(disk)).membership, membership) === 0) written++;
       if (written * 2 > voters.length) return diskSet;
-      throw new OperatingError('EIO', `the superblocks of ${voters.length - written} of ${voters.length} voters cannot be written`, {
-        hint: 'Make sure that their disks are writable and have free space, then run the command again.',
-      });
+      throw new OperatingError(
+        'EIO',
+        `the superblocks of ${voters.length - written} of ${plural(voters.length, 'voter')} cannot be written`,
+        {
+          hint: 'Make sure that their disks are writable and have free space, then run the command again.',
+        },
+      );
     } catch (error) {
       await diskSet.close();
       throw error;

@@ -13,6 +13,7 @@ import { asOperatingError, ignoreFailure, OperatingError } from '../../base/erro
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import type { Log } from '../../base/log.js';
+import { plural } from '../../base/plural.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import type { Membership } from '../../disk/identity/membership.js';
 import { clearMark } from '../../disk/identity/unfinished.js';
@@ -146,7 +147,7 @@ class PoolOpener {
     // Record these before any other entry, because recovery does not verify entries that the next barrier covers.
     if (quorum.writable && doubtful.size > 0) {
       await recordEndangered(index, doubtful);
-      log('info', `${doubtful.size} blobs lack shards that were not synced`, { blobs: doubtful.size });
+      log('info', `${plural(doubtful.size, 'blob lacks', 'blobs lack')} shards that were not synced`, { blobs: doubtful.size });
     }
     const settingsStore = await PoolSettings.open({ index, definition, log, changeDefinition: environment.changeDefinition });
     const settings = effectiveSettings(settingsStore.stored);
@@ -326,7 +327,11 @@ class PoolOpener {
     const { position } = quorum.head;
     log('info', 'the log is open', { epoch: quorum.epoch, position, writable: quorum.writable, journalEntries, cutEntries });
     if (cutEntries > 0 && quorum.writable)
-      log('warn', `${cutEntries} changes that were not durable were discarded, because their data was not on the disks`, { cutEntries });
+      log(
+        'warn',
+        `discarded ${plural(cutEntries, 'change that was', 'changes that were')} not durable, because the data was not on the disks`,
+        { cutEntries },
+      );
     if (!quorum.writable) log('warn', `the pool is read-only: ${quorum.readOnlyReason ?? ''}`);
   }
 

@@ -3,6 +3,7 @@ import { OperatingError } from '../../base/errors.js';
 import type { Uuid } from '../../base/data/ids.js';
 import { MEMBERSHIP_TRIES_MAX } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
+import { plural } from '../../base/plural.js';
 import type { DiskOpener } from '../../disk/identity/disk-opener.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import { findPools } from '../../disk/identity/find-pools.js';
@@ -55,10 +56,14 @@ export async function findMembership(opener: DiskOpener, definition: PoolDefinit
     });
     return { ...membership, members };
   }
-  throw new OperatingError('ENXIO', `none of the ${directories.length} disks of pool "${definition.name}" can be found`, {
-    path: directories[0],
-    hint: `Mount them. If they have moved, import the pool again: ostraka import --disk DIR…${failures[0] === undefined ? '' : ` (${failures[0].error.message})`}`,
-  });
+  throw new OperatingError(
+    'ENXIO',
+    `no disk of pool "${definition.name}" can be found (${plural(directories.length, 'directory', 'directories')} searched)`,
+    {
+      path: directories[0],
+      hint: `Mount them. If they have moved, import the pool again: ostraka import --disk DIR…${failures[0] === undefined ? '' : ` (${failures[0].error.message})`}`,
+    },
+  );
 }
 
 /**

@@ -6,6 +6,7 @@ import { OperatingError } from '../../base/errors.js';
 import type { BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import type { Log } from '../../base/log.js';
+import { plural } from '../../base/plural.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import { visitWrites } from '../../index/kv/entry.js';
 import { pointedLocation } from '../../index/schema/blob-rows.js';
@@ -64,7 +65,7 @@ export async function openRecoveredData(diskSet: DiskSet, environment: PoolEnvir
   return {
     mayReturn: () =>
       undecided && away() > m
-        ? `${away()} disks are offline and may hold the latest changes. When they return, a mounted pool becomes writable automatically; ` +
+        ? `${plural(away(), 'disk is', 'disks are')} offline and may hold the latest changes. When the disks return, a mounted pool becomes writable automatically; ` +
           'if they are lost, "ostraka recover" discards these changes'
         : undefined,
     doubtful: () => new Map([...doubtful].flatMap(([blob, { shards }]) => (shards.length > 0 ? [[blob, shards]] : []))),

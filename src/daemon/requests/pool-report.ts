@@ -2,6 +2,7 @@
 import { DecodeError } from '../../base/data/bytes.js';
 import { systemClock } from '../../base/async/clock.js';
 import { EPOCH_MAX, EPOCH_WARNED, type DiskNumber } from '../../base/data/ids.js';
+import { plural } from '../../base/plural.js';
 import type { SetMember } from '../../disk/disk-set.js';
 import { shortageCodes } from '../../disk/disk-watch.js';
 import type { DrainResult } from '../../durability/repair/drain.js';
@@ -260,7 +261,7 @@ function notes(
   if (pool.readOnlyReason === undefined && wanted && mountpoint !== undefined) found.push('The pool was mounted read-only.');
   if (pool.readOnlyReason === undefined && pool.log.epoch > EPOCH_WARNED)
     found.push(
-      `The pool can be opened for writing only ${EPOCH_MAX - pool.log.epoch} more times. Copy its files to a new pool before then.`,
+      `The pool can be opened for writing only ${plural(EPOCH_MAX - pool.log.epoch, 'more time')}. Copy its files to a new pool before then.`,
     );
   if (tooManyFiles === true)
     found.push(

@@ -8,6 +8,7 @@ import { assert, must } from '../../base/assert.js';
 import { OperatingError } from '../../base/errors.js';
 import { BLOB_SHARDS_MAX, FUSE_IO_BYTES_MAX, RECORD_PREFIX_BYTES } from '../../base/limits.js';
 import { nativeIo, RECORD_COLUMNS, type NativeIo } from '../../base/native/native-io.js';
+import { plural } from '../../base/plural.js';
 import { NativeFile } from './native-disk.js';
 import { nativeError } from './native-error.js';
 import type { DiskFile } from './disk.js';
@@ -146,7 +147,7 @@ function tooFew({ k, m }: StripeGeometry, records: readonly ShardRecord[], failu
   const reasons = failures.map(({ shard, error }) => `shard ${shard}: ${error.message}`);
   return new OperatingError(
     'EIO',
-    `${k} good shards are needed, but only ${records.length - failures.length} of ${k + m} are available; ${reasons.join('; ')}`,
+    `${plural(k, 'good shard is', 'good shards are')} needed, but only ${records.length - failures.length} of ${k + m} are available; ${reasons.join('; ')}`,
     {
       hint: 'Bring the missing disks of the pool back ("ostraka status" names them).',
       cause: failures[0]?.error,

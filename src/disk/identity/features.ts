@@ -14,8 +14,8 @@ export function checkFeatures(features: readonly string[], directory: string): v
   const unknown = features.filter((feature) => !KNOWN_FEATURES.has(feature));
   if (unknown.length === 0) return;
   const names = unknown.map((feature) => `"${feature}"`).join(', ');
-  throw new OperatingError('ENOTSUP', `the pool requires features that this version of ostraka does not have: ${names}`, {
+  throw new OperatingError('ENOTSUP', `the pool requires features that this version of Ostraka does not have: ${names}`, {
     disk: directory,
-    hint: 'Use a newer release of ostraka. Nothing was changed.',
+    hint: 'Use a newer release of Ostraka. Nothing was changed.',
   });
 }

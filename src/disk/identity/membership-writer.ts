@@ -10,6 +10,7 @@
 import { assert } from '../../base/assert.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import type { DiskNumber } from '../../base/data/ids.js';
+import { plural } from '../../base/plural.js';
 import type { Disk } from '../device/disk.js';
 import type { Membership } from './membership.js';
 import { updateSuperblock } from './superblock-file.js';
@@ -29,7 +30,7 @@ function votersOf(membership: Membership): DiskNumber[] {
 }
 
 function minority(have: number, voters: number): OperatingError {
-  return new OperatingError('EROFS', `only ${have} of ${voters} voters could record the change of the pool's members`, {
+  return new OperatingError('EROFS', `only ${have} of ${plural(voters, 'voter')} could record the change of the pool's members`, {
     hint: 'Bring back their disks, then try again.',
   });
 }

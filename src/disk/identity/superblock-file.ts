@@ -51,7 +51,7 @@ async function readCurrent(file: DiskFile, directory: string): Promise<Found> {
       throw new OperatingError(
         'ENOTSUP',
         `the superblock has format version ${slot.version}, but this release supports only versions up to ${SUPERBLOCK_VERSION}`,
-        { disk: directory, path: SUPERBLOCK_FILE, hint: 'Use a newer release of ostraka. Nothing was changed.' },
+        { disk: directory, path: SUPERBLOCK_FILE, hint: 'Use a newer release of Ostraka. Nothing was changed.' },
       );
     if (slot.state !== 'good') reasons.push(slot.state === 'empty' ? 'it is empty' : slot.why);
     else if (!best || slot.sequence > best.sequence) best = slot;
@@ -110,7 +110,7 @@ export async function checkUnused(directory: SuperblockDirectory): Promise<void>
     const { membership, diskNumber } = await readSuperblock(directory);
     throw new OperatingError('EEXIST', `${directory.directory} is already disk ${diskNumber} of pool "${membership.poolName}"`, {
       ...where,
-      hint: 'Name another directory, or use the existing pool with "ostraka import".',
+      hint: 'Give another directory, or use the existing pool with "ostraka import".',
     });
   }
   const others = names.filter((name) => !IGNORED_NAMES.has(name));
@@ -118,7 +118,7 @@ export async function checkUnused(directory: SuperblockDirectory): Promise<void>
     const shown = others.sort().slice(0, 3).join(', ');
     throw new OperatingError('ENOTEMPTY', `${directory.directory} is not empty: it holds ${shown}${others.length > 3 ? ', …' : ''}`, {
       ...where,
-      hint: 'Name an empty directory; nothing was changed.',
+      hint: 'Give an empty directory. Nothing was changed.',
     });
   }
 }

@@ -5,6 +5,7 @@
  */
 import type { BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
+import { plural } from '../../base/plural.js';
 import { decodeEndangered, decodeReferences, encodeEndangered, encodeReferences } from '../../index/schema/blob-rows.js';
 import {
   blobKey,
@@ -201,7 +202,7 @@ async function checkLocation(
     findings.add(
       'endangered-missing',
       { blob },
-      `blob ${blob} lacks shards ${nowhere.join(', ')}, but they are not recorded as missing`,
+      `blob ${blob} lacks ${plural(nowhere.length, 'shard that is', 'shards that are')} not recorded as missing: ${nowhere.join(', ')}`,
       repair,
       recordMissing(blob, nowhere),
     );
@@ -209,7 +210,7 @@ async function checkLocation(
     findings.add(
       'blob-disk',
       { blob },
-      `shards ${gone.join(', ')} of blob ${blob} are on disks that do not belong to this pool`,
+      `blob ${blob} has ${plural(gone.length, 'shard on a disk that does', 'shards on disks that do')} not belong to this pool: ${gone.join(', ')}`,
       repair,
       recordMissing(blob, gone),
     );

@@ -2,6 +2,7 @@
  * Checks the rules for file contents: extents do not overlap, lie within their file, belong to an inode, and add up to the inode's
  * allocated size. It makes one merged pass over inodes and extents.
  */
+import { plural } from '../../base/plural.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
 import { garbageKey, inodeKey } from '../../index/schema/tables.js';
 import { decodeNumber, encodeNumber } from '../../index/schema/work-rows.js';
@@ -78,7 +79,7 @@ async function nextContent(findings: Findings, rows: Peeked<ContentExtent>, ino:
 }
 
 function beyond(findings: Findings, row: InodeRow, { end }: Content): void {
-  const message = `file ${row.ino} has a size of ${row.size} bytes, but has data up to offset ${end}`;
+  const message = `file ${row.ino} has a size of ${plural(row.size, 'byte')}, but has data up to offset ${end}`;
   findings.add('extent-beyond', { ino: row.ino }, message, `the size is set to ${end}`, changeInode(row, { size: end }));
 }
 
@@ -94,7 +95,7 @@ function unowned(findings: Findings, row: InodeRow | undefined, { ino, generatio
     });
     return;
   }
-  const message = `${bytes} bytes of data belong to file ${ino}, whose inode is missing`;
+  const message = `${plural(bytes, 'byte of data belongs', 'bytes of data belong')} to file ${ino}, whose inode is missing`;
   findings.add(
     'content-lost',
     { ino },

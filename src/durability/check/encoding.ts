@@ -5,6 +5,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { DecodeError } from '../../base/data/bytes.js';
+import { plural } from '../../base/plural.js';
 import { decodeInode } from '../../index/schema/inode-row.js';
 import type { Row } from '../../index/api/index-store.js';
 import { KeyReader } from '../../index/kv/keys.js';
@@ -43,7 +44,14 @@ export interface Census {
   readonly damaged: ReadonlySet<number>;
 }
 
-const names = new Map<number, string>(Object.entries(TABLES).map(([name, tag]) => [tag, name]));
+/** The names of the tables in ../../index/schema/README.md, where they differ from the identifiers. */
+const SCHEMA_NAMES: Partial<Record<number, string>> = {
+  [TABLES.stagedBlob]: 'staged blob',
+  [TABLES.quotaWalk]: 'quota walk',
+  [TABLES.writeBack]: 'write-back',
+  [TABLES.diskOut]: 'offline disk',
+};
+const names = new Map<number, string>(Object.entries(TABLES).map(([name, tag]) => [tag, SCHEMA_NAMES[tag] ?? name]));
 
 export async function checkEncoding(reading: Reading, findings: Findings): Promise<Census> {
   const damaged = new Set<number>();
@@ -74,7 +82,11 @@ export async function checkEncoding(reading: Reading, findings: Findings): Promi
       }
     }
   for (const [tag, count] of unknown)
-    findings.add('row-unknown', {}, `${count} rows belong to a table that this version does not know (tag ${tag}); they are ignored`);
+    findings.add(
+      'row-unknown',
+      {},
+      `${plural(count, 'row belongs', 'rows belong')} to a table that this version does not know (tag ${tag}); the table is ignored`,
+    );
   return { rows, inodes, usedBytes, highestIno, highestNumber, damaged };
 }
 
@@ -88,7 +100,7 @@ function numberIn(row: Row): number {
 }
 
 function damagedRow(findings: Findings, table: number, key: Buffer, reason: string): void {
-  const what = `a row of the index table ${names.get(table) ?? '?'} (key ${key.toString('hex')}) is damaged: ${reason}`;
+  const what = `a row of the index table "${names.get(table) ?? '?'}" (key ${key.toString('hex')}) is damaged: ${reason}`;
   const ino = table === TABLES.inode ? attempt(() => parseNumberKey(key)) : undefined;
   const place = ino === undefined ? {} : { ino };
   const remedy = remedyOf(table, key);
@@ -108,7 +120,7 @@ export async function checkCounters({ view }: Reading, findings: Findings, censu
       'next-inode',
       {},
       `the counters of the pool ${row === undefined ? 'are missing' : 'are damaged'}`,
-      `the counters are set to ${inodes} inodes and ${usedBytes} bytes, and the next inode number to ${nextIno}`,
+      `the counters are set to ${plural(inodes, 'inode')} and ${plural(usedBytes, 'byte')}, and the next inode number to ${nextIno}`,
       async (change) => {
         change.counters = { inodes, usedBytes, nextIno };
         return true;
@@ -133,7 +145,7 @@ export async function checkCounters({ view }: Reading, findings: Findings, censu
   findings.add(
     'counters',
     {},
-    `the pool's counters show ${counters.inodes} inodes and ${counters.usedBytes} bytes, but should show ${exact.inodes} and ${exact.usedBytes}`,
+    `the pool's counters show ${plural(counters.inodes, 'inode')} and ${plural(counters.usedBytes, 'byte')}, but should show ${exact.inodes} and ${exact.usedBytes}`,
     'the counters are corrected',
     async (change) => {
       change.counters = { ...change.counters, inodes: exact.inodes, usedBytes: exact.usedBytes };

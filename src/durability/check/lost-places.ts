@@ -5,6 +5,7 @@
 import type { BlobId, DiskNumber } from '../../base/data/ids.js';
 import { OperatingError } from '../../base/errors.js';
 import type { Location, ShardPlace } from '../../base/data/location.js';
+import { plural } from '../../base/plural.js';
 import { encodeLocationRow } from '../../index/schema/blob-rows.js';
 import { cleanStopKey } from '../../index/schema/pool-rows.js';
 import { blobKey, freeRangeOfBlob } from '../../index/schema/tables.js';
@@ -34,13 +35,13 @@ export async function findPlaces(options: LostPlacesOptions, blobs: ReadonlySet<
       findings.add(
         'location',
         { blob },
-        `the index row of blob ${blob} is damaged, and only ${shards} of its shards were found on the online disks`,
+        `the index row of blob ${blob} is damaged, and only ${plural(shards, 'of its shards was', 'of its shards were')} found on the online disks`,
       );
     else
       findings.add(
         'location',
         { blob },
-        `the index row of blob ${blob} is damaged; ${shards} of its ${location.shards.length} shards were found on the disks`,
+        `the index row of blob ${blob} is damaged; the disks hold ${shards} of its ${plural(location.shards.length, 'shard')}`,
         'the row is rebuilt from those shards',
         rewritten(location),
       );

@@ -2,6 +2,7 @@
  * Checks the rules for quotas: each quota belongs to a directory, every inode below that directory is marked with it, and its usage matches
  * those inodes. While a quota is still being counted, marks and parent quotas are in flux, so only the usage is checked.
  */
+import { plural } from '../../base/plural.js';
 import { decodeQuota, type QuotaRow } from '../../index/schema/quota-row.js';
 import { INODE_HAD_NAMES, type InodeRow, ROOT_INO } from '../../index/schema/inode-row.js';
 import { parseNumberKey, TABLES } from '../../index/schema/tables.js';
@@ -57,7 +58,7 @@ async function checkCounts(reading: Reading, findings: Findings, quotas: Quotas)
   for (const [quota, row] of quotas.all()) {
     const { inodes: usedInodes, bytes: usedBytes } = counted.get(quota) ?? { inodes: 0, bytes: 0 };
     if (row.usedInodes === usedInodes && row.usedBytes === usedBytes) continue;
-    const mismatch = `shows ${row.usedInodes} inodes and ${row.usedBytes} bytes in use, but should show ${usedInodes} and ${usedBytes}`;
+    const mismatch = `shows ${plural(row.usedInodes, 'inode')} and ${plural(row.usedBytes, 'byte')} in use, but should show ${usedInodes} and ${usedBytes}`;
     findings.add('quota-count', { ino: quota }, `the quota of directory ${quota} ${mismatch}`, 'the usage is corrected', async (change) => {
       const now = change.quotas.get(quota);
       if (now === undefined) return false;

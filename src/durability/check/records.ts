@@ -4,6 +4,7 @@
  */
 import type { BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
+import { plural } from '../../base/plural.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { decodeEndangered } from '../../index/schema/blob-rows.js';
 import { blobKey, endangeredKey } from '../../index/schema/tables.js';
@@ -70,7 +71,7 @@ async function checkParity({ index, storage, findings }: RecordsOptions, blob: B
     return true;
   }
   if (verdict.kind === 'decided' && verdict.wrong.length > 0) {
-    const message = `shards ${verdict.wrong.join(', ')} of blob ${blob} have valid checksums but disagree with its other shards`;
+    const message = `blob ${blob} has ${plural(verdict.wrong.length, 'shard that disagrees', 'shards that disagree')} with the others despite valid checksums: ${verdict.wrong.join(', ')}`;
     findings.add('parity', { blob }, message, repair('the shards are recorded as bad, so that heal rebuilds them'), apply);
     return true;
   }
@@ -101,14 +102,15 @@ async function confirm(options: RecordsOptions, seen: Location, first: readonly 
   const known = new Set(row === undefined ? [] : (attempt(() => decodeEndangered(row)) ?? []));
   const news = damage.filter(({ shard }) => !known.has(shard));
   const good = left(options, now, damage);
-  if (good < k) findings.add('blob-lost', { blob }, `blob ${blob} has ${good} good shards but needs ${k}: its data cannot be read`);
+  if (good < k)
+    findings.add('blob-lost', { blob }, `blob ${blob} has ${plural(good, 'good shard')} but needs ${k}: its data cannot be read`);
   if (news.length === 0) return false;
   const shards = news.map(({ shard }) => shard);
   const what = news.map(({ shard, code }) => `${shard} (${code})`).join(', ');
   findings.add(
     'record',
     { blob },
-    `shards ${what} of blob ${blob} are missing or damaged`,
+    `blob ${blob} has ${plural(news.length, 'missing or damaged shard')}: ${what}`,
     'the shards are recorded as bad, so that heal rebuilds them',
     recordMissing(blob, shards),
   );

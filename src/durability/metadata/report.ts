@@ -1,5 +1,6 @@
 /** The result of verifying what a pool keeps besides shards. It is part of the results of scrub and check, and its names appear in `--json`. */
 import type { DiskNumber } from '../../base/data/ids.js';
+import { plural } from '../../base/plural.js';
 import type { AuditedPart, Outcome } from '../../quorum/api/audit.js';
 
 export type MetadataPart = AuditedPart['part'] | 'superblock' | 'lineage' | 'backup';
@@ -63,5 +64,5 @@ export function describeLeft({ damaged, unverified, problems }: MetadataReport):
   const [first] = problems;
   const more = damaged + unverified - 1;
   if (first === undefined || more < 0) return undefined;
-  return `${describeItem(first)}${more === 0 ? '' : ` (and ${more} more of the pool's metadata files are damaged or unverified)`}`;
+  return `${describeItem(first)}${more === 0 ? '' : ` (and ${plural(more, 'more metadata file is', 'more metadata files are')} damaged or unverified)`}`;
 }

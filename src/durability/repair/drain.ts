@@ -15,6 +15,7 @@ import { asOperatingError } from '../../base/errors.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import type { Log } from '../../base/log.js';
+import { plural } from '../../base/plural.js';
 import { pages } from '../../index/kv/pages.js';
 import { tableRange, TABLES } from '../../index/schema/tables.js';
 import { recordBytesOf } from '../../storage/format/record.js';
@@ -115,7 +116,7 @@ export class Drain implements JobKind {
         if ([...disks].some((disk) => !draining.has(disk))) continue;
         const why = moved.failure === undefined ? 'no other disk can take them' : moved.failure;
         throw new JobUnfinished(
-          `${left} shards are still on ${names([...draining])}: ${why}; add a disk, or reconnect offline disks`,
+          `${plural(left, 'shard is', 'shards are')} still on ${names([...draining])}: ${why}; add a disk, or reconnect offline disks`,
           result,
         );
       }

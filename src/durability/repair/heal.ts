@@ -12,6 +12,7 @@
 import { asOperatingError } from '../../base/errors.js';
 import type { Location } from '../../base/data/location.js';
 import type { Log } from '../../base/log.js';
+import { plural } from '../../base/plural.js';
 import { recordBytesOf } from '../../storage/format/record.js';
 import { JOB_PRIORITIES, JobUnfinished, type JobContext, type JobKind } from '../jobs/job.js';
 import { Pace, type Usage } from '../jobs/pace.js';
@@ -117,7 +118,8 @@ export class Heal implements JobKind {
       const whole = endangeredBlobs === 0 && count.outBlobs === 0 && count.damagedRows === 0;
       const result = { whole, ...count, endangeredBlobs, healedBlobs, healedBytes, countedAt: clock.now().seconds };
       if (whole) {
-        if (healedBlobs > 0) log('info', `healed ${healedBlobs} blobs; all ${count.blobs} are healthy`, { healedBlobs });
+        if (healedBlobs > 0)
+          log('info', `healed ${plural(healedBlobs, 'blob')}; all blobs are intact (${count.blobs} counted)`, { healedBlobs });
         return result;
       }
       const stuck = recordedBlobs === 0 && healed.blobs === 0 && !healed.raced;
@@ -137,7 +139,7 @@ export class Heal implements JobKind {
       disks,
       (location) => files.gone(location),
       async (blobs) => {
-        context.progress.message = `counting, ${blobs} blobs so far`;
+        context.progress.message = `counting, ${plural(blobs, 'blob')} so far`;
         await context.checkpoint();
         await this.#pace.after(clock.monotonicMs() - sinceMs, 0, () => context.wanted());
         sinceMs = clock.monotonicMs();
@@ -157,7 +159,7 @@ export class Heal implements JobKind {
     const healed: Healed = { blobs: 0, bytes: 0, raced: false, failure: undefined };
     for (const [spare, count] of workload.blobs.entries()) {
       if (count === 0) continue;
-      progress.message = spare === 0 ? 'blobs with no redundancy left' : `blobs with ${spare} spare ${spare === 1 ? 'shard' : 'shards'}`;
+      progress.message = spare === 0 ? 'blobs with no redundancy left' : `blobs with ${plural(spare, 'spare shard')}`;
       const between = { wanted: () => context.wanted(), urgent: spare === 0 };
       await this.#rebuilder.each(
         this.#tasks(spare, () => context.checkpoint()),
@@ -242,5 +244,5 @@ export class Heal implements JobKind {
 }
 
 function blobsHave(count: number): string {
-  return count === 1 ? '1 blob has' : `${count} blobs have`;
+  return plural(count, 'blob has', 'blobs have');
 }

@@ -2,6 +2,7 @@
 import type { Clock } from '../../base/async/clock.js';
 import type { BlobId } from '../../base/data/ids.js';
 import type { Log } from '../../base/log.js';
+import { plural } from '../../base/plural.js';
 import type { PoolNamespace } from '../../namespace/pool-namespace.js';
 import { recordBytesOf } from '../../storage/format/record.js';
 import type { Storage } from '../../storage/api/storage.js';
@@ -69,7 +70,7 @@ export async function scrubParity(
     await context.checkpoint();
     for (const { location } of blobs) {
       if (location.digests !== undefined) continue;
-      context.progress.message = `comparing parity with data, ${cursor.counts.comparedBlobs} blobs so far`;
+      context.progress.message = `comparing parity with data, ${plural(cursor.counts.comparedBlobs, 'blob')} so far`;
       await context.checkpoint();
       const beginMs = clock.monotonicMs();
       await compareBlob(options, location.blob, cursor.counts);

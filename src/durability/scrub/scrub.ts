@@ -20,6 +20,7 @@
 import { allSettled, asOperatingError, crashOnBug, OperatingError } from '../../base/errors.js';
 import type { BlobId, DiskNumber } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
+import { plural } from '../../base/plural.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import { blobKey } from '../../index/schema/tables.js';
 import { belongsTo } from '../../storage/format/record.js';
@@ -147,9 +148,10 @@ export class Scrub implements JobKind {
     const result = { ...counts, ...inconsistencies, repairedRecords: await this.#repaired(counts, disputed), damagedRows, skippedDisks };
     const left = counts.badRecords + counts.missingRecords - result.repairedRecords;
     const reasons = skippedDisks.map(({ disk, reason }) => `disk ${disk} was skipped (${reason})`);
-    if (left > 0) reasons.unshift(`${left} damaged records could not be repaired yet (run "ostraka heal" to see why)`);
+    if (left > 0) reasons.unshift(`${plural(left, 'damaged record')} could not be repaired yet (run "ostraka heal" to see why)`);
     if (result.inconsistentBlobs > 0) reasons.unshift(inconsistentText(result.inconsistentBlobs));
-    if (counts.uncomparedBlobs > 0) reasons.push(`the parity of ${counts.uncomparedBlobs} blobs could not be compared with their data`);
+    if (counts.uncomparedBlobs > 0)
+      reasons.push(`the parity of ${plural(counts.uncomparedBlobs, 'blob')} could not be compared with the data`);
     if (damagedRows > 0) reasons.push(damagedRowsText(damagedRows));
     if (reasons.length > 0) throw new JobUnfinished(reasons.join('; '), result);
     return result;

@@ -17,6 +17,7 @@ import { Pace, type Usage } from '../jobs/pace.js';
 import { Rebuilder, type RebuilderOptions } from '../repair/rebuild.js';
 import { Repeater } from '../../base/async/repeater.js';
 import type { Log } from '../../base/log.js';
+import { plural } from '../../base/plural.js';
 import { COMPACT_BYTES_MAX, COMPACT_INTERVAL_MS, COMPACT_SURVEYS_MAX, HEAL_SHARE, SMALL_SEGMENTS_MAX } from '../limits.js';
 import type { Disks } from '../survey/survey.js';
 
@@ -80,7 +81,11 @@ export class Compactor {
 
   async #round(): Promise<void> {
     const { segments, records, bytes } = await this.compact();
-    if (records > 0) this.#options.log('info', `moved ${records} records out of ${segments} nearly empty segments`, { records, bytes });
+    if (records > 0)
+      this.#options.log('info', `moved ${plural(records, 'record')} out of ${plural(segments, 'nearly empty segment')}`, {
+        records,
+        bytes,
+      });
   }
 
   /**

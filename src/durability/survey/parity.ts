@@ -9,6 +9,7 @@
 import type { Clock } from '../../base/async/clock.js';
 import type { BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
+import { plural } from '../../base/plural.js';
 import type { IndexStore, Transaction } from '../../index/api/index-store.js';
 import { decodeEndangered, encodeEndangered, encodeLocationRow } from '../../index/schema/blob-rows.js';
 import { blobKey, endangeredKey } from '../../index/schema/tables.js';
@@ -83,7 +84,7 @@ export async function countInconsistent(index: IndexStore, clock: Pick<Clock, 'y
 /** The message that tells the operator about inconsistent blobs. */
 export function inconsistentText(count: number): string {
   return (
-    `the parity of ${count === 1 ? '1 blob' : `${count} blobs`} disagrees with the data and cannot be repaired: ` +
+    `the parity of ${plural(count, 'blob')} disagrees with the data and cannot be repaired: ` +
     'restore the files that "ostraka check" names from a backup, or delete them'
   );
 }

@@ -10,6 +10,7 @@ import type { Awaitable } from '../../base/async/awaitable.js';
 import type { Clock } from '../../base/async/clock.js';
 import type { BlobId, DiskNumber } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
+import { plural } from '../../base/plural.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import type { IndexStore, Row } from '../../index/api/index-store.js';
 import { keyAfter } from '../../index/kv/keys.js';
@@ -207,7 +208,7 @@ export async function countBlobs(
 
 /** The message that tells the operator about damaged rows that a job had to skip. */
 export function damagedRowsText(count: number): string {
-  return `the index has ${count === 1 ? '1 damaged blob row' : `${count} damaged blob rows`} (run "ostraka check --repair")`;
+  return `the index has ${plural(count, 'damaged blob row')} (run "ostraka check --repair")`;
 }
 
 /** The shards on one disk. */

@@ -7,6 +7,7 @@
  * for one test of `size` in each transaction.
  */
 import { OperatingError } from '../../base/errors.js';
+import { plural } from '../../base/plural.js';
 import type { QuotaRow } from '../../index/schema/quota-row.js';
 import type { FileSystemStatus } from '../api/namespace.js';
 import { QUOTAS_MAX } from '../limits.js';
@@ -192,8 +193,8 @@ export class QuotaChange {
 
 function checkLimits(quota: number, now: QuotaRow, before: QuotaRow | undefined): void {
   const { bytesMax = Infinity, inodesMax = Infinity } = now;
-  if (now.usedBytes > bytesMax && now.usedBytes > (before?.usedBytes ?? 0)) throw overQuota(quota, `${bytesMax} bytes`);
-  if (now.usedInodes > inodesMax && now.usedInodes > (before?.usedInodes ?? 0)) throw overQuota(quota, `${inodesMax} inodes`);
+  if (now.usedBytes > bytesMax && now.usedBytes > (before?.usedBytes ?? 0)) throw overQuota(quota, plural(bytesMax, 'byte'));
+  if (now.usedInodes > inodesMax && now.usedInodes > (before?.usedInodes ?? 0)) throw overQuota(quota, plural(inodesMax, 'inode'));
 }
 
 export function overQuota(quota: number, limit: string): OperatingError {

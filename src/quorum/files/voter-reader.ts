@@ -334,6 +334,6 @@ export async function closeQuietly(file: { close(): Promise<void> }): Promise<vo
  */
 export class PromisedAway extends OperatingError {
   constructor(epoch: number) {
-    super('EROFS', `it has promised epoch ${epoch} to another start, and will rejoin when the pool is restarted or mounted again`);
+    super('EROFS', `it has promised epoch ${epoch} to another process, and will rejoin when the pool is restarted or mounted again`);
   }
 }

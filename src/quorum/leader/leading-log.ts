@@ -377,7 +377,7 @@ export class LeadingLog implements QuorumLog {
     } finally {
       this.#syncing = false;
     }
-    throw new OperatingError('EIO', 'data could not be synced because syncs kept failing on every disk it moved to');
+    throw new OperatingError('EIO', 'data could not be synced: the sync failed on every disk that was tried');
   }
 
   #afterFlush(): void {

@@ -4,6 +4,7 @@
  * ../change-membership.ts enforces.
  */
 import { assert, must } from '../../base/assert.js';
+import { plural } from '../../base/plural.js';
 import { majorityOf } from '../api/acknowledgements.js';
 import type { VoterStatus } from '../api/quorum-log.js';
 import type { VoterLink } from './voter-link.js';
@@ -80,7 +81,7 @@ export class VoterSet {
     const offline = this.status().filter((voter) => voter.state !== 'online' && voter.state !== 'damaged');
     const why = offline.map((voter) => `voter ${voter.number} is ${voter.state}: ${voter.reason ?? 'unknown'}`).join('; ');
     const online = this.size - offline.length;
-    return `${online} of ${this.size} voters are online, but ${majorityOf(this.size)} are needed. Bring back their disks (${why})`;
+    return `${online} of ${plural(this.size, 'voter')} ${online === 1 ? 'is' : 'are'} online, but ${plural(majorityOf(this.size), 'is', 'are')} needed. Bring back their disks (${why})`;
   }
 
   get #onlineCount(): number {

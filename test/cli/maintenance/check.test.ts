@@ -39,7 +39,7 @@ t.test('a sound pool, mounted and not; then one with broken rows and records', a
   await writeFile(pool.at('photos', 'big'), content);
   await writeFile(pool.at('photos', 'small'), 'small');
   const mounted = await pool.ostraka(['check', pool.name, '--data']);
-  t.match(mounted.stdout, /has no faults\. Checked \d+ rows of the index \(log position \d+\), \d blobs on the disks/);
+  t.match(mounted.stdout, /has no faults\. Checked \d+ rows of the index \(log position \d+\), (1 blob|[2-9] blobs) on the disks/);
   const refused = await pool.ostraka(['check', pool.name, '--repair'], { mayFail: true });
   t.equal(refused.code, 4);
   t.match(refused.stderr, /cannot be repaired while it is in use/);
@@ -62,7 +62,7 @@ t.test('a sound pool, mounted and not; then one with broken rows and records', a
     /warning directory-size: directory \d+ has an entry count of 40, but it should be 2 \(\/photos\)\n {4}repair: the count is corrected/,
   );
   t.match(found.stdout, /error links: inode \d+ has a link count of 9, but it should be 2 \(\/photos\)/);
-  t.match(found.stdout, /error record: shards \d \(EBADMSG\) of blob \d+ are missing or damaged \(\/photos\/big\)/);
+  t.match(found.stdout, /error record: blob \d+ has 1 missing or damaged shard: \d \(EBADMSG\) \(\/photos\/big\)/);
   const dry = await pool.ostraka(['check', pool.name, '--repair', '--dry-run'], { mayFail: true });
   t.equal(dry.code, 7);
   t.match(dry.stdout, /planned repair: the shards are recorded as bad, so that heal rebuilds them/);

@@ -64,7 +64,7 @@ t.test('an export taken while the pool is used is imported again', async (t) => 
 
   const done = await pool.ostraka(['index', 'import', pool.name, path, '--yes']);
   t.match(done.stdout, /No file has lost data/);
-  t.match(done.stdout, /About \d blobs \(.* belong to no file/);
+  t.match(done.stdout, /belongs to no file: about (1 blob|[2-9] blobs) \(/);
   await pool.mount();
   t.same((await readdir(pool.mountpoint)).sort(), ['big', 'small']);
   t.ok(big.equals(await readFile(pool.at('big'))));

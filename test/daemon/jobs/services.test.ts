@@ -115,7 +115,7 @@ t.test('the collector: a disk that gives nothing back, and an index that cannot 
   await rig.remove('f');
   await rig.index.durable();
   await pass(2000);
-  test.match(services.troubles(), [{ service: 'freeing the space of 1 deleted blobs', error: { code: 'ENOSPC' } }]);
+  test.match(services.troubles(), [{ service: 'freeing the space of 1 deleted blob', error: { code: 'ENOSPC' } }]);
   await pass(5000);
   // The count at the start has written how it went.
   await rig.index.durable();

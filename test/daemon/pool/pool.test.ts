@@ -212,7 +212,7 @@ t.test('opened as often as can be: it warns, then it can be read', async (t) => 
 t.test('no disk is there', async (t) => {
   const rig = await PoolRig.create(t);
   for (const disk of rig.disks()) await rename(disk, `${disk}.away`);
-  await t.rejects(rig.open(), { code: 'ENXIO', message: /none of the 6 disks/ });
+  await t.rejects(rig.open(), { code: 'ENXIO', message: /no disk of pool "p" can be found \(6 directories searched\)/ });
   t.same(
     (await readdir(rig.root)).filter((name) => /^disk\d$/.test(name)),
     [],

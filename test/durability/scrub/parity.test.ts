@@ -344,7 +344,7 @@ t.test('no verdict is recorded while a shard is on a disk that is out', async (t
   const pool = await OneBlob.create(test);
   pool.forge(0, 'noise');
   for (const shard of [4, 5]) pool.rig.disks.takeOut(pool.diskOf(shard));
-  test.match(await pool.scrub(), { failure: /parity of 1 blobs could not be compared/, uncomparedBlobs: 1 });
+  test.match(await pool.scrub(), { failure: /parity of 1 blob could not be compared/, uncomparedBlobs: 1 });
   test.same(await pool.findings('frames'), ['parity-unchecked']);
   for (const shard of [4, 5]) await pool.rig.disks.bringBack(pool.diskOf(shard));
   test.match(await pool.scrub(), { failure: /^$/, wrongShards: 1 });

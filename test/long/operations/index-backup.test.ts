@@ -72,9 +72,9 @@ t.test('(f) an index snapshot restored after all voters were lost', async (t) =>
   t.same(await voting(pool), [], 'nothing was changed');
   const done = await pool.ostraka(['recover', pool.name, '--from-snapshot', 'latest', '--yes'], { limitMs: 300_000 });
   t.match(done.stdout, /can be mounted again/);
-  t.match(done.stdout, /1 files have lost data \(\d blobs\); reading it fails with EIO:\n {2}\/doomed\n/);
-  t.match(done.stdout, /About \d blobs \(.* were written after that index and belong to no file/);
-  t.match(done.stdout, /[1-9]\d* shards had moved/);
+  t.match(done.stdout, /1 file has lost data \((1 blob|[2-9] blobs)\); reading it fails with EIO:\n {2}\/doomed\n/);
+  t.match(done.stdout, /newer than that index belongs to no file: about (1 blob|[2-9] blobs) \(/);
+  t.match(done.stdout, /[1-9]\d* shards? had moved/);
   t.equal((await voting(pool)).length, 5, 'five voters again');
 
   await pool.mount();

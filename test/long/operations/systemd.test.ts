@@ -172,7 +172,7 @@ t.test('a pool as a service', { skip }, async (t) => {
   t.equal(await said(), 'ready');
   await machine.systemctl('reload', SERVICE);
   t.equal(await machine.mainPid(), first);
-  t.match(await container.journal('-u', SERVICE), /took over the mount of the last daemon/);
+  t.match(await container.journal('-u', SERVICE), /took over the mount of the previous daemon/);
   user.stdin?.write('\n');
   t.equal(await said(), 'went on', 'a reload is a new daemon, and nobody notices');
 

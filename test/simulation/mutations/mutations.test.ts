@@ -48,7 +48,7 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
     invariant: 'I2',
     profile: profiles.degradedDeaths,
     caught: [
-      ['rows', /lacks shards .*, but they are not recorded as missing/],
+      ['rows', /lacks \d+ (shard that is|shards that are) not recorded as missing/],
       ['heal', /shards are not there/],
     ],
   },
