@@ -77,7 +77,7 @@ function chosenGroups(): Group[] {
 
 interface Run {
   readonly report: Report;
-  /** What went wrong beside steps. */
+  /** Failures that occurred outside the steps. */
   readonly failures: string[];
 }
 
@@ -151,7 +151,7 @@ class Runner {
     }
   }
 
-  /** What lost its disks begins anew. */
+  /** Sets a subject up again after it has lost disks. */
   async #renew(subject: Subject): Promise<void> {
     const up = await this.#attempt(`${subject.name} anew`, async () => {
       await subject.down();

@@ -75,7 +75,7 @@ export async function healRounds(pool: TestPool, rounds: number): Promise<HealRo
     const bytes = Number((await run('du', ['-s', '-B1', join(lost, 'segments')])).stdout.split('\t')[0]);
     const spare = join(pool.root, `spare${round}`);
     await mkdir(spare);
-    // Twice, before and after, so that a disk that becomes slower meanwhile favours nobody.
+    // This is measured before and after, so that a disk that slows down meanwhile does not bias the comparison.
     const source = await randomSource(bytes);
     const before = await plainMBps(source, join(spare, 'plain'));
     await rename(lost, `${lost}.gone`);

@@ -107,7 +107,7 @@ try {
           .range(100),
       );
     report('scan of 100 rows', start, 1000);
-    // They follow nothing that a new replica has: they are numbered anew.
+    // Renumber the entries, because a new replica has nothing that they could follow.
     const entries: LogEntry[] = log.entries.map((entry, i) => ({ ...entry, point: { ...entry.point, position: i + 1 } }));
     for (const bytesMax of [1 * MiB, 4 * MiB, 10 * MiB]) await five(entries, bytesMax);
   }

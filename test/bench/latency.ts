@@ -24,7 +24,7 @@ const bigMiB = values.quick ? 256 : 2048;
 const turns = values.quick ? 1 : 4;
 const TURN_MS = values.quick ? 1500 : 8000;
 
-/** Something that a pool does beside its user: begins, and is over when `end` has resolved. `goesOn`: the turn ends with it. */
+/** Background work of a pool. It lasts until `end` resolves, and the measurement stops early when `goesOn` returns false. */
 interface Burden {
   readonly goesOn?: () => boolean;
   end(): Promise<void>;
@@ -66,7 +66,7 @@ async function scrub(pool: TestPool): Promise<Burden> {
   };
 }
 
-/** A disk goes for good and another one comes: lasts until what it held is rebuilt. */
+/** Replaces a lost disk. The work lasts until its shards are rebuilt. */
 async function heal(pool: TestPool, turn: number): Promise<Burden> {
   const lost = must(pool.disks[turn], 'a disk a turn');
   const spare = join(pool.root, `spare${turn}`);
@@ -86,7 +86,7 @@ async function heal(pool: TestPool, turn: number): Promise<Burden> {
   };
 }
 
-/** A large file and many small ones are removed, and what they took is given back. */
+/** Deletes a large file and many small ones, and lets the pool free their space. */
 async function collection(pool: TestPool): Promise<Burden> {
   await dd(pool, 'old', bigMiB / 2);
   const folder = pool.at('many');

@@ -92,7 +92,7 @@ async function measureStep(step: Step, bench: Bench, conditions: Conditions): Pr
   return cut ? { ...sample, partial: `${found.operations} of ${asked}` } : sample;
 }
 
-/** The steps in turn; one that fails leaves out those that need it, and no others. */
+/** Runs the steps in order. After a failure it skips only the steps that depend on the failed one. */
 export async function measureGroup(subject: Subject, group: Group, conditions: Conditions): Promise<Sample[]> {
   const { client, tree, sizes, limitSeconds, round, say } = conditions;
   const samples: Sample[] = [];

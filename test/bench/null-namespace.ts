@@ -6,7 +6,7 @@ import { MiB } from '../../src/base/limits.js';
 import { MemoryNamespace } from '../frontend/memory-namespace.js';
 import type { AttributeChange, Attributes, OpenPlace } from '../../src/namespace/api/namespace.js';
 
-/** Content that programs depend on (git's, say) is smaller. */
+/** Content that programs such as git depend on is smaller than this. */
 const KEPT_BYTES_MAX = 16 * MiB;
 const O_TRUNC = 0o1000;
 

@@ -30,7 +30,7 @@ t.test('many files', { skip: longOnly || noRoot }, async (t) => {
   );
   for (const { few, many, spacePerFile } of layouts) {
     t.ok([few, many].every((rates) => Object.values(rates).every((rate) => rate > 0)));
-    // So few may fit into what was allocated before: the numbers say nothing yet.
+    // So few files may fit into space that was already allocated, so the values are not meaningful.
     t.ok(Object.values(spacePerFile).every(Number.isFinite));
   }
   t.ok(Object.values(mounts).every((value) => value > 0));

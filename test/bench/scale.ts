@@ -48,14 +48,14 @@ const DISK_BYTES = 2 * 1024 ** 3 + files * 16_384;
 const REST_MS = options.hurry ? 0 : 15_000;
 const LIMIT_SECONDS = 7200;
 
-/** Taken on the disks and beside them, bytes. */
+/** The bytes used on the pool's disks and on the system disk. */
 interface Space {
   /** Of the index: the durable replica on one voter. */
   readonly replica: number;
   readonly log: number;
   /** Segments of all disks. */
   readonly data: number;
-  /** The working replica beside the disks. */
+  /** The working replica, which is on the system disk. */
   readonly working: number;
 }
 
@@ -83,7 +83,7 @@ interface Mounts {
   readonly stop: number;
   readonly afterStop: number;
   readonly afterCrash: number;
-  /** Of the daemon that was started anew. */
+  /** The idle memory of the restarted daemon. */
   readonly restingBytes: number;
 }
 

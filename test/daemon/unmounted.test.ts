@@ -88,7 +88,7 @@ t.test('it ends when its command fails, and when it is killed', { skip: longOnly
   t.match(await pool.status(), { state: 'unmounted', work: null });
 });
 
-/** Resolves with what the command says to standard error up to this. */
+/** Resolves with the command's standard error once it matches `pattern`. */
 async function said(command: ChildProcess, pattern: RegExp): Promise<string> {
   let text = '';
   for await (const piece of must(command.stderr, 'a pipe')) if (pattern.test((text += String(piece)))) return text;

@@ -100,7 +100,7 @@ void t.test('missing is not new: an empty directory in the place of a disk is ne
   machine.mount('/d1', medium);
   await clock.advance(1000);
   t.same(changes, ['1 in'], 'back once it is mounted');
-  // Unmounted while open: calls would go on to work on the old file system, but it is not where it should be.
+  // The disk is unmounted while open. Calls would still work on the old file system, but it is no longer at its path.
   machine.unmount('/d1');
   const second = machine.medium('/d1');
   await clock.advance(1000);

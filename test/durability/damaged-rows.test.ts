@@ -45,7 +45,7 @@ async function put({ index }: DurabilityRig, key: Buffer, value: Buffer): Promis
   });
 }
 
-/** What a job said that did all that it could. */
+/** Returns the message and the result of a job that did all it could. */
 async function left(run: Promise<unknown>): Promise<{ message: string; result: unknown }> {
   const error: unknown = await run.catch((thrown: unknown) => thrown);
   if (!(error instanceof JobUnfinished)) throw error;

@@ -40,7 +40,7 @@ export class TestContext implements JobContext {
   }
 }
 
-/** Nobody uses the pool. */
+/** The activity of an idle pool. */
 export const unused = { inFlight: 0, lastMs: -Infinity };
 
 export class FakeDisks implements Disks {

@@ -13,7 +13,7 @@ import { TestContext, unused } from './job-context.js';
 
 const BLOBS = 4096;
 
-/** The most rows that were asked for in one turn. */
+/** Records the largest number of rows requested in one event-loop tick. */
 class Asked {
   most = 0;
   #rows = 0;

@@ -55,7 +55,7 @@ async function placesOf(pool: TestPool, bytes: Buffer): Promise<{ image: string;
   return places;
 }
 
-/** Below the file system, whose page cache does not hear of it. Returns in how many places. */
+/** Corrupts data below the file system, so that its page cache does not notice. Returns the number of places changed. */
 async function rot(pool: TestPool, bytes: Buffer): Promise<number> {
   const places = await placesOf(pool, bytes);
   for (const { image, at } of places) {
@@ -137,7 +137,7 @@ t.test('a cold file that is read here and there comes into the page cache record
   await pool.mount();
   const file = await open(pool.at('image'), constants.O_RDONLY | constants.O_DIRECT);
   const page = Buffer.alloc(4096);
-  // Backwards and far apart, so that nobody takes it for a sequence.
+  // Read backwards and far apart, so that the reads do not look sequential.
   const places = Array.from({ length: 16 }, (_, number) => (15 - number) * 256 * KiB).flatMap((at) => [at + 4 * MiB, at]);
   // Other tests drop the kernel's caches at any time.
   let cached = 0;

@@ -15,7 +15,7 @@ t.test('a second mount of a mounted pool is refused with the owner’s pid', asy
   const second = await pool.ostraka(['mount', pool.name, other], { mayFail: true });
   t.not(second.code, 0);
   t.match(second.stderr, new RegExp(String(pid)));
-  // Also by somebody with another configuration, who knows only the disks.
+  // The same applies to a user with another configuration directory, which knows only the disks.
   const env = {
     ...pool.env,
     OSTRAKA_CONFIG_DIR: join(pool.root, 'c2'),

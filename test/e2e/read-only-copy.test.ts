@@ -16,7 +16,7 @@ import { run } from '../support/run.js';
 
 const content = randomBytes(3 << 20);
 
-/** Nothing can be written below the directory while `work` goes on. */
+/** Makes the directory read-only while `work` runs. */
 async function whileReadOnly(directory: string, work: () => Promise<void>): Promise<void> {
   await run('mount', ['--bind', directory, directory]);
   try {

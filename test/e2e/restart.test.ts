@@ -38,7 +38,7 @@ class Program {
     must(this.child.stderr, 'a pipe').on('data', (text) => (this.#errors += String(text)));
   }
 
-  /** The next line that it says, or has said; what it said of errors where it ended instead. */
+  /** Returns the process's next line of output, or its error output if it exited instead. */
   async said(): Promise<string> {
     const next = await this.#lines.next();
     return next.done === true ? `ended: ${this.#errors}` : next.value;
@@ -118,7 +118,7 @@ t.test('a stop in the middle of it', { skip: longOnly }, async (t) => {
     await sleep(afterMs);
     process.kill(pid, 'SIGTERM');
     await restarted;
-    // As it begins, before it hears of signals, the next daemon dies of one, and yet another one unmounts.
+    // A signal kills the next daemon before it has installed its handlers, and a further daemon then unmounts.
     await until(`unmounted, after ${afterMs} ms`, async () => (await pool.status()).state === 'unmounted');
   }
   await pool.mount();
@@ -139,7 +139,7 @@ t.test('killed', { skip }, async (t) => {
     const pid = await pool.pid();
     pids.push(pid);
     await pool.killPid(pid);
-    // Whoever asks waits for the next one.
+    // A request waits for the next daemon.
     await writeFile(pool.at(`f${i}`), `written by ${pid}'s successor`);
   }
   holder.goOn();
@@ -159,7 +159,7 @@ t.test('killed', { skip }, async (t) => {
 
 const ROUNDS_MAX = 4;
 
-/** The kernel keeps what it has just written, but for a page now and then that it gives up early: who writes is told then. */
+/** The kernel keeps recently written pages, but occasionally drops one early. The writer then gets an error. */
 t.test('killed while a file is being written', { skip }, async (t) => {
   const pool = await TestPool.create(t);
   await pool.mount();
@@ -184,7 +184,7 @@ t.test('killed while a file is being written', { skip }, async (t) => {
   await pool.unmount();
 });
 
-/** It asked the kernel for what that has not written back, and waits for its own answers: nobody could end it. */
+/** The daemon has asked the kernel to write back and waits for its own replies, which could make it impossible to kill. */
 t.test('killed while the kernel writes back for it', { skip: longOnly || skip }, async (t) => {
   const pool = await TestPool.create(t);
   await pool.mount();
@@ -218,7 +218,8 @@ t.test('killed under a service manager', { skip: longOnly || skip }, async (t) =
   const source = join(pool.root, 'busy');
   await writeFile(source, pattern(3_000_000, 1));
   for (let i = 0; i < 3; i++) {
-    // Whoever waits for an answer waits on. Not this process: one that has a file open there cannot start a program until somebody serves it again, since that closes the file.
+    // Pending requests keep waiting. The copy runs in a child: a process with a file open on the mount cannot start a program until the
+    // mount is served again, because doing so closes the file.
     const busy = run('cp', [source, pool.at(`busy${i}`)], { mayFail: true });
     const pid = await pool.pid();
     manager.kill('SIGSTOP');
@@ -229,7 +230,7 @@ t.test('killed under a service manager', { skip: longOnly || skip }, async (t) =
         ['index', 'import', pool.name, source],
         ['import', '--disk', ...pool.disks],
       ];
-      // Nobody else takes the pool meanwhile.
+      // No other command can take the pool meanwhile.
       for (const refused of await Promise.all(asked.map((args) => pool.ostraka(args, { mayFail: true }))))
         t.match(refused, { code: 4, stderr: /its daemon is being replaced/ });
     }

@@ -68,7 +68,7 @@ export class MemoryDaemon {
       });
   }
 
-  /** Starts one; `ready` is awaited unless `expect` says another event. */
+  /** Starts a daemon and waits for the event `expect` (default `ready`). */
   static async start(t: Teardown, options: StartOptions = {}): Promise<MemoryDaemon> {
     const mountpoint = options.mountpoint ?? (await mkdtemp(join(tmpdir(), 'ostraka-fuse-')));
     // Nothing but a folder of our own: a test may give any path.
@@ -117,7 +117,7 @@ export class MemoryDaemon {
   }
 }
 
-/** Unmounts what is mounted at `mountpoint` as long as it is one of our mounts. Tests run as root beside others: nothing else is ever touched. */
+/** Unmounts `mountpoint` only if it is one of our mounts. Tests run as root on a shared machine and must touch nothing else. */
 export async function removeMount(mountpoint: string): Promise<void> {
   for (let i = 0; i < 4; i++) {
     const top = await mountsAt(mountpoint).catch(() => []);

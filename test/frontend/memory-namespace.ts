@@ -437,7 +437,7 @@ export class MemoryNamespace implements Namespace {
       return taken;
     };
     if (!offer('.', ino, 1) || !offer('..', directory.parent, 2)) return;
-    // Map keeps insertion order, and a name that is entered anew goes to the end: positions only grow.
+    // A Map keeps insertion order, and a name that is added again goes to the end, so positions only grow.
     for (const [name, entry] of directory.entries) if (!offer(name, entry.ino, entry.position)) return;
   }
 

@@ -12,7 +12,7 @@ import { MemoryStorage } from './memory-storage.js';
 const none = { noReplace: false, exchange: false };
 const ROUNDS = 25;
 
-/** A content that says what it must be. */
+/** Returns content that identifies its own version, so that a reader can verify it. */
 function version(seed: number): Buffer {
   const bytes = 8 + (((Math.imul(seed, 7919) % 50_000) + 50_000) % 50_000);
   const data = pattern(bytes, seed);

@@ -37,7 +37,7 @@ class Program {
     return [this.#one(this.#folders), this.#one(['a', 'b', 'c', 'd'])];
   }
 
-  /** A file without a name, written, and closed while it gets one that nobody else writes to. */
+  /** Writes an unnamed file, and closes it while it is linked to a name that no other caller writes to. */
   async #publish(): Promise<void> {
     const { namespace } = this.#pool;
     const { attributes, handle } = await namespace.createUnnamed(ROOT, 0o644, O_RDWR, root);

@@ -10,7 +10,7 @@ t.test('a shorter commit interval', async (test) => {
   settings.commitIntervalMs = 5;
   const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
   await namespace.write(attributes.ino, handle, 0, pattern(1000, 1), root);
-  // The file stays open, and nobody asks: an hour would be the interval that it was opened with.
+  // The file stays open and is not flushed. With the interval at the time of opening, the commit would take an hour.
   while (namespace.status().dirtyBytes > 0) await new Promise((resolve) => setTimeout(resolve, 5));
   test.equal((await namespace.getattr(attributes.ino)).size, 1000);
   await namespace.release(attributes.ino, handle);

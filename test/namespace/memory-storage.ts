@@ -32,7 +32,7 @@ export class MemoryStorage implements Storage {
   readonly unsyncedBytes = 0;
   readonly syncFailure = undefined;
   readonly syncBlocked = false;
-  /** Disks are known to be out. */
+  /** Whether disks are known to be offline. */
   lacking = false;
   readonly blobs = new Map<BlobId, Kept>();
   epoch = 1;

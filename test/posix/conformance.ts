@@ -15,7 +15,10 @@ import { User } from './user.js';
 
 const EXT4_BYTES = 512 * 1024 ** 2;
 
-/** What the suite left: a line for each file, with all that stat says but times, of which the kernel shows its own until it forgets the inode. */
+/**
+ * Describes each file that the suite left by its stat fields. Times are omitted, because the kernel shows its own until it forgets the
+ * inode.
+ */
 async function describe(agent: string, directory: string): Promise<Map<string, string>> {
   const process = new Process(agent, ROOT);
   try {

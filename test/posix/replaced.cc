@@ -27,7 +27,7 @@ void require(bool fine, const char* what) {
   std::_Exit(2);
 }
 
-// Each new file is whole before it gets the name: a byte, and an attribute.
+// Each new file is complete, with one byte and one attribute, before it gets the name.
 void make_file(const char* name) {
   const int fd = open(name, O_CREAT | O_EXCL | O_WRONLY, 0666);
   require(fd >= 0 && write(fd, &kByte, 1) == 1 && fsetxattr(fd, "user.kept", "v", 1, 0) == 0 && close(fd) == 0, "making a file");

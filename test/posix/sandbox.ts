@@ -25,7 +25,10 @@ export class Mismatch extends Error {}
 const CTIME_SLACK_SECONDS = 0.05;
 const CTIME = / c (-?\d+\.\d+)/;
 
-/** The line of `tree` about a file, with the ctime of an earlier one where they differ by a tick at most: the kernel may have asked anew meanwhile. */
+/**
+ * Returns a file's `tree` line, with the earlier line's ctime if the two differ by at most a tick. The kernel may have fetched the
+ * attributes again in between.
+ */
 function withinTick(line: string, earlier: string | undefined): string {
   const ctime = (text: string): string => CTIME.exec(text)?.[1] ?? '';
   const old = ctime(earlier ?? '');

@@ -117,7 +117,7 @@ mode_t mode() {
 
 int open_any(const string& path, int flags) { return open(path.c_str(), flags | O_NONBLOCK | O_CLOEXEC, 0666); }
 
-// Opens, does, closes; the result is the operation's, and what close says if that is not 0.
+// Opens a file, runs the operation and closes the file. The result is the operation's, and that of close if it fails.
 template <typename Operation>
 string with_file(const string& path, int flags, Operation operation) {
   const int fd = open_any(path, flags);
@@ -163,7 +163,7 @@ string do_map(int fd) {
   const auto mapped = static_cast<size_t>(std::min(length, room));
   void* memory = mmap(nullptr, mapped, PROT_READ | PROT_WRITE, MAP_SHARED, fd, page);
   if (memory == MAP_FAILED) return result(-1);
-  string said = "SIGBUS";  // somebody else cut the file
+  string said = "SIGBUS";  // another process truncated the file
   if (sigsetjmp(fault, 1) == 0) {
     said = std::to_string(digest(memory, mapped));
     std::memcpy(memory, bytes.data(), mapped);
@@ -389,7 +389,7 @@ string op_held_link() {
   const int fd = handles[number(dice.below(kHandles))];
   const string to = file();
   const string self = "/proc/self/fd/" + std::to_string(fd);
-  // A FUSE kernel goes on with set-id bits that a write has taken away until somebody asks, and protects such files from hard links.
+  // With FUSE, the kernel keeps set-id bits that a write has cleared until the next stat, and protects such files from hard links.
   struct stat asked;
   if (fd >= 0) fstat(fd, &asked);
   return fd < 0 ? "nothing" : result(linkat(AT_FDCWD, self.c_str(), AT_FDCWD, to.c_str(), AT_SYMLINK_FOLLOW));

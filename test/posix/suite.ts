@@ -40,7 +40,7 @@ export function family(name: string, fill: (add: Add) => void): Family {
 export interface Exception {
   /** Which cases, by `family: name`. */
   readonly cases: RegExp;
-  /** What the failing case then says. */
+  /** The message with which the case fails. */
   readonly says: RegExp;
   /** The name, behaviour and reason in the README's list of differences. */
   readonly operation: string;

@@ -21,7 +21,7 @@ void require(bool fine, const char* what) {
   std::_Exit(2);
 }
 
-// Both processes reach this place of a round before either goes on.
+// Both processes reach this point of a round before either continues.
 void meet(std::atomic<long>& arrived, long target) {
   arrived.fetch_add(1);
   while (arrived.load() < target);

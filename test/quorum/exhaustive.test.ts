@@ -8,7 +8,7 @@ import { must } from '../../src/base/assert.js';
 import { Explorer, nothing, type Promised, type Run } from './explorer.js';
 import { World } from './world.js';
 
-/** Two flushes, the second of which has what arrived during the first, and an entry that nobody waits for. */
+/** Runs two flushes, the second with what arrived during the first, and appends an entry that no caller waits for. */
 async function twoFlushes(run: Run): Promise<void> {
   await run.open();
   run.append('a');

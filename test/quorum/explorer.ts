@@ -90,7 +90,7 @@ export interface Exploration {
   readonly variant?: Variant;
   /** all: every order; first: calls complete in the order of their making. */
   readonly orders: 'all' | 'first';
-  /** Calls on paths that contain this, or that it says so of, complete at once, too. */
+  /** Calls also complete immediately if their path contains this string, or if this function returns true for them. */
   readonly atOnce?: string | ((operation: SimulatedOperation) => boolean);
   /** Missing voters that differ only in what they hold are one case. */
   readonly forgetMissing?: boolean;
@@ -98,7 +98,7 @@ export interface Exploration {
   readonly survivals: readonly SurvivalName[];
   /** All voters end in the same way. */
   readonly alike?: boolean;
-  /** Called with each state after a crash that was not seen before, for explorations that go on from there. */
+  /** Called with each new state after a crash, for explorations that continue from there. */
   readonly crashed?: (world: World, promised: Promised) => void;
 }
 
@@ -161,7 +161,7 @@ export class Explorer {
       if (failure instanceof Error) throw failure;
       let choice = prefix[path.length];
       if (choice === undefined) {
-        // Of several orders another one goes on from a state that was seen.
+        // When all orders are explored, another one already continues from a state that was seen.
         if (run.exploring && !(await this.#visit(exploration, run, pending)) && exploration.orders === 'all') break;
         if (pending.length === 0) break;
         choice = 0;
@@ -236,8 +236,9 @@ export class Explorer {
 }
 
 /**
- * Recovers and demands: writable with up to m voters missing; what was acknowledged is there (I4, I7); the history is a prefix of what was
- * appended; after the death of the daemon alone, all of it. Then goes on, loses power and other voters, and recovers again: the same.
+ * Recovers, and checks that the log is writable with up to m voters missing and contains everything acknowledged (I4, I7). The history must
+ * be a prefix of what was appended, and all of it if only the daemon died. It then continues, cuts the power, removes other voters,
+ * recovers and checks the same again.
  */
 export async function check(world: World, missing: readonly number[], promised: Promised, power: boolean, variant: Variant): Promise<void> {
   const where = `${power ? 'power cut' : 'death'}, without [${missing.join(',')}], ${promised.acknowledged} of ${promised.appended.length} acknowledged`;

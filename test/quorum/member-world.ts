@@ -106,7 +106,7 @@ export class MemberWorld extends World {
     return copy;
   }
 
-  /** The same without whose superblock it is, but with what it says of this disk. */
+  /** The fingerprint omits which disk the superblock belongs to, but includes what it records about that disk. */
   override fingerprint(voter: number, durable = false): string {
     const medium = this.medium(voter);
     const stamp = (bytes: Buffer): string => {

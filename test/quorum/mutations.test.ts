@@ -141,8 +141,8 @@ void t.test('going on behind what was written but not synced loses it', async (t
 });
 
 /**
- * Voter 1 alone has an entry of epoch 1; voter 3 alone the first entry of epoch 2, whose leader knew nothing of it. Who recovers from 1 and 2
- * takes the entry of epoch 1, and has it on a majority: but a log that ends in epoch 2 is more advanced.
+ * Only voter 1 has an entry of epoch 1, and only voter 3 has the first entry of epoch 2, whose leader did not know of the other. A recovery
+ * from voters 1 and 2 puts the entry of epoch 1 on a majority, yet a log that ends in epoch 2 is more advanced.
  */
 async function rivals(run: Run): Promise<void> {
   const { world } = run;

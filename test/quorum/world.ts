@@ -34,7 +34,7 @@ export async function quiet(): Promise<void> {
   for (let turn = 0; turn < 200; turn++) await settle();
 }
 
-/** A clock whose timers run only when the test says so. */
+/** A clock whose timers run only when the test advances it. */
 export class ManualClock implements Clock {
   ms = 0;
   #timers: { at: number; action: () => void }[] = [];
@@ -179,7 +179,7 @@ export class World {
     this.working = new MemoryWorking();
   }
 
-  /** Completes held calls of one voter, or of all, until none is left or `until` says so. */
+  /** Completes the held calls of one voter, or of all, until none is left or `until` returns true. */
   async drive(voter: number | undefined, until: (pending: readonly Pending[]) => boolean = () => false): Promise<void> {
     for (;;) {
       await settle();

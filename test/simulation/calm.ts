@@ -21,7 +21,7 @@ import { has } from './world/replicas.js';
 import { expect, type Rule } from './violation.js';
 import type { World } from './world/world.js';
 
-/** Everything that can be whole again is by then: heal tries again every ten minutes at the latest. */
+/** Everything that can be healed is healed by then, because heal retries at least every ten minutes. */
 const CALM_MS = 30 * 60_000;
 /** A disk that is not back by then will not come by itself: its superblock was lost. */
 const RETURN_MS = 3 * 60_000;
@@ -42,7 +42,7 @@ export class Calm {
     this.#restart = restart;
   }
 
-  /** @param strandedPossible disks were out: what was freed meanwhile is found by the next start */
+  /** @param strandedPossible disks were offline, so the next start must find the records that were freed meanwhile */
   async reach(strandedPossible: boolean): Promise<void> {
     const silent = this.#faults.silent.size > 0;
     await this.#resume();
@@ -113,7 +113,7 @@ export class Calm {
     return job === undefined ? undefined : `${job.kind} is ${job.state}, ${job.message ?? 'at work'}`;
   }
 
-  /** Disks that are gone for good, or whose superblock was damaged behind everybody's back, are replaced. */
+  /** Replaces disks that are permanently lost or whose superblock was silently damaged. */
   async #giveUpDead(): Promise<void> {
     const { dead } = this.#faults;
     const fromMs = this.#world.time.nowMs;
@@ -150,7 +150,7 @@ export class Calm {
     return jobs.status(kind);
   }
 
-  /** Runs a job to its end, and again while it says that something is left. */
+  /** Runs a job to its end, and repeats it while it reports remaining work. */
   async #job(kind: string, tries: number, options = {}): Promise<Job> {
     for (let left = Math.min(tries, TRIES_MAX); ; left--) {
       const job = await this.#runOnce(kind, options);

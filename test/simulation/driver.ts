@@ -169,7 +169,7 @@ class Driver {
     }
   }
 
-  /** Begins it; whoever dies meanwhile leaves it half done. */
+  /** Starts a repack. A crash meanwhile leaves it half done. */
   #repack(): void {
     const packer = this.world.process?.pool?.namespace.packer;
     packer?.repackAll().then(
@@ -220,7 +220,7 @@ class Driver {
     if (!must(world.process?.log, 'it is open').writable) await this.#putRight();
   }
 
-  /** Without a majority nothing goes on until disks are back. */
+  /** Without a majority, the pool makes no progress until disks return. */
   async #putRight(): Promise<void> {
     const { world } = this;
     this.faults.end();
@@ -254,7 +254,7 @@ class Driver {
     await checkAccounting(world);
   }
 
-  /** While another process changes the members, opening is refused: whoever wants the pool tries again. */
+  /** Opening is refused while another process changes the members, so the caller retries. */
   async #openBesideRival(): Promise<void> {
     const { world } = this;
     for (let tries = 0; ; tries++)
@@ -285,7 +285,7 @@ class Driver {
     }
   }
 
-  /** As `ostraka check --repair` does: on a pool that nobody uses. Where nothing is damaged there is nothing to repair. */
+  /** Repairs an unused pool, as `ostraka check --repair` does. An undamaged pool must need no repair. */
   async #repair(): Promise<void> {
     const { world } = this;
     await this.#stop();
@@ -311,7 +311,7 @@ class Driver {
     expect(idle, 'progress', () => `operations have not come back${this.world.describe()}`);
   }
 
-  /** Everything comes back; in its time everything is whole. */
+  /** Returns all disks and waits until the pool is healthy. */
   async #calm(): Promise<void> {
     const { world, faults } = this;
     faults.end();

@@ -18,9 +18,9 @@ export type Step =
   | {
       readonly kind: 'crash';
       readonly power: boolean;
-      /** All disks lose what was not synced, while the machine goes on. */
+      /** All disks lose their unsynced data while the machine keeps running. */
       readonly enclosure?: boolean;
-      /** In the moment in which everything is said to be durable, if that comes soon. */
+      /** The crash comes at the moment when everything is reported durable, if that happens soon. */
       readonly onceDurable?: boolean;
       readonly losses?: readonly number[];
       readonly again: readonly { readonly afterMs: number; readonly power: boolean }[];
@@ -33,11 +33,11 @@ export type Step =
   | { readonly kind: 'repack'; readonly afterMs: number }
   /** The pool is unmounted, checked and repaired, and mounted again. */
   | { readonly kind: 'repair' }
-  /** Another host takes the pool over while the process here goes on for so long, in which somebody writes to it. */
+  /** Another host takes the pool over, while the old process keeps running for `forMs` and may receive writes. */
   | { readonly kind: 'takeOver'; readonly forMs: number; readonly writes?: number }
   /** A stop and a start in order. */
   | { readonly kind: 'restart' }
-  /** All disks are back; time passes until everything is whole. */
+  /** All disks return, and time passes until the pool is healthy. */
   | { readonly kind: 'calm' };
 
 export interface History {
@@ -161,7 +161,7 @@ function withQuotas(seed: number, steps: readonly Step[]): readonly Step[] {
   return steps.map((each) => (each.kind === 'operation' && random.below(12) === 0 ? { ...each, operation: 'quota' } : each));
 }
 
-/** In some histories files are written in many small pieces instead of some operations, and put in order while the others go on. */
+/** In some histories, replaces some operations with writing files in many small pieces and defragmenting them while the rest continue. */
 function withPieces(seed: number, steps: readonly Step[]): readonly Step[] {
   const random = seededRandom(Math.imul(seed, 0xc2b2ae35) ^ 0x27d4eb2f);
   if (random.below(3) !== 0) return steps;

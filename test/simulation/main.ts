@@ -74,7 +74,7 @@ async function report(history: History, { error, lines }: Result): Promise<void>
   print(`again: npm run simulate -- --seed ${seed}${values.steps === undefined ? '' : ` --steps ${values.steps}`}`);
 }
 
-/** The seeds to run, and whether they are said one by one. */
+/** Yields the seeds to run. */
 function* seeds(): Generator<number> {
   const range = /^(\d+)-(\d+)$/.exec(values.seeds ?? '');
   if (values.seed !== undefined) yield Number(values.seed);

@@ -38,10 +38,10 @@ const excused: ReadonlySet<string> = new Set([
   'EEXIST',
 ]);
 
-/** What the last answer about a disk said of it. */
+/** A disk's state according to the last answer about it. */
 interface Promised {
   readonly member: boolean;
-  /** It takes new shards; undefined: nothing was said. */
+  /** Whether the disk takes new shards, or undefined if no answer has stated that. */
   readonly active?: boolean;
 }
 

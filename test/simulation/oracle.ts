@@ -93,7 +93,7 @@ export function recordsOn(world: World, disk: DiskNumber): string[] {
       try {
         header = decodeHeader(block);
       } catch {
-        // Torn or rotted: nobody can tell whose it was.
+        // The record is torn or corrupt, so its blob is unknown.
         continue;
       }
       if (header.segment !== segment || header.offset !== offset || header.disk !== disk) continue;
@@ -120,9 +120,9 @@ export function leftSegments(world: World, disk: DiskNumber, epoch: number): str
 }
 
 /**
- * Every snapshot of the index that has its name is whole, and the state of its position.
- * @param wasDamaged on such a disk files may have been damaged
- * @returns how many there are
+ * Checks that every index backup with its final name is intact and matches the history at its position.
+ * @param wasDamaged whether files on a disk may have been damaged
+ * @returns the number of backups
  */
 export async function checkSnapshots(world: World, wasDamaged: (disk: DiskNumber) => boolean): Promise<number> {
   let count = 0;
@@ -152,7 +152,7 @@ async function* piecesOf(bytes: Buffer): AsyncGenerator<Buffer, void, undefined>
   yield bytes;
 }
 
-/** What a process holds on to although nobody uses the pool; undefined: nothing. What it counts as it goes is as if it had been counted now. */
+/** Describes what an idle process still holds, or returns undefined. Its running counts must equal a fresh count. */
 export function heldAtRest(world: World): string | undefined {
   const { namespace, storage } = must(world.process?.pool, 'an open pool');
   const { dirtyBytes, openHandles, pinnedBlobs, activeInodes } = namespace.status();
@@ -170,7 +170,8 @@ export function heldAtRest(world: World): string | undefined {
     const { bytes } = quotas.room(quota);
     if (bytes !== Math.max(0, left)) return `quota ${quota} has room for ${bytes} bytes, of ${left}`;
   }
-  // Records that were damaged (as a power cut leaves them), or freed while their disk was out, count wrong, which the next look at their segment puts right.
+  // Records that were damaged, as by a power cut, or freed while their disk was offline are miscounted until their segment is next
+  // examined.
   if (world.counts.faults + world.counts.powerCuts > 0) return undefined;
   for (const { number } of world.membership.members) {
     const records = recordsOn(world, number);

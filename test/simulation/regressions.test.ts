@@ -41,14 +41,15 @@ const histories: Readonly<Record<string, History>> = {
       operation(0, 'rmdir', 45952951, 6),
     ],
   },
-  // It begins with a snapshot of the index, which asked for 64 MiB of free space on every disk.
+  // A repair starts with an index backup, which required 64 MiB of free space on every disk.
   'a pool of small disks cannot be repaired': {
     seed: 13,
     shape: { ...shape, capacityMiB: 32 },
     clients: 1,
     steps: [{ kind: 'repair' }],
   },
-  // The entry stayed, since k shards were there; the others, unsynced on the disks that left, were missed by nobody once these were back.
+  // The entry was kept because k shards were present. The others were unsynced on the disks that left, and their loss went unnoticed when
+  // those disks returned.
   'what was not synced on a disk that leaves with a crash is not known to be missing': {
     seed: 24,
     shape: { ...shape, code: { k: 2, m: 2 } },
@@ -80,7 +81,7 @@ for (const [name, history] of Object.entries(histories))
     test.equal(counts.failed, 0, 'no call is refused');
   });
 
-// A mistake of the model's: a write was refused for a quota beside a copy, which was committed between the two reads that looked at what was left.
+// This was a bug in the model. A quota refused a write during a copy, and the copy committed between the two reads that checked the result.
 void t.test('a file is judged while a copy into it is under way', async (test) => {
   test.equal((await run(historyOf(3315697035))).error?.message, undefined);
 });

@@ -6,7 +6,9 @@ import { writeOn } from './clients/stale-process.js';
 import { strandedRecords } from './oracle.js';
 import { World } from './world/world.js';
 
-/** By then the search for stranded records has come to its end, and whoever has nothing to do writes no more: it does not notice that it was taken over. */
+/**
+ * By then the search for stranded records has finished. An idle process writes nothing more, so it does not notice that it was replaced.
+ */
 const QUIET_MS = 10_000;
 
 t.test('the next start finds it; the one after that has nothing to search for', async (test) => {

@@ -69,7 +69,7 @@ export class Watch {
               `epoch ${epoch} writes to ${file.path} of disk ${disk.directory}, which is of epoch ${segmentEpoch(segment)}`,
             );
           return file.write(offset, buffers).catch((error: unknown) => {
-            // A segment without its header is removed, and made anew.
+            // A segment without its header is removed and created again.
             if (offset === 0) this.#written.get(disk.medium)?.delete(file.path);
             throw error;
           });

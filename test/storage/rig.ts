@@ -147,7 +147,7 @@ export class ManualDiskSet implements DiskSet {
 
   async bringBack(number: DiskNumber): Promise<void> {
     if (this.#disks.has(number)) return;
-    // The lock is given back at the end of its last life.
+    // Wait until the disk's previous handle has released the lock.
     await this.#leaving.get(number);
     const disk = await this.#backend.open(must(this.#backend.directories[number - 1], 'directory of the disk'));
     this.#disks.set(number, disk);
@@ -239,7 +239,7 @@ export class Rig {
       },
       onDiskOut: (disk) => this.onDiskOut(disk),
       onMoved: async (old, now) => {
-        // A daemon that died tells nobody.
+        // A dead daemon cannot report anything.
         if (epoch !== this.epoch) throw new OperatingError('EROFS', 'another one leads');
         this.moved.push({ old, now });
         const known = this.locations.get(old.blob);

@@ -195,7 +195,7 @@ export function storageSuite(t: Test, make: Make): void {
             const data = model.get(one) ?? Buffer.alloc(0);
             const offset = rig.random.below(one.bytes);
             const bytes = 1 + rig.random.below(one.bytes - offset);
-            // Its space may be given back by another worker once the read has begun, not before.
+            // Another worker may free the blob's space once the read has started, but not before.
             t.ok((await rig.get(one, offset, bytes)).equals(data.subarray(offset, offset + bytes)));
           } else if (what === 8) t.ok(await rig.storage.sync());
           else {

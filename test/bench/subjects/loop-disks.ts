@@ -63,7 +63,7 @@ export class LoopDisks {
     this.devices[i] = undefined;
   }
 
-  /** Gives back to the images what file systems have free. */
+  /** Releases the file systems' free space from the images. */
   async trim(): Promise<void> {
     if (this.#site.folders) return;
     for (const [i, folder] of this.folders.entries()) if (this.devices[i] !== undefined) await run('fstrim', [folder], { mayFail: true });

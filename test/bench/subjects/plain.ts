@@ -86,7 +86,7 @@ export class Mergerfs extends MountedSubject {
   }
 }
 
-/** A file system that somebody else mounted. */
+/** A file system that was already mounted before the benchmark. */
 export class Folder implements Subject {
   readonly about = 'a folder that was there';
   readonly keepsContent = true;

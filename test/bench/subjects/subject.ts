@@ -36,11 +36,11 @@ export interface Subject {
   /** Brings it up, empty. */
   up(): Promise<void>;
   down(): Promise<void>;
-  /** Gives back what deleted files took of the disks' images. */
+  /** Releases the space that deleted files took in the disk images. */
   trim(): Promise<void>;
   /** Empties caches of its own, where it has any that outlive the kernel's. */
   cool?(): Promise<void>;
-  /** Takes two of its disks away, for good; data stays readable. */
+  /** Removes two disks permanently. The data must stay readable. */
   loseTwoDisks?(): Promise<void>;
   /** Ids of its processes. */
   pids(): Promise<number[]>;
@@ -58,7 +58,7 @@ export async function isMounted(path: string): Promise<boolean> {
   return (await readFile('/proc/self/mountinfo', 'utf8')).split('\n').some((line) => line.split(' ')[4] === path);
 }
 
-/** Unmounts, waiting a while for who still uses it. */
+/** Unmounts, and waits a while if the mount is still busy. */
 export async function unmount(path: string): Promise<void> {
   for (let i = 0; i < 20; i++) {
     if (!(await isMounted(path))) return;

@@ -159,7 +159,10 @@ void bigRead(const std::string &path, long mebibytes, bool check) {
   if (!late() && bytesDone != mebibytes * long(kMiB)) wrong("short file: " + std::to_string(bytesDone) + " bytes");
 }
 
-/** Small files from number `from` on: by turns in so many directories; below 0: so many in each, one directory after the other; 0: directly in the folder. */
+/**
+ * Names small files from number `from` on. A positive directory count spreads them round-robin over that many directories, a negative one
+ * fills directories with that many files each, and 0 puts them directly in the folder.
+ */
 struct Files {
   std::vector<std::string> directories, paths;
   long from;

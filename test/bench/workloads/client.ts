@@ -39,8 +39,9 @@ export function plus(a: Measurement, b: Measurement): Measurement {
 }
 
 /**
- * Runs one workload. @param pids the daemons whose processor time counts
- * @throws Error with what the client said, or that it did not end
+ * Runs one workload.
+ * @param pids the daemons whose CPU time is counted
+ * @throws Error with the client's message, or if the client does not finish
  */
 export function measure(client: string, pids: readonly number[], limitSeconds: number, args: readonly string[]): Promise<Measurement> {
   return new Promise((resolve, reject) => {

@@ -20,8 +20,8 @@ export function percentile(numbers: readonly number[], share: number): number {
 }
 
 /**
- * A read of 4 KiB somewhere in the file `big`, past the kernel's cache, and a new file of 4 KiB, one after the other, as often as it goes.
- * @param goOn asked before each; the turn ends early where it says no
+ * Repeatedly reads 4 KiB of the file `big`, bypassing the kernel's cache, and then creates a file of 4 KiB.
+ * @param goOn called before each round; the measurement ends early if it returns false
  */
 export async function load(pool: TestPool, into: Sample, turn: string, forMs: number, goOn = (): boolean => true): Promise<void> {
   const random = seededRandom(turn.length);

@@ -56,11 +56,12 @@ export interface Step {
 
 export interface Group {
   readonly name: string;
-  /** Only where it can lose disks; afterwards the subject is brought up anew. */
+  /** The group runs only on subjects that can lose disks, and the subject is set up again afterwards. */
   readonly losesDisks?: boolean;
   /**
-   * Writes so much that disks are trimmed behind it, or their images would fill the machine. Not after each group: on a virtual machine every page of an image that was cut
-   * off comes back with a fault that costs as much as a small file, and those who write to one disk or none have none of them.
+   * The group writes so much that the disks must be trimmed afterwards, or their images would fill the machine. Other groups are not
+   * followed by a trim: on a virtual machine, each trimmed page later causes a fault that costs as much as a small file, which would favour
+   * subjects that write to one disk or none.
    */
   readonly fills?: boolean;
   readonly steps: readonly Step[];

@@ -26,7 +26,7 @@ import { PoolRig, readFile, writeFile } from '../pool-rig.js';
 const big = pattern(9_000_000, 3);
 const CUT = new Error('cut off here');
 
-/** @param cut says at which step it ends; never: it is carried out */
+/** Runs a recovery. It is interrupted at the first step for which `cut` returns true, and otherwise completes. */
 async function recover(rig: PoolRig, source: RecoverySource, cut: (step: string) => boolean = () => false): Promise<RecoveryReport> {
   const definition = await readDefinition(rig.folders, 'p');
   let planned = false;
@@ -130,7 +130,7 @@ t.test('an import that was cut off does not go on from what somebody had looked 
   const rig = await PoolRig.create(t);
   const pool = await rig.open();
   await writeFile(pool, 'early', Buffer.from('early'));
-  // Of a look that was cut off, long ago.
+  // This file stands for the leftover of an old, interrupted inspection.
   await exportTo(pool, join(rig.folders.state, 'recover-p.ostraka'));
   await writeFile(pool, 'late', big);
   const path = join(rig.root, 'export');
@@ -335,7 +335,7 @@ t.test(
     await rig.close(pool);
     await loseVoters(rig, 6);
 
-    // As a disk may have them that is rotten, or that somebody prepared: newer ones, of another pool, and without an end.
+    // A damaged or crafted disk may hold such files: newer ones, ones of another pool, and truncated ones.
     const folder = must(
       rig
         .disks()

@@ -75,7 +75,7 @@ const cases: readonly Case[] = [
   },
 ];
 
-/** Runs a check with repairs on a pool that nobody uses. */
+/** Runs a check with repairs on a pool that is not in use. */
 async function repaired(rig: PoolRig): Promise<CheckResult> {
   const pool = await rig.open(true);
   await pool.jobs.request('check', 'start', { depth: 'headers', repair: true });

@@ -26,7 +26,7 @@ async function begin(t: Test): Promise<{ rig: PoolRig; pool: Pool }> {
   return { rig, pool: await rig.open() };
 }
 
-/** Records count as unsynced until this is called, whoever asks for a flush meanwhile: services do, at any time. */
+/** Keeps records unsynced until the returned function is called, even if a background service requests a flush. */
 function holdSyncs(t: Test, { storage }: Pool): () => void {
   const sync = storage.sync.bind(storage);
   let release = (): void => undefined;

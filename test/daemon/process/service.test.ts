@@ -79,7 +79,7 @@ for (const kind of byTier(['a path'], ['a path', 'an abstract name']))
     await until('signs of life', async () => manager.fields('WATCHDOG').length >= 3);
     await writeFile(pool.at('file'), 'content');
 
-    // Its event loop stands still: no signs. It goes on: they do too.
+    // The watchdog messages stop while the event loop is stopped, and resume with it.
     child.kill('SIGSTOP');
     await sleep(300);
     const before = manager.fields('WATCHDOG').length;
@@ -114,7 +114,7 @@ t.test('unmounted from outside, and a start that fails', async (t) => {
   t.equal(await first.ended, 0);
   t.same(manager.fields('STOPPING'), ['1']);
 
-  // A command that leaves its daemon behind: the service manager hears nothing of that.
+  // A command that leaves its daemon running must not notify the service manager.
   const { messages } = await listen(t, join(pool.root, 'other'));
   await pool.ostraka(['mount', pool.name, pool.mountpoint], { env: { ...pool.env, NOTIFY_SOCKET: join(pool.root, 'other') } });
   await pool.unmount();

@@ -167,7 +167,7 @@ void t.test('a disk that hangs is left behind, the others go on', { timeout: 60_
 
   const again = await openNativeDirectory(slow);
   for (let round = 0; ; round++) {
-    // The old lock is given back in the background.
+    // The old lock is released in the background.
     const locked = await again.lock().then(
       () => true,
       () => false,

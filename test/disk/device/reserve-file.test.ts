@@ -45,7 +45,7 @@ void t.test('taken, let go, taken anew', async (t) => {
   await next.check();
   t.equal(next.heldBytes, 0);
   t.notOk(medium.has('ostraka.reserve'));
-  // A disk that is out is no reason to fail.
+  // An offline disk must not cause a failure.
   machine.vanish(medium);
   await next.check();
 });

@@ -201,7 +201,7 @@ async function hurries(t: Test, { io, geometry, data, records, hold }: Stored): 
   await Promise.all(hurried);
 }
 
-/** A store can be told not to wait for a disk; the others' records are whole, and what that disk writes later does no harm. */
+/** A store can stop waiting for a disk. The other disks' records must be intact, and that disk's late write must do no harm. */
 async function givesUp(t: Test, { io, geometry, data, records, hold }: Stored): Promise<void> {
   const [slow, ...others] = records;
   if (!slow) throw new Error('a record');

@@ -130,7 +130,7 @@ void t.test('a start takes over what a disk knows that it had not seen before it
   const late: DiskOpener = {
     ...opener,
     openDisk: async (path, identify, forReading) => {
-      // Somebody changed it between the look and the lock.
+      // Another process changes the superblock between the first read and the lock.
       if (path === '/d2' && looked++ === 0) await updateSuperblock(machine.open('/d2', false), next);
       return opener.openDisk(path, identify, forReading);
     },

@@ -152,7 +152,7 @@ t.test('only the newest stay', async (t) => {
   t.equal(await expireBackups(disk, 2, seconds + 6 * 86_400), 2);
   t.same(await left(6), [6, 4]);
 
-  // After a recovery positions begin anew. Then the clock falls back to where it began, as with an empty battery.
+  // Positions restart after a recovery. Then the clock falls back to its initial time, as with an empty battery.
   await take(7, 1);
   t.same(await left(7), [1, 6, 4]);
   t.same(await left(-9000), [1, 6, 4]);

@@ -207,7 +207,7 @@ t.test('shards that share a disk are parted', async (test) => {
   const { locations } = rig.namespace.metadataStore;
   const old = must([...(await rig.locations()).values()][0], 'a blob');
   const avoid = new Set(old.shards.map(({ disk }) => disk));
-  // Two syncs failed at once, say, and neither shard could stay.
+  // This happens, for example, when two syncs fail at once and both shards must move.
   for (const now of await Promise.all([0, 1].map((shard) => rig.storage.rebuild(old, [shard], { avoid }))))
     await locations.swap(old, now.location);
   test.equal((await rig.shardsByDisk()).size, 2);

@@ -75,7 +75,7 @@ t.test('a disk that is out is drained from the others', async (test) => {
   rig.setState(2, 'draining');
   const drain = new Drain(rig.options);
   const context = new TestContext();
-  // Places on it cannot be given back before it returns; nobody waits for that.
+  // Space on that disk cannot be freed until it returns, and the drain does not wait for that.
   test.match(await drain.run(context), { emptyDisks: [2], leftShards: 0 });
   test.same(await rig.differing(), []);
 });
@@ -199,7 +199,7 @@ t.test('two who move shards of one blob at a time: no disk gets two, and nothing
   await rig.pool.syncAll();
   const location = must([...(await rig.locations()).values()][0], 'a blob');
   const others = new Set(location.shards.map(({ disk }) => disk));
-  // As compaction beside a drain.
+  // This happens when compaction runs during a drain.
   for (const shards of [
     [0, 1],
     [2, 2],
@@ -222,7 +222,7 @@ t.test('two who move shards of one blob at a time: no disk gets two, and nothing
   test.same(await rig.differing(), []);
 });
 
-/** Moves a shard to a disk that leaves before the index is told; the next sync writes it anew. */
+/** Moves a shard to a disk that leaves before the index is updated, so that the next sync rewrites the shard. */
 async function moveInVain(rig: DurabilityRig, location: Location): Promise<void> {
   const { metadataStore, pins } = rig.namespace;
   const moved: PoolNamespace['moved'] = async (old, now) => {
@@ -253,7 +253,7 @@ t.test('the same while the blob has no row yet', async (test) => {
   const { metadataStore } = namespace;
   const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
   let letGo = (): void => undefined;
-  // Nobody commits while this has the turn.
+  // Holding the lock blocks all commits.
   const turn = metadataStore.exclusively(() => new Promise<void>((resolve) => (letGo = resolve)));
   const data = pattern(100 * KiB, 1);
   await namespace.write(attributes.ino, handle, 0, data, root);

@@ -136,7 +136,7 @@ t.test('a segment that vanished: every row that names it is found', async (test)
   const lost = locations.filter(({ shards }) => shards.some(({ disk, segment }) => disk === 4 && segment === place.segment)).length;
   const disk = must(rig.disks.disk(4), 'the disk');
   await disk.unlink(segmentPath(place.segment));
-  // Handles on it would go on working.
+  // Open handles on the disk would otherwise keep working.
   rig.disks.takeOut(4);
   await rig.disks.bringBack(4);
   const result = await scrubOf(rig).scrub.run(new TestContext());

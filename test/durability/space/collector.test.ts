@@ -177,7 +177,7 @@ t.test('what was given back since the pool was looked at last is room, too', asy
     const ino = await writeFile(namespace, ROOT, 'f', pattern(200_000, turn));
     test.ok((await contentOf(namespace, ino)).equals(pattern(200_000, turn)));
     await namespace.unlink(ROOT, 'f', root);
-    // As it does by itself: whoever finds no room has nothing left to reclaim.
+    // The pool does this by itself too. A caller that then finds no room has nothing left to reclaim.
     await index.durable();
     await collector.collect();
   }
@@ -339,7 +339,7 @@ t.test('a blob that moves before its row is committed is committed where it is, 
   const { namespace, index } = pool;
   const { attributes, handle } = await namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
   let letGo = (): void => undefined;
-  // Nobody commits while this has the turn.
+  // Holding the lock blocks all commits.
   const turn = namespace.metadataStore.exclusively(() => new Promise<void>((resolve) => (letGo = resolve)));
   await namespace.write(attributes.ino, handle, 0, pattern(30_000, 1), root);
   const flushed = namespace.flush(attributes.ino, handle);

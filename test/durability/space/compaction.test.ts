@@ -18,7 +18,7 @@ async function segmentCounts(rig: DurabilityRig): Promise<number[]> {
   return counts;
 }
 
-/** The collector gives back what is durably nobody's. */
+/** Lets the collector free everything that is durably unreferenced. */
 async function givenBack(rig: DurabilityRig): Promise<void> {
   for (let round = 0; round < 3; round++) {
     await rig.collect();
@@ -26,7 +26,7 @@ async function givenBack(rig: DurabilityRig): Promise<void> {
   }
 }
 
-/** Compacts until there is nothing left to move, and has the old places given back. */
+/** Compacts until there is nothing left to move, and frees the old locations. */
 async function compactAll(rig: DurabilityRig): Promise<number> {
   let records = 0;
   for (let round = 0; round < 20; round++) {

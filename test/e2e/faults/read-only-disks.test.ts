@@ -50,7 +50,7 @@ t.test('read-only disks', async (t) => {
   t.same(differences(want, await digests(pool.at('tree'))), []);
 });
 
-/** As after an error of the device: ext4 takes no more writes until it is mounted anew. */
+/** Makes ext4 refuse writes until it is remounted, as after a device error. */
 async function failWrites(pool: TestPool, disks: readonly number[]): Promise<void> {
   for (const disk of disks) {
     await run('mount', ['-o', 'remount,errors=remount-ro', must(pool.disks[disk], 'a disk')]);

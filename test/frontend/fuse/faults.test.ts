@@ -193,7 +193,10 @@ for (const [what, command] of [
     await file.close().catch(() => undefined);
   });
 
-/** Writes a page, another one, and prints what fsync says, each when it is told to. A program of its own: one that is started while its parent has such a file open hangs as well. */
+/**
+ * On command, this program writes a page, writes another, and prints the result of fsync. It is a separate process because a program hangs
+ * too if it is started while its parent has such a file open.
+ */
 const writer = `
 import errno, os, sys
 fd = os.open(sys.argv[1], os.O_RDWR)
@@ -208,7 +211,7 @@ except OSError as error: print(errno.errorcode[error.errno], flush=True)
 
 t.test('killed together with what waits for it: the mount hangs, which is recognised, and is taken away', { skip }, async (t) => {
   const daemon = await MemoryDaemon.start(t);
-  // Whatever becomes of the test, nobody hangs after it.
+  // No process may be left hanging, even if the test fails.
   t.teardown(() => run('umount', ['-f', daemon.mountpoint], { mayFail: true, limitMs: 10_000 }));
   await fs.writeFile(daemon.at('f'), '');
   const { ino } = await fs.stat(daemon.at('f'));
@@ -223,7 +226,7 @@ t.test('killed together with what waits for it: the mount hangs, which is recogn
   daemon.child.stdin?.write(`invalidate ${ino}\n`);
   await until('it waits', async () => ((await daemon.ask('stats')).underWay as number) >= 1);
   t.notOk(await isStaleMount(daemon.mountpoint), 'a daemon that hangs is not dead');
-  // When the daemon ends, the kernel gives up what it had read, and goes on with this page.
+  // When the daemon exits, the kernel abandons the requests that it had read, and continues with this page.
   child.stdin.write('\n');
   await words.next();
   daemon.child.kill('SIGSTOP');
@@ -265,7 +268,7 @@ t.test('a load that ends by itself leaves nothing', { skip }, async (t) => {
   t.equal((await daemon.ask('unmount 0')).code, 'done');
 });
 
-/** The kernel's switches for connections, mounted for this test where nobody has. */
+/** Returns the kernel's FUSE control file system, and mounts it for this test if necessary. */
 async function fusectl(t: Teardown): Promise<string> {
   const usual = '/sys/fs/fuse/connections';
   if ((await fs.readdir(usual)).length > 0) return usual;

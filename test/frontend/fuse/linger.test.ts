@@ -7,7 +7,10 @@ import t, { type Test } from 'tap';
 import { FuseChannel } from '../../../src/base/native/native-fuse.js';
 import { run } from '../../support/run.js';
 
-/** Says which state, R or S, the main thread of its parent is the first to keep for twenty looks in a row. Its first line brings a turn of the loop, which has new pipes to watch in the one before. */
+/**
+ * Prints the first state, R or S, in which its parent's main thread stays for twenty samples in a row. Its first line causes an event-loop
+ * tick, because the tick before it had new pipes to watch.
+ */
 const WATCH = `
 sleep 0.1
 echo

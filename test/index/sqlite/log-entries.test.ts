@@ -111,7 +111,7 @@ t.test('what was made of a batch is not taken for another one of the same positi
   const these = filled(emptyPoint, [10, 20]);
   const others = filled(emptyPoint, [30, 40]);
   const [first, second] = [writtenRun(disk, emptyPoint, these), writtenRun(disk, emptyPoint, others)];
-  // The third one's log is that of the first: nobody reads it again.
+  // The third replica has the same log as the first, which is not read again.
   await Promise.all([one.apply(first), three.apply(first), two.apply(second)]);
   const rows = async (replica: typeof one): Promise<string> => {
     const working = await openWorkingReplica({ directory: join(disk.directory, 'state'), bootId: 'b', clock: systemClock, log: silent });

@@ -53,7 +53,7 @@ t.test('a disk that anybody may have had names no file of the machine to be dele
   t.same(again.point, first.point, 'the replica is what it was');
   t.equal(readFileSync(victim, 'utf8'), 'precious', 'and the file is there');
   await again.close();
-  // A link to another index, say another pool's.
+  // This links to another index, such as that of another pool.
   const other = join(folder, 'other.sqlite');
   renameSync(file, other);
   symlinkSync(other, file);

@@ -115,7 +115,7 @@ t.test('a group of new rows with one that is there, each place in turn', async (
   test.same(everything(file), shown(model));
 });
 
-/** Rows as a file says that it has them, whatever is in its pages. */
+/** Returns a damaged file, which still claims its original rows whatever its pages contain. */
 async function damagedFile(test: Test, damage: (path: string) => void): Promise<{ file: SqliteFile; numbers: number[] }> {
   const { path, file } = await newFile(test);
   const numbers = Array.from({ length: 2 * GROUP_ROWS }, (_, at) => at * TABLES.length);

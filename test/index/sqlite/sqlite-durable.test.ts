@@ -70,7 +70,7 @@ t.test('rows that are new and rows that replace others alternate, and all are co
     stored(file).map(({ key, value }) => [key.readUInt32BE(1), String(value)]),
     [...expected].sort(([a], [b]) => a - b),
   );
-  // Opened anew it is read as a whole, and their number and sum are what the replica counted.
+  // After reopening, the replica is read in full, and the number and sum of its rows must match what it counted.
   await replica.close();
   replica = await store.open(disk, DIRECTORY);
   t.same(replica.point, second.point);
@@ -438,7 +438,7 @@ t.test(
     t.same(replica.point, next.point, 'and goes on once it fits');
     t.equal(stored(join(small, DIRECTORY, 'replica.sqlite')).length, 20);
 
-    // A batch that is worked on in parts ends in the first one here; who is given the same batch next gets all of it.
+    // A batch that is processed in parts stops in its first part here. The next replica that gets the same batch must get all of it.
     const other = await store.open(new FolderDisk(folder), 'other');
     await applyFrom(disk, other, entries);
     await applyFrom(disk, other, [next]);

@@ -24,7 +24,7 @@ const PER_ENTRY = 100;
 const VALUE_BYTES = 4000;
 /** Those that stay. */
 const KEPT_EVERY = 500;
-/** What may be left: free pages that are kept, the rows that stay, and what their pages hold beside them. */
+/** The size that may remain: the free pages that are kept, the remaining rows, and the overhead of their pages. */
 const SMALL_BYTES = 4 * MiB + INDEX_FREE_BYTES_MIN;
 
 /** In the table of extents, whose rows are those that get shorter. */
@@ -34,7 +34,7 @@ function key(number: number): Buffer {
   return bytes;
 }
 
-/** Entries that give each row in turn what `value` says. */
+/** Returns entries that set each row to the result of `value`. */
 function entries(from: LogPoint, value: (row: number) => Buffer | undefined, rows = ROWS): LogEntry[] {
   const made: LogEntry[] = [];
   let point = from;

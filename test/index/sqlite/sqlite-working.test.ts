@@ -19,7 +19,7 @@ import { seededEntry } from '../seeded-entries.js';
 const open = (directory: string, bootId = 'boot-1'): Promise<SqliteWorkingReplica> =>
   openWorkingReplica({ directory, bootId, clock: systemClock, log: silent });
 
-/** Gives entries to a replica, and to a model that says what it must hold then. */
+/** Applies entries to a replica and to a model of its expected contents. */
 class Follower {
   readonly model = new Model();
   at = emptyPoint;
@@ -42,7 +42,7 @@ async function folderFor(t: { teardown: (action: () => Promise<void>) => void })
   return folder;
 }
 
-/** Runs kill-target.js and kills it a while after it committed so often; the last position that it said was committed. */
+/** Runs kill-target.js, kills it `afterMs` after `commits` commits, and returns the last position that it reported as committed. */
 async function runAndKill(folder: string, commits: number, afterMs: number): Promise<number> {
   const child = spawn(process.execPath, [join(import.meta.dirname, 'kill-target.js'), folder, 'boot-1'], {
     stdio: ['ignore', 'pipe', 'inherit'],

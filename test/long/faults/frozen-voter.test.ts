@@ -13,7 +13,7 @@ t.test('a voter hangs for long while much is written, and is online soon after',
   for (let round = 0; performance.now() < end; round++) await writeSmall(pool, `round${round}`, 500, want);
   t.equal(await voter(), 'absent');
   await thaw();
-  // Writing goes on while it catches up.
+  // Writing continues while the voter catches up.
   let caughtUp = false;
   const waiting = until('the voter is online', async () => (await voter()) === 'online', 180_000, 500).then(() => {
     caughtUp = true;

@@ -27,7 +27,7 @@ async function missing(pool: TestPool): Promise<string[]> {
     .sort();
 }
 
-/** What was written while disks were out has its missing shards again. */
+/** Waits until the blobs written while disks were offline have all their shards. */
 const healed = (pool: TestPool): Promise<void> =>
   until('everything is healed', async () => (await pool.status()).endangered_blobs === 0, 60_000);
 

@@ -181,7 +181,7 @@ t.test(`${CUTS} power cuts, two of five voters rotted after each`, async (t) => 
     await allFollow(pool);
     t.equal((await pool.status()).endangered_blobs, 0);
 
-    // The repaired ones are worth as much as the others: without two that were never touched it goes on.
+    // The repaired voters must be fully usable, so the pool must work without two that were never damaged.
     await pool.unmount();
     const others = folders.filter((_, i) => i !== first && i !== second);
     for (const folder of others.slice(0, 2)) await rm(folder, { recursive: true });

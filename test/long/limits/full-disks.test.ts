@@ -16,7 +16,10 @@ const DISK_BYTES = 200 * MiB;
 /** mkfs.xfs makes no smaller ones. */
 const OTHER_DISK_BYTES = 320 * MiB;
 const FULL = new Set(['ENOSPC', 'EDQUOT']);
-/** What `df` may differ by from an empty pool beside the files of the index, which keep their size: block maps, rounding; btrfs's trees and what it sets aside for them. */
+/**
+ * How far `df` may differ from an empty pool, apart from the index files, which keep their size. This covers block maps, rounding, and
+ * btrfs's trees and their reserve.
+ */
 const DF_SLACK_BYTES = { ext4: 4 * MiB, xfs: 4 * MiB, btrfs: 20 * MiB };
 
 /** What is allocated ahead in the segments that take records, on six disks of this size. `df` counts it as free. */
@@ -25,7 +28,7 @@ const aheadBytes = (diskBytes: number): number => (6 * diskBytes) / 64;
 type Checks = Teardown & Pick<typeof t, 'ok' | 'same' | 'equal' | 'match' | 'comment'>;
 type Files = Map<string, string>;
 
-/** Writes a file as a careful program does, and says which call refused it; undefined: all returned, and it is acknowledged. */
+/** Writes a file as a careful program does. Returns the call that failed, or undefined if the file was acknowledged. */
 async function write(path: string, content: Buffer, sync: boolean): Promise<string | undefined> {
   let step = 'open';
   try {
@@ -62,7 +65,7 @@ async function fill(t: Checks, folder: string, files: Files, random: Random): Pr
     else {
       refused.set(step, (refused.get(step) ?? 0) + 1);
       sizes = sizes.filter((size) => size < most);
-      // What was refused is no file of anybody's: a program would remove it, and can.
+      // A program would remove a file that was refused, and that must work.
       await unlink(join(folder, name)).catch((error: NodeJS.ErrnoException) => {
         if (error.code !== 'ENOENT') throw error;
       });
@@ -162,7 +165,7 @@ for (const fileSystem of ['ext4', 'xfs', 'btrfs'] as const)
     for (const name of await readdir(pool.mountpoint)) await unlink(pool.at(name));
     await pool.ostraka(['sync', pool.name]);
     await until('no record is left', async () => (await diskUse(pool, 'segments')) < aheadBytes(diskBytes), 90_000);
-    // Four of six blocks are data, and the fullest disk says how many there is room for: voters' logs end in files of their own.
+    // Four of six blocks are data, and the fullest disk determines the free space. The voters' logs end in separate files.
     const index = async (): Promise<number> =>
       4 * Math.max(...(await diskUses(pool, 'quorum')).map((bytes, disk) => bytes - (indexBefore[disk] ?? 0)));
     await until(
@@ -209,7 +212,7 @@ t.test('filled from outside, the reserves too', async (t) => {
   const unstuffAll = async (): Promise<void> => {
     for (const disk of pool.disks.keys()) await unstuff(pool, disk);
   };
-  /** What is refused beside full disks was never acknowledged, what is acknowledged stays. */
+  /** A write that full disks refuse was never acknowledged, and one that is acknowledged must survive. */
   const writeUntilRefused = async (name: string): Promise<void> => {
     let refused = 0;
     for (let i = 0; i < 300 && refused < 3; i++) {
@@ -232,7 +235,7 @@ t.test('filled from outside, the reserves too', async (t) => {
   await stuffAll();
   await writeUntilRefused('later');
   await pool.kill9();
-  // Recovery writes a promise to each voter: where not even that has room the pool can be read, and says why.
+  // Recovery writes a promise to each voter. If even that does not fit, the pool is read-only and reports why.
   const said = await pool.mount();
   if ((await pool.status()).state === 'read-only') t.match(said.stderr, /full|[Nn]o space|ENOSPC/, 'it says why it can only be read');
   await whole(t, pool.mountpoint, files, 'killed with disks without a block');

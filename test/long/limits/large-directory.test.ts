@@ -10,7 +10,7 @@ import { run } from '../../support/run.js';
 const entries = Number(process.env.OSTRAKA_ENTRIES ?? 100_000);
 const LIMIT_MS = 3_600_000;
 
-/** Says how long each of its steps took, and what is there. */
+/** This program prints the duration of each step and what it found. */
 const WORK = `
 import os, sys, time
 what, root, entries = sys.argv[1], sys.argv[2], int(sys.argv[3])

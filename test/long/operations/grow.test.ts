@@ -41,7 +41,8 @@ t.test('grown to 7 disks, rebalanced, one drained and removed', async (t) => {
   t.equal((await pool.status()).disks.length, 7);
   t.ok(level(await disk('disk6')) < 0.1, 'the new disk is empty');
   await pool.ostraka(['rebalance', pool.name, '--watch'], { limitMs: 400_000 });
-  // A blob has one shard at most on a disk: the larger one has one of each then, the others five sixths. What was moved away is given back a little later.
+  // A disk holds at most one shard of a blob, so the larger disk has one of every blob and the others five sixths. The space of moved
+  // shards is freed a little later.
   await until(
     'the larger disk holds more than each of the others',
     async () => {

@@ -29,14 +29,14 @@ const random = seededRandom(firstSeed);
 /** Of one history that is compared with ext4. */
 const OPERATIONS = 3000;
 const EXT4_BYTES = 2 * 1024 ** 3;
-/** Then the tree is compared and made anew: longer, and folders that are moved into each other lie deeper than a path is long. */
+/** After this time the tree is compared and recreated. In a longer round, renames would nest directories beyond the path limit. */
 const ROUND_SECONDS = 30;
 /** What the processes leave behind grows by some 2 MiB a second and disk. */
 const DISK_BYTES = Math.max(1024 ** 3, seconds * 6 * 1024 ** 2);
 const SHOWN = 12;
 /** syncfs(2) all the time: times and pages go to the daemon while they change. */
 const WRITE_BACK = 'while :; do sync -f "$1" || exit 1; done';
-/** Names and inodes that nobody uses right now are asked for anew. */
+/** Drops unused names and inodes from the kernel's cache, so that it looks them up again. */
 const FORGET = 'while :; do echo 2 >/proc/sys/vm/drop_caches; sleep 0.2; done';
 /** How the description of a symbolic link begins. */
 const LINK_MODE = '120';
@@ -172,7 +172,7 @@ t.test('kill -9 of the daemon in the middle', { skip }, async (t) => {
     const shared = await workFolder(pool.mountpoint, `shared${seed}`);
     const folder = await workFolder(pool.mountpoint, String(seed));
     const others = Array.from({ length: processes - 1 }, (_, i) => start(t, program, [shared, seed * 100 + i, 0, 'h']));
-    // What it has written is closed when it goes on: all of that must be there.
+    // The program closes each file before it continues, so everything that it wrote must be there.
     const one = start(t, program, [folder, seed, 0, 'l']);
     await sleep(300 + random.below(2500));
     await pool.kill9();

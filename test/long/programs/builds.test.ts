@@ -36,7 +36,7 @@ const GIT = String.raw`
   git -C one worktree remove tree3; git -C one worktree list | sed 's/.*\///'; git -C one log --stat --format=%H -3
 `;
 
-/** Each change, and what make says that it makes again. */
+/** This script makes each change and prints what make rebuilds. */
 const MAKE = String.raw`
   cp "$1"/* .; mkdir -p part; for i in $(seq 50); do printf '#include "part.h"\nint part%d(int x) { return x * %d + PART; }\n' $i $i >part/p$i.c; done
   echo '#define PART 1' >part/part.h

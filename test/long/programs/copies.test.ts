@@ -17,10 +17,10 @@ const SPARSE_BYTES = 128 * MiB;
 const SPARSE_DATA_BYTES = 3 * MiB;
 /** Holes are kept to blocks of the programs. */
 const SPARSE_SLACK_BYTES = 256 * 1024;
-/** On Ostraka a file's own row counts, since programs take 0 for more than it says. */
+/** Ostraka counts a file's own row in its blocks, because programs read too much into a count of 0. */
 const ROW_BYTES = 512;
 
-/** Everything that rsync's and tar's manuals say they keep. */
+/** This tree has everything that rsync and tar are documented to preserve. */
 const MAKE_ODD_TREE = String.raw`
   cd "$1"
   mkdir links other-links acl attributes owners modes times kinds names sparse
@@ -127,7 +127,7 @@ t.test('rsync -aHAXS, tar --acls --xattrs --sparse, cp', { skip }, async (t) => 
     await mkdir(place.at('tar'));
     await run('tar', [...kept, '-C', place.at('tar'), '-xpf', place.at('from.tar')]);
     await place.fresh();
-    // tar leaves the mtime of what lies beside an excluded file alone.
+    // tar does not change the mtime of the files next to an excluded one.
     t.same(differences(withoutSockets(want), await describeFully(place.at('tar'))), [], 'unpacked on the mount');
     await sparseIsSparse(t, place.at('tar'));
     await run('tar', [...kept, '-C', place.at('tar'), '-cf', place.at('again.tar'), '.']);

@@ -6,7 +6,7 @@ import t from 'tap';
 import { Place, lacking } from '../../support/place.js';
 import { runTwice, sameTrees } from '../../support/twice.js';
 
-/** Files of all kinds that are edited, in a folder named by who edits them. */
+/** Creates files of all kinds to edit, in a directory named after the editor. */
 const PREPARE = String.raw`
   prepare() { mkdir "$1"; cd "$1"; printf 'one\ntwo\nthree\n' | tee plain linked target mode attributes acl owned script >/dev/null
     ln linked other-name; ln -s target soft; chmod 600 mode; chmod 755 script; chown 1234:4321 owned; chmod 664 owned

@@ -102,7 +102,7 @@ class Share {
 
 type Checks = Pick<typeof t, 'same'>;
 
-/** Fails with what smbclient said, also where it returns 0 after an error. */
+/** Fails with smbclient's output after an error, even if smbclient exited with 0. */
 function went(t: Checks, { code, stdout, stderr }: RunResult): void {
   const errors = (stdout + stderr).split('\n').filter((line) => /NT_STATUS_(?!OK)/.test(line));
   t.same({ code, errors }, { code: 0, errors: [] });

@@ -21,7 +21,7 @@ const target = fileURLToPath(new URL('./sqlite-target.js', import.meta.url));
 
 /** A process with a connection of its own. */
 class Writer {
-  /** Committed, as far as it said so. */
+  /** The transactions that the writer reported as committed. */
   readonly committed: number[] = [];
   readonly #child: ChildProcess;
   readonly #ended: Promise<number | null>;
@@ -136,7 +136,7 @@ for (const mode of ['wal', 'delete'])
     await t.test('from the disks', async (t) => {
       await place.fresh();
       isWell(t, file, all);
-      // A journal that was begun when its writer died, and has nothing in it, stays until somebody writes (`hasHotJournal` in SQLite's pager.c).
+      // An empty journal left by a writer that died stays until the next write (`hasHotJournal` in SQLite's pager.c).
       const journal = await readFile(place.at('database-journal')).catch(() => Buffer.alloc(0));
       t.equal(journal[0] ?? 0, 0, 'none that would have to be rolled back');
       t.same(

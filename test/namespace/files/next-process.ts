@@ -11,7 +11,10 @@ export const newTable = (): SlotTable => new SlotTable(new Float64Array(COLUMNS 
 /** What a pool's index has been through before it was opened. */
 const earlier = new WeakMap<Pool, readonly LogEntry[]>();
 
-/** What the next process finds, when this one ends now. @param written where it has noted what it wrote; undefined: nobody will ask the kernel for it */
+/**
+ * Returns what the next process finds if this one ends now.
+ * @param written the record of what this process wrote; without it, the kernel is not asked for those pages
+ */
 export async function next(t: Test, pool: Pool, unsaved: SlotTable, files: readonly TakenOverFile[], written?: SlotTable): Promise<Pool> {
   const inherited = {
     files,

@@ -28,7 +28,7 @@ const punch = { keepSize: true, punch: true, zero: false };
 const zero = { keepSize: false, punch: false, zero: true };
 const reserve = { keepSize: false, punch: false, zero: false };
 
-/** One open file beside what should be in it. */
+/** An open file and its expected content. */
 interface Pair {
   readonly ino: number;
   readonly handle: number;
@@ -270,7 +270,7 @@ t.test('durability=close: a hole is durable when close returns', async (t) => {
   const handle = await namespace.open(ino, O_RDWR, root);
   const append = log.append.bind(log);
   let appends = 0;
-  // Somebody else's flush ends between the two transactions of it: the times, and the hole.
+  // Another caller's flush finishes between this operation's two transactions, the one for the times and the one for the hole.
   log.append = (payload) => {
     const position = append(payload);
     if (++appends === 1) log.flush();

@@ -71,7 +71,7 @@ t.test('what is open goes on', async (t) => {
   ];
   await namespace.unlink(ROOT, 'gone');
   const files = [opened(named, reader, false), opened(gone, first), opened(gone, second, false), opened(4711, 9)];
-  // Somebody's working directory.
+  // This stands for a process's working directory.
   const { ino: left } = await namespace.mkdir(ROOT, 'left', 0o750, root);
   await namespace.rmdir(ROOT, 'left');
   const { namespace: after } = await next(t, pool, unsaved, files);
@@ -84,7 +84,7 @@ t.test('what is open goes on', async (t) => {
   t.same((await readAll(after, gone, second, 0, 10)).length, 10, 'as long as anybody has it open');
   const other = await after.open(named, O_RDONLY, root);
   t.notOk([reader, first, second, 9].includes(other), 'a new handle is a new one');
-  // The kernel dates what it unlinks, though nobody has it open; it knows it from the first process.
+  // The kernel timestamps a file that it unlinks, even if it is not open. It knows this inode from the first process.
   await after.release(named, reader);
   await after.release(named, other);
   await after.unlink(ROOT, 'named');
@@ -207,7 +207,7 @@ t.test('a write that is refused while another one is being committed', async (t)
 interface History {
   readonly pool: Pool;
   readonly files: readonly Open[];
-  /** What these hold, as everybody sees it. */
+  /** The content of these files as programs see it. */
   readonly seen: ReadonlyMap<Ino, Buffer>;
 }
 

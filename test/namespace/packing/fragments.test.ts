@@ -34,7 +34,7 @@ import { MemoryStorage } from '../memory-storage.js';
 
 const WINDOW = 64 * 1024;
 const WINDOWS = 4;
-/** So small that it stays a row for good when it comes alone, and two steps of a transaction see only a part of a window. */
+/** A page is so small that it stays inline when written alone, and two steps of a transaction see only part of a window. */
 const PAGE = 128;
 const NOTHING = { sparsePacks: 0, windows: 0, windowBytes: 0 };
 
@@ -54,7 +54,7 @@ async function overwrite({ namespace }: Pool, { ino, shadow }: File, parts: read
   await namespace.release(ino, handle);
 }
 
-/** A file of some windows, of which many pages were written anew in no order. */
+/** Creates a file of several windows in which many pages were overwritten in random order. */
 async function fragmented(test: Test, settings: Parameters<typeof openPool>[1] = {}, rounds = 30): Promise<{ pool: Pool; file: File }> {
   const pool = await openPool(test, settings);
   const shadow = pattern(WINDOWS * WINDOW, 1);
@@ -183,7 +183,7 @@ t.test('pieces in a part of many packs, and holes between them', async (test) =>
   const pool = await openPool(test);
   const shadow = Buffer.alloc(WINDOW);
   const file = { ino: await writeFile(pool.namespace, ROOT, 'f', Buffer.alloc(0)), shadow };
-  // Two stretches with a hole before, between and behind them, in pieces that the packer puts beside those of other files.
+  // Write two ranges with holes before, between and after them, in pieces that the packer mixes with those of other files.
   const places = [...Array(30).keys()].flatMap((n) => [4096 + n * 600, 40_000 + n * 600]);
   for (const [n, at] of places.entries()) {
     await overwrite(pool, file, [{ at, data: pattern(600, n) }]);
@@ -234,7 +234,7 @@ t.test('nothing is left of a window when its turn comes', async (test) => {
         // The first ones count what there is.
         const rows = await index.scan(range);
         if (++scans === 1) await act();
-        // One that looks for ever would let nobody else have a turn.
+        // An endless scan would block the event loop.
         if (scans > 1000) throw new Error('it looks for ever');
         return rows;
       },

@@ -61,7 +61,7 @@ t.test('one that jumps about asks for what it reads', async (test) => {
     const at = random.below(BLOCKS) * BLOCK;
     test.ok((await readAll(pool.namespace, ino, handle, at, BLOCK)).equals(shadow.subarray(at, at + BLOCK)), `block at ${at}`);
   }
-  // In so small a file some are near each other by chance, as of one who reads on.
+  // In such a small file, some random reads are close enough together to look sequential.
   test.ok(scans.rows <= reads * 10, `${scans.rows} rows for ${reads} reads`);
   test.ok(scans.count <= reads * 2, `${scans.count} scans`);
 });
@@ -176,7 +176,7 @@ t.test('what is known of files is bounded, however it grew', async (test) => {
       if (block % 4 === 3) await namespace.fsync(attributes.ino, handle, false);
     }
   }
-  // More than a MiB of each is in memory then, a stretch at a time.
+  // More than a MiB of each is then in memory, one range at a time.
   const read = async (n: number): Promise<number> => {
     const { ino, handle } = must(files[n], 'made');
     scans.count = 0;

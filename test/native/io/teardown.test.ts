@@ -55,7 +55,7 @@ const programs: readonly { readonly name: string; readonly program: string; read
   },
   {
     name: 'when an exception is thrown where a result is awaited',
-    // Both come back in one turn or in two.
+    // The two calls may complete in the same event-loop tick or in two.
     program: `const { file: f } = await file(); const said = []; process.on('uncaughtException', (error) => { said.push(error.message); process.exitCode = 0; });
       void io.size(f).then(() => { throw new Error('thrown'); }); void io.size(f).then((size) => said.push('size ' + size));
       process.on('exit', () => console.log(said.sort().join()));`,

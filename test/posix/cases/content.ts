@@ -373,7 +373,7 @@ const lengths = family('long files', (add) => {
   add('pwrite at 1 EiB: EFBIG', async (s) => {
     const fd = await s.value(s.root.open('f', c.O_RDWR | c.O_CREAT, 0o644));
     const outcomes = [outcome(await s.root.pwrite(fd, 'x', 2n ** 60n)), outcome(await s.root.fsync(fd))];
-    // What failed to be written back is told to the first who syncs the whole file system, too.
+    // A failed write-back is also reported to the first caller of syncfs.
     await s.root.call('syncfs', `i${fd}`);
     await s.expect(s.root.unlink('f'), 0);
     s.same(outcomes, ['EFBIG', 'ok'], 'write and fsync');

@@ -18,7 +18,7 @@ type Rows = Partial<Record<Kind, Row>>;
 
 const at = (owner: string, root = owner, other = owner): Row => ({ owner, root, other });
 const OK = at('ok');
-/** For links that lead to nothing: what a call says that follows them. */
+/** The errors of a call that follows a broken link. */
 const BROKEN: Rows = { 'dangling link': at('ENOENT'), 'link to itself': at('ELOOP') };
 const everyKind = (row: Row): Rows => Object.fromEntries(KINDS.map((kind) => [kind, row]));
 const linksLike = (file: Row, directory: Row, special: Rows = {}): Rows => ({
@@ -37,7 +37,7 @@ const own = at('ok', 'ok', 'EPERM');
 const inDirectory = (outcome: string): Row => at(outcome, outcome, 'EACCES');
 const links = (row: Row): Rows => ({ 'link to a file': row, 'link to a directory': row, 'dangling link': row, 'link to itself': row });
 
-/** What linking to somebody else's file comes to: fs.protected_hardlinks (proc_sys_fs(5)) refuses it before the directory does. */
+/** The error for linking to another user's file. fs.protected_hardlinks (proc_sys_fs(5)) refuses it before the directory's mode does. */
 const NOT_OWNED = readFileSync('/proc/sys/fs/protected_hardlinks', 'utf8').trim() === '1' ? 'EPERM' : 'EACCES';
 
 /** Expected outcomes of a call for each kind. */

@@ -8,7 +8,7 @@ import type { User } from '../user.js';
 const STRANGERS = 4999;
 const MODES = [0, 0o1, 0o20, 0o444, 0o644, 0o755, 0o777, 0o1777, 0o4755, 0o6711, 0o7777] as const;
 
-/** Changes to a file that take its set-id bits away when somebody without privileges makes them. */
+/** The changes that clear a file's set-id bits when an unprivileged user makes them. */
 const TAKING: readonly {
   readonly name: string;
   readonly change: (s: Sandbox, user: User) => Promise<Answer>;

@@ -5,7 +5,7 @@ import type { Sandbox } from '../sandbox.js';
 import { family, type Add, type Family } from '../suite.js';
 import type { User } from '../user.js';
 
-/** A group of nobody here. */
+/** No test user belongs to this group. */
 const STRANGERS = 4999;
 
 /** Which class of the mode applies to the caller, by owner and group of the file. */

@@ -125,7 +125,7 @@ void t.test('the 100,000th log file of a mount is found as the others are', asyn
   const world = await World.fresh(1);
   const journal = memoryJournal(journalMemory(8 * MiB), { poolId, bootId: 'b' });
   const { log } = await world.open({ options: { journal } });
-  // A voter that returns goes on behind the files that are there.
+  // A returning voter continues after its existing files.
   log.setVoterDisk(1, undefined);
   const disk = world.openDisk(1);
   await (await disk.open('quorum/log-0000001-99998', { create: true, write: true })).close();
@@ -156,7 +156,8 @@ void t.test('log files stay where they are once somebody else has promised', asy
   await quiet();
   t.same(logs(world), ['00001', '00002', '00003'], 'the first one is spare');
 
-  // The replica follows, and the second one is to go. A new leader promises before the mark says so, and may count on that file.
+  // The replica follows, and the second file is due for removal. A new leader promises before the mark records that, and may rely on the
+  // file.
   world.held = true;
   world.clock.advance(REPLICA_INTERVAL_MS);
   let marked = false;

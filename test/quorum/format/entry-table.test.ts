@@ -75,7 +75,7 @@ class Log {
     this.known = this.known.filter(({ record }) => record.point.position <= position);
   }
 
-  /** What the table says of each entry, beside what is true. */
+  /** Compares each entry in the table with the plain list. */
   check(t: Test, what: string): void {
     const { table, known } = this;
     const told = known.map(({ record }) => {

@@ -10,7 +10,7 @@ void t.test('an append that waited before data is synced goes on while it is', a
   let endFirst = (): void => undefined;
   let appended = (): void => undefined;
   const first = new Promise<void>((resolve) => (endFirst = resolve));
-  // A disk fails: its shards can go elsewhere only once the index says that it is out (I2), which somebody else is about to commit already.
+  // A disk fails. Its shards can move only after the index records it as offline (I2), which another caller is about to commit.
   const declared = new Promise<void>((resolve) => (appended = resolve));
   const syncData = async (): Promise<boolean> => {
     await (++syncs === 1 ? first : declared);
@@ -20,7 +20,7 @@ void t.test('an append that waited before data is synced goes on while it is', a
   const { log } = await world.open({ options: { syncData, journal } });
   put(log, 'a');
   const durable = log.durable(log.head.position);
-  // Data is being synced for long; commits go on.
+  // Commits continue during a long data sync.
   const payload = Buffer.alloc(MiB - 100, 65);
   for (let count = 0; count < 64; count++) {
     for (let room = log.reserve(payload.length); room !== undefined; room = log.reserve(payload.length)) await room;

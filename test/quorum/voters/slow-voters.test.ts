@@ -8,7 +8,7 @@ import { poolId, quiet, World } from '../world.js';
 
 const states = (log: QuorumLog): string[] => log.voters().map((voter) => voter.state);
 
-/** So many entries of a MiB, durable, and in the replicas of whoever follows. */
+/** Appends entries of one MiB each, makes them durable, and applies them to the replicas of the voters that keep up. */
 async function write(world: World, log: QuorumLog, mebibytes: number): Promise<void> {
   for (let count = 0; count < mebibytes; count++) {
     for (let room = log.reserve(MiB - 100); room !== undefined; room = log.reserve(MiB - 100)) await room;

@@ -170,7 +170,7 @@ export class Client extends RangeOperations {
     }
   }
 
-  /** Compares what is there with what a crash at `position` may have left, and goes on from it. */
+  /** Compares the pool with the states that a crash at `position` may leave, and continues from the one found. */
   async recover(position: number): Promise<void> {
     const found = await this.readTree();
     const candidates = this.names.candidates(position);

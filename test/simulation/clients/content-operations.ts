@@ -22,7 +22,7 @@ export class ContentOperations extends NameOperations {
     if (offset + bytes <= FILE_BYTES_MAX) await this.writeTo(file, random, offset, bytes);
   }
 
-  /** @param beside another change of the file that is under way: read in pieces meanwhile, it would be half old and half new */
+  /** @param beside a concurrent change of the file; reading the file in pieces meanwhile would mix old and new content */
   protected async writeTo(file: ModelFile, random: Random, offset: number, bytes: number, beside?: Promise<unknown>): Promise<void> {
     const { error } = await this.call(() => this.put(file, random, offset, bytes));
     if (error === undefined) return;
@@ -68,13 +68,13 @@ export class ContentOperations extends NameOperations {
     await this.fallBack(file);
   }
 
-  /** As `touch -d`, and whoever copies times. */
+  /** Sets a file's times, like `touch -d` or a program that copies times. */
   protected async date(random: Random): Promise<void> {
     const file = this.pick(random, [...this.files.values()]);
     if (file === undefined) return;
     const mtime = random.below(2 ** 31);
     file.change({ kind: 'date', mtime }, this.head);
-    // Who dates contents tells the change time as well.
+    // A caller that timestamps content also sends the change time.
     const ctime = this.caller.datesContent === true ? { ctime: must(this.world.process, 'a running process').clock.now() } : {};
     const times = { mtime: { seconds: mtime, nanoseconds: 0 }, ...ctime };
     const { error } = await this.call(() => this.namespace.setattr(file.ino, times, this.caller));

@@ -29,7 +29,7 @@ export interface Found {
 
 interface Version {
   readonly content: Buffer;
-  /** Undefined: nobody gave it one. */
+  /** This is undefined if no time was set. */
   readonly mtime: number | undefined;
   readonly change: ContentChange;
   /** The log's head when it came to be: its commit comes behind. */
@@ -133,7 +133,10 @@ export class ModelFile {
     this.unordered = false;
   }
 
-  /** What is there after a write failed: a version that was committed, or is about to be. Not one from before a flush that said yes (I8). */
+  /**
+   * Accepts the content found after a failed write. It must be a version that was or is about to be committed, and not older than the last
+   * successful flush (I8).
+   */
   fellBack(found: Found): void {
     const { least } = this.#range(Infinity);
     this.#versions = this.#match(found, least, this.version, true, 'after an error', 'I8 loud');
@@ -180,7 +183,7 @@ export function firstDifference(a: Buffer, b: Buffer): number {
   return bytes;
 }
 
-/** What a file has beside its content. */
+/** A file's state apart from its content. */
 export interface FileAttributes {
   readonly mode: number;
   /** An extended attribute. */
@@ -306,7 +309,7 @@ export class ModelNames {
   }
 }
 
-/** Is `found` this tree? Inodes whose number nobody learned match what is in their place. */
+/** Returns whether `found` is the expected tree. An inode with an unknown number matches the inode in its place. */
 export function matches(found: Tree, expected: Tree): boolean {
   const same = (a: Ino, b: Ino): boolean => {
     const here = found.entries(a);

@@ -10,7 +10,7 @@ import { LABEL, Session } from './session.js';
 
 const O_RDWR = 2;
 const DIRECTORIES_MAX = 4;
-/** Inodes that a call made and whose number nobody learned. */
+/** These stand for inodes that a call created without returning their number. */
 const UNKNOWN_FILE = -1;
 const UNKNOWN_DIRECTORY = -2;
 

@@ -86,9 +86,9 @@ export class RangeOperations extends ContentOperations {
     await this.writeTo(file, random, from + random.below(to - from - bytes + 1), bytes, working);
   }
 
-  /** Goes from data to hole to data, as who copies a sparse file: what is skipped must be zeros. */
+  /** Seeks through data and holes like a program that copies a sparse file. Skipped ranges must be zeros. */
   protected async seek(random: Random): Promise<void> {
-    // Where somebody may write, all is data.
+    // A file that may still be written counts as all data.
     const closed = [...this.files.values()].filter(({ handles }) => handles.length === 0);
     const file = this.pick(random, closed);
     if (file === undefined) return;

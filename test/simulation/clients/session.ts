@@ -27,7 +27,7 @@ const quotaCodes: ReadonlySet<string> = new Set(['EDQUOT', 'EXDEV', 'EIO']);
 export class Session {
   names = new ModelNames(new Tree());
   readonly files = new Map<Ino, ModelFile>();
-  /** Files without a name, which a power cut may give back. */
+  /** Unlinked files, which a power cut may restore. */
   protected readonly buried = new Map<Ino, ModelFile>();
   /** The operation under way. */
   busy: Promise<void> | undefined;

@@ -33,7 +33,7 @@ class FaultyEncoder extends SimulatedStripeIo {
 /** The faulty encoder alone, with every defence in force. */
 export const faultyEncoder: Mutation = { stripeIo: new FaultyEncoder(true) };
 
-/** A scan says of each record that it has the digest with which its blob was stored. */
+/** Makes a scan report every record with the digest that its blob was stored with. */
 function scanWithoutDigests(): (storage: Storage) => Storage {
   const digests = new Map<BlobId, readonly number[] | undefined>();
   return (storage) =>

@@ -89,7 +89,7 @@ class TrustingStripes extends SimulatedStripeIo {
   }
 }
 
-/** Writes all shards but the last one, and says that it wrote all. */
+/** Writes all shards but the last, and reports that it wrote all. */
 class FewerStripes extends SimulatedStripeIo {
   override async store(...[geometry, data, records, ...rest]: Parameters<StripeIo['store']>): ReturnType<StripeIo['store']> {
     const last = geometry.k + geometry.m - 1;
@@ -102,7 +102,7 @@ class FewerStripes extends SimulatedStripeIo {
   }
 }
 
-/** What is bad is written anew where it is. */
+/** Rewrites damaged shards in place. */
 function repairInPlace(storage: Storage, { diskSet, stripeIo, poolId }: StorageOptions): Storage {
   return over(storage, {
     rebuild: async (location, shards) => {
@@ -161,7 +161,7 @@ async function saysYes(action: () => Awaitable<void>): Promise<void> {
     .catch(() => undefined);
 }
 
-/** Flushes say yes, whatever became of what was written. */
+/** Makes every flush succeed, whatever happened to the written data. */
 function quietFlushes(namespace: PoolNamespace): PoolNamespace {
   return over(namespace, {
     flush: (...given) => saysYes(() => namespace.flush(...given)),
@@ -175,7 +175,7 @@ function freeEarly(namespace: PoolNamespace): PoolNamespace {
   return over(namespace, { metadataStore: over(metadataStore, { index: over(metadataStore.index, { durablePosition: Infinity }) }) });
 }
 
-/** Whoever counts blobs finds none. */
+/** Makes every count of blobs find none. */
 function countNothing(namespace: PoolNamespace): PoolNamespace {
   const { metadataStore } = namespace;
   const { index } = metadataStore;

@@ -49,7 +49,7 @@ class Script {
     return this;
   }
 
-  /** A disk is replaced: one that is out, if any is. */
+  /** Replaces a disk, an offline one if there is any. */
   replaceDisk(thenMs: number): this {
     this.steps.push({ kind: 'disks', change: 'replace', seed: this.#seed(), afterMs: thenMs });
     return this;
@@ -136,7 +136,7 @@ export const profiles = {
     },
     { disks: 3 },
   ),
-  /** The same, and the daemon dies: the next one shows what the rows say before it counts all blobs. */
+  /** The same, but the daemon dies. The next one shows the state from the rows before it has counted all blobs. */
   degradedDeaths: profile(
     (script) => {
       script.does(0, 'create', 20).fault('leaves').does(0, ['create', 'save', 'save'], 30).does(0, ['save', 'fsync'], 100).death();
@@ -186,7 +186,7 @@ export const profiles = {
       script.does(0, ['create', 'create', 'save'], 20).fault('segmentSyncFails').does(0, 'fsync', 200).powerCut().calm();
     });
   }),
-  /** Somebody else takes over, with much under way. */
+  /** Another host takes over while much is in flight. */
   takeOvers: profile(
     (script) => {
       times(2, () => {
@@ -199,7 +199,7 @@ export const profiles = {
     },
     { clients: 2 },
   ),
-  /** Data is stored and the process dies, sometimes before a row says so. */
+  /** Data is stored and the process dies, sometimes before a row records it. */
   deaths: profile(
     (script) => {
       times(2, () => {

@@ -90,11 +90,11 @@ const failing: readonly OperationKind[] = [
 export class Faults {
   /** Disks that may lack something. */
   readonly impaired = new Set<DiskNumber>();
-  /** … of which nobody can know without reading everything. */
+  /** The impaired disks whose damage shows only when everything is read. */
   readonly silent = new Set<DiskNumber>();
-  /** … ever in this history. */
+  /** The disks that have had silent damage at any time in this history. */
   readonly damaged = new Set<DiskNumber>();
-  /** … and which will not come back: somebody has to replace them. */
+  /** The impaired disks that will not return and must be replaced. */
   readonly dead = new Set<DiskNumber>();
   readonly #world: World;
   /** Empty disks in the place of others. */
@@ -116,7 +116,7 @@ export class Faults {
     this.#world = world;
   }
 
-  /** Something may be wrong with it that nobody can know of. */
+  /** Returns whether the disk may have damage that the pool cannot know of. */
   isSilent(disk: DiskNumber): boolean {
     return this.#hasPlaceOf(this.silent, disk);
   }
@@ -301,7 +301,7 @@ export class Faults {
     return `stalls for ${ms} ms`;
   }
 
-  /** As after an error, until it is mounted anew. */
+  /** Makes the disk read-only until it is remounted, as after an error. */
   #turnReadOnly(disk: DiskNumber, medium: SimulatedMedium, random: Random): string {
     medium.readOnly = true;
     const end = this.#onEnd(disk, () => (medium.readOnly = false));
@@ -321,7 +321,7 @@ export class Faults {
     return `leaves for ${ms} ms`;
   }
 
-  /** As when an old image of it is put in its place, or one side of a mirror that was out. */
+  /** Reverts the disk, as when an old image or the stale side of a mirror takes its place. */
   #comeBackOld(disk: DiskNumber, medium: SimulatedMedium, random: Random): string {
     const { machine, time, replicas } = this.#world;
     this.silent.add(disk);
@@ -332,7 +332,7 @@ export class Faults {
     const replica = id === undefined ? undefined : replicas.states.get(id);
     const ms = 500 + random.below(8000);
     const end = this.#onEnd(disk, () => {
-      // Whoever is in its place by then, or is away, stays.
+      // Leave the disk alone if it is gone or was replaced meanwhile.
       if (medium.gone || machine.mounted(this.#world.directory(disk)) !== medium) return;
       machine.vanish(medium);
       machine.mount(this.#world.directory(disk), old);
@@ -377,7 +377,7 @@ export class Faults {
     for (const end of this.#returning.splice(0)) end();
   }
 
-  /** It is gone for good. Witnesses are no loss that a replacement could make good. */
+  /** Loses the disk permanently. Witnesses are exempt, because a replacement could not restore them. */
   #die(disk: DiskNumber, medium: SimulatedMedium): string | undefined {
     if (this.#world.membership.members.find(({ number }) => number === disk)?.role !== 'data') return undefined;
     if (this.#empty.has(medium)) return undefined;
@@ -415,7 +415,7 @@ export class Faults {
     return directory;
   }
 
-  /** Somebody deletes files, or fsck puts them away. Nobody need read anything to see that. */
+  /** Removes files, as a user or fsck might. The loss is visible without reading any data. */
   #loseFiles(medium: SimulatedMedium, random: Random): string | undefined {
     const place = random.below(4) === 0 ? 'quorum/' : 'segments/';
     const files = medium.paths().filter((path) => path.startsWith(place));

@@ -19,7 +19,7 @@ function own(target: object, name: string | symbol): unknown {
   return typeof value === 'function' ? (value.bind(target) as unknown) : value;
 }
 
-/** An opener whose files have some members replaced, as `change` says when they are opened. */
+/** Wraps an opener so that each file it opens has the members that `change` returns. */
 export function onFiles(inner: DiskOpener, change: (file: DiskFile, disk: SimulatedDisk) => Partial<DiskFile>): DiskOpener {
   return over(inner, {
     openDisk: async (path, identify, forReading) => {

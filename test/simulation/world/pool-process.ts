@@ -11,7 +11,7 @@ export class PoolProcess {
   working: SimulatedWorking | undefined;
   log: QuorumLog | undefined;
   pool: Pool | undefined;
-  /** What it said. */
+  /** The messages that the process has logged. */
   readonly messages: string[] = [];
   /** Another one has taken over. */
   fenced = false;

@@ -32,10 +32,7 @@ export class VirtualTime {
     return this.at(this.nowMs + Math.max(0, delayMs), action);
   }
 
-  /**
-   * Lets things happen until `done` says so, or `limitMs` of virtual time passed.
-   * @returns whether `done` did
-   */
+  /** Runs events until `done` returns true or `limitMs` of virtual time has passed, and returns whether `done` did. */
   async run(done: () => boolean, limitMs: number): Promise<boolean> {
     const untilMs = this.nowMs + limitMs;
     for (;;) {

@@ -82,7 +82,7 @@ void t.test('disks of different sizes fill together', (t) => {
     const candidates = free.flatMap((freeBytes, index) => (freeBytes >= 1 ? [{ disk: index + 1, zone: undefined, freeBytes }] : []));
     const chosen = choosePlaces(candidates, 3, 1, [], random);
     if (chosen.length < 3) {
-      // What the capacity says can be stored is nearly what was stored.
+      // The predicted capacity must be close to what was stored.
       const disks = sizes.map((bytes, index) => ({ disk: index + 1, zone: undefined, bytes }));
       const possible = shardBytesThatFit(disks, 3, 1);
       t.ok(blob > 0.97 * possible && blob <= possible, `${blob} of ${possible} blobs fitted`);

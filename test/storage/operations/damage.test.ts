@@ -220,7 +220,7 @@ async function tornHistory(t: Test, seed: number): Promise<void> {
   await rig.start();
   const seen = new Set(await scanAll(rig));
   for (const record of recordsOf(durable.values())) if (!seen.has(record)) t.fail(`seed ${seed}: ${record} was not found`);
-  // Beside the live ones: what was freed and came back with the power cut, and what landed of the unsynced.
+  // A scan may also find freed records that the power cut restored, and unsynced ones that reached the disk.
   const possible = new Set([...recordsOf(rig.locations.values()), ...recordsOf(freed)]);
   for (const record of seen) if (!possible.has(record)) t.fail(`seed ${seed}: ${record} was never written`);
   for await (const found of rig.storage.scan()) if (!durable.has(found.blob)) await rig.storage.freeRecord(found);

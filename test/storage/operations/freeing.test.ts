@@ -98,7 +98,7 @@ void t.test('what nobody would ask for again is tried again after a sync; what i
   rig.backend.medium(2).failNext('punch', 'ENOSPC', 2);
   await rig.storage.discard(first);
   t.equal(rig.storage.leavesRecords, true);
-  // Nobody waits for what is tidied behind a sync.
+  // A sync does not wait for the clean-up that follows it.
   await rig.storage.sync();
   await settle();
   t.equal(rig.storage.leavesRecords, true, 'it failed once more');

@@ -91,7 +91,7 @@ void t.test('a blob that is freed while it is moved leaves nothing behind', asyn
   await rig.stop();
   await rig.start();
   const blobs = new Set<BlobId>();
-  // The disk that was out keeps what it has until a scan finds it.
+  // The disk that was offline keeps its records until a scan finds them.
   for await (const { blob, disk } of rig.storage.scan()) if (disk !== failing) blobs.add(blob);
   t.same([...blobs], [other.blob]);
 });

@@ -15,7 +15,7 @@ const shape = { disks: 3, k: 2, m: 1, segmentBytesMax: 16 * MiB };
 const SHARD_BYTES = 512 * KiB;
 const REGION_BYTES = SHARD_BYTES / 32;
 
-/** A pool whose disks note what they are advised of, and end as `outcome` says. */
+/** Starts a pool whose disks record each prefetch request and complete it with `outcome`. */
 async function begin(outcome = (): Promise<void> => Promise.resolve()) {
   const backend = simulatedBackend(shape);
   const advised: string[] = [];

@@ -169,7 +169,7 @@ void t.test('a move that finds no place leaves everything as it was', (t) =>
       const location = await rig.put(data);
       const { disk } = must(location.shards[0], 'shard');
       t.equal(await codeOf(rig.storage.rebuild(location, [0], { avoid: new Set([disk]) })), 'EIO');
-      // With a lost shard beside it, that one is rebuilt, and the other stays.
+      // If another shard is lost too, that one is rebuilt and this one stays.
       rig.diskSet.takeOut(must(location.shards[1], 'shard').disk);
       await rig.diskSet.bringBack(must(location.shards[1], 'shard').disk);
       const lost = { ...location, shards: location.shards.map((place, shard) => (shard === 1 ? { ...place, disk: 0 } : place)) };

@@ -245,7 +245,7 @@ void t.test(
 
 interface Model {
   readonly data: Map<BlobId, Uint8Array>;
-  /** As the index stood when sync last said yes. */
+  /** The index at the last successful sync. */
   durable: Map<BlobId, Location>;
 }
 
@@ -391,7 +391,7 @@ void t.test('random histories, power cuts, and m disks lost with them', async (t
 function shuffleCalls(rig: Simulated): void {
   const waiting: (() => void)[] = [];
   const pump = (): void => {
-    // Read anew: a call that runs may submit others.
+    // Read the length each time, because a running call may submit others.
     const index = rig.random.below(waiting.length);
     const [run] = waiting.splice(index, 1);
     run?.();

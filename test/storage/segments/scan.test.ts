@@ -23,7 +23,7 @@ const records = (found: readonly ScannedRecord[]): ScannedShard[] => found.filte
 const strays = (found: readonly ScannedRecord[]): ScannedStray[] => found.filter((each) => each.kind === 'stray');
 const nameOf = ({ blob, shard, disk, segment, offset }: ScannedShard): string => [blob, shard, disk, segment, offset].join('/');
 
-/** Everything that the index says is on a disk, in the order of the disk. */
+/** Returns every record that the index places on a disk, in disk order. */
 function expected(locations: readonly Location[], disk: number): string[] {
   const all = locations.flatMap(({ blob, shards }) =>
     shards.flatMap((place, shard) =>

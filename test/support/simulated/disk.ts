@@ -18,16 +18,16 @@ interface Machine {
   forget(disk: SimulatedDisk): void;
 }
 
-/** One call, as `schedule` sees it. */
+/** Describes one call to `schedule`. */
 export interface SimulatedOperation {
-  /** Directory of the disk. */
+  /** The disk's directory. */
   readonly disk: string;
   readonly kind: OperationKind;
-  /** Within the disk; of a rename the old one. */
+  /** The path within the disk. For a rename it is the old path. */
   readonly path: string;
 }
 
-/** Runs `run` at once, later, or never (only before a crash): the call takes effect and completes then. */
+/** Calls `run` immediately or later, or never if a crash follows. The disk call takes effect and completes when `run` is called. */
 export type Schedule = (operation: SimulatedOperation, run: () => void) => void;
 
 interface InFlight {
@@ -66,13 +66,13 @@ export class SimulatedDisk implements Disk {
   readonly #machine: Machine;
   readonly #inFlight = new Set<InFlight>();
   #dead: ErrnoName | undefined;
-  /** Its process is gone: nobody is left to be told. */
+  /** The disk's process is gone, so its calls get no answer. */
   #silent = false;
   #locked = false;
   #id: Uuid;
   #identify: Identify | undefined;
 
-  /** For SimulatedMachine.open alone. */
+  /** Only SimulatedMachine.open may call this. */
   constructor(
     machine: Machine,
     medium: SimulatedMedium,
@@ -93,7 +93,7 @@ export class SimulatedDisk implements Disk {
     return this.#locked;
   }
 
-  /** Takes the disk's lock (I9). Throws EBUSY when someone has it. */
+  /** Takes the disk's lock (I9), or throws EBUSY if another handle holds it. */
   lock(): void {
     if (this.#dead) throw this.#deadError('');
     if (this.#machine.isLocked(this.medium, this.host))
@@ -101,7 +101,7 @@ export class SimulatedDisk implements Disk {
     this.#locked = true;
   }
 
-  /** From now on `probe` asks `identify` too, as a real disk does. */
+  /** Makes `probe` also call `identify` from now on, as on a real disk. */
   identifiedAs(id: Uuid, identify: Identify): void {
     this.#id = id;
     this.#identify = identify;
@@ -111,12 +111,15 @@ export class SimulatedDisk implements Disk {
     return this.#dead === undefined;
   }
 
-  /** Calls that have not completed; for tests. */
+  /** The calls that have not completed. */
   get operationsInFlight(): readonly SimulatedOperation[] {
     return [...this.#inFlight].map((each) => each.operation);
   }
 
-  /** Crash or loss of the disk: calls in flight take effect or not, and all fail, or never come back. For SimulatedMachine alone. */
+  /**
+   * Simulates a crash or the loss of the disk. Each call in flight may take effect, and then fails or, with `silent`, never returns. Only
+   * SimulatedMachine may call this.
+   */
   die(code: ErrnoName, survival: Survival, silent = false): void {
     if (this.#dead !== undefined) {
       this.#silent ||= silent;
@@ -142,7 +145,7 @@ export class SimulatedDisk implements Disk {
     this.#inFlight.clear();
   }
 
-  /** For SimulatedMachine alone. */
+  /** Only SimulatedMachine may call this. */
   releaseStalled(): void {
     for (const call of [...this.#inFlight])
       if (call.stalled) {
@@ -151,7 +154,7 @@ export class SimulatedDisk implements Disk {
       }
   }
 
-  /** Hands one call to the scheduler. For this file alone. */
+  /** Passes one call to the scheduler. Only this file may call it. */
   submit<T>(kind: OperationKind, path: string, effect: (units: number) => T, { units = 1, onFault }: Extras = {}): Promise<T> {
     return new Promise<T>((resolve, reject) => {
       if (this.#dead) {

@@ -5,14 +5,14 @@
 import { Buffer } from 'node:buffer';
 import { assert } from '../../../src/base/assert.js';
 
-/** What a drive writes as a whole or not at all. */
+/** The unit that a drive writes atomically. */
 export const SECTOR_BYTES = 512;
-/** What the simulated file system allocates. */
+/** The unit in which the simulated file system allocates space. */
 export const BLOCK_BYTES = 4096;
-/** A simulated file may be this long: images are held in memory. */
+/** The size of a file is limited because its image is held in memory. */
 const FILE_BYTES_MAX = 2 ** 31;
 
-/** A change that is not durable yet: `sectors` parts of it may survive a power cut independently of each other. */
+/** A change that is not durable yet. Each of its `sectors` may survive a power cut independently. */
 export interface UnsyncedChange {
   /** in-flight: a call that had not completed; it may have taken effect or not. */
   readonly kind: 'write' | 'punch' | 'size' | 'name' | 'in-flight';
@@ -21,13 +21,13 @@ export interface UnsyncedChange {
   readonly sectors: number;
 }
 
-/** Decides for one change which of its sectors survive. Asked once a change; the answer once a sector, in order. */
+/** Decides which sectors of a change survive. It is called once for each change, and its result once for each sector, in order. */
 export type Survival = (change: UnsyncedChange) => (sector: number) => boolean;
 
 const NOTHING = Buffer.alloc(0);
 const ZEROS = Buffer.alloc(BLOCK_BYTES);
 
-/** Copies share their bytes until one of them changes: tests go on from one state in thousands of ways. */
+/** Copies share their bytes until one changes, because tests continue from one state in thousands of ways. */
 class Image {
   #bytes = NOTHING;
   #shared = false;
@@ -94,7 +94,7 @@ interface MetadataTransaction {
 
 export class SimulatedFile {
   readonly kind = 'file';
-  /** No name leads to it any more. */
+  /** Whether the file has been unlinked. */
   nameless = false;
   #current = new Image();
   #durable = new Image();
@@ -118,7 +118,7 @@ export class SimulatedFile {
     return this.#unsynced.length > 0;
   }
 
-  /** Bytes that a write or preallocation of this range would newly allocate. */
+  /** Returns the bytes that a write or preallocation of this range would newly allocate. */
   missingBytes(offset: number, bytes: number): number {
     let missing = 0;
     for (let block = Math.floor(offset / BLOCK_BYTES); block * BLOCK_BYTES < offset + bytes; block++)
@@ -126,7 +126,7 @@ export class SimulatedFile {
     return missing * BLOCK_BYTES;
   }
 
-  /** What is allocated and never written counts as data, as it may. */
+  /** Finds the next data. Allocated but unwritten space counts as data, which SEEK_DATA permits. */
   nextData(offset: number): number {
     for (let block = Math.floor(offset / BLOCK_BYTES); block * BLOCK_BYTES < this.size; block++)
       if (this.#blocks.has(block)) return Math.max(offset, block * BLOCK_BYTES);
@@ -137,7 +137,7 @@ export class SimulatedFile {
     for (let block = Math.floor(offset / BLOCK_BYTES); block * BLOCK_BYTES < offset + bytes; block++) this.#blocks.add(block);
   }
 
-  /** A file in the same state. */
+  /** Returns a file in the same state. */
   copy(): SimulatedFile {
     const copy = new SimulatedFile();
     copy.#current = this.#current.copy();
@@ -151,7 +151,7 @@ export class SimulatedFile {
     return this.#current.read(offset, bytes);
   }
 
-  /** What a power cut now would surely leave; for tests. */
+  /** Reads the content that is certain to survive a power cut. */
   readDurable(offset: number, bytes: number): Buffer {
     return this.#durable.read(offset, bytes);
   }
@@ -176,14 +176,14 @@ export class SimulatedFile {
   }
 
   /**
-   * A sync that failed: some of the changes reached the disk, and all pages count as clean. Reads go on to show them until the
-   * cache is gone, and no later sync writes them (as Linux does).
+   * Simulates a failed sync, as on Linux. Some changes reach the disk, and all pages count as clean. Reads still show them until the cache
+   * is dropped, and no later sync writes them.
    */
   failSync(survival: Survival, disk: string, path: string): void {
     this.#land(survival, disk, path);
   }
 
-  /** Power is cut: the page cache is gone. */
+  /** Cuts the power, which drops the page cache. */
   settle(survival: Survival, disk: string, path: string): void {
     this.#land(survival, disk, path);
     this.#current = this.#durable.copy();

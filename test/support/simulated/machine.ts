@@ -24,20 +24,20 @@ import type { Survival } from './file.js';
 import { SimulatedMedium, randomSurvival } from './medium.js';
 
 export interface CrashOptions {
-  /** True: power is cut. False: the daemon dies, the kernel goes on. */
+  /** True cuts the power. False kills only the daemon, and the kernel keeps running. */
   readonly power: boolean;
-  /** What of the unsynced (and of calls in flight) survives; by default the machine's Random decides. */
+  /** Decides which unsynced changes and calls in flight survive. By default the machine's Random decides. */
   readonly survival?: Survival;
   /**
-   * The handles of one process alone (by default all). What is left of a process that died runs no further: its calls never come back, instead of
-   * failing.
+   * Limits the crash to the handles of one process (default: all handles). Its calls never return instead of failing, so none of the dead
+   * process's code runs again.
    */
   readonly process?: ReadonlySet<SimulatedDisk>;
 }
 
 export class SimulatedMachine {
   readonly random: Random;
-  /** Called once a call with the action that makes it take effect and complete. May be replaced at any time. */
+  /** Receives each call with the action that performs and completes it. A test may replace it at any time. */
   schedule: Schedule;
   readonly #mounted = new Map<string, SimulatedMedium>();
   readonly #media = new Set<SimulatedMedium>();
@@ -52,52 +52,52 @@ export class SimulatedMachine {
       });
   }
 
-  /** A new empty disk mounted on `directory`. */
+  /** Mounts a new, empty disk on `directory`. */
   addDisk(directory: string, options: { capacityBytes?: number; id?: Uuid } = {}): SimulatedMedium {
     const medium = new SimulatedMedium(this.random, { ...options, id: options.id ?? newUuid(this.random) });
     this.mount(directory, medium);
     return medium;
   }
 
-  /** What is mounted on `directory` now. */
+  /** Returns the medium that is mounted on `directory`. */
   medium(directory: string): SimulatedMedium {
     return must(this.#mounted.get(directory), `no simulated disk at ${directory}`);
   }
 
-  /** What is mounted on `directory` now, if anything. */
+  /** Returns the medium that is mounted on `directory`, if any. */
   mounted(directory: string): SimulatedMedium | undefined {
     return this.#mounted.get(directory);
   }
 
-  /** Mounts over whatever is there. */
+  /** Mounts a medium over whatever is on `directory`. */
   mount(directory: string, medium: SimulatedMedium): void {
     this.#media.add(medium);
     this.#mounted.set(directory, medium);
   }
 
-  /** As if the disk were not mounted: an empty directory stands in its place. Returns the disk. */
+  /** Unmounts and returns the disk, and leaves an empty directory in its place. */
   unmount(directory: string): SimulatedMedium {
     const medium = this.medium(directory);
     this.addDisk(directory);
     return medium;
   }
 
-  /** Moves a disk's directory; handles go on working. */
+  /** Moves a disk's directory. Open handles keep working. */
   move(from: string, to: string): void {
     const medium = this.medium(from);
     this.#mounted.delete(from);
     this.mount(to, medium);
   }
 
-  /** Removes what is at `directory`; handles go on working. */
+  /** Removes what is at `directory`. Open handles keep working. */
   remove(directory: string): void {
     this.#mounted.delete(directory);
   }
 
   /**
-   * Opens the disk mounted on `directory`. Unless `lock` is false takes its lock (I9).
-   * @param host one does not see the locks of another, as if the disks were mounted by both: the process that goes on there is a stale one
-   * @throws OperatingError ENOENT nothing there, ENODEV vanished, EBUSY locked.
+   * Opens the disk mounted on `directory`, and takes its lock (I9) unless `lock` is false.
+   * @param host hosts do not see each other's locks, as if both had mounted the disks, so a stale process can keep running on one
+   * @throws OperatingError ENOENT if no disk is there, ENODEV if it has vanished, EBUSY if it is locked
    */
   open(directory: string, lock = true, host = 0): SimulatedDisk {
     const medium = this.#mounted.get(directory);
@@ -109,13 +109,13 @@ export class SimulatedMachine {
     return disk;
   }
 
-  /** All calls in flight on the medium, and its handles, end with ETIMEDOUT: as a real disk gives up on one that hangs. */
+  /** Fails the medium's handles and calls in flight with ETIMEDOUT, as the real disk code does when a disk hangs. */
   timeOut(medium: SimulatedMedium): void {
     for (const disk of [...this.#open]) if (disk.medium === medium) disk.die('ETIMEDOUT', randomSurvival(this.random));
     this.#forgetDead();
   }
 
-  /** Does someone of this host hold the disk's lock? */
+  /** Returns whether a process on this host holds the disk's lock. */
   isLocked(medium: SimulatedMedium, host = 0): boolean {
     for (const disk of this.#open) if (disk.medium === medium && disk.host === host && disk.locked) return true;
     return false;
@@ -126,7 +126,7 @@ export class SimulatedMachine {
     this.#open.delete(disk);
   }
 
-  /** The disk is pulled out: its unsynced writes survive or not, all calls fail until `comeBack`, handles stay dead. */
+  /** Pulls the disk. Its unsynced writes may be lost, all calls fail until `comeBack`, and its old handles stay dead. */
   vanish(medium: SimulatedMedium, survival: Survival = randomSurvival(this.random)): void {
     assert(!medium.gone, 'vanished already');
     for (const disk of [...this.#open]) if (disk.medium === medium) disk.die('ENODEV', survival);
@@ -139,13 +139,13 @@ export class SimulatedMachine {
     medium.gone = false;
   }
 
-  /** Lets stalled calls go on (those of one disk, or all). */
+  /** Releases the stalled calls of one disk, or of all. */
   release(medium?: SimulatedMedium): void {
     for (const each of this.#media) if (!medium || each === medium) each.stalledPath = undefined;
     for (const disk of this.#open) if (!medium || disk.medium === medium) disk.releaseStalled();
   }
 
-  /** All handles are dead (EIO) and all locks gone; calls in flight and, without power, unsynced changes survive or not. */
+  /** Kills the handles (EIO) and releases their locks. Calls in flight may be lost, and so may unsynced changes if the power is cut. */
   crash(options: CrashOptions): void {
     const survival = options.survival ?? randomSurvival(this.random);
     for (const disk of options.process ?? this.#open) disk.die('EIO', survival, options.process !== undefined);

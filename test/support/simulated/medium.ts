@@ -63,25 +63,25 @@ interface StrayWrite {
 const changing: ReadonlySet<OperationKind> = new Set(['write', 'preallocate', 'punch', 'unlink', 'rename']);
 
 export interface MediumOptions {
-  /** Default 64 GiB. */
+  /** The default is 64 GiB. */
   readonly capacityBytes?: number;
   readonly id: Uuid;
 }
 
 export class SimulatedMedium {
   readonly id: Uuid;
-  /** May be changed at any time; less than what is used means full. */
+  /** A test may change the capacity at any time. A value below the used space makes the disk full. */
   capacityBytes: number;
-  /** Its file system allocates nothing in advance, and gives back whole files alone. */
+  /** The disk's file system cannot preallocate, and frees only entire files. */
   wholeFiles = false;
   /** Calls fail with ENODEV while true. */
   gone = false;
-  /** Its file system takes no writes: what changes something fails with EROFS while true. */
+  /** While this is true, calls that would change the disk fail with EROFS. */
   readOnly = false;
-  /** While set, calls whose path contains it do not complete. '' holds all. */
+  /** While this is set, calls whose path contains it do not complete. An empty string stalls all calls. */
   stalledPath: string | undefined;
   #root = new SimulatedDirectory();
-  /** Draws what the faults leave open. */
+  /** The source of the random choices in faults. */
   readonly random: Random;
   #faults: Fault[] = [];
   #strays: StrayWrite[] = [];
@@ -115,7 +115,7 @@ export class SimulatedMedium {
     this.file(path).flip(offset, bit);
   }
 
-  /** Reads of this range of a file fail with EIO from now on, each time. */
+  /** Makes every later read of this range of a file fail with EIO. */
   damageSectors(path: string, offset: number, bytes: number): void {
     this.#badSectors.push({ path, from: offset, to: offset + bytes });
   }
@@ -149,7 +149,7 @@ export class SimulatedMedium {
 
   // Files
 
-  /** The file at `path` as it is now; for tests and handles. Throws ENOENT, EISDIR. */
+  /** Returns the file at `path`, or throws ENOENT or EISDIR. */
   file(path: string): SimulatedFile {
     const node = this.#find(path);
     if (node.kind !== 'file') throw this.#error('EISDIR', 'is a directory', path);
@@ -196,7 +196,7 @@ export class SimulatedMedium {
     file.allocate(offset, bytes);
   }
 
-  /** A sync that fails: some data reached the disk, none is dirty any more. */
+  /** Simulates a failed sync. Some data reaches the disk, and none stays dirty. */
   failSync(file: SimulatedFile, path: string): void {
     file.failSync(randomSurvival(this.random), '', path);
   }
@@ -273,7 +273,7 @@ export class SimulatedMedium {
     return sum(this.#root);
   }
 
-  /** All paths of files, for tests. */
+  /** Returns the paths of all files. */
   paths(): string[] {
     const found: string[] = [];
     const visit = (directory: SimulatedDirectory, prefix: string): void => {
@@ -286,8 +286,8 @@ export class SimulatedMedium {
   }
 
   /**
-   * A disk in the same state, without faults; what is not durable of its names becomes one change a name. For tests that go on from one state in
-   * many ways.
+   * Returns a disk in the same state but without faults, for tests that continue from one state in many ways. Each name that is not durable
+   * becomes one pending change.
    */
   copy(): SimulatedMedium {
     const copy = new SimulatedMedium(this.random, { capacityBytes: this.capacityBytes, id: this.id });
@@ -318,12 +318,12 @@ export class SimulatedMedium {
     return copy;
   }
 
-  /** Removes everything, as a new file system in its place would. */
+  /** Removes everything, as creating a new file system would. */
   wipe(): void {
     this.#root = new SimulatedDirectory();
   }
 
-  /** Power is cut: what was not synced survives as `survival` says. */
+  /** Cuts the power. `survival` decides which unsynced changes survive. */
   settle(survival: Survival, disk: string): void {
     const settleDirectory = (directory: SimulatedDirectory, prefix: string): void => {
       for (const change of directory.unsynced) {
@@ -390,8 +390,8 @@ export class SimulatedMedium {
 }
 
 /**
- * The adversary of a power cut: one time in four nothing unsynced survives, one time in four everything, else each change is on its own:
- * gone, whole, a prefix of its sectors, or any of them.
+ * Chooses at random what survives a power cut. One time in four nothing unsynced survives, and one time in four everything does. Otherwise
+ * each change independently keeps none, all, a prefix or any subset of its sectors.
  */
 export function randomSurvival(random: Random): Survival {
   const whole = random.below(4);

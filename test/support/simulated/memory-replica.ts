@@ -60,7 +60,7 @@ function scanRows({ rows }: MemoryRows, range: Range): Row[] {
   return found;
 }
 
-/** A working replica in memory. Starts unusable, as after a boot, unless `empty`. */
+/** A working replica in memory. Unless `empty` is set, it starts unusable, as after a boot. */
 export class MemoryWorkingReplica implements ReadableReplica {
   readonly #state = new MemoryRows();
 
@@ -74,7 +74,7 @@ export class MemoryWorkingReplica implements ReadableReplica {
 
   readonly trouble = undefined;
 
-  /** Rows there are. */
+  /** The number of rows. */
   get size(): number {
     return this.#state.rows.size;
   }
@@ -190,7 +190,7 @@ class MemoryDurableReplica implements DurableReplica {
   }
 }
 
-/** Durable replicas of all simulated disks. */
+/** Holds the durable replicas of all simulated disks. */
 export class MemoryReplicaStore implements ReplicaStore {
   readonly #replicas = new Map<string, MemoryRows>();
 
@@ -200,13 +200,13 @@ export class MemoryReplicaStore implements ReplicaStore {
     return new MemoryDurableReplica(must(this.#replicas.get(name), 'just set'));
   }
 
-  /** The replica on this disk is found damaged from now on. */
+  /** Marks the replica on this disk as damaged. */
   damage(voter: Disk, directory: string): void {
     const rows = this.#replicas.get(`${voter.id}/${directory}`);
     if (rows !== undefined) rows.point = undefined;
   }
 
-  /** The disk was replaced by an empty one. */
+  /** Discards the replica, as when the disk is replaced by an empty one. */
   forget(voter: Disk, directory: string): void {
     this.#replicas.delete(`${voter.id}/${directory}`);
   }

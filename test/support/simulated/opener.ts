@@ -2,7 +2,7 @@
 import type { DiskOpener, Identify, OpenDirectory } from '../../../src/disk/identity/disk-opener.js';
 import type { SimulatedMachine } from './machine.js';
 
-/** The opener of a simulated machine. The superblock's id is believed to be the medium's. */
+/** Returns an opener for a simulated machine. It assumes that the superblock's id is the medium's. */
 export function simulatedOpener(machine: Pick<SimulatedMachine, 'open'>): DiskOpener {
   return {
     async openDirectory(path): Promise<OpenDirectory> {

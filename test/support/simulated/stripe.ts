@@ -186,7 +186,7 @@ function check(geometry: StripeGeometry, records: readonly ShardRecord[]): void 
     assert(shard >= 0 && shard < k + m && prefix.length === RECORD_PREFIX_BYTES, 'record fits the geometry');
 }
 
-/** Does the block say that it is a record, or what `magic` stands for, of this segment at this place? */
+/** Returns whether the header identifies a record (or the kind that `magic` names) of this segment at this place. */
 function isRecordOf(header: Buffer, identity: Uint8Array, place: number, magic: string = SCAN_FIELDS.magic): boolean {
   const own = header.subarray(SCAN_FIELDS.identity, SCAN_FIELDS.identity + SCAN_FIELDS.identityBytes);
   return (
