@@ -27,7 +27,7 @@ def refused(action):
 
 
 class Child:
-    """Another process that runs `body(say, wait)`; `said` waits for its next word, `go` lets it go on."""
+    """A child process that runs `body(say, wait)`. `said` waits for its next message, and `go` lets it continue."""
 
     def __init__(self, body):
         said_read, said_write = os.pipe()
