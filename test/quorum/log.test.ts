@@ -1,4 +1,4 @@
-/** What the quorum log promises to those who use it, one test each. The crash safety is in exhaustive.test.ts and random.test.ts. */
+/** Tests each guarantee of the quorum log's interface. exhaustive.test.ts and random.test.ts cover crash safety. */
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { OperatingError } from '../../src/base/errors.js';

@@ -1,4 +1,7 @@
-/** `ostraka check` as the operator runs it: mounted, unmounted, with something wrong in the index and on a disk, repaired, and what it exits with. */
+/**
+ * Tests the output and exit codes of `ostraka check` on mounted and unmounted pools, with damage in the index and on a disk, and with
+ * repair.
+ */
 import t from 'tap';
 import { mkdir, open, readdir, readFile, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -14,7 +17,7 @@ import type { Transaction } from '../../../src/index/api/index-store.js';
 import { TestPool } from '../../support/pool.js';
 import { pattern } from '../../namespace/fixture.js';
 
-/** Changes rows of a pool that is not mounted behind everybody's back. */
+/** Changes rows of an unmounted pool directly in its index. */
 async function tamper(pool: TestPool, change: (tx: Transaction) => Promise<void>): Promise<void> {
   const folders = foldersOf(pool.env, 0);
   const definition = await readDefinition(folders, pool.name);

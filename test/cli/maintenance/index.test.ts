@@ -1,4 +1,4 @@
-/** `ostraka index`: exports of a pool in use and of one that is not, an import that takes it back there, snapshots, and what is refused. */
+/** Tests `ostraka index`: exporting a pool that is in use and one that is not, importing an export, index backups, and refusals. */
 import t from 'tap';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';

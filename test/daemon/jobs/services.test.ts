@@ -1,4 +1,7 @@
-/** Background services fail closed and loud (I8): an error stops them, nothing is given back on suspicion, the operator reads of it, and they try again. */
+/**
+ * Tests that background services fail safely and visibly (I8). After an error they stop, free nothing that is in doubt, report the error
+ * and retry.
+ */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { KiB } from '../../../src/base/limits.js';

@@ -1,4 +1,6 @@
-/** An open pool without its mount: recovery order, read-only, disks that come and go, settings that travel with the disks. */
+/**
+ * Tests an open pool without a mount: the order of recovery, read-only mode, disks that leave and return, and settings stored on the disks.
+ */
 import t from 'tap';
 import { readdir, rename, rm, writeFile as putFile } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,6 +1,6 @@
 /**
- * Index snapshots and recovery on real mounts over loop devices: all voters lost, and the pool goes on from a snapshot, with the data found again by scanning
- * records, also what was moved since, and what is gone named; a majority lost, and it goes on from the survivor.
+ * Tests index backups and recovery on real mounts. After losing all voters, the pool continues from a backup, finds its data (including
+ * moved shards) by scanning records, and reports what is lost. After losing a majority, it continues from the surviving voter.
  */
 import t from 'tap';
 import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
@@ -39,7 +39,7 @@ t.test('(f) an index snapshot restored after all voters were lost', async (t) =>
   );
   t.equal(on.length, 3);
 
-  // Since then: one file goes for good, one comes, and a disk's shards are healed onto other places.
+  // After the backup, one file is deleted, one is created, and a disk's shards are healed to other locations.
   const spaceOf = async (disk: string): Promise<number> =>
     Number((await run('du', ['-s', '-B1', join(disk, 'segments')])).stdout.split('\t')[0]);
   const before = await Promise.all(pool.disks.map(spaceOf));
@@ -103,7 +103,7 @@ t.test('a majority of the voters lost: on from the survivor, and what returns fo
   const voters = await voting(pool);
   t.equal(voters.length, 5);
   t.match((await pool.ostraka(['recover', pool.name, '--yes'], { mayFail: true })).stderr, /needs no recovery/);
-  // Three logs are gone for good, one of them comes back later as it was.
+  // Three logs are lost, and one of them later returns unchanged.
   const [first = 0, ...others] = voters;
   const path = join(must(pool.disks[first], 'a disk'), 'quorum');
   await rename(path, `${path}-taken`);

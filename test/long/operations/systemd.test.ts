@@ -1,6 +1,6 @@
 /**
- * A pool as a service of a real systemd, booted in a container: start, crash, watchdog, unmount from outside, scrub by its timer, shutdown, boot with a disk
- * missing; and mount(8), umount(8) and fstab. Each disk is an ext4 on a loop device, which the machine mounts from its own fstab.
+ * Tests a pool as a service of a real systemd in a container: start, crash, watchdog, external unmount, scheduled scrub, shutdown, boot
+ * with a missing disk, mount(8), umount(8) and fstab. Each disk is an ext4 loop device that the container mounts from its own fstab.
  */
 import t from 'tap';
 import { once } from 'node:events';
@@ -24,7 +24,7 @@ interface MachineStatus extends Status {
   readonly jobs: readonly { readonly kind: string; readonly state: string }[];
 }
 
-/** In its folder with a file open: adds a line to it whenever it gets one, and says so. */
+/** This program keeps a file open in its working directory, appends each line that it reads, and confirms it. */
 const USER =
   'cd "$1/etc" && exec 3>>../log && echo ready && while read -r _; do echo line >&3 && sync ../log && cat hostname >/dev/null && echo went on; done';
 
@@ -190,7 +190,7 @@ t.test('a pool as a service', { skip }, async (t) => {
   const busy = await machine.mainPid();
   await container.run(['sh', '-c', `kill -KILL ${busy}`]);
   await machine.untilRestarted(busy);
-  // They die when nobody reads what they print.
+  // These programs die when their output is closed.
   seeker.stdout?.destroy();
   await once(seeker, 'exit');
   await container.run(['sh', '-c', `rm ${MOUNTPOINT}/sought*`]);

@@ -1,6 +1,6 @@
 /**
- * The simulation finds bugs: each mutation leaves one rule out, and in histories that aim at it the promise must be seen broken that the rule is there for,
- * and no other. With all rules in force the same histories pass. README.md has the table.
+ * Tests that the simulation finds bugs. Each mutation removes one rule, and targeted histories must then break the guarantee that the rule
+ * protects and no other. The same histories pass with all rules in place; README.md lists the mutations.
  */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
@@ -15,7 +15,7 @@ import type { Mutation } from './mutation.js';
 interface Expected {
   readonly invariant: string;
   readonly profile: Profile;
-  /** What each is caught by: a rule, and what is said. */
+  /** The rules that catch the mutation, each with the expected message. */
   readonly caught: readonly (readonly [Rule, RegExp])[];
   /** Where the first one is found: few histories notice some of them. */
   readonly from?: number;
@@ -155,7 +155,7 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
     profile: profiles.deaths,
     caught: [['I10 stranded space', /records are stranded/]],
   },
-  // Without a death: the search of the next start would give it back.
+  // This profile has no crash, because the search at the next start would free the space.
   'give back what is freed': { invariant: 'I10', profile: profiles.busy, caught: [['I10 stranded space', /records are stranded/]] },
   'take a failed sync for final': {
     invariant: 'a failed sync is final',
