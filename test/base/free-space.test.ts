@@ -1,4 +1,4 @@
-/** Tests the check for enough free space to make a copy. */
+/** Tests that the check for room for a copy counts the space that a file system reserves for root. */
 import t from 'tap';
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, statfsSync } from 'node:fs';

@@ -19,7 +19,7 @@ export interface HealRound {
   readonly healMBps: number;
   readonly plainMBps: number;
   readonly bytes: number;
-  /** From the request to replace the disk until the count that found every blob whole. */
+  /** The time from the request to replace the disk until the count that found every blob intact. */
   readonly wholeSeconds: number;
 }
 

@@ -108,7 +108,7 @@ const burdens: Record<string, (pool: TestPool, turn: number) => Burden | Promise
   'a collection': collection,
 };
 
-/** Turns of the event loop under one burden. */
+/** Records the event-loop ticks under one kind of background work. */
 class Mutex {
   readonly #buckets: number[] = [];
   #stalls = 0;

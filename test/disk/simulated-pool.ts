@@ -40,7 +40,7 @@ interface Pool {
   readonly membership: Membership;
   readonly clock: ManualClock;
   readonly set: WatchedDiskSet;
-  /** `number in` or `number out CODE`, as listeners were told. */
+  /** The events that listeners received, as `number in` or `number out CODE`. */
   readonly changes: string[];
 }
 

@@ -294,7 +294,7 @@ t.test('a bug in the daemon', { skip: longOnly || skip || (await cannotRun()) },
       const [want = [], got = []] = results;
       const at = want.findIndex((line, i) => got[i] !== line);
       if (at < 0) continue;
-      // Written, not closed: that is lost with the daemon, and told by close.
+      // Data that was written but not closed is lost with the daemon, and close reports that.
       t.match(got[at], /close EIO$/, `seed ${seed}: "${want[at]}"`);
       lost++;
     }

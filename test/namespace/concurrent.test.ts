@@ -108,7 +108,7 @@ t.test('readers of a file that is rewritten in place see what was written', asyn
       if (data.length !== blockBytes || !data.every((byte) => byte === seen) || seen < before || seen > after) wrong++;
       await index.durable();
       await collector.collect();
-      // In memory, all of this may take no turn of the event loop at all.
+      // In memory, all of this may finish without a single event-loop tick.
       await systemClock.yield();
     }
   };

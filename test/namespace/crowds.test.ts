@@ -20,7 +20,7 @@ class Program {
   readonly #folders: readonly Ino[];
   readonly #random: Random;
   readonly #open: [Ino, Handle][] = [];
-  /** What the kernel was told of, as often as it was. */
+  /** The inodes that the kernel knows, once for each lookup. */
   readonly #known: Ino[] = [];
 
   constructor(pool: Pool, folders: readonly Ino[], seed: number) {

@@ -9,7 +9,7 @@ import { encodeNumber, encodeWriteBack } from '../../src/index/schema/work-rows.
 import { abortWriteBack } from '../../src/namespace/content/staged-blobs.js';
 import { codeOf, contentOf, countScanned, O_RDWR, openPool, pattern, root, ROOT, until, writeFile } from './fixture.js';
 
-/** Each look at it takes a millisecond; counts the turns that others have. */
+/** Returns a clock that advances by a millisecond each time it is read, and counts the yields. */
 function countingClock(): Clock & { turns: number } {
   let ms = 0;
   const clock = {

@@ -163,7 +163,7 @@ export class Calm {
     }
   }
 
-  /** What is not whole yet; undefined: all is. */
+  /** Describes what is not healthy yet, or returns undefined. */
   #lacking(): string | undefined {
     const world = this.#world;
     const { log, working } = must(world.process, 'a process');

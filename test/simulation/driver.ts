@@ -68,7 +68,7 @@ class Driver {
   #failure: Error | undefined;
   readonly #calmer: Calm;
   #ghostFailure: unknown;
-  /** Disks may have been out since the start of this process, or one that it took over from may have written after its search: the next start finds that. */
+  /** Records may be stranded until the next start, because disks were offline or a replaced process wrote after this one's search. */
   #strandedPossible = false;
 
   constructor(
@@ -279,7 +279,7 @@ class Driver {
     try {
       await world.stop();
     } catch (error) {
-      // What could not be made durable is told; then the process ends all the same.
+      // The stop reports what it could not make durable, and the process exits anyway.
       if (error instanceof Violation || world.counts.faults === 0) throw error;
       world.crash(false);
     }

@@ -77,7 +77,7 @@ export function strandedRecords(world: World, rows: Rows): string[] {
   return world.membership.members.flatMap(({ number }) => recordsOn(world, number).filter((name) => !known.has(name)));
 }
 
-/** All records on a disk that can be told to be some, as DISK/SEGMENT/OFFSET/BLOB/SHARD. */
+/** Returns all recognisable records on a disk, as DISK/SEGMENT/OFFSET/BLOB/SHARD. */
 export function recordsOn(world: World, disk: DiskNumber): string[] {
   const medium = world.machine.mounted(world.directory(disk));
   if (medium === undefined || medium.gone) return [];

@@ -31,7 +31,7 @@ export class Watch {
   failure: Violation | undefined;
   /** Records and headers, by the path of the segment. */
   readonly #written = new WeakMap<SimulatedMedium, Map<string, Written[]>>();
-  /** The process that declared a disk out, or saw one full, whatever became of it since. */
+  /** The process that declared a disk offline or found one full, whatever happened to that disk later. */
   #excused: PoolProcess | undefined;
 
   #broken(rule: Rule, message: string): void {

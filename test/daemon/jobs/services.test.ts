@@ -157,7 +157,7 @@ t.test('what was called bad while its disks went is looked at again when they ar
   await rig.index.durable();
   const [blob] = must([...(await rig.locations())][0], 'a blob');
   await pass(10_000);
-  // A reader is told that files are gone, a moment before it is known that the disks are.
+  // A reader finds files missing a moment before the disks are known to be gone.
   for (const shard of [0, 2, 5]) await recordEndangered(rig.index, new Map([[blob, [shard]]]));
   for (const disk of [1, 2, 3]) rig.disks.takeOut(disk);
   await pass(10_000);

@@ -21,7 +21,7 @@ void t.test('taken, let go, taken anew', async (t) => {
   await other.preallocate(0, 249 * MiB);
   await reserve.check();
   t.equal(reserve.heldBytes, 4 * MiB, '3 MiB are left: more than half of it');
-  // The log finds no room: the reserve goes before it is told so.
+  // The log runs out of space, and the reserve is released before it gets the error.
   await t.rejects(other.preallocate(249 * MiB, 5 * MiB), { code: 'ENOSPC' });
   await disk.onFull?.();
   t.equal(reserve.heldBytes, 0);

@@ -111,7 +111,7 @@ void t.test('directories that cannot join change nothing; what a cut-off attempt
     set.membership.members.map(({ number }) => number),
     membership.members.map(({ number }) => number),
   );
-  // The superblock was made, the others were not told.
+  // The new superblock was written, but the other disks were not updated.
   machine.addDisk('/d4');
   for (const directory of directories) machine.medium(directory).failNext('rename', 'EIO', 9, SUPERBLOCK_FILE);
   t.equal((await failure(join('/d4'))).code, 'EROFS');

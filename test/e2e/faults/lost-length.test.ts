@@ -50,7 +50,7 @@ t.test('appended to after failed write-back', async (t) => {
   await until('it can be written', async () => (await codeOf(writeFile(pool.at('g'), 'g'))) === 'none', 120_000);
 
   t.equal((await file.stat()).size, OLD.length + 2_000_000, 'the kernel keeps its length');
-  // The kernel knew of the loss by itself and answered fsync, so a write is told, too.
+  // The kernel knew of the loss and answered fsync itself, so a write gets the error too.
   t.match(await codeOf(file.write('behind')), /^(EIO|EROFS)$/, 'who writes on is told');
   await file.write('behind');
   t.equal(await codeOf(file.sync()), 'EIO', 'appended behind what is lost');

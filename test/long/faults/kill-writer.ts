@@ -267,7 +267,7 @@ class Writer {
     this.#acknowledged(name, next);
   }
 
-  /** As editors save: the target is the old or the new version, whole. */
+  /** Saves a file as editors do. The target must be the complete old or new version. */
   #replace(name: string): void {
     const temporary = `${name}.new`;
     // Left by a mount that died in between.

@@ -24,7 +24,7 @@ const MiB = 1024 ** 2;
 const DISK_BYTES = 512 * MiB;
 /** What a pool without files may use: what index rows of the root and the like take. */
 const EMPTY_BYTES = 1 * MiB;
-/** What programs on a mount are told when it died. */
+/** The errors that programs get from a dead mount. */
 const MOUNT_DIED = new Set(['ENOTCONN', 'ECONNABORTED', 'EIO']);
 
 const writerProgram = fileURLToPath(new URL('./kill-writer.js', import.meta.url));

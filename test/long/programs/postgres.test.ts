@@ -119,7 +119,7 @@ class Cluster {
 
 type Checks = Pick<typeof t, 'ok' | 'equal' | 'same'>;
 
-/** @param committed how many transactions clients were told of since pgbench -i */
+/** @param committed the number of transactions acknowledged to clients since pgbench -i */
 async function isWell(t: Checks, cluster: Cluster, committed: number): Promise<void> {
   const sums = (await cluster.query(BOOKS)).split('|');
   t.same(new Set(sums).size, 1, `the books balance: ${sums.join(', ')}`);

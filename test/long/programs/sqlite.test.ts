@@ -71,7 +71,7 @@ interface Row {
 
 type Checks = Pick<typeof t, 'ok' | 'equal' | 'same'>;
 
-/** Holds a database against what its writers were told. Returns the number of transactions in it. */
+/** Compares a database with the commits acknowledged to its writers, and returns the number of transactions in it. */
 function isWell(t: Checks, file: string, writers: readonly Writer[]): number {
   const database = new Database(file, { timeout: 60_000 });
   t.same(database.pragma('integrity_check'), [{ integrity_check: 'ok' }]);

@@ -22,7 +22,7 @@ t.test('SEEK_DATA in a file without holes while the packer puts its extents toge
   storage.hold();
   const packed = namespace.packer.packAll();
   await until(() => storage.heldStores === 1);
-  // As a change has the turn that waits until there is room in the journal.
+  // A transaction holds the lock while it waits for room in the journal.
   let room: () => void = () => undefined;
   const waiting = namespace.metadataStore.exclusively(() => new Promise<void>((resolve) => (room = resolve)));
   storage.letGo();

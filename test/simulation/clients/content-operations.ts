@@ -95,7 +95,7 @@ export class ContentOperations extends NameOperations {
     const found = await this.range(file.ino, handle, offset, bytes);
     const expected = file.content.subarray(offset, offset + bytes);
     if (found.equals(expected)) return;
-    // What was written may have been lost meanwhile, which a handle is told when it is flushed.
+    // Written data may have been lost meanwhile, which a flush of the handle reports.
     const differs = offset + firstDifference(found, expected);
     expect(
       this.troubled,
@@ -106,7 +106,7 @@ export class ContentOperations extends NameOperations {
     file.owesError = file.handles.length > 0;
   }
 
-  /** Flushes by way of the handle that was opened first: whatever was lost since is told to it. */
+  /** Flushes through the handle that was opened first, which gets the error for anything lost since. */
   protected async flush(random: Random, durable: boolean): Promise<void> {
     const file = this.openFile(random);
     if (file === undefined) return;

@@ -42,7 +42,7 @@ export class RangeOperations extends ContentOperations {
     const source = this.openFile(random);
     const target = this.openFile(random);
     if (source === undefined || target === undefined) return;
-    // What was lost, and not told yet, would be copied as it is.
+    // A loss that has not been reported yet would otherwise be copied.
     if (this.troubled) await this.flushed(source, false, (handle) => this.namespace.flush(source.ino, handle));
     const from = random.below(source.content.length + 1);
     const data = source.content.subarray(from, from + random.below(100_000));

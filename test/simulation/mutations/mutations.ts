@@ -77,7 +77,7 @@ const noRecords: Storage['scan'] = () => ({ [Symbol.asyncIterator]: () => ({ nex
 /** Where a record's frames have their seed from. */
 const SEED_OFFSET = 76;
 
-/** Takes whatever whole record is in a place for the one that should be there. */
+/** Accepts any intact record at a location as the expected one. */
 class TrustingStripes extends SimulatedStripeIo {
   override async fetch(...[geometry, records, ...rest]: Parameters<StripeIo['fetch']>): ReturnType<StripeIo['fetch']> {
     const believed = records.map(async (record) => {

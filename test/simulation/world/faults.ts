@@ -484,7 +484,7 @@ export class Faults {
     this.#ending.clear();
   }
 
-  /** Everything was seen whole. */
+  /** Called once the pool has been verified healthy. */
   clear(): void {
     this.#withoutDigests = false;
     this.impaired.clear();

@@ -274,7 +274,7 @@ void t.test('a disk that is busy for a second now and then stays in', async (t) 
   await rig.stop();
 });
 
-/** Stores for a minute, while the disks answer so often. Returns those that were put out. */
+/** Stores blobs for a minute while the disks answer at these intervals. Returns the disks that were taken offline. */
 async function streamFor(othersMs: number, slowMs: number): Promise<number[]> {
   const rig = await simulatedRig({ disks: 6, k: 4, m: 2 });
   await rig.put(rig.content(30_000));

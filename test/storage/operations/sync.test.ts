@@ -344,7 +344,7 @@ async function check(t: Test, rig: Simulated, location: Location, data: Uint8Arr
   }
 }
 
-/** Every shard that a durable location names must be there and whole, not only k of them. */
+/** Every shard that a durable location names must be present and intact, not only k of them. */
 async function checkShards(t: Test, rig: Simulated, durable: Iterable<Location>): Promise<void> {
   const before = rig.damage.length;
   for (const location of durable) await rig.storage.verify(location);
@@ -420,7 +420,7 @@ async function concurrentLife(rig: Simulated, model: Model): Promise<void> {
         const data = rig.content(1 + rig.random.below(6000));
         const { location } = await rig.storage.store(data);
         if (cut) return;
-        // The commit comes some turns later: the blob may have been moved by then.
+        // The commit comes a few event-loop ticks later, and the blob may have moved by then.
         for (let turns = rig.random.below(4); turns > 0; turns--) await rig.clock.yield();
         model.data.set(location.blob, data);
         rig.locations.set(location.blob, rig.storage.current(location));

@@ -1,5 +1,6 @@
 /**
- * Tests that invalidations of the kernel's cache do not each start a thread. The failed writes of a full pool can cause thousands of them.
+ * Tests that invalidations of the kernel's cache run a few at a time and are merged for each inode. A full pool can cause thousands of
+ * them, and they must not each start a thread.
  */
 import t from 'tap';
 import { Invalidations } from '../../../../src/frontend/fuse/cache/invalidations.js';
