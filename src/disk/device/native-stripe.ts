@@ -147,7 +147,7 @@ function tooFew({ k, m }: StripeGeometry, records: readonly ShardRecord[], failu
   const reasons = failures.map(({ shard, error }) => `shard ${shard}: ${error.message}`);
   return new OperatingError(
     'EIO',
-    `${plural(k, 'good shard is', 'good shards are')} needed, but only ${records.length - failures.length} of ${k + m} are available; ${reasons.join('; ')}`,
+    `${plural(k, 'good shard is', 'good shards are')} needed, but only ${records.length - failures.length} of ${k + m} can be read; ${reasons.join('; ')}`,
     {
       hint: 'Bring the missing disks of the pool back ("ostraka status" names them).',
       cause: failures[0]?.error,

@@ -138,7 +138,7 @@ export function visitWrites(payload: Uint8Array, visit: (key: Buffer, value: Buf
   for (let i = 0; i < count; i++) {
     const key = reader.sized();
     if (key.length === 0 || key.length > INDEX_KEY_BYTES_MAX) throw new DecodeError(`key of ${key.length} bytes in a write set`);
-    if (last !== undefined && compareKeys(last, key) >= 0) throw new DecodeError('keys of a write set do not ascend');
+    if (last !== undefined && compareKeys(last, key) >= 0) throw new DecodeError('the keys of a write set are not in ascending order');
     last = key;
     const mark = reader.varint();
     const value = mark === 0 ? undefined : reader.bytes(mark - 1);

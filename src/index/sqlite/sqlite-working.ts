@@ -63,14 +63,14 @@ const refusals: ReadonlySet<ErrnoName> = new Set(['ENOSPC', 'EROFS', 'EMFILE']);
 
 function refused(directory: string, then: string, cause: OperatingError): OperatingError {
   if (cause.code === 'EMFILE')
-    return new OperatingError('EROFS', 'the working index cannot be opened: too many open files', {
+    return new OperatingError('EROFS', 'the working replica cannot be opened: too many open files', {
       hint: `Raise the limit. ${then}`,
       cause,
     });
   const full = cause.code === 'ENOSPC';
   const what = full ? 'is full' : 'rejects writes';
   const hint = full ? `Free space there (${cause.message}).` : 'Check the kernel log (dmesg) and repair the file system.';
-  const message = `the system disk ${what}: the working index cannot be written there`;
+  const message = `the system disk ${what}: the working replica cannot be written there`;
   return new OperatingError(cause.code, message, { path: directory, hint: `${hint} ${then}`, cause });
 }
 
@@ -379,7 +379,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
     if (this.#writing !== rows) return;
     this.#writing = undefined;
     this.#written = undefined;
-    if (this.#trouble !== undefined) this.#options.log('info', 'the working index can be written again', { path: this.#path });
+    if (this.#trouble !== undefined) this.#options.log('info', 'the working replica can be written again', { path: this.#path });
     this.#trouble = undefined;
     this.#shrinkIn(WORKING_IDLE_MS);
     if (this.#full()) this.#write();

@@ -7,6 +7,7 @@ import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import { BLOB_BYTES_MAX, CAPACITY_AGE_MS } from '../../base/limits.js';
+import { plural } from '../../base/plural.js';
 import type { Capacity, Disk } from '../../disk/device/disk.js';
 import type { DiskSet, SetMember } from '../../disk/disk-set.js';
 import { shardBytesThatFit, userBytes, type SizedDisk } from './capacity.js';
@@ -200,7 +201,10 @@ export class Space {
       free.push({ ...place, bytes: Math.max(0, known.freeBytes - reserve) });
     }
     const there = shardsThatFit(free, limit);
-    const refusal = there < k ? tooFewDisks(members, `only ${there} disks of the pool accept new data, but ${k} are needed`) : undefined;
+    const refusal =
+      there < k
+        ? tooFewDisks(members, `only ${plural(there, 'disk')} of the pool can accept new data, but ${plural(k, 'is', 'are')} needed`)
+        : undefined;
     return { rawFreeBytes, rawTotalBytes, usableBytes: usable(all), usableFreeBytes: usable(free), refusal };
   }
 }

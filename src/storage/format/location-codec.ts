@@ -60,7 +60,7 @@ export function readLocation(reader: ByteReader): Location {
   const codec = reader.u8();
   const k = reader.u8();
   const m = reader.u8();
-  if (k === 0 || k + m > BLOB_SHARDS_MAX) throw new DecodeError(`location coded ${k}+${m}`);
+  if (k === 0 || k + m > BLOB_SHARDS_MAX) throw new DecodeError(`location with the invalid code ${k}+${m}`);
   const bytes = reader.varint();
   const blob = reader.varint();
   if (bytes === 0 || blobEpoch(blob) === 0 || blobEpoch(blob) > EPOCH_MAX)

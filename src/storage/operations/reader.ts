@@ -14,6 +14,7 @@ import { crashOnBug, OperatingError, type ErrnoName } from '../../base/errors.js
 import type { DiskNumber } from '../../base/data/ids.js';
 import { FRAME_BYTES, READ_ALONE_BYTES_MAX } from '../../base/limits.js';
 import type { Location } from '../../base/data/location.js';
+import { plural } from '../../base/plural.js';
 import type { ShardFailure, ShardRecord } from '../../disk/device/stripe.js';
 import type { HeldFile } from '../segments/file-cache.js';
 import { judgeParity } from './parity-verdict.js';
@@ -447,8 +448,12 @@ export class Reader {
   }
 
   #tooFew({ k, m }: Location, there: number): OperatingError {
-    return new OperatingError('EIO', `${k} good shards are needed, but only ${there} of ${k + m} are on online disks`, {
-      hint: 'Bring the missing disks back online. "ostraka status" lists them.',
-    });
+    return new OperatingError(
+      'EIO',
+      `${plural(k, 'good shard is', 'good shards are')} needed, but only ${there} of ${k + m} can be found on online disks`,
+      {
+        hint: 'Bring the missing disks back online. "ostraka status" lists them.',
+      },
+    );
   }
 }

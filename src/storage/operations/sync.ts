@@ -16,6 +16,7 @@ import { allSettled, asOperatingError, crashOnBug, isErrno, OperatingError, orEl
 import type { BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import { Semaphore } from '../../base/async/semaphore.js';
+import { plural } from '../../base/plural.js';
 import { MISSING, missingShards, replacedShards, samePlace } from '../format/location-codec.js';
 import type { Freeing } from './freeing.js';
 import type { Moves } from './moves.js';
@@ -190,7 +191,7 @@ export class Syncer {
   async #moveAll(suspects: readonly SuspectShard[]): Promise<void> {
     const byBlob = new Map<LiveBlob, SuspectShard[]>();
     for (const suspect of suspects) byBlob.set(suspect.blob, [...(byBlob.get(suspect.blob) ?? []), suspect]);
-    this.#pool.options.log('warn', `rewriting ${suspects.length} shards of ${byBlob.size} blobs because their sync failed`);
+    this.#pool.options.log('warn', `rewriting ${plural(suspects.length, 'shard')} of ${plural(byBlob.size, 'blob')} because a sync failed`);
     const moves = [...byBlob].map(([blob, shards]) => this.#slots.run(() => this.#move(blob, shards)));
     const failures = (await allSettled(moves)).filter((result) => result.status === 'rejected');
     const first = failures[0];
@@ -232,7 +233,11 @@ export class Syncer {
       const { stripeIo } = this.#pool.options;
       const fill: Fill = (records, watch) => stripeIo.store(geometryOf(old), data, records, watch);
       const { unplaced } = await this.#writer.write({ purpose: 'move', location, shards, fill, blob });
-      if (unplaced.length > 0) this.#pool.options.log('warn', `blob ${old.blob} is endangered: shards ${unplaced.join(', ')} are missing`);
+      if (unplaced.length > 0)
+        this.#pool.options.log(
+          'warn',
+          `blob ${old.blob} is endangered, with ${plural(unplaced.length, 'missing shard')}: ${unplaced.join(', ')}`,
+        );
     } catch (thrown) {
       return await this.#notMoved(old.blob, suspects, asOperatingError(thrown), !wasRead && isErrno(thrown, 'EIO'));
     } finally {

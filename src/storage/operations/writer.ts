@@ -10,6 +10,7 @@ import { crashOnBug, OperatingError } from '../../base/errors.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import { POOL_DISKS_MAX } from '../../base/limits.js';
 import type { Location, ShardPlace } from '../../base/data/location.js';
+import { plural } from '../../base/plural.js';
 import type { Disk } from '../../disk/device/disk.js';
 import { takesWrites, type SetMember } from '../../disk/disk-set.js';
 import type { ShardFailure, ShardRecord, StoreWatch } from '../../disk/device/stripe.js';
@@ -234,7 +235,7 @@ export class Writer {
   }
 
   #noSpace(fit: number, wanted: number): OperatingError {
-    return new OperatingError('ENOSPC', `only ${fit} of the ${wanted} disks that a blob needs have room`, {
+    return new OperatingError('ENOSPC', `a blob needs ${plural(wanted, 'disk')}, but only ${plural(fit, 'has', 'have')} room`, {
       hint: 'Delete files, or add disks to the pool.',
     });
   }
@@ -356,7 +357,11 @@ export class Writer {
     const { k } = write.request.location;
     const there = write.shards.filter(({ disk }) => disk !== 0).length;
     if (there >= k) return;
-    throw tooFewDisks(this.#pool.space.dataMembers(), `only ${there} shards of a blob could be written, but ${k} are needed`, write.reason);
+    throw tooFewDisks(
+      this.#pool.space.dataMembers(),
+      `only ${plural(there, 'shard')} of a blob could be written, but ${plural(k, 'is', 'are')} needed`,
+      write.reason,
+    );
   }
 
   /** Everything that landed is tracked from here on. */

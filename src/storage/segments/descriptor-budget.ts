@@ -1,5 +1,6 @@
 /** Divides the process's descriptor limit between what a pool always needs, cached segment files, and segment files in use. */
 import { OperatingError } from '../../base/errors.js';
+import { plural } from '../../base/plural.js';
 import { OPEN_SEGMENTS_MAX } from '../limits.js';
 
 /** Node and its worker threads, the FUSE connection, the working replica, and a few control connections. */
@@ -35,7 +36,11 @@ export function descriptorBudget(limit: number, disks: number): DescriptorBudget
 export function checkDescriptorLimit(limit: number, disks: number): void {
   const needed = fixedDescriptors(disks) + 2 * disks;
   if (limit >= needed) return;
-  throw new OperatingError('EMFILE', `the limit of open files is ${limit}, and a pool of ${disks} disks needs at least ${needed}`, {
-    hint: `Raise the hard limit: "ulimit -n ${needed}" or more in a shell, or LimitNOFILE= in the systemd unit.`,
-  });
+  throw new OperatingError(
+    'EMFILE',
+    `the limit of open files is ${limit}, and a pool of ${plural(disks, 'disk')} needs at least ${needed}`,
+    {
+      hint: `Raise the hard limit: "ulimit -n ${needed}" or more in a shell, or LimitNOFILE= in the systemd unit.`,
+    },
+  );
 }

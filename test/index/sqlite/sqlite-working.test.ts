@@ -272,7 +272,7 @@ t.test('the machine’s own disk is full: nothing is lost, commits are refused i
   while (replica.trouble !== undefined) await systemClock.sleep(50);
   follower.apply();
   await replica.flush();
-  t.same(logged.slice(1), ['the working index can be written again']);
+  t.same(logged.slice(1), ['the working replica can be written again']);
   await replica.close();
   const again = await open(folder);
   t.same(again.point, follower.at);
