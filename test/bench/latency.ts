@@ -109,7 +109,7 @@ const burdens: Record<string, (pool: TestPool, turn: number) => Burden | Promise
 };
 
 /** Records the event-loop ticks under one kind of background work. */
-class Mutex {
+class LoopTicks {
   readonly #buckets: number[] = [];
   #stalls = 0;
   #ownStalls = 0;
@@ -137,7 +137,7 @@ async function main(teardowns: (() => Promise<void> | void)[]): Promise<void> {
   const pool = await TestPool.create({ teardown: (action) => void teardowns.push(action) });
   await pool.mount();
   await dd(pool, 'big', bigMiB);
-  const found = new Map(Object.keys(burdens).map((name) => [name, { sample: { readMs: [], createMs: [] }, loop: new Mutex() }]));
+  const found = new Map(Object.keys(burdens).map((name) => [name, { sample: { readMs: [], createMs: [] }, loop: new LoopTicks() }]));
   for (let turn = 0; turn < turns; turn++)
     for (const [name, begin] of Object.entries(burdens)) {
       process.stderr.write(`turn ${turn + 1} of ${turns}: ${name}\n`);

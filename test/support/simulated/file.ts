@@ -85,7 +85,7 @@ class Image {
   }
 }
 
-interface MetadataTransaction {
+interface Change {
   readonly kind: 'write' | 'punch';
   readonly offset: number;
   readonly end: number;
@@ -98,7 +98,7 @@ export class SimulatedFile {
   nameless = false;
   #current = new Image();
   #durable = new Image();
-  #unsynced: MetadataTransaction[] = [];
+  #unsynced: Change[] = [];
   readonly #blocks = new Set<number>();
 
   get size(): number {
@@ -218,7 +218,7 @@ export class SimulatedFile {
     this.#unsynced = [];
   }
 
-  #apply(change: MetadataTransaction, keep: (sector: number) => boolean): void {
+  #apply(change: Change, keep: (sector: number) => boolean): void {
     const first = Math.floor(change.offset / SECTOR_BYTES);
     for (let sector = first, from = change.offset; from < change.end; sector++) {
       const to = Math.min((sector + 1) * SECTOR_BYTES, change.end);
