@@ -272,7 +272,7 @@ export class Pool {
     return error;
   }
 
-  /** A read failed with EIO: that is a bad sector, and what is lost with it is healed. Many of them in a short time are a bad disk. */
+  /** Counts a read that failed with EIO. One is a bad sector, whose data heal rebuilds; many in a short time mean a bad disk. */
   #tooManySectors(number: DiskNumber): boolean {
     const nowMs = this.options.clock.monotonicMs();
     const recent = (this.#sectors.get(number) ?? []).filter((ms) => nowMs - ms < BAD_SECTORS_MS);
