@@ -58,7 +58,7 @@ export function printFrontEnd(output: Output, frontEnd: FrontEndReport | null): 
     ...cells(durations),
   ];
   output.table(
-    ['OPERATION', 'COUNT', 'FAILED', 'HALF IN', '99 % IN', 'LONGEST', 'FROM 1 µs, DOUBLING'],
+    ['OPERATION', 'COUNT', 'FAILED', 'P50', 'P99', 'LONGEST', 'HISTOGRAM (1, 2, 4 … µs)'],
     [
       ...frontEnd.operations.map((each) => row(each.operation, each, String(each.failures))),
       row('event loop delay', frontEnd.loop_delay, '-'),

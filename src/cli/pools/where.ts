@@ -64,7 +64,7 @@ function print(output: Output, { file, blobs, disks, ...found }: Found): void {
   const missing = blobs.reduce((sum, { shards }) => sum + shards.filter((disk) => disk === null).length, 0);
   output.line();
   output.table(
-    ['BLOB', 'OF THE FILE', ...disks.map(({ number }) => `DISK ${number}`)],
+    ['BLOB', 'FILE DATA', ...disks.map(({ number }) => `DISK ${number}`)],
     blobs
       .slice(0, SHOWN_MAX)
       .map((each) => [String(each.blob), formatBytes(each.file_bytes), ...disks.map(({ number }) => shardText(each, number))]),
