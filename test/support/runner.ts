@@ -83,7 +83,7 @@ function report(name: string, { passed, seconds, stdout, stderr }: Outcome): voi
   print(`${passed ? 'ok' : 'not ok'} ${name} (${seconds.toFixed(1)} s${skipped})`);
   if (values.verbose) print(stdout);
   else if (!passed) print(stdout.replace(/^ *(ok .*)?\n/gm, ''));
-  if (stderr !== '') print(stderr.trimEnd());
+  if (stderr !== '') print(`# standard error of ${name}:\n${stderr.trimEnd()}`);
 }
 
 async function main(): Promise<void> {

@@ -59,7 +59,7 @@ for (const fileSystem of ['ext4', 'btrfs'] as const)
     await file.close();
   });
 
-t.test('one that gives back whole files alone', async (t) => {
+t.test('a file system that cannot free part of a file', async (t) => {
   const machine = new SimulatedMachine(seededRandom(1));
   machine.addDisk('/d', { capacityBytes: 64 * MiB });
   const disk = machine.open('/d');
@@ -71,6 +71,6 @@ t.test('one that gives back whole files alone', async (t) => {
   t.same(fileSystemWarnings([good]), []);
   t.match(fileSystemWarnings([good, { ...good, directory: '/ntfs', freesParts: false }, { ...good, directory: '/shm', inMemory: true }]), [
     /in memory[^]*: \/shm\./,
-    /file system of \/ntfs gives back whole files alone/,
+    /file system of \/ntfs cannot free part of a file/,
   ]);
 });
