@@ -8,12 +8,12 @@ import type { IndexStore } from '../../index/api/index-store.js';
 import type { PoolNamespace } from '../../namespace/pool-namespace.js';
 import type { QuorumLog } from '../../quorum/api/quorum-log.js';
 import type { Storage } from '../../storage/api/storage.js';
-import { CheckJob } from '../jobs/check-job.js';
-import { DiskContents } from '../jobs/disk-contents.js';
-import { JobRunner } from '../jobs/jobs.js';
-import { PoolSettings } from './pool-settings.js';
-import { MembershipChanger } from '../members/membership-changer.js';
-import { Services } from '../jobs/services.js';
+import type { CheckJob } from '../jobs/check-job.js';
+import type { DiskContents } from '../jobs/disk-contents.js';
+import type { JobRunner } from '../jobs/jobs.js';
+import type { PoolSettings } from './pool-settings.js';
+import type { MembershipChanger } from '../members/membership-changer.js';
+import type { Services } from '../jobs/services.js';
 import { settingKeys, type SettingKey, type Settings, type StoredSettings } from '../config/settings.js';
 
 const SYNC_BLOCKED =

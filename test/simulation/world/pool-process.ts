@@ -2,8 +2,9 @@
 import type { Pool } from '../../../src/daemon/pool/pool.js';
 import type { SimulatedDisk } from '../../support/simulated/disk.js';
 import type { QuorumLog } from '../../../src/quorum/api/quorum-log.js';
-import { SimulatedWorking } from './replicas.js';
-import { ProcessClock, VirtualTime } from './virtual-time.js';
+import type { SimulatedWorking } from './replicas.js';
+import type { VirtualTime } from './virtual-time.js';
+import { ProcessClock } from './virtual-time.js';
 
 export class PoolProcess {
   readonly disks = new Set<SimulatedDisk>();

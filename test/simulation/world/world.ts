@@ -31,7 +31,8 @@ import { difference, Trace } from './trace.js';
 import { expect, Violation } from '../violation.js';
 import { Watch } from '../watch.js';
 import { PoolProcess } from './pool-process.js';
-import { ProcessClock, VirtualTime } from './virtual-time.js';
+import type { ProcessClock } from './virtual-time.js';
+import { VirtualTime } from './virtual-time.js';
 
 export interface Shape {
   readonly disks: number;
