@@ -23,6 +23,8 @@ npm run test:long -- [--jobs N] [--verbose] [NAME..]
 const JOBS = Math.min(8, 2 * availableParallelism());
 const TIMEOUT_SECONDS = 400;
 const LONG_TIMEOUT_SECONDS = 1200;
+/** These files boot a container, whose mount namespace would keep the mounts of other tests alive. They run last, one at a time. */
+const RUN_ALONE = new Set(['long/operations/systemd']);
 const SUFFIX = '.test.js';
 const built = join(packageRoot, 'dist/test');
 
@@ -89,19 +91,21 @@ function report(name: string, { passed, seconds, stdout, stderr }: Outcome): voi
 async function main(): Promise<void> {
   const jobs = Number(values.jobs ?? (values.long ? 1 : JOBS));
   if (!Number.isInteger(jobs) || jobs < 1) refuse('--jobs needs a positive whole number.');
-  const waiting = select(await tier());
-  const total = waiting.length;
+  const names = select(await tier());
+  const total = names.length;
   if (total === 0) refuse('No test file is built. Run "npm run setup".');
   const timeoutSeconds = values.long ? LONG_TIMEOUT_SECONDS : TIMEOUT_SECONDS;
   const failed: string[] = [];
-  const work = async (): Promise<void> => {
+  const work = async (waiting: string[]): Promise<void> => {
     for (let name = waiting.shift(); name !== undefined; name = waiting.shift()) {
       const outcome = await runTestFile(join(built, name + SUFFIX), environment(name), timeoutSeconds);
       if (!outcome.passed) failed.push(name);
       report(name, outcome);
     }
   };
-  await Promise.all(Array.from({ length: jobs }, work));
+  const together = names.filter((name) => !RUN_ALONE.has(name));
+  await Promise.all(Array.from({ length: jobs }, () => work(together)));
+  await work(names.filter((name) => RUN_ALONE.has(name)));
   if (failed.length > 0) print(`\nFailed: ${failed.join(' ')}`);
   print(`\n${total} test files in ${(performance.now() / 1000).toFixed(0)} s: ${total - failed.length} passed, ${failed.length} failed`);
   process.exitCode = failed.length === 0 ? 0 : 1;
