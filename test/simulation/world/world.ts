@@ -282,6 +282,12 @@ export class World {
     this.#remember(process);
     process.clock.die();
     this.#workingLeft = process.working?.kept;
+    // A close gives up on calls to a disk that stalls. They end with the process, and must not take the disk's lock later.
+    const stalls = [...process.disks].map(({ medium }) => [medium, medium.stalledPath] as const);
+    if (stalls.some(([, path]) => path !== undefined)) {
+      this.machine.crash({ power: false, process: process.disks });
+      for (const [medium, path] of stalls) medium.stalledPath = path;
+    }
     this.process = undefined;
   }
 
