@@ -1,70 +1,13 @@
 #!/usr/bin/env node
 /** The entry point of the `ostraka` command. It loads the requested verb, runs it, and turns an error into a message and an exit code. */
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
-import { Command, CommanderError } from 'commander';
+import { CommanderError } from 'commander';
 import { isBug, onBug, reportIfBug } from '../base/bugs.js';
 import { asOperatingError, OperatingError } from '../base/errors.js';
 import '../base/async/limit-imports.js';
-import { packageRoot } from '../base/package-root.js';
 import { ownFolders } from '../daemon/config/folders.js';
-import type { Context } from './shared/context.js';
-import { exitCodeHelp, exitCodeOf, exitCodes } from './shared/exit-codes.js';
+import { buildProgram } from './program.js';
+import { exitCodeOf, exitCodes } from './shared/exit-codes.js';
 import { Output } from './shared/output.js';
-
-type Add = (program: Command, context: Context) => void;
-
-/** The verbs, in the order in which the help lists them. They load on demand, because loading all takes longer than most of them run. */
-const verbs = new Map<string, () => Promise<Add>>([
-  ['init', async () => (await import('./pools/init.js')).addInit],
-  ['mount', async () => (await import('./mounting/mount.js')).addMount],
-  ['unmount', async () => (await import('./mounting/unmount.js')).addUnmount],
-  ['restart', async () => (await import('./mounting/restart.js')).addRestart],
-  ['status', async () => (await import('./pools/status.js')).addStatus],
-  ['list', async () => (await import('./pools/list.js')).addList],
-  ['import', async () => (await import('./pools/import.js')).addImport],
-  ['sync', async () => (await import('./pools/sync.js')).addSync],
-  ['where', async () => (await import('./pools/where.js')).addWhere],
-  ['disk', async () => (await import('./maintenance/disk.js')).addDisk],
-  ['heal', async () => (await import('./maintenance/heal.js')).addHeal],
-  ['scrub', async () => (await import('./maintenance/scrub.js')).addScrub],
-  ['rebalance', async () => (await import('./maintenance/rebalance.js')).addRebalance],
-  ['quota', async () => (await import('./pools/quota.js')).addQuota],
-  ['settings', async () => (await import('./pools/settings.js')).addSettings],
-  ['check', async () => (await import('./maintenance/check.js')).addCheck],
-  ['recover', async () => (await import('./maintenance/recover.js')).addRecover],
-  ['index', async () => (await import('./maintenance/index-command.js')).addIndex],
-  ['systemd', async () => (await import('./mounting/systemd.js')).addSystemd],
-  ['install-helper', async () => (await import('./mounting/install-helper.js')).addInstallHelper],
-  ['mount-helper', async () => (await import('./mounting/mount-helper.js')).addMountHelper],
-  ['unmount-helper', async () => (await import('./mounting/mount-helper.js')).addUnmountHelper],
-  ['demo', async () => (await import('./mounting/demo.js')).addDemo],
-]);
-
-const EXAMPLE = `
-Example:
-  ostraka init photos --disk /mnt/a /mnt/b /mnt/c
-  ostraka mount photos /srv/photos
-  ostraka status photos
-`;
-
-function version(): string {
-  return (JSON.parse(readFileSync(join(packageRoot, 'package.json'), 'utf8')) as { version: string }).version;
-}
-
-/** Builds the command with only the requested verb, or with all verbs if `verb` names none, as for `--help` or a typing error. */
-async function program(context: Context, verb: string | undefined): Promise<Command> {
-  const command = new Command('ostraka')
-    .description('Combines several ordinary disks into one file system that survives disk failures.')
-    .version(version())
-    .exitOverride()
-    .showSuggestionAfterError()
-    .addHelpText('after', () => EXAMPLE + exitCodeHelp());
-  const asked = verbs.get(verb ?? '');
-  if (verb === '--version') return command;
-  for (const load of asked === undefined ? verbs.values() : [asked]) (await load())(command, context);
-  return command;
-}
 
 async function main(): Promise<void> {
   const output = new Output();
@@ -84,7 +27,7 @@ async function main(): Promise<void> {
       process.exit(exitCodeOf(failure));
     });
   try {
-    const command = await program({ folders: ownFolders(), output }, process.argv[2]);
+    const command = await buildProgram({ folders: ownFolders(), output }, process.argv[2]);
     await command.parseAsync();
   } catch (error) {
     reportIfBug(error);
