@@ -2,6 +2,7 @@
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { asOperatingError } from '../../base/errors.js';
+import { formatBytes } from '../../base/values/size.js';
 import type { ControlClient } from '../../daemon/client/control-client.js';
 import type { ControlRequest } from '../../daemon/control/control-protocol.js';
 import type { DiskAnswer, DiskRequest } from '../../daemon/requests/disk-requests.js';
@@ -9,7 +10,7 @@ import { readDefinition } from '../../daemon/config/pool-definition.js';
 import { poolStatus } from '../../daemon/client/pool-status.js';
 import type { DiskReport, StatusReport } from '../../daemon/control/status-report.js';
 import type { Context } from '../shared/context.js';
-import { formatBytes, formatLevel, type Output } from '../shared/output.js';
+import { formatLevel, type Output } from '../shared/output.js';
 import { refuseFailed, watchJob } from '../shared/watch-job.js';
 import { withPool } from '../shared/with-pool.js';
 

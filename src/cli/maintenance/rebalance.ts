@@ -1,12 +1,13 @@
 /** `ostraka rebalance`: makes the disks of a pool about equally full. */
 import { InvalidArgumentError, type Command } from 'commander';
 import { plural } from '../../base/plural.js';
+import { formatBytes } from '../../base/values/size.js';
 import type { JobAction, JobAnswer } from '../../daemon/jobs/jobs.js';
 import { jobReport } from '../../daemon/control/status-report.js';
 import { isActive } from '../../durability/jobs/progress.js';
 import type { RebalanceResult } from '../../durability/repair/rebalance.js';
 import type { Context } from '../shared/context.js';
-import { formatBytes, type Output } from '../shared/output.js';
+import type { Output } from '../shared/output.js';
 import { describeJob, parseRate, refuseFailed, requestJob, watchJob } from '../shared/watch-job.js';
 import { withPool } from '../shared/with-pool.js';
 

@@ -6,6 +6,7 @@ import { systemClock } from '../../base/async/clock.js';
 import { descriptorLimit, learnDescriptorLimit } from '../../base/async/descriptors.js';
 import { OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
+import { formatBytes } from '../../base/values/size.js';
 import type { Folders } from '../../daemon/config/folders.js';
 import { readDefinition, type PoolDefinition } from '../../daemon/config/pool-definition.js';
 import { refuseMountedPool } from '../../daemon/client/pool-status.js';
@@ -18,7 +19,7 @@ import {
 } from '../../daemon/offline/recover-pool.js';
 import { checkDescriptorLimit } from '../../storage/segments/descriptor-budget.js';
 import type { Context } from '../shared/context.js';
-import { formatBytes, typedPaths, type Output } from '../shared/output.js';
+import { typedPaths, type Output } from '../shared/output.js';
 
 /** How many affected files are printed. The full list of lost files is written to a file. */
 const SHOWN_FILES = 50;

@@ -4,6 +4,8 @@ import { InvalidArgumentError } from 'commander';
 import { systemClock } from '../../base/async/clock.js';
 import { isErrno, orElse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
+import { formatDuration } from '../../base/values/duration.js';
+import { formatBytes } from '../../base/values/size.js';
 import { reachDaemon } from '../../daemon/client/control-client.js';
 import { readDefinition } from '../../daemon/config/pool-definition.js';
 import type { FullScrubResult } from '../../durability/metadata/full-scrub.js';
@@ -15,17 +17,8 @@ import { jobReport } from '../../daemon/control/status-report.js';
 import type { Context } from '../shared/context.js';
 import { printHealth, requestHealth } from '../shared/health.js';
 import { printMetadata } from './metadata-report.js';
-import { formatBytes, typedPaths, type Output } from '../shared/output.js';
-import {
-  describeJob,
-  formatDuration,
-  formatSince,
-  nowSeconds,
-  parseRate,
-  refuseFailed,
-  requestJob,
-  watchJob,
-} from '../shared/watch-job.js';
+import { typedPaths, type Output } from '../shared/output.js';
+import { describeJob, formatSince, nowSeconds, parseRate, refuseFailed, requestJob, watchJob } from '../shared/watch-job.js';
 import { withPool } from '../shared/with-pool.js';
 
 /** The next daemon may have to copy the whole index first. */

@@ -3,6 +3,7 @@ import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
+import { formatBytes } from '../../base/values/size.js';
 import { ControlClient, reachDaemon } from '../../daemon/client/control-client.js';
 import type { StopProgress } from '../../daemon/control/control-protocol.js';
 import { daemonPaths, type Folders } from '../../daemon/config/folders.js';
@@ -10,7 +11,7 @@ import { definedPools, findDefinition, readDefinition, type PoolDefinition } fro
 import { cleanDeadMount, refuseOpenPool, refuseWaitingMount, waitForExit } from '../../daemon/client/pool-status.js';
 import { mountsAt, tablePath } from '../../frontend/fuse/mount-table.js';
 import type { Context } from '../shared/context.js';
-import { formatBytes, type Output } from '../shared/output.js';
+import type { Output } from '../shared/output.js';
 
 /** A daemon of format version 1 answers with the pid alone. */
 interface StopAnswer {

@@ -2,13 +2,14 @@
 import type { Command } from 'commander';
 import { systemClock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
+import { formatBytes } from '../../base/values/size.js';
 import type { ControlClient } from '../../daemon/client/control-client.js';
 import type { QuotaAnswer, QuotaReport } from '../../daemon/requests/quota-requests.js';
 import { sizeBytes } from '../../daemon/config/settings.js';
 import type { Context } from '../shared/context.js';
 import { exitCodeOf } from '../shared/exit-codes.js';
 import { allPools } from './list.js';
-import { formatBytes, type Output } from '../shared/output.js';
+import type { Output } from '../shared/output.js';
 import { withPath } from '../shared/path-on-pool.js';
 import { withPool } from '../shared/with-pool.js';
 

@@ -1,6 +1,7 @@
 /** `ostraka status`: shows the disks, health and space of a pool, as text or JSON. */
 import type { Command } from 'commander';
 import { plural } from '../../base/plural.js';
+import { formatBytes } from '../../base/values/size.js';
 import { readDefinition } from '../../daemon/config/pool-definition.js';
 import { poolStatus } from '../../daemon/client/pool-status.js';
 import { jobOf, type JobReport, type StatusReport } from '../../daemon/control/status-report.js';
@@ -11,7 +12,7 @@ import { printFrontEnd } from './front-end-status.js';
 import { countText } from '../maintenance/heal.js';
 import { healthWord } from '../shared/health.js';
 import { allPools } from './list.js';
-import { formatBytes, formatLevel, type Output } from '../shared/output.js';
+import { formatLevel, type Output } from '../shared/output.js';
 import { describeJob, formatSince, lastRunText, nowSeconds } from '../shared/watch-job.js';
 
 const HELP = `

@@ -1,10 +1,11 @@
 /** `ostraka where FILE`: shows the blobs of a file and the disk that holds each shard. */
 import type { Command } from 'commander';
 import { plural } from '../../base/plural.js';
+import { formatBytes } from '../../base/values/size.js';
 import type { ControlClient } from '../../daemon/client/control-client.js';
 import type { BlobPlace, WhereAnswer } from '../../daemon/requests/where.js';
 import type { Context } from '../shared/context.js';
-import { formatBytes, type Output } from '../shared/output.js';
+import type { Output } from '../shared/output.js';
 import { withPath } from '../shared/path-on-pool.js';
 
 /** The number of blobs in the table. --json lists all of them. */

@@ -5,11 +5,12 @@
 import { SingleBar } from 'cli-progress';
 import { systemClock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
+import { formatDuration } from '../../base/values/duration.js';
+import { formatBytes } from '../../base/values/size.js';
 import type { ControlClient } from '../../daemon/client/control-client.js';
 import type { JobAction, JobAnswer } from '../../daemon/jobs/jobs.js';
 import type { JobReport } from '../../daemon/control/status-report.js';
 import { isActive, type Job } from '../../durability/jobs/progress.js';
-import { formatBytes } from './output.js';
 
 /** How often the daemon is polled. */
 const POLL_MS = 500;
@@ -98,15 +99,6 @@ export function describeJob(job: Job): string {
   if (job.state === 'running' && job.secondsLeft !== null) parts.push(`${formatDuration(job.secondsLeft)} left`);
   const message = job.message === null ? '' : `${parts.length > 0 ? ': ' : ''}${job.message}`;
   return parts.join(', ') + message;
-}
-
-/** 75 → "1 min 15 s". */
-export function formatDuration(seconds: number): string {
-  const total = Math.max(0, Math.round(seconds));
-  const [days, hours, minutes] = [Math.floor(total / 86_400), Math.floor(total / 3600) % 24, Math.floor(total / 60) % 60];
-  if (days > 0) return `${days} d ${hours} h`;
-  if (hours > 0) return `${hours} h ${minutes} min`;
-  return minutes > 0 ? `${minutes} min ${total % 60} s` : `${total} s`;
 }
 
 /** Parses a size such as "200M" into bytes. Returns undefined if the text is not a size. */
