@@ -32,7 +32,7 @@ export interface StrandedReport {
 
 export interface StrandedOptions {
   readonly index: IndexStore;
-  readonly storage: Storage;
+  readonly storage: Pick<Storage, 'scan' | 'current' | 'inspect' | 'freeRecord'>;
   readonly namespace: Pick<PoolNamespace, 'moved'>;
   readonly diskSet: Pick<DiskSet, 'disk'>;
   readonly clock: Clock;
@@ -59,7 +59,7 @@ export async function keepsUnknown(index: Pick<IndexStore, 'get'>): Promise<bool
 }
 
 /** Whether a row names this record, or a damaged row might. Free rows count, because the collector frees their records. */
-export async function isKnown(index: IndexStore, storage: Storage, record: FoundRecord): Promise<boolean> {
+export async function isKnown(index: IndexStore, storage: Pick<Storage, 'current'>, record: FoundRecord): Promise<boolean> {
   const names = (location: Location): boolean => {
     const place = location.shards[record.shard];
     return place !== undefined && place.disk === record.disk && place.segment === record.segment && place.offset === record.offset;
@@ -110,6 +110,8 @@ export async function freeStranded(options: StrandedOptions): Promise<StrandedRe
     if (stopped()) break;
     if (++records % COLLECT_BLOBS_MAX === 0) await clock.yield();
     if ((await isKnown(index, storage, record)) || (await isFollowed(options, record))) continue;
+    // The row may have changed to name this record while its shard was being read.
+    if (await isKnown(index, storage, record)) continue;
     await storage.freeRecord(record);
     strandedRecords++;
     freedBytes += record.bytes;

@@ -8,7 +8,7 @@ import type { Pool } from '../../../src/daemon/pool/pool.js';
 import { readDefinition } from '../../../src/daemon/config/pool-definition.js';
 import { Recovery } from '../../../src/daemon/offline/recover-pool.js';
 import { aboutView, writeFileDurably } from '../../../src/daemon/jobs/backup-job.js';
-import { freeStranded } from '../../../src/durability/space/orphans.js';
+import { freeStranded, type StrandedOptions } from '../../../src/durability/space/orphans.js';
 import { surveyBlobs } from '../../../src/durability/survey/survey.js';
 import { exportRows } from '../../../src/index/export.js';
 import { tableRange, TABLES } from '../../../src/index/schema/tables.js';
@@ -73,10 +73,21 @@ for (const during of ['start', 'recovery'])
     if (during === 'recovery') await importAgain(rig);
     pool = await rig.open();
     const { index, storage, namespace, diskSet } = pool;
-    await freeStranded({ index, storage, namespace, diskSet, clock: systemClock, log: () => undefined, stopped: () => false });
+    const search = { index, storage, namespace, diskSet, clock: systemClock, log: () => undefined, stopped: () => false };
+    await freeStranded(search);
     await rename(`${home}.away`, home);
     await diskSet.probeNow();
-    await freeStranded({ index, storage, namespace, diskSet, clock: systemClock, log: () => undefined, stopped: () => false });
+    // The disk's return also starts the pool's own search. This one lets a second search overtake it while it examines a record.
+    const overtaken = {
+      scan: () => storage.scan(),
+      current: (where) => storage.current(where),
+      freeRecord: (record) => storage.freeRecord(record),
+      inspect: async (...args) => {
+        await freeStranded(search);
+        return storage.inspect(...args);
+      },
+    } satisfies StrandedOptions['storage'];
+    await freeStranded({ ...search, storage: overtaken });
     await index.durable();
     await until('the old places are given back', async () => (await index.scan(tableRange(TABLES.free, 1))).length === 0);
     const now = must(await namespace.metadataStore.locations.find(location.blob), 'it is there');
