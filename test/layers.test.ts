@@ -58,9 +58,8 @@ const owners: Readonly<Record<string, readonly string[]>> = {
   'node:child_process': ['daemon', 'cli'],
   'node:crypto': ['base'],
   commander: ['cli'],
-  'cli-table3': ['cli'],
   'cli-progress': ['cli'],
-  picocolors: ['cli'],
+  'string-width': ['cli'],
   pino: ['daemon'],
 };
 

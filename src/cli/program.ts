@@ -5,6 +5,7 @@ import { Command } from 'commander';
 import { packageRoot } from '../base/package-root.js';
 import type { Context } from './shared/context.js';
 import { exitCodeHelp } from './shared/exit-codes.js';
+import { columnsOf } from './shared/terminal.js';
 
 type Add = (program: Command, context: Context) => void;
 
@@ -35,6 +36,10 @@ const verbs = new Map<string, () => Promise<Add>>([
   ['demo', async () => (await import('./mounting/demo.js')).addDemo],
 ]);
 
+const HELP_COLUMNS = 80;
+/** commander wraps a description only if it has this much room. */
+const DESCRIPTION_COLUMNS_MIN = 20;
+
 const EXAMPLE = `
 Example:
   ostraka init photos --disk /mnt/a /mnt/b /mnt/c
@@ -53,6 +58,17 @@ export async function buildProgram(context: Context, verb?: string): Promise<Com
     .version(version())
     .exitOverride()
     .showSuggestionAfterError()
+    .configureOutput({
+      outputError: (text) => {
+        context.output.usageError(text);
+      },
+      getOutHelpWidth: () => Math.min(HELP_COLUMNS, columnsOf(process.stdout, process.env)),
+      getErrHelpWidth: () => Math.min(HELP_COLUMNS, columnsOf(process.stderr, process.env)),
+    })
+    .configureHelp({ minWidthToWrap: DESCRIPTION_COLUMNS_MIN })
+    .hook('preAction', (_program, chosen) => {
+      context.output.wantsJson = chosen.opts().json === true;
+    })
     .addHelpText('after', () => EXAMPLE + exitCodeHelp());
   const asked = verbs.get(verb ?? '');
   if (verb === '--version') return command;

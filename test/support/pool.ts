@@ -83,6 +83,8 @@ export class TestPool {
     this.mountpoint = join(root, 'mnt');
     this.env = {
       ...process.env,
+      // A row of a table stays on one line, however long the temporary directory's path is.
+      COLUMNS: '300',
       OSTRAKA_CONFIG_DIR: join(root, 'config'),
       OSTRAKA_STATE_DIR: join(root, 'state'),
       OSTRAKA_RUN_DIR: join(root, 'run'),

@@ -7,6 +7,7 @@ import type { ProblemCode } from '../../daemon/control/status-report.js';
 import type { Context } from '../shared/context.js';
 import { exitCodes } from '../shared/exit-codes.js';
 import { printHealth, requestHealth } from '../shared/health.js';
+import { RELEASED_JOB_FIELDS } from '../shared/json.js';
 import { printMetadata } from './metadata-report.js';
 import { typedPaths, type Output } from '../shared/output.js';
 import { requestJob, resultOf, watchJob } from '../shared/watch-job.js';
@@ -98,7 +99,8 @@ async function runCheck(context: Context, name: string, options: CheckArguments)
       const left = willRepair ? await all(client, 'left') : found;
       const unverified = result.metadata?.unverified ?? 0;
       const summary = await requestHealth(client);
-      if (options.json === true) output.json({ ...result, findings: found, repairs: repaired, findings_left: left, ...summary });
+      if (options.json === true)
+        output.json({ ...result, findings: found, repairs: repaired, findings_left: left, ...summary }, RELEASED_JOB_FIELDS);
       else {
         // Damaged metadata is printed with the other findings.
         if (result.metadata !== undefined) printMetadata(output, result.metadata, ['unverified']);

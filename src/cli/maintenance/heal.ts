@@ -7,6 +7,7 @@ import type { JobAnswer } from '../../daemon/jobs/jobs.js';
 import { jobReport } from '../../daemon/control/status-report.js';
 import type { Context } from '../shared/context.js';
 import { printHealth, requestHealth, type HealthSummary } from '../shared/health.js';
+import { RELEASED_JOB_FIELDS } from '../shared/json.js';
 import type { Output } from '../shared/output.js';
 import { describeJob, formatSince, nowSeconds, refuseFailed, requestJob, watchJob } from '../shared/watch-job.js';
 import { withPool } from '../shared/with-pool.js';
@@ -63,7 +64,7 @@ export function addHeal(program: Command, context: Context): void {
 
 function report(output: Output, { job, history }: JobAnswer, summary: HealthSummary, asJson: boolean): void {
   if (asJson) {
-    output.json({ job: jobReport(job), history, ...summary });
+    output.json({ job: jobReport(job), history, ...summary }, RELEASED_JOB_FIELDS);
     return;
   }
   if (isActive(job)) output.line(`heal: ${describeJob(job)}`);

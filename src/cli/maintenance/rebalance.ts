@@ -7,6 +7,7 @@ import { jobReport } from '../../daemon/control/status-report.js';
 import { isActive } from '../../durability/jobs/progress.js';
 import type { RebalanceResult } from '../../durability/repair/rebalance.js';
 import type { Context } from '../shared/context.js';
+import { RELEASED_JOB_FIELDS } from '../shared/json.js';
 import type { Output } from '../shared/output.js';
 import { describeJob, parseRate, refuseFailed, requestJob, watchJob } from '../shared/watch-job.js';
 import { withPool } from '../shared/with-pool.js';
@@ -71,7 +72,7 @@ export function addRebalance(program: Command, context: Context): void {
         let answer = await requestJob(client, 'rebalance', action, action === 'start' ? rate : undefined);
         const stays = (action === 'start' || action === 'resume') && (options.watch === true || unmounted);
         if (stays) answer = await watchJob(client, 'rebalance');
-        if (options.json === true) output.json({ job: jobReport(answer.job), history: answer.history });
+        if (options.json === true) output.json({ job: jobReport(answer.job), history: answer.history }, RELEASED_JOB_FIELDS);
         else print(output, answer);
         if (stays) refuseFailed(answer);
       });

@@ -16,6 +16,7 @@ import type { JobAction, JobAnswer } from '../../daemon/jobs/jobs.js';
 import { jobReport } from '../../daemon/control/status-report.js';
 import type { Context } from '../shared/context.js';
 import { printHealth, requestHealth } from '../shared/health.js';
+import { RELEASED_JOB_FIELDS } from '../shared/json.js';
 import { printMetadata } from './metadata-report.js';
 import { typedPaths, type Output } from '../shared/output.js';
 import { describeJob, formatSince, nowSeconds, parseRate, refuseFailed, requestJob, watchJob } from '../shared/watch-job.js';
@@ -124,7 +125,7 @@ async function runScrub(
     attempt.watching ||= (action === 'start' || action === 'resume') && (options.watch === true || unmounted);
     if (attempt.watching || (options.watch === true && isActive(answer.job))) answer = await watchJob(client, 'scrub');
     const summary = await requestHealth(client);
-    if (options.json === true) output.json({ job: jobReport(answer.job), history: answer.history, ...summary });
+    if (options.json === true) output.json({ job: jobReport(answer.job), history: answer.history, ...summary }, RELEASED_JOB_FIELDS);
     else {
       print(output, answer);
       output.line();
@@ -160,6 +161,7 @@ function print(output: Output, { job, history }: JobAnswer): void {
     ['FINISHED', 'TOOK', 'READ', 'RECORDS', 'BAD', 'MISSING', 'REPAIRED', 'LEFT OVER', 'OUTCOME'],
     history.map((run) => historyRow(run)),
     [2, 3, 4, 5, 6, 7],
+    8,
   );
 }
 

@@ -4,6 +4,7 @@ import { homedir } from 'node:os';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import { asOperatingError, crashOnBug, OperatingError, orElse } from '../../base/errors.js';
+import { printable } from '../../base/printable.js';
 import { ownUid, type Folders } from '../../daemon/config/folders.js';
 import { parseMountOptions } from '../../daemon/config/mount-options.js';
 import { checkPoolName, readDefinition } from '../../daemon/config/pool-definition.js';
@@ -60,7 +61,7 @@ export function addSystemd(program: Command, context: Context): void {
     .option('-o, --options <OPT,...>', 'mount options', collect, [])
     .addHelpText('after', '\nExample:\n  ostraka install-helper\n  ostraka systemd fstab photos /srv/photos >>/etc/fstab\n')
     .action(async (name: string, mountpoint: string, options: { options: string[] }) => {
-      context.output.line(fstabLine(await unitOptions(context.folders, name, mountpoint, options.options, 'monthly')));
+      context.output.fileText(fstabLine(await unitOptions(context.folders, name, mountpoint, options.options, 'monthly')));
     });
 }
 
@@ -123,7 +124,7 @@ async function install(context: Context, name: string, mountpoint: string, given
   const folder = unitFolder(given.unitDir);
   if (given.print === true) {
     for (const [index, { name: file, text }] of units.entries())
-      output.line(`${index > 0 ? '\n' : ''}# ${join(folder, file)}\n${text.trimEnd()}`);
+      output.fileText(`${index > 0 ? '\n' : ''}# ${printable(join(folder, file))}\n${text.trimEnd()}`);
     return;
   }
   await checkDirectory(options.mountpoint);

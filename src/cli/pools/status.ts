@@ -11,6 +11,7 @@ import { exitCodeOf, exitCodes } from '../shared/exit-codes.js';
 import { printFrontEnd } from './front-end-status.js';
 import { countText } from '../maintenance/heal.js';
 import { healthWord } from '../shared/health.js';
+import { RELEASED_JOB_FIELDS } from '../shared/json.js';
 import { allPools } from './list.js';
 import { formatLevel, type Output } from '../shared/output.js';
 import { describeJob, formatSince, lastRunText, nowSeconds } from '../shared/watch-job.js';
@@ -51,9 +52,9 @@ export function addStatus(program: Command, { folders, output }: Context): void 
       } else reports.push(await poolStatus(folders, await readDefinition(folders, name)));
       const healthy = reports.length > 0 && reports.every(({ health }) => health === 'good');
       if (options.check === true && !healthy) process.exitCode ??= exitCodes.found.code;
-      if (options.json === true) output.json(name === undefined ? reports : reports[0]);
+      if (options.json === true) output.json(name === undefined ? reports : reports[0], RELEASED_JOB_FIELDS);
       else if (reports.length === 0)
-        output.line('No pools are defined. Create one with "ostraka init", or add an existing one with "ostraka import".');
+        output.paragraph('No pools are defined. Create one with "ostraka init", or add an existing one with "ostraka import".');
       else
         for (const [index, report] of reports.entries()) {
           if (index > 0) output.line();
@@ -85,16 +86,17 @@ function print(output: Output, report: StatusReport): void {
       ['daemon', `process ${report.daemon_pid ?? '?'}`],
     );
   }
-  for (const [label, text] of fields) output.line(`${label.padStart(10)}  ${text}`);
+  for (const [label, text] of fields) output.field(label, text);
   printJobs(output, report.jobs);
-  for (const message of report.messages) output.line(`${' '.repeat(12)}${colours.yellow(message)}`);
+  for (const message of report.messages) output.field('', colours.yellow(message));
   output.line();
   output.table(
-    ['DISK', 'STATE', 'USED', 'SHARDS', 'FREE', 'LEVEL', 'ERRORS', 'VOTER', 'ZONE'],
+    ['#', 'DISK', 'STATE', 'USED', 'SHARDS', 'FREE', 'LEVEL', 'ERRORS', 'VOTER', 'ZONE'],
     report.disks.map((disk) => {
       const voter = report.voters.find(({ path }) => path === disk.path);
       const there = disk.present;
       return [
+        String(disk.number),
         disk.role === 'witness' ? `${disk.path} (witness)` : disk.path,
         mark(disk.state, disk.state === 'online'),
         there && disk.role === 'data' && report.log !== null ? formatBytes(disk.used_bytes) : '-',
@@ -106,7 +108,7 @@ function print(output: Output, report: StatusReport): void {
         disk.zone ?? '-',
       ];
     }),
-    [2, 3, 4, 5, 6],
+    [0, 3, 4, 5, 6, 7],
   );
   const unreported = report.disks.filter(({ reason }) => reason !== null && !report.messages.some((message) => message.includes(reason)));
   const footer = [
@@ -114,7 +116,7 @@ function print(output: Output, report: StatusReport): void {
     ...report.warnings.map((warning) => `${colours.yellow('warning:')} ${warning}`),
   ];
   if (footer.length > 0) output.line();
-  for (const line of footer) output.line(line);
+  for (const line of footer) output.paragraph(line);
 }
 
 function hasMissingDisks({ problems }: StatusReport): boolean {
@@ -139,9 +141,9 @@ function lastCountText(report: StatusReport): string {
 function printJobs(output: Output, jobs: readonly JobReport[]): void {
   for (const job of jobs) {
     const active = isActive(job);
-    if (active) output.line(`${job.kind.padStart(10)}  ${describeJob(jobOf(job))}`);
-    else if (job.kind === 'scrub') output.line(`${job.kind.padStart(10)}  ${lastRunText(job)}`);
-    else if (job.state === 'failed') output.line(`${job.kind.padStart(10)}  ${output.colours.yellow(`failed: ${job.message ?? ''}`)}`);
+    if (active) output.field(job.kind, describeJob(jobOf(job)));
+    else if (job.kind === 'scrub') output.field(job.kind, lastRunText(job));
+    else if (job.state === 'failed') output.field(job.kind, output.colours.yellow(`failed: ${job.message ?? ''}`));
   }
 }
 

@@ -6,17 +6,21 @@
 import { Buffer } from 'node:buffer';
 import { constants } from 'node:fs';
 import { open, type FileHandle } from 'node:fs/promises';
-import { SingleBar } from 'cli-progress';
 import type { Command } from 'commander';
 import * as v from 'valibot';
+import { systemClock } from '../../base/async/clock.js';
 import { OperatingError, asOperatingError } from '../../base/errors.js';
+import { plural } from '../../base/plural.js';
+import { decodeName } from '../../base/printable.js';
 import { reachDaemon } from '../../daemon/client/control-client.js';
 import { readDefinition } from '../../daemon/config/pool-definition.js';
 import { refuseOpenPool } from '../../daemon/client/pool-status.js';
+import { Progress } from '../../durability/jobs/progress.js';
 import type { Context } from '../shared/context.js';
+import { progressView } from '../shared/progress.js';
 
 const FSYNCS_IN_FLIGHT = 4;
-const PROGRESS_AFTER_MS = 2000;
+const PROGRESS_INTERVAL_MS = 1000;
 
 const writersSchema = v.object({ mountpoint: v.string(), paths: v.array(v.string()) });
 
@@ -25,6 +29,7 @@ export function addSync(program: Command, { folders, output }: Context): void {
     .command('sync')
     .description('wait until everything written so far is durable on the disks')
     .argument('<NAME>', 'the pool')
+    .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  ostraka sync photos\n')
     .action(async (name: string) => {
       const definition = await readDefinition(folders, name);
@@ -46,6 +51,7 @@ export function addSync(program: Command, { folders, output }: Context): void {
         client.close();
       }
       output.line(`Everything written to pool "${name}" so far is durable.`);
+      output.result({ pool: definition.name, durable: true });
     });
 }
 
@@ -55,31 +61,33 @@ export function addSync(program: Command, { folders, output }: Context): void {
  */
 async function fsyncAll(mountpoint: string, paths: readonly string[]): Promise<OperatingError[]> {
   const failures: OperatingError[] = [];
-  const bar = new SingleBar({ format: 'files {bar} {value}/{total}', stream: process.stderr, noTTYOutput: false, hideCursor: true });
-  const timer = setTimeout(() => {
-    bar.start(paths.length, 0);
-  }, PROGRESS_AFTER_MS);
   let next = 0;
-  let done = 0;
+  const progress = new Progress(systemClock);
+  progress.totalItems = paths.length;
+  const view = progressView();
+  const timer = setInterval(() => {
+    const { doneItems: done, secondsLeft } = progress;
+    view.show({ label: 'sync', fraction: done / paths.length, secondsLeft, details: [`${done} of ${plural(paths.length, 'file')}`] });
+  }, PROGRESS_INTERVAL_MS);
   const work = async (): Promise<void> => {
     for (let path = paths[next++]; path !== undefined; path = paths[next++]) {
       await fsyncFile(Buffer.concat([Buffer.from(mountpoint + '/'), Buffer.from(path, 'latin1')])).catch((error: unknown) => {
         failures.push(asOperatingError(error));
       });
-      bar.update(++done);
+      progress.advance(0, 1);
     }
   };
   try {
     await Promise.all(Array.from({ length: FSYNCS_IN_FLIGHT }, work));
   } finally {
-    clearTimeout(timer);
-    bar.stop();
+    clearInterval(timer);
+    view.end();
   }
   return failures;
 }
 
 async function fsyncFile(name: Buffer): Promise<void> {
-  const path = name.toString();
+  const path = decodeName(name);
   let file: FileHandle;
   try {
     file = await open(name, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);

@@ -1,124 +1,141 @@
 /**
- * The command's output. Results go to standard output, warnings and errors to standard error. Colours are used only on a terminal, and
- * never with NO_COLOR.
+ * The command's output. Results go to standard output, warnings and errors to standard error. Every method escapes control characters and
+ * newlines, also in a pipe, which may end at a terminal. A verb therefore prints names as they are, and cannot forget to escape one.
  */
 import { Buffer } from 'node:buffer';
-import Table from 'cli-table3';
-import pc from 'picocolors';
 import { OperatingError } from '../../base/errors.js';
+import { decodeName, printable, printableJson } from '../../base/printable.js';
+import { withSnakeCase } from './json.js';
+import { tableLines } from './table.js';
+import { coloursFor, columnsOf, render, wrapWords, type Colours, type TextSink } from './terminal.js';
 
-export interface TextSink {
-  write(text: string): unknown;
-  readonly isTTY?: boolean | undefined;
-}
+/** The width of the labels of `field`. */
+const LABEL_COLUMNS = 10;
 
-type Colours = ReturnType<typeof pc.createColors>;
-
-function coloursFor(sink: TextSink, env: NodeJS.ProcessEnv): Colours {
-  return pc.createColors(sink.isTTY === true && (env.NO_COLOR ?? '') === '' && env.TERM !== 'dumb');
-}
-
-// eslint-disable-next-line no-control-regex -- control characters are what it matches
-const CONTROLS = /\x1b(?!\[[\d;]*m)|[\x00-\x08\x0b-\x1a\x1c-\x1f\x7f-\x9f]/g;
-
-/** File and pool names may contain terminal control characters. On a terminal, all but colour sequences are escaped. */
-function write(sink: TextSink, text: string): void {
-  const shown = (found: string): string => `\\x${found.charCodeAt(0).toString(16).padStart(2, '0')}`;
-  sink.write(sink.isTTY === true ? text.replace(CONTROLS, shown) : text);
+function writeLines(sink: TextSink, lines: readonly string[]): void {
+  sink.write(lines.map((line) => `${render(line)}\n`).join(''));
 }
 
 export class Output {
   readonly colours: Colours;
+  /** Set if `--json` was given. Standard output then receives only the JSON document, and text results are dropped. */
+  wantsJson = false;
   readonly #errorColours: Colours;
 
   constructor(
     private readonly out: TextSink = process.stdout,
     private readonly errors: TextSink = process.stderr,
-    env: NodeJS.ProcessEnv = process.env,
+    private readonly env: NodeJS.ProcessEnv = process.env,
   ) {
     this.colours = coloursFor(out, env);
     this.#errorColours = coloursFor(errors, env);
   }
 
+  /** Prints exactly one line. */
   line(text = ''): void {
-    write(this.out, text + '\n');
+    this.#printRendered([render(text)]);
   }
 
-  json(value: unknown): void {
-    this.line(JSON.stringify(value, undefined, 2));
+  /** Prints a labelled value, wrapped on a terminal. */
+  field(label: string, text: string): void {
+    const lines = this.#wrapped(text, LABEL_COLUMNS + 2);
+    this.#printRendered(lines.map((line, i) => `${render(i === 0 ? label : '').padStart(LABEL_COLUMNS)}  ${line}`));
+  }
+
+  /** Prints sentences, wrapped on a terminal. A command that the user should copy belongs in `line`. */
+  paragraph(text: string): void {
+    this.#printRendered(this.#wrapped(text, 0));
+  }
+
+  /** Prints the text of a file, such as a unit, whose format has already quoted the names in it. Only a terminal gets it escaped. */
+  fileText(text: string): void {
+    const lines = text.split('\n');
+    this.#printRendered(this.out.isTTY === true ? lines.map(printable) : lines);
+  }
+
+  /**
+   * Prints a JSON document with snake_case field names.
+   * @param kept the camelCase fields that a release printed, which stay beside their twins
+   */
+  json(value: unknown, kept?: ReadonlySet<string>): void {
+    this.out.write(`${printableJson(JSON.stringify(withSnakeCase(value, kept), undefined, 2))}\n`);
+  }
+
+  /** Prints the command's JSON document if `--json` was given. */
+  result(value: unknown): void {
+    if (this.wantsJson) this.json(value);
   }
 
   /** Prints progress. It goes to standard error, so that results can be piped. */
   note(text: string): void {
-    write(this.errors, `${text}\n`);
+    writeLines(this.errors, [text]);
   }
 
   warning(text: string): void {
-    write(this.errors, `${this.#errorColours.yellow('warning:')} ${text}\n`);
+    writeLines(this.errors, [`${this.#errorColours.yellow('warning:')} ${text}`]);
   }
 
   /**
-   * Prints a table with headings and no borders.
+   * Prints a table with headings and no borders. Its first column must identify the row.
    * @param right the indexes of the right-aligned columns
+   * @param prose the index of the last column, if it holds sentences
    */
-  table(head: readonly string[], rows: readonly (readonly string[])[], right: readonly number[] = []): void {
-    const none = {
-      top: '',
-      'top-mid': '',
-      'top-left': '',
-      'top-right': '',
-      bottom: '',
-      'bottom-mid': '',
-      'bottom-left': '',
-      'bottom-right': '',
-    };
-    const table = new Table({
-      head: head.map((text) => this.colours.bold(text)),
-      colAligns: head.map((_, i) => (right.includes(i) ? 'right' : 'left')),
-      chars: { ...none, left: '', 'left-mid': '', mid: '', 'mid-mid': '', right: '', 'right-mid': '', middle: '  ' },
-      style: { head: [], border: [], 'padding-left': 0, 'padding-right': 0 },
-    });
-    for (const row of rows) table.push([...row]);
-    this.line(
-      table
-        .toString()
-        .split('\n')
-        .map((line) => line.trimEnd())
-        .join('\n'),
+  table(head: readonly string[], rows: readonly (readonly string[])[], right: readonly number[] = [], prose?: number): void {
+    const rendered = [head.map(this.colours.bold), ...rows].map((row) => row.map(render));
+    this.#printRendered(
+      tableLines(rendered, { columns: columnsOf(this.out, this.env), right, prose, splitsCells: this.out.isTTY === true }),
     );
   }
 
-  /** Prints an error: its message, the disk and path concerned, and the remedy. For a bug it prints the stack. */
+  /** Prints a usage error of commander, whose last line may be a suggestion. */
+  usageError(text: string): void {
+    const [, message = '', suggestion] = /^([^]*?)(?:\n(\(Did you mean [^\n]*\)))?\n?$/.exec(text) ?? [];
+    writeLines(this.errors, suggestion === undefined ? [message] : [message, suggestion]);
+  }
+
+  /** @throws OperatingError EINVAL if standard output is a terminal */
+  refuseBinaryOnTerminal(hint: string): void {
+    if (this.out.isTTY === true) throw new OperatingError('EINVAL', 'binary data is not written to a terminal', { hint });
+  }
+
+  /** Prints an error: its message, the disk and path unless they appear twice already, and the remedy. For a bug it prints the stack. */
   error(thrown: unknown): void {
     const red = this.#errorColours.red('ostraka:');
     if (!(thrown instanceof OperatingError)) {
-      write(this.errors, `${red} internal error: ${thrown instanceof Error ? (thrown.stack ?? thrown.message) : String(thrown)}\n`);
+      const [summary, stack] = [String(thrown), thrown instanceof Error ? (thrown.stack ?? '') : ''];
+      const frames = stack.slice(thrown instanceof Error ? stack.indexOf(thrown.message) + thrown.message.length : 0).split('\n');
+      writeLines(this.errors, [`${red} internal error: ${summary}`, ...frames.slice(1)]);
       return;
     }
-    const lines = [`${red} ${thrown.message}`];
-    if (thrown.disk !== undefined) lines.push(`  disk: ${thrown.disk}`);
-    if (thrown.path !== undefined && thrown.path !== thrown.disk) lines.push(`  path: ${thrown.path}`);
-    if (thrown.hint !== undefined) lines.push(`  what to do: ${thrown.hint}`);
-    write(this.errors, lines.join('\n') + '\n');
+    const { message, disk, path, hint } = thrown;
+    const lines = [`${red} ${message}`];
+    const told = `${message} ${hint ?? ''}`;
+    const showsPath = path !== undefined && path !== disk && mentions(told, path) < 2;
+    if (disk !== undefined && mentions(showsPath ? `${told} ${path}` : told, disk) < 2) lines.push(`  disk: ${disk}`);
+    if (showsPath) lines.push(`  path: ${path}`);
+    if (hint !== undefined) lines.push(`  what to do: ${hint}`);
+    writeLines(this.errors, lines);
+  }
+
+  /** In a pipe a sentence stays on one line, so that grep finds it. */
+  #wrapped(text: string, indent: number): string[] {
+    return this.out.isTTY === true ? wrapWords(render(text), columnsOf(this.out, this.env) - indent) : [render(text)];
+  }
+
+  #printRendered(lines: readonly string[]): void {
+    if (!this.wantsJson) this.out.write(lines.map((line) => `${line}\n`).join(''));
   }
 }
 
-/** Converts paths from the index's form (one character for each byte) to UTF-8 text with a leading slash. */
+/** Counts how often the text names a path, or a file below it. */
+function mentions(text: string, path: string): number {
+  const pieces = text.split(path);
+  return pieces.slice(1).filter((after, i) => /(^|[\s'"(])$/.test(pieces[i] ?? '') && /^($|[\s'"):,;/]|\.( |$))/.test(after)).length;
+}
+
+/** Converts paths from the index's form (one character for each byte) to text with a leading slash. */
 export function typedPaths(paths: readonly string[]): string[] {
-  return paths.map((path) => `/${Buffer.from(path, 'latin1').toString('utf8')}`);
-}
-
-/** 1536 → "1.5 KiB". */
-export function formatBytes(bytes: number): string {
-  const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'];
-  let value = bytes;
-  let unit = 0;
-  while (value >= 1024 && unit < units.length - 1) {
-    value /= 1024;
-    unit++;
-  }
-  const digits = unit === 0 || value >= 100 ? 0 : 1;
-  return `${value.toFixed(digits)} ${units[unit] ?? ''}`;
+  return paths.map((path) => `/${decodeName(Buffer.from(path, 'latin1'))}`);
 }
 
 /** Formats a disk's fill level as a percentage, or as a dash if it is unknown. */

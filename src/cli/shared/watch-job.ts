@@ -2,7 +2,6 @@
  * Shows the progress of a daemon's job until it ends: as a bar on a terminal, otherwise as plain lines. The job belongs to the daemon, so
  * interrupting the command with Ctrl-C does not cancel it.
  */
-import { SingleBar } from 'cli-progress';
 import { systemClock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
 import { formatDuration } from '../../base/values/duration.js';
@@ -11,18 +10,11 @@ import type { ControlClient } from '../../daemon/client/control-client.js';
 import type { JobAction, JobAnswer } from '../../daemon/jobs/jobs.js';
 import type { JobReport } from '../../daemon/control/status-report.js';
 import { isActive, type Job } from '../../durability/jobs/progress.js';
+import { describeProgress, progressView, type Progress } from './progress.js';
+import type { TextSink } from './terminal.js';
 
 /** How often the daemon is polled. */
 const POLL_MS = 500;
-/** The interval between progress lines when there is no terminal. */
-const LINE_MS = 10_000;
-const BAR_STEPS = 1000;
-
-/** Receives the progress. It is normally standard error, so that standard output holds only the result. */
-export interface ProgressSink {
-  readonly isTTY?: boolean | undefined;
-  write(text: string): unknown;
-}
 
 /** Asks the daemon to start, pause, resume, cancel or report a job. */
 export async function requestJob(
@@ -56,9 +48,9 @@ export function resultOf(answer: JobAnswer): unknown {
 export async function watchJob(
   client: ControlClient,
   kind: string,
-  { sink = process.stderr, between }: { sink?: ProgressSink; between?: (pause: () => void) => Promise<void> } = {},
+  { sink, between }: { sink?: TextSink; between?: (pause: () => void) => Promise<void> } = {},
 ): Promise<JobAnswer> {
-  const view = sink.isTTY === true ? new BarView() : new LineView(sink);
+  const view = progressView(sink);
   try {
     for (;;) {
       const answer = await requestJob(client, kind, 'status');
@@ -66,7 +58,7 @@ export async function watchJob(
       if (!isActive(job)) {
         return answer;
       }
-      view.show(job);
+      view.show(progressOf(job));
       await between?.(() => {
         view.end();
       });
@@ -84,21 +76,26 @@ function fraction({ doneBytes, totalBytes, doneItems, totalItems }: Job): number
   return undefined;
 }
 
-/** "42 %, 1.2 GiB of 3.0 GiB, 180 MiB/s, 3 min left: disk 2" */
+function progressOf(job: Job): Progress {
+  const { kind, state, doneBytes, totalBytes, doneItems, totalItems, ratePerSecond, secondsLeft, message } = job;
+  const running = state === 'running';
+  const details: string[] = [];
+  const bytes = totalBytes > 0 || doneBytes > 0;
+  if (bytes) details.push(totalBytes > 0 ? `${formatBytes(doneBytes)} of ${formatBytes(totalBytes)}` : formatBytes(doneBytes));
+  else if (totalItems > 0) details.push(`${doneItems} of ${totalItems}`);
+  if (running && ratePerSecond > 0) details.push(bytes ? `${formatBytes(ratePerSecond)}/s` : `${Math.round(ratePerSecond)}/s`);
+  return {
+    label: kind,
+    state: running ? undefined : state,
+    fraction: fraction(job),
+    secondsLeft: running ? secondsLeft : null,
+    details,
+    message,
+  };
+}
+
 export function describeJob(job: Job): string {
-  const parts: string[] = [];
-  const part = fraction(job);
-  if (job.state !== 'running') parts.push(job.state);
-  if (part !== undefined) parts.push(`${(part * 100).toFixed(part < 0.1 ? 1 : 0)} %`);
-  const bytes = job.totalBytes > 0 || job.doneBytes > 0;
-  if (bytes)
-    parts.push(job.totalBytes > 0 ? `${formatBytes(job.doneBytes)} of ${formatBytes(job.totalBytes)}` : formatBytes(job.doneBytes));
-  else if (job.totalItems > 0) parts.push(`${job.doneItems} of ${job.totalItems}`);
-  if (job.state === 'running' && job.ratePerSecond > 0)
-    parts.push(bytes ? `${formatBytes(job.ratePerSecond)}/s` : `${Math.round(job.ratePerSecond)}/s`);
-  if (job.state === 'running' && job.secondsLeft !== null) parts.push(`${formatDuration(job.secondsLeft)} left`);
-  const message = job.message === null ? '' : `${parts.length > 0 ? ': ' : ''}${job.message}`;
-  return parts.join(', ') + message;
+  return describeProgress(progressOf(job));
 }
 
 /** Parses a size such as "200M" into bytes. Returns undefined if the text is not a size. */
@@ -124,50 +121,4 @@ export function lastRunText({ state, started_at: startedAt, finished_at: finishe
   if (startedAt === null || finishedAt === null) return state;
   const took = `${state} ${formatSince(finishedAt, nowSeconds())}, took ${formatDuration(finishedAt - startedAt)}`;
   return message === null ? took : `${took}: ${message}`;
-}
-
-interface View {
-  show(job: Job): void;
-  /** May be called more than once. */
-  end(): void;
-}
-
-class BarView implements View {
-  readonly #bar = new SingleBar({ format: '{kind} {bar} {text}', stream: process.stderr, hideCursor: true, barsize: 30, linewrap: false });
-  #started = false;
-
-  show(job: Job): void {
-    const value = Math.round((fraction(job) ?? 0) * BAR_STEPS);
-    const payload = { kind: job.kind, text: describeJob(job) };
-    if (this.#started) this.#bar.update(value, payload);
-    else this.#bar.start(BAR_STEPS, value, payload);
-    this.#started = true;
-  }
-
-  end(): void {
-    if (this.#started) this.#bar.stop();
-    this.#started = false;
-  }
-}
-
-class LineView implements View {
-  readonly #sink: ProgressSink;
-  #shownMs: number | undefined;
-  #asked = 0;
-
-  constructor(sink: ProgressSink) {
-    this.#sink = sink;
-  }
-
-  show(job: Job): void {
-    // A job that ends within two seconds needs no progress line.
-    const now = this.#asked++ * POLL_MS;
-    if (now < 2000 || (this.#shownMs !== undefined && now - this.#shownMs < LINE_MS)) return;
-    this.#shownMs = now;
-    this.#sink.write(`${job.kind}: ${describeJob(job)}\n`);
-  }
-
-  end(): void {
-    this.#shownMs = undefined;
-  }
 }

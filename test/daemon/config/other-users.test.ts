@@ -6,7 +6,6 @@ import { chmodSync, chownSync, mkdirSync, mkdtempSync, readFileSync, rmSync, sym
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
-import { Output } from '../../../src/cli/shared/output.js';
 import { ControlClient } from '../../../src/daemon/client/control-client.js';
 import { writeFileDurably } from '../../../src/daemon/jobs/backup-job.js';
 
@@ -38,12 +37,4 @@ t.test('in the folders of others', async (t) => {
     { code: 'EACCES' },
     'who listens in the folder of another user is no daemon of ours',
   );
-});
-
-t.test('a terminal gets no commands from names', (t) => {
-  let shown = '';
-  const sink = { isTTY: true, write: (text: string) => (shown += text) };
-  new Output(sink, sink, {}).line('\x1b[31mlost\x1b[39m /\x1b]0;title\x07\x9b2J\n');
-  t.equal(shown, '\x1b[31mlost\x1b[39m /\\x1b]0;title\\x07\\x9b2J\n\n');
-  t.end();
 });

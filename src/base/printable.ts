@@ -1,0 +1,40 @@
+/** Makes text that a user chose, such as a file name, safe to show on a terminal or in a log. */
+import { Buffer, isUtf8 } from 'node:buffer';
+
+/** Control characters, line separators, the marks that reorder bidirectional text, and surrogates without a partner. */
+const UNPRINTABLE = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}\p{Cs}]/gu;
+
+/** As in Python's "surrogateescape", the byte B that is not part of valid UTF-8 is represented by the code unit RAW_BYTE_BASE + B. */
+const RAW_BYTE_BASE = 0xdc00;
+const UTF8_BYTES_MAX = 4;
+
+function escapeCharacter(character: string): string {
+  if (character === '\n') return '\\n';
+  if (character === '\t') return '\\t';
+  const raw = character.charCodeAt(0) - RAW_BYTE_BASE;
+  const bytes = raw >= 0x80 && raw <= 0xff ? [raw] : [...Buffer.from(character)];
+  return bytes.map((byte) => `\\x${byte.toString(16).padStart(2, '0')}`).join('');
+}
+
+/** Returns the text as one line, with the bytes of each unprintable character written as in the shell's $'…' quotes. */
+export function printable(text: string): string {
+  return text.replace(UNPRINTABLE, escapeCharacter);
+}
+
+/** Escapes the unprintable characters that JSON.stringify leaves alone. The text parses to the same value as before. */
+export function printableJson(json: string): string {
+  return json.replace(UNPRINTABLE, (found) => (found === '\n' ? found : `\\u${found.charCodeAt(0).toString(16).padStart(4, '0')}`));
+}
+
+/** Decodes a file name as UTF-8. Invalid bytes are not lost: `printable` shows their values. */
+export function decodeName(bytes: Buffer): string {
+  if (isUtf8(bytes)) return bytes.toString();
+  let text = '';
+  for (let at = 0; at < bytes.length;) {
+    let length = 1;
+    while (length <= UTF8_BYTES_MAX && !isUtf8(bytes.subarray(at, at + length))) length++;
+    if (length > UTF8_BYTES_MAX) text += String.fromCharCode(RAW_BYTE_BASE + bytes.readUInt8(at++));
+    else text += bytes.toString('utf8', at, (at += length));
+  }
+  return text;
+}
