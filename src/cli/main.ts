@@ -27,7 +27,9 @@ async function main(): Promise<void> {
       process.exit(exitCodeOf(failure));
     });
   try {
-    const command = await buildProgram({ folders: ownFolders(), output }, process.argv[2]);
+    const context = { folders: ownFolders(), output };
+    const command = await buildProgram(context, process.argv[2]);
+    command.hook('preAction', async (_, verb) => (await import('./shared/pool-arguments.js')).resolveArguments(context, verb));
     await command.parseAsync();
   } catch (error) {
     reportIfBug(error);

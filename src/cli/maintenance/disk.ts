@@ -158,7 +158,7 @@ Example:
     .action(async (name: string, which: string, options: { cancel?: boolean; watch?: boolean; json?: boolean }) => {
       const on = options.cancel !== true;
       const { answer, watched } = await withPool(context, name, 'disk drain', async (client, { unmounted }) => {
-        const answer = await send(context, client, { verb: 'disk-drain', disk: pathOr(which), on });
+        const answer = await send(context, client, { verb: 'disk-drain', disk: which, on });
         // Without a mount, the job runs only while this command keeps the pool open.
         const watched = options.watch === true || unmounted;
         if (on && watched && answer.disk.role !== 'witness') refuseFailed(await watchJob(client, 'drain'));
@@ -199,7 +199,7 @@ Example:
     )
     .action(async (name: string, old: string, directory: string, options: { force?: boolean; watch?: boolean; json?: boolean }) => {
       const { answer, leaving, watched } = await withPool(context, name, 'disk replace', async (client, { unmounted }) => {
-        const request = { verb: 'disk-replace', disk: pathOr(old), directory: resolve(directory), force: options.force === true } as const;
+        const request = { verb: 'disk-replace', disk: old, directory: resolve(directory), force: options.force === true } as const;
         const answer = await send(context, client, request);
         const leaving = await drainingDisks(client);
         // Without a mount, the job runs only while this command keeps the pool open.
@@ -249,7 +249,7 @@ Example:
 `,
     )
     .action(async (name: string, which: string, options: { force?: boolean; json?: boolean }) => {
-      const request = { verb: 'disk-remove', disk: pathOr(which), force: options.force === true } as const;
+      const request = { verb: 'disk-remove', disk: which, force: options.force === true } as const;
       const answer = await withPool(context, name, 'disk remove', async (client, { unmounted }) => {
         const answer = await send(context, client, request);
         if (answer.gone || !unmounted) return answer;
@@ -279,11 +279,6 @@ async function drainingDisks(client: ControlClient): Promise<DiskReport[]> {
 
 function emptyText(name: string, { number, path }: Pick<DiskReport, 'number' | 'path'>): string {
   return `Disk ${number} (${path}) is empty. Remove it with: ostraka disk remove ${name} ${number}`;
-}
-
-/** Makes a path absolute, because the daemon has another working directory. Numbers and ids are returned unchanged. */
-function pathOr(text: string): string {
-  return text.includes('/') || text.startsWith('.') ? resolve(text) : text;
 }
 
 async function ask(context: Context, name: string, verb: string, request: DiskRequest): Promise<DiskAnswer> {

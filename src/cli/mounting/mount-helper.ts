@@ -19,9 +19,11 @@ import { isKnownMountOption } from '../../daemon/config/mount-options.js';
 import { definedPools, readDefinition } from '../../daemon/config/pool-definition.js';
 import { poolStatus } from '../../daemon/client/pool-status.js';
 import type { Context } from '../shared/context.js';
+import { pathResolver } from '../shared/physical-path.js';
+import { poolsAt } from '../shared/pool-arguments.js';
 import { mountPool } from './mount.js';
 import { runProgram } from '../shared/run-program.js';
-import { findMounted, unmountPool } from './unmount.js';
+import { unmountPool } from './unmount.js';
 
 /** mount(8): "mount failure". */
 const EXIT_MOUNT_FAILED = 32;
@@ -132,7 +134,7 @@ async function remount({ folders }: Context, pool: string, directory: string, na
 }
 
 async function helpUnmount(context: Context, directory: string, lazy: boolean): Promise<void> {
-  const definition = await findMounted(context.folders, directory);
+  const [definition] = await poolsAt(context.folders, (await (await pathResolver())(directory)).path);
   // The pool is another user's, or is defined elsewhere. Its daemon notices the unmount by itself.
   if (definition === undefined) await runProgram('umount', ['-i', ...(lazy ? ['-l'] : []), directory]);
   else await unmountPool(context, definition, lazy);

@@ -1,15 +1,13 @@
 /** `ostraka unmount`: returns when everything is durable, the mount is gone and the daemon has exited. */
-import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { formatBytes } from '../../base/values/size.js';
 import { ControlClient, reachDaemon } from '../../daemon/client/control-client.js';
 import type { StopProgress } from '../../daemon/control/control-protocol.js';
-import { daemonPaths, type Folders } from '../../daemon/config/folders.js';
-import { definedPools, findDefinition, readDefinition, type PoolDefinition } from '../../daemon/config/pool-definition.js';
+import { daemonPaths } from '../../daemon/config/folders.js';
+import { readDefinition, type PoolDefinition } from '../../daemon/config/pool-definition.js';
 import { cleanDeadMount, refuseOpenPool, refuseWaitingMount, waitForExit } from '../../daemon/client/pool-status.js';
-import { mountsAt, tablePath } from '../../frontend/fuse/mount-table.js';
 import type { Context } from '../shared/context.js';
 import type { Output } from '../shared/output.js';
 
@@ -26,12 +24,13 @@ const PROGRESS_INTERVAL_MS = 2000;
 export function addUnmount(program: Command, context: Context): void {
   program
     .command('unmount')
+    .alias('umount')
     .description('unmount a pool; returns when everything is durable and the daemon has exited')
     .argument('<NAME|MOUNTPOINT>', 'the pool, or where it is mounted')
     .option('--lazy', 'unmount even if files are open: the mount disappears at once, and files that stay open soon fail')
     .addHelpText('after', '\nExample:\n  ostraka unmount photos\n  ostraka unmount /srv/photos\n')
-    .action(async (which: string, options: { lazy?: boolean }) => {
-      await unmountPool(context, await find(context.folders, which), options.lazy === true);
+    .action(async (name: string, options: { lazy?: boolean }) => {
+      await unmountPool(context, await readDefinition(context.folders, name), options.lazy === true);
     });
 }
 
@@ -105,31 +104,4 @@ function progressText({ step, dirty_bytes, unsynced_bytes, changes, late_disks }
   ];
   const late = late_disks.length === 0 ? '' : `; waiting for ${late_disks.join(', ')}`;
   return `${doing}…${left.length === 0 ? '' : ` left: ${left.join(', ')}`}${late}`;
-}
-
-/** Returns the pool that is, or last was, mounted at a path, or undefined if no known pool matches. */
-export async function findMounted(folders: Folders, path: string): Promise<PoolDefinition | undefined> {
-  const mountpoint = await tablePath(path);
-  const mount = (await mountsAt(path)).at(-1);
-  const found: PoolDefinition[] = [];
-  for (const name of await definedPools(folders)) {
-    const definition = await findDefinition(folders, name);
-    if (definition?.lastMountpoint === mountpoint) found.push(definition);
-  }
-  // Several pools may have used this mount point at different times.
-  return found.find(({ name }) => name === mount?.source) ?? found[0];
-}
-
-async function find(folders: Folders, which: string): Promise<PoolDefinition> {
-  // A pool name takes precedence, but a relative path is accepted too, as by umount(8).
-  if (!which.includes('/') && !which.startsWith('.')) {
-    const found = (await findDefinition(folders, which)) ?? (await findMounted(folders, which).catch(ignoreFailure));
-    return found ?? readDefinition(folders, which);
-  }
-  const found = await findMounted(folders, which);
-  if (found !== undefined) return found;
-  throw new OperatingError('ENOENT', 'no known pool is mounted at this path', {
-    path: resolve(which),
-    hint: '"ostraka list" shows where pools are mounted.',
-  });
 }

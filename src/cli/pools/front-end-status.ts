@@ -1,14 +1,9 @@
 /** Prints what `ostraka status --verbose` adds: the FUSE connection, and the count and latency of each operation. */
 import { plural } from '../../base/plural.js';
+import { formatMicroseconds } from '../../base/values/duration.js';
 import type { DurationsReport, FrontEndReport } from '../../daemon/control/front-end-report.js';
 import { STALL_MS } from '../../daemon/process/loop-delay.js';
 import type { Output } from '../shared/output.js';
-
-/** Formats a duration in the most readable unit. */
-export function formatMicroseconds(us: number): string {
-  if (us < 1000) return `${us} µs`;
-  return us < 1e6 ? `${(us / 1000).toPrecision(3)} ms` : `${(us / 1e6).toPrecision(3)} s`;
-}
 
 const BARS = ' ▁▂▃▄▅▆▇█';
 

@@ -1,7 +1,7 @@
 /** `ostraka init`: creates a pool from empty directories, each normally on its own disk. */
 import type { Command } from 'commander';
 import { plural } from '../../base/plural.js';
-import { formatCode, parseCode } from '../../daemon/config/code.js';
+import { formatCode, parseCode } from '../../base/values/code.js';
 import { createPool } from '../../daemon/offline/create-pool.js';
 import type { Context } from '../shared/context.js';
 

@@ -2,10 +2,10 @@
 import type { Command } from 'commander';
 import { systemClock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
-import { formatBytes } from '../../base/values/size.js';
+import { isUnlimited, parseCount } from '../../base/values/number.js';
+import { formatBytes, parseSize } from '../../base/values/size.js';
 import type { ControlClient } from '../../daemon/client/control-client.js';
 import type { QuotaAnswer, QuotaReport } from '../../daemon/requests/quota-requests.js';
-import { sizeBytes } from '../../daemon/config/settings.js';
 import type { Context } from '../shared/context.js';
 import { exitCodeOf } from '../shared/exit-codes.js';
 import { allPools } from './list.js';
@@ -47,11 +47,11 @@ export function addQuota(program: Command, context: Context): void {
  */
 function limit(option: string, text: string | undefined, parse: (text: string) => number | undefined): number | null | undefined {
   if (text === undefined) return undefined;
-  if (text === 'none') return null;
+  if (isUnlimited(text)) return null;
   const value = parse(text);
-  if (value !== undefined && Number.isSafeInteger(value)) return value;
+  if (value !== undefined) return value;
   throw new OperatingError('EINVAL', `"${text}" is not a valid value for ${option}`, {
-    hint: option === '--bytes' ? 'Give a size such as 500M, 10G or 1.5T, or none.' : 'Give a number such as 100000, or none.',
+    hint: option === '--bytes' ? 'Give a size such as 500M, 10G or 1.5T, or none.' : 'Give a number such as 100000 or 100k, or none.',
   });
 }
 
@@ -61,7 +61,7 @@ function addSet(quota: Command, { folders, output }: Context): void {
     .description('set or change the limits of a directory tree')
     .argument('<DIR>', 'a directory on a mounted pool')
     .option('--bytes <SIZE>', 'the byte limit, such as 500M, 10G or 1.5T (powers of 1024), or none')
-    .option('--inodes <NUMBER>', 'the limit on files, directories and links, including DIR, or none')
+    .option('--inodes <NUMBER>', 'the limit on files, directories and links, including DIR, such as 100k, or none')
     .option('--no-wait', 'return at once, and count the existing usage in the background')
     .option('--json', 'print JSON')
     .addHelpText(
@@ -85,8 +85,8 @@ Example:
 `,
     )
     .action(async (dir: string, options: { bytes?: string; inodes?: string; wait: boolean; json?: boolean }) => {
-      const bytes = limit('--bytes', options.bytes, sizeBytes);
-      const inodes = limit('--inodes', options.inodes, (text) => (/^\d+$/.test(text) ? Number(text) : undefined));
+      const bytes = limit('--bytes', options.bytes, parseSize);
+      const inodes = limit('--inodes', options.inodes, parseCount);
       if (bytes === undefined && inodes === undefined)
         throw new OperatingError('EINVAL', 'no limit is given', { hint: 'Give --bytes, --inodes, or both.' });
       const set = await withPath(folders, dir, async (client, { ino, isDirectory }) => {

@@ -1,10 +1,10 @@
 /** Builds the status of a pool that no daemon has open, from the superblocks and the file systems of its disks. */
 import { systemClock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
+import { parseCode } from '../../base/values/code.js';
 import type { Member } from '../../disk/identity/membership.js';
 import { nativeOpener } from '../../disk/open-disk-set.js';
 import { votersOf } from '../../quorum/change-membership.js';
-import { parseCode } from '../config/code.js';
 import type { Folders } from '../config/folders.js';
 import { sharedDeviceWarnings, type PlacedDisk } from '../health/devices.js';
 import { fileSystemState } from '../health/probe.js';

@@ -1,29 +1,7 @@
 /** Chooses and validates the erasure code and the voters of a new pool. These are pure functions, called by `init`. */
 import { OperatingError } from '../../base/errors.js';
-import { BLOB_SHARDS_MAX } from '../../base/limits.js';
 import { plural } from '../../base/plural.js';
-
-/** k data and m parity shards. */
-export interface Code {
-  readonly k: number;
-  readonly m: number;
-}
-
-export function formatCode({ k, m }: Code): string {
-  return `${k}+${m}`;
-}
-
-/** "4+2" → {k: 4, m: 2}. @throws OperatingError EINVAL */
-export function parseCode(text: string): Code {
-  const match = /^(\d{1,2})\+(\d{1,2})$/.exec(text);
-  const k = Number(match?.[1]);
-  const m = Number(match?.[2]);
-  if (match === null || k < 1 || k + m > BLOB_SHARDS_MAX)
-    throw new OperatingError('EINVAL', `"${text}" is not a valid code`, {
-      hint: `Give data and parity shards as K+M, such as 4+2, with K at least 1 and K+M at most ${BLOB_SHARDS_MAX}.`,
-    });
-  return { k, m };
-}
+import { formatCode, type Code } from '../../base/values/code.js';
 
 /** Returns the default code for a number of disks. */
 export function defaultCode(disks: number): Code {

@@ -41,6 +41,10 @@ export type PoolDefinition = v.InferOutput<typeof definitionSchema>;
 
 const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
 
+export function isPoolName(text: string): boolean {
+  return NAME.test(text);
+}
+
 /** @throws OperatingError EINVAL unless `name` is a valid pool name */
 export function checkPoolName(name: string): void {
   if (!NAME.test(name))

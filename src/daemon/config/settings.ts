@@ -1,8 +1,11 @@
 /** The settings of a pool: their names, units, bounds and defaults. pool/pool-settings.ts stores the values. */
 import * as v from 'valibot';
 import { OperatingError } from '../../base/errors.js';
-import { KiB, MiB, GiB } from '../../base/limits.js';
+import { MiB, GiB } from '../../base/limits.js';
 import { integer } from '../../base/data/schemas.js';
+import { parseDuration } from '../../base/values/duration.js';
+import { parseCount, plainText } from '../../base/values/number.js';
+import { formatExactBytes, parseSize } from '../../base/values/size.js';
 import type { NamespaceSettings } from '../../namespace/api/settings.js';
 import { READ_CACHE_BYTES_MAX, WRITE_BACK_BYTES_MAX } from '../limits.js';
 
@@ -82,25 +85,10 @@ export interface SettingKey {
   format(settings: Settings): string;
 }
 
-const durationMs = (text: string): number | undefined => {
-  const match = /^(\d+(?:\.\d+)?)(ms|s|min|h|d)?$/.exec(text);
-  if (match === null) return undefined;
-  return Math.round(
-    Number(match[1]) * { ms: 1, s: 1000, min: 60_000, h: HOUR_MS, d: 24 * HOUR_MS }[(match[2] ?? 's') as 'ms' | 's' | 'min' | 'h' | 'd'],
-  );
-};
-
-/** Parses a size such as 512, 64K, 1.5GiB or 2tb into bytes. Returns undefined if the text is not a size. */
-export const sizeBytes = (text: string): number | undefined => {
-  const match = /^(\d+(?:\.\d+)?)\s*(?:([kmgtp])(?:i?b)?|b)?$/i.exec(text);
-  if (match === null) return undefined;
-  const units = { k: KiB, m: MiB, g: GiB, t: 1024 * GiB, p: 1024 * 1024 * GiB, '': 1 };
-  const unit = units[(match[2] ?? '').toLowerCase() as keyof typeof units];
-  return Math.round(Number(match[1]) * unit);
-};
-
-const formatSize = (bytes: number): string =>
-  bytes % MiB === 0 ? `${bytes / MiB}MiB` : bytes % KiB === 0 ? `${bytes / KiB}KiB` : `${bytes}`;
+function durationMs(text: string): number | undefined {
+  const ms = parseDuration(text);
+  return ms === undefined ? undefined : Math.round(ms);
+}
 
 function refuse(key: SettingKey, text: string): never {
   throw new OperatingError('EINVAL', `"${text}" is not a valid value for ${key.key}`, { hint: `Give ${key.values}.` });
@@ -119,7 +107,7 @@ export const settingKeys: readonly SettingKey[] = [
     values: 'interval or close',
     live: true,
     parse(text) {
-      return checked(this, text, text);
+      return checked(this, text, plainText(text).toLowerCase());
     },
     format: (settings) => settings.durability,
   },
@@ -141,9 +129,9 @@ export const settingKeys: readonly SettingKey[] = [
     values: 'a size from 1MiB to 16GiB',
     live: true,
     parse(text) {
-      return checked(this, text, sizeBytes(text));
+      return checked(this, text, parseSize(text));
     },
-    format: (settings) => formatSize(settings.readCacheBytes),
+    format: (settings) => formatExactBytes(settings.readCacheBytes),
   },
   {
     key: 'upload-memory',
@@ -152,15 +140,15 @@ export const settingKeys: readonly SettingKey[] = [
     values: 'a size from 16MiB to 16GiB',
     live: false,
     parse(text) {
-      return checked(this, text, sizeBytes(text));
+      return checked(this, text, parseSize(text));
     },
-    format: (settings) => formatSize(settings.uploadMemoryBytes),
+    format: (settings) => formatExactBytes(settings.uploadMemoryBytes),
   },
   {
     key: 'snapshot-interval',
     field: 'snapshotIntervalMs',
     summary: 'how often an index backup is written to the disks',
-    values: 'a time from 10min to 365d, such as 6h or 1d',
+    values: 'a time from 10min to 365d, such as 30m, 6h or 1w',
     live: true,
     parse(text) {
       return checked(this, text, durationMs(text));
@@ -175,7 +163,7 @@ export const settingKeys: readonly SettingKey[] = [
     values: 'a number from 1 to 1000',
     live: true,
     parse(text) {
-      return checked(this, text, /^\d+$/.test(text) ? Number(text) : undefined);
+      return checked(this, text, parseCount(text));
     },
     format: (settings) => String(settings.snapshotKeep),
   },

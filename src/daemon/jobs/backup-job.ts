@@ -9,6 +9,7 @@ import type { Cancel, Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeater.js';
 import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
+import { formatCode } from '../../base/values/code.js';
 import type { Disk } from '../../disk/device/disk.js';
 import { takesWrites, type DiskSet } from '../../disk/disk-set.js';
 import { JobEnded, type JobContext, type JobKind, type JobOptions } from '../../durability/jobs/job.js';
@@ -16,7 +17,6 @@ import { expireBackups, listBackups, readBackup, backupDate, backupName, BackupW
 import type { ExportAbout } from '../../index/export-format.js';
 import { exportRows } from '../../index/export.js';
 import type { IndexStore, IndexView } from '../../index/api/index-store.js';
-import { formatCode } from '../config/code.js';
 import { renameDurably } from '../config/folders.js';
 import type { JobRunner } from './jobs.js';
 import type { Settings } from '../config/settings.js';

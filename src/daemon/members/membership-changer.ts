@@ -18,11 +18,11 @@ import { newUuid, type DiskNumber } from '../../base/data/ids.js';
 import { POOL_DISKS_MAX } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
+import { formatCode } from '../../base/values/code.js';
 import { takesWrites, type DiskSet, type SetMember } from '../../disk/disk-set.js';
 import type { Member, Membership, MemberState } from '../../disk/identity/membership.js';
 import { changeMembers } from '../../quorum/change-membership.js';
 import type { QuorumLog } from '../../quorum/api/quorum-log.js';
-import { formatCode } from '../config/code.js';
 import { MEMBERS_RETRY_MS } from '../limits.js';
 import { nextVoterStep } from './voter-placement.js';
 

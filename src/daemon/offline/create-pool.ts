@@ -8,6 +8,7 @@ import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../b
 import { newUuid } from '../../base/data/ids.js';
 import { POOL_DISKS_MAX } from '../../base/limits.js';
 import { plural } from '../../base/plural.js';
+import { formatCode, type Code } from '../../base/values/code.js';
 import type { Membership } from '../../disk/identity/membership.js';
 import { LOCK_FILE } from '../../disk/device/native-disk.js';
 import { withDirectory } from '../../disk/identity/disk-opener.js';
@@ -18,7 +19,7 @@ import { withUnfinished } from '../../disk/identity/unfinished.js';
 import { SUPERBLOCK_FILE } from '../../disk/identity/superblock.js';
 import { QUORUM_DIRECTORY } from '../../quorum/format/voter-format.js';
 import { checkCandidate, checkZone, fileSystemWarnings, refuseTwice, type Candidate } from '../members/candidates.js';
-import { checkCode, defaultCode, formatCode, planVoters, type Code, type VoterPlan } from '../config/code.js';
+import { checkCode, defaultCode, planVoters, type VoterPlan } from '../config/code.js';
 import { creationEnvironment, type CreationEnvironment } from '../pool/environment.js';
 import { ensureFolder, poolPaths, type Folders } from '../config/folders.js';
 import { sharedDeviceWarnings } from '../health/devices.js';

@@ -1,7 +1,8 @@
 /** Tests the histogram that counts durations by powers of two, and its text form. */
 import t from 'tap';
 import { Histogram } from '../../../src/base/async/histogram.js';
-import { histogramText, formatMicroseconds } from '../../../src/cli/pools/front-end-status.js';
+import { formatMicroseconds } from '../../../src/base/values/duration.js';
+import { histogramText } from '../../../src/cli/pools/front-end-status.js';
 
 t.test('durations by powers of two', async (t) => {
   const histogram = new Histogram();

@@ -1,6 +1,7 @@
 /** Tests the choice of code and voters for each number of disks. */
 import t from 'tap';
-import { checkCode, defaultCode, formatCode, parseCode, planVoters } from '../../../src/daemon/config/code.js';
+import { formatCode, parseCode } from '../../../src/base/values/code.js';
+import { checkCode, defaultCode, planVoters } from '../../../src/daemon/config/code.js';
 
 const none = (count: number): undefined[] => Array.from({ length: count }, () => undefined);
 
@@ -15,7 +16,7 @@ t.test('default codes', async (t) => {
 t.test('parsing', async (t) => {
   t.same(parseCode('4+2'), { k: 4, m: 2 });
   t.same(parseCode('1+0'), { k: 1, m: 0 });
-  for (const text of ['', '4', '4-2', '0+2', '30+3', '4+2 ', '-1+2', '4+2+1', '999+1'])
+  for (const text of ['', '4', '4-2', '0+2', '30+3', '4+2x', '-1+2', '4+2+1', '999+1'])
     t.throws(() => parseCode(text), { code: 'EINVAL' }, text);
 });
 

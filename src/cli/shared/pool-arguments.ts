@@ -1,0 +1,110 @@
+/**
+ * Resolves the arguments that name a pool or a disk, before any verb runs. A verb gets this by the names of its arguments:
+ *
+ *   NAME         a pool's name or mount point; the verb receives the name
+ *   DISK, OLD    a disk of that pool, in any form; the verb receives the form that every daemon knows
+ */
+import { resolve } from 'node:path';
+import type { Command } from 'commander';
+import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import { exists, type Folders } from '../../daemon/config/folders.js';
+import {
+  definedPools,
+  definitionPath,
+  findDefinition,
+  isPoolName,
+  readDefinition,
+  type PoolDefinition,
+} from '../../daemon/config/pool-definition.js';
+import { mountTable, type MountEntry } from '../../frontend/fuse/mount-table.js';
+import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
+import type { Context } from './context.js';
+import { pathResolver } from './physical-path.js';
+
+/** `init` names a pool that does not exist yet, and mount(8) passes a source that its helper interprets. */
+const LITERAL_NAME = new Set(['init', 'mount-helper']);
+
+/** Replaces the pool and disk arguments of the verb that is about to run. */
+export async function resolveArguments(context: Context, verb: Command): Promise<void> {
+  if (LITERAL_NAME.has(verb.name())) return;
+  const values: unknown[] = verb.processedArgs;
+  let pool: string | undefined;
+  for (const [place, argument] of verb.registeredArguments.entries()) {
+    const [kind, text] = [argument.name().split('|')[0], values[place]];
+    if (typeof text !== 'string') continue;
+    if (kind === 'NAME') values[place] = pool = await poolName(context.folders, text);
+    else if ((kind === 'DISK' || kind === 'OLD') && pool !== undefined)
+      values[place] = await diskName(context, await readDefinition(context.folders, pool), text);
+  }
+}
+
+/** A defined name takes precedence over a relative path. An unknown name is returned as it is, for the verb to report. */
+async function poolName(folders: Folders, text: string): Promise<string> {
+  if (text === '' || (isPoolName(text) && (await exists(definitionPath(folders, text))))) return text;
+  const { path } = await (await pathResolver())(text);
+  const found = await poolsAt(folders, path);
+  const [only, other] = found;
+  if (only !== undefined && other === undefined) return only.name;
+  if (only !== undefined)
+    throw new OperatingError('ENOENT', 'no pool is mounted at this path, and several were last mounted there', {
+      path,
+      hint: `Give the pool's name: ${found.map(({ name }) => name).join(', ')}.`,
+    });
+  if (!text.includes('/') && !text.startsWith('.')) return text;
+  const mount = (await mountTable()).findLast(({ mountpoint }) => `${path}/`.startsWith(`${mountpoint}/`));
+  const ours = mount?.type === MOUNT_TYPE && isPoolName(mount.source);
+  // If the definition of the mounted pool is damaged, that is the cause to report.
+  if (ours) await findDefinition(folders, mount.source);
+  throw new OperatingError('ENOENT', 'no known pool is mounted at this path', {
+    path,
+    hint:
+      ours && mount.mountpoint !== path
+        ? `The path is inside pool "${mount.source}". Give its name, or its mount point ${mount.mountpoint}.`
+        : '"ostraka list" shows where pools are mounted.',
+  });
+}
+
+/**
+ * Returns the known pool that is mounted at a path or, if none is mounted, the pools that were last mounted there. Damaged definitions are
+ * skipped.
+ * @param path in the form that the mount table uses
+ */
+export async function poolsAt(folders: Folders, path: string): Promise<PoolDefinition[]> {
+  const mount = (await mountTable()).findLast(({ mountpoint, type }) => mountpoint === path && type === MOUNT_TYPE);
+  const found: PoolDefinition[] = [];
+  for (const name of await definedPools(folders)) {
+    if (mount !== undefined && name !== mount.source) continue;
+    const definition = await findDefinition(folders, name).catch(ignoreFailure);
+    if (definition === undefined) continue;
+    if (definition.lastMountpoint === path || (mount !== undefined && (await hasMoved(folders, definition, mount)))) found.push(definition);
+  }
+  return found;
+}
+
+/** A mount moves when a parent directory is renamed. It may also be a bind mount, or another user's pool of the same name. */
+async function hasMoved(folders: Folders, definition: PoolDefinition, mount: MountEntry): Promise<boolean> {
+  const { poolStatus } = await import('../../daemon/client/pool-status.js');
+  return (await poolStatus(folders, definition).catch(ignoreFailure))?.mountpoint === mount.mountpoint;
+}
+
+/** A disk's number or a prefix of its id takes precedence over a relative path. */
+async function diskName({ output }: Context, { members }: PoolDefinition, text: string): Promise<string> {
+  const absolute = resolve(text);
+  const named = members.filter(({ number, id }) => String(number) === text || (/^[0-9a-f]{4,}$/.test(text) && id.startsWith(text)));
+  const here = members.find(({ directory }) => directory === absolute);
+  if (named.length > 0) {
+    if (here !== undefined && !named.includes(here))
+      output.warning(`"${text}" is taken as disk ${named[0]?.number ?? ''}. For disk ${here.number}, at ${absolute}, write ./${text}`);
+    return text;
+  }
+  if (here !== undefined) return absolute;
+  if (text === '') return text;
+  const physical = await pathResolver();
+  const { path } = await physical(text);
+  const places = await Promise.all(members.map(({ directory }) => physical(directory)));
+  const [only, other] = new Set(members.filter((_, i) => places[i]?.path === path).map(({ directory }) => directory));
+  if (only !== undefined && other !== undefined)
+    throw new OperatingError('EINVAL', `"${text}" matches several disks`, { hint: 'Give the number that "ostraka disk list" shows.' });
+  // The daemon may know the disk by a directory that the definition lacks. It has another working directory.
+  return only ?? (text.includes('/') || text.startsWith('.') ? absolute : text);
+}
