@@ -30,7 +30,7 @@ const keepBugs = {
 };
 
 export default tseslint.config(
-  { ignores: ['dist/', 'node_modules/', 'native/*/build/', '.build-*/', '.tap/', 'eslint.config.js'] },
+  { ignores: ['dist/', 'node_modules/', 'build/', 'native/*/build/', '.build-*/', '.tap/', 'eslint.config.js'] },
   js.configs.recommended,
   ...tseslint.configs.recommendedTypeChecked,
   { languageOptions: { parserOptions: { projectService: true, tsconfigRootDir: import.meta.dirname } } },
@@ -47,6 +47,7 @@ export default tseslint.config(
       eqeqeq: ['error', 'always'],
     },
   },
+  { files: ['bin/*.js'], ...tseslint.configs.disableTypeChecked },
   // tap's runner waits for its subtests itself.
   {
     files: ['test/**/*.ts'],

@@ -1,24 +1,34 @@
 #!/bin/sh
-# Builds the native modules with node-gyp if their sources have changed. The build uses the headers of the Node installation on the PATH
-# if it has them (Debian's and NodeSource's packages do). Otherwise node-gyp downloads them.
+# Builds the native modules with node-gyp if their sources have changed. With OSTRAKA_WERROR=1, compiler warnings are errors. They are not
+# by default, because each new compiler adds warnings.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
-gyp="$here/../node_modules/.bin/node-gyp"
-prefix=$(node -p 'require("path").dirname(require("path").dirname(process.execPath))')
-nodedir=
-[ -f "$prefix/include/node/node_api.h" ] && nodedir="--nodedir=$prefix"
+cd "$here/.."
+. native/node-headers.sh
+
+# A checkout has its own node-gyp. In an installed package, npm provides one.
+gyp() {
+  if [ -x "$here/../node_modules/.bin/node-gyp" ]; then "$here/../node_modules/.bin/node-gyp" "$@"; else npm exec --no -c "node-gyp $*"; fi
+}
+
+# npm may put better-sqlite3 inside this package or next to it. Its header is given in the environment, because gyp's makefiles break on
+# paths with spaces.
+sqlite=$(node -p 'path.dirname(require.resolve("better-sqlite3/package.json"))')/deps/sqlite3
+export CPLUS_INCLUDE_PATH="$sqlite${uv_headers:+:$uv_headers}${CPLUS_INCLUDE_PATH:+:$CPLUS_INCLUDE_PATH}"
+[ "${OSTRAKA_WERROR:-}" != 1 ] || export CXXFLAGS="-Werror ${CXXFLAGS:-}"
+
 for module in io fuse; do
   cd "$here/$module"
   built="build/Release/ostraka_$module.node"
   if [ -f "$built" ] && [ -z "$(find . -path ./build -prune -o -type f -newer "$built" -print -quit)" ]; then continue; fi
   printf 'building native/%s\n' "$module" >&2
-  # The makefiles contain relative paths, so a checkout that was moved or copied must be configured again.
-  if ! [ build/Makefile -nt binding.gyp ] || [ "$(cat build/configured-in 2>/dev/null)" != "$PWD" ]; then
-    # shellcheck disable=SC2086 # an empty value must not become an argument
-    "$gyp" configure --silent $nodedir
-    pwd >build/configured-in
+  # The makefiles contain paths to this folder and to Node's headers, so they are made again if either has changed.
+  configured="$PWD ${npm_config_nodedir:-}"
+  if ! [ build/Makefile -nt binding.gyp ] || [ "$(cat build/configured-in 2>/dev/null)" != "$configured" ]; then
+    gyp configure --loglevel=error
+    printf '%s\n' "$configured" >build/configured-in
   fi
-  "$gyp" build --silent --jobs=2 >/dev/null
+  gyp build --silent --jobs=2 >/dev/null
   # make does not relink when only a README or a test has changed. Without this, every later run would call make again.
   touch "$built"
 done

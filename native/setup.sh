@@ -1,6 +1,6 @@
 #!/bin/sh
-# Sets up a checkout on Debian with Node 20 or newer: installs Debian and npm packages, then builds the native modules and the TypeScript.
-# The script skips the steps that are already done, and prints what it installs and why.
+# Sets up a checkout: installs Debian and npm packages, then builds the native modules and the TypeScript. The script skips the steps that
+# are already done, and prints what it installs and why. On other systems it names the packages to install.
 #
 # Usage: setup.sh [test|service|long|bench]
 # The argument adds the programs needed by "npm test", by the systemd test, by all long tests, or by the benchmarks.
@@ -13,17 +13,8 @@ fail() { say "$*"; exit 1; }
 command -v node >/dev/null 2>&1 || fail 'Node 20 or newer is needed, and no "node" is on the PATH.'
 node -e 'process.exit(Number(process.versions.node.split(".")[0]) >= 20 ? 0 : 1)' || fail "Node 20 or newer is needed, this is $(node --version)."
 
-packages=
-why=
-need() { # PACKAGE REASON
-  packages="$packages $1"
-  why="$why
-    $1: $2"
-}
-{ command -v make && command -v g++; } >/dev/null 2>&1 || need build-essential 'compiles the native modules'
-command -v python3 >/dev/null 2>&1 || need python3 'runs node-gyp, which builds them'
-[ -f /usr/include/isa-l.h ] || need libisal-dev 'erasure code and checksums (Intel ISA-L)'
-[ -f /usr/include/xxhash.h ] || need libxxhash-dev 'checksums (xxHash)'
+. native/requirements.sh
+need_for_build
 command -v fusermount3 >/dev/null 2>&1 || need fuse3 'lets users other than root mount a pool'
 case "${1:-}" in
   test | service | long | bench)
@@ -31,10 +22,10 @@ case "${1:-}" in
     command -v rsync >/dev/null 2>&1 || need rsync 'a program that the tests run on a mount'
     command -v setfacl >/dev/null 2>&1 || need acl 'a program that the tests run on a mount'
     command -v setfattr >/dev/null 2>&1 || need attr 'a program that the tests run on a mount'
-    command -v fincore >/dev/null 2>&1 || need util-linux-extra 'shows tests what is in the page cache'
+    command -v fincore >/dev/null 2>&1 || need util-linux-extra 'shows tests what is in the page cache' util-linux
     command -v mkfs.btrfs >/dev/null 2>&1 || need btrfs-progs 'formats btrfs disks for the tests'
     command -v mkfs.xfs >/dev/null 2>&1 || need xfsprogs 'formats XFS disks for the tests'
-    [ -e "$(echo /usr/lib/*/libfuse.so.2)" ] || need libfuse2 'needed by the npm package fuse-native (ostraka mount --binding fuse-native)'
+    PATH=$PATH:/sbin ldconfig -p | grep -qF libfuse.so.2 || need libfuse2 'needed by the npm package fuse-native (ostraka mount --binding fuse-native)' fuse-libs fuse2
     ;;
 esac
 case "${1:-}" in
@@ -58,9 +49,9 @@ if [ "${1:-}" = bench ]; then
 fi
 
 if [ -n "$packages" ]; then
-  install="apt-get install -y --no-install-recommends$packages"
+  command -v apt-get >/dev/null 2>&1 || fail "$(explain_missing)"
+  install="$manager$packages"
   say "these Debian packages are missing:$why"
-  command -v apt-get >/dev/null 2>&1 || fail "apt-get was not found. Install the packages with your system's package manager."
   if [ "$(id -u)" -eq 0 ]; then
     sudo=
   elif command -v sudo >/dev/null 2>&1; then
@@ -76,16 +67,12 @@ if [ -n "$packages" ]; then
     fail "apt-get failed. Once it works, run: ${sudo}apt-get update && $sudo$install"
 fi
 
-# Make npm compile its native modules against the headers of the Node installation on the PATH, as native/build.sh does.
-prefix=$(node -p 'require("path").dirname(require("path").dirname(process.execPath))')
-if [ -f "$prefix/include/node/node_api.h" ]; then
-  npm_config_nodedir=$prefix
-  export npm_config_nodedir
-fi
+. native/node-headers.sh
 if ! [ node_modules/.package-lock.json -nt package-lock.json ] ||
   ! node -e 'new (require("better-sqlite3"))(":memory:").close()' >/dev/null 2>&1; then
   say 'installing npm packages (npm ci)'
-  npm ci --include=dev --no-audit --no-fund >&2
+  # This script does the package's own build below, with its types checked.
+  OSTRAKA_SETUP=1 npm ci --include=dev --no-audit --no-fund >&2
   touch node_modules/.package-lock.json
 fi
 

@@ -5,7 +5,6 @@
       "-O3",
       "-Wall",
       "-Wextra",
-      "-Werror",
       "-fvisibility=hidden"
     ],
     "cflags_cc!": [
@@ -53,9 +52,6 @@
         "exports/rows-addon.cc",
         "rows/batch.cc",
         "rows/rows.cc"
-      ],
-      "include_dirs": [
-        "../../node_modules/better-sqlite3/deps/sqlite3"
       ],
       "ldflags": [
         "-Wl,-z,nodelete"

@@ -3,12 +3,10 @@
  * wait run on native threads and return a promise, so nothing here blocks.
  */
 import { Buffer } from 'node:buffer';
-import { createRequire } from 'node:module';
-import { join } from 'node:path';
 import { assert } from '../assert.js';
 import { errnoName, OperatingError } from '../errors.js';
 import { FuseNotifier } from './fuse-notifier.js';
-import { packageRoot } from '../package-root.js';
+import { builtPath, loadNative } from './load-native.js';
 
 interface NativeOutcome {
   readonly error: number;
@@ -59,15 +57,14 @@ interface NativeModule {
   probe(waiter: string, path: string): Promise<NativeOutcome>;
 }
 
-const BUILT = join(packageRoot, 'native/fuse/build/Release');
 /** A helper program that makes the system calls which may wait for this process. */
-const WAITER = join(BUILT, 'ostraka-waiter');
+const WAITER = builtPath('fuse', 'ostraka-waiter');
 
 let loaded: NativeModule | undefined;
 
 /** Loaded at the first use, so that programs that never mount do not need the module. */
 function native(): NativeModule {
-  loaded ??= createRequire(import.meta.url)(join(BUILT, 'ostraka_fuse.node')) as NativeModule;
+  loaded ??= loadNative(builtPath('fuse', 'ostraka_fuse.node'), false) as NativeModule;
   return loaded;
 }
 

@@ -5,10 +5,7 @@
  * Asynchronous calls never reject: they resolve with their result or with a negative errno(3) number. Arguments that no correct program
  * passes, such as bad handles or ranges and paths with `..`, throw a TypeError or RangeError synchronously.
  */
-import { constants } from 'node:os';
-import { join } from 'node:path';
-import { crashOnBug, OperatingError } from '../errors.js';
-import { packageRoot } from '../package-root.js';
+import { builtPath, loadNative } from './load-native.js';
 
 /** Identifies a disk's queues and threads. A handle is never reused. */
 export type DiskHandle = number & { readonly brand: 'disk handle' };
@@ -245,31 +242,6 @@ export interface NativeIo {
   become(program: string, args: readonly string[], environment: readonly string[], kept: number): Status;
 }
 
-/** Returns the path of a built module of native/io. */
-export function nativePath(name: 'io' | 'rows'): string {
-  return join(packageRoot, 'native', 'io', 'build', 'Release', `ostraka_${name}.node`);
-}
-
-/**
- * Loads a native module and returns its exports.
- * @throws OperatingError ENOENT if it was not built
- */
-export function loadNative(path: string): unknown {
-  try {
-    // Node exports OpenSSL's `gf_mul`. Without DEEPBIND, ISA-L would call that instead of its own function of the same name, and crash.
-    const module: { exports: unknown } = { exports: {} };
-    process.dlopen(module, path, constants.dlopen.RTLD_LAZY | constants.dlopen.RTLD_DEEPBIND);
-    return module.exports;
-  } catch (cause) {
-    crashOnBug(cause);
-    throw new OperatingError('ENOENT', `the native I/O module cannot be loaded: ${path}`, {
-      path,
-      hint: 'Run "npm run build" in the package folder (it needs g++, make and libisal-dev).',
-      cause,
-    });
-  }
-}
-
 let loaded: NativeIo | undefined;
 
 /**
@@ -277,5 +249,5 @@ let loaded: NativeIo | undefined;
  * @throws OperatingError ENOENT if it was not built
  */
 export function nativeIo(): NativeIo {
-  return (loaded ??= loadNative(nativePath('io')) as NativeIo);
+  return (loaded ??= loadNative(builtPath('io', 'ostraka_io.node')) as NativeIo);
 }

@@ -1,5 +1,5 @@
 /** The typed bindings of the native module that writes and verifies index rows. Only index/ uses them. */
-import { loadNative, nativePath } from './native-io.js';
+import { builtPath, loadNative } from './load-native.js';
 
 export interface NativeRows {
   /** The path from which SQLite loads the module as an extension. */
@@ -19,6 +19,6 @@ let loaded: NativeRows | undefined;
  * @throws OperatingError ENOENT if it was not built
  */
 export function nativeRows(): NativeRows {
-  const path = nativePath('rows');
+  const path = builtPath('io', 'ostraka_rows.node');
   return (loaded ??= { ...(loadNative(path) as Omit<NativeRows, 'path'>), path });
 }

@@ -1,0 +1,22 @@
+#!/bin/sh
+# Builds the package where npm installed it. npm runs this script through ../binding.gyp. It installs no system packages.
+#
+# Usage: install.sh [check]
+# With "check", it only reports missing system packages.
+set -eu
+cd "$(dirname "$0")/.."
+
+. native/requirements.sh
+need_for_build
+if [ -n "$packages" ]; then
+  printf '\nostraka cannot be built: %s\n\n' "$(explain_missing)" >&2
+  exit 1
+fi
+[ "${1:-}" != check ] && [ "${OSTRAKA_SETUP:-}" != 1 ] || exit 0
+
+# The outer make's settings would apply to the builds of the native modules too.
+unset MAKEFLAGS MAKELEVEL MFLAGS
+sh native/build.sh
+# Development checks the types. Their declarations are not installed here.
+node "$(node -p 'require.resolve("typescript/bin/tsc")')" -p . --noCheck --types null --incremental false --tsBuildInfoFile null
+chmod +x dist/src/cli/main.js
