@@ -38,3 +38,9 @@ export function decodeName(bytes: Buffer): string {
   }
   return text;
 }
+
+/** Quotes a word for the shell if it needs it, so that a command in a message can be copied as it is shown. */
+export function shellWord(word: string): string {
+  if (/^[\p{L}\p{N}_@%+=:,./-]+$/u.test(word)) return word;
+  return printable(word) === word ? `'${word.replaceAll("'", "'\\''")}'` : `$'${printable(word.replace(/[\\']/g, '\\$&'))}'`;
+}

@@ -13,6 +13,7 @@ import type { Context } from '../shared/context.js';
 import { formatLevel, type Output } from '../shared/output.js';
 import { refuseFailed, watchJob } from '../shared/watch-job.js';
 import { withPool } from '../shared/with-pool.js';
+import { removeRebuiltDisks } from './rebuilt-disks.js';
 
 const DISK_ARGUMENT = "the disk's path, number, or a prefix of its id";
 
@@ -89,7 +90,7 @@ function print(output: Output, { disks, voters }: StatusReport): void {
     }),
     [0, 4, 5, 6, 7, 8, 9, 10, 11],
   );
-  for (const { path, reason } of disks) if (reason !== null) output.line(`${path}: ${reason}`);
+  for (const { path, reason } of disks) if (reason !== null) output.paragraph(`${path}: ${reason}`);
 }
 
 function addAdd(disk: Command, context: Context): void {
@@ -190,15 +191,15 @@ function addReplace(disk: Command, context: Context): void {
       `
 If the old disk is offline, it is declared failed and its shards are rebuilt
 from the other disks. If it can still be read, it is drained, and must stay
-connected until it is empty. If it was a voter, another disk takes over its
-vote.
+connected until it is empty. If it was a voter, its vote passes to a disk that
+has none, which need not be the new one.
 
 Example:
   ostraka disk replace photos /mnt/c /mnt/g --watch
 `,
     )
     .action(async (name: string, old: string, directory: string, options: { force?: boolean; watch?: boolean; json?: boolean }) => {
-      const { answer, leaving, watched } = await withPool(context, name, 'disk replace', async (client, { unmounted }) => {
+      const { answer, leaving, watched, removed } = await withPool(context, name, 'disk replace', async (client, { unmounted }) => {
         const request = { verb: 'disk-replace', disk: old, directory: resolve(directory), force: options.force === true } as const;
         const answer = await send(context, client, request);
         const leaving = await drainingDisks(client);
@@ -210,7 +211,7 @@ Example:
           if (leaving.length > 0) refuseFailed(await watchJob(client, 'drain'));
           refuseFailed(healed);
         }
-        return { answer, leaving, watched };
+        return { answer, leaving, watched, removed: watched ? await removeRebuiltDisks(client, output) : [] };
       });
       if (options.json === true) {
         output.json(answer);
@@ -223,8 +224,10 @@ Example:
             ? emptyText(name, disk)
             : `Leave disk ${disk.number} (${disk.path}) connected until it is empty. Watch it with: ostraka disk drain ${name} ${disk.number} --watch`,
         );
-      if (!watched && leaving.length === 0)
-        output.line(`The missing shards are being rebuilt. Watch the progress with: ostraka heal ${name} --watch`);
+      for (const line of removed) output.line(line);
+      if (leaving.length > 0) return;
+      if (watched) output.line('The rebuild is complete, and all blobs are intact.');
+      else output.line(`The missing shards are being rebuilt. Watch the progress with: ostraka heal ${name} --watch`);
     });
 }
 

@@ -11,6 +11,7 @@ import { RELEASED_JOB_FIELDS } from '../shared/json.js';
 import type { Output } from '../shared/output.js';
 import { describeJob, formatSince, nowSeconds, refuseFailed, requestJob, watchJob } from '../shared/watch-job.js';
 import { withPool } from '../shared/with-pool.js';
+import { removeRebuiltDisks } from './rebuilt-disks.js';
 
 const details = `
 Rebuilds missing or damaged shards from the other shards of their blobs,
@@ -56,6 +57,7 @@ export function addHeal(program: Command, context: Context): void {
         // Without a mount, the job runs only while this command keeps the pool open.
         const stays = options.watch === true || unmounted;
         const answer = stays ? await watchJob(client, 'heal') : started;
+        if (stays && answer.job.state === 'done') for (const line of await removeRebuiltDisks(client, output)) output.line(line);
         report(output, answer, await requestHealth(client), options.json === true);
         if (stays) refuseFailed(answer);
       });

@@ -24,11 +24,13 @@ export function addIndex(program: Command, context: Context): void {
     .description('write a consistent copy of the index to a file or to standard output; the pool may be mounted')
     .argument('<NAME>', 'the pool')
     .argument('[FILE]', 'the output file; - means standard output', '-')
+    .option('--json', 'print JSON')
     .addHelpText(
       'after',
       `
 An export holds names, attributes and the small files that are still stored in
-the index. All other file data stays on the disks.
+the index. All other file data stays on the disks. An export is binary, and is
+not written to a terminal. --json needs FILE.
 
 Example:
   ostraka index export photos /backup/photos.ostraka
@@ -44,6 +46,7 @@ Example:
     .argument('<NAME>', 'the pool')
     .argument('<FILE>', 'an export or an index backup')
     .option('--yes', 'make the change; without this option, only show the plan')
+    .option('--json', 'print JSON')
     .addHelpText(
       'after',
       `
@@ -61,6 +64,7 @@ Example:
     .command('snapshot')
     .description('write an index backup to the disks now; by default this happens once a day')
     .argument('<NAME>', 'the pool')
+    .option('--json', 'print JSON')
     .addHelpText(
       'after',
       `
@@ -87,10 +91,14 @@ async function exportToFile(context: Context, name: string, path: string): Promi
   );
   const { rows, bytes, position } = result;
   context.output.line(`Exported ${plural(rows, 'row')}, as of log position ${position}, to ${path} (${formatBytes(bytes)}).`);
+  context.output.result({ pool: name, path, position, rows, bytes });
 }
 
 /** The daemon writes a temporary file, which is unlinked before it is read. It therefore disappears however this process ends. */
 async function exportToStandardOutput(context: Context, name: string): Promise<void> {
+  const hint = `Give a file name, as in: ostraka index export ${name} ${name}.ostraka`;
+  if (context.output.wantsJson) throw new OperatingError('EINVAL', 'standard output cannot take both the export and JSON', { hint });
+  context.output.refuseBinaryOnTerminal(hint);
   const path = join(context.folders.state, `export-${name}-${process.pid}.ostraka`);
   const exported = await withPool(context, name, 'index export', (client) => exportAndUnlink(client, path), { quiet: true });
   try {
@@ -137,4 +145,5 @@ async function backUpIndex(context: Context, name: string): Promise<void> {
   context.output.line(
     `Wrote index backup ${result.name} (${plural(result.rows, 'row')}, ${formatBytes(result.bytes)}) to ${result.disks.join(', ')}.`,
   );
+  context.output.result({ pool: name, ...result });
 }

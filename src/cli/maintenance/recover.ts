@@ -61,6 +61,7 @@ export function addRecover(program: Command, context: Context): void {
     .option('--from-snapshot <FILE|latest>', 'restore this index backup or export, or the newest backup on the disks')
     .option('--discard-unknown', 'delete the data that an earlier recovery kept because it belongs to no file')
     .option('--yes', 'make the change; without this option, only show the plan')
+    .option('--json', 'print JSON')
     .addHelpText('after', HELP)
     .action(async (name: string, options: RecoverArguments) => {
       if (options.discardUnknown === true) {
@@ -68,6 +69,7 @@ export function addRecover(program: Command, context: Context): void {
         if (options.yes !== true) throw needsConfirmation('Data that belongs to no file would be deleted permanently.');
         const kept = await discardUnknownData({ folders, definition, log: quiet, progress: quiet });
         output.line(kept ? 'The data is discarded. Its space is freed after the next mount.' : 'There is no data to discard.');
+        output.result({ pool: name, discarded: kept });
         return;
       }
       const { fromSnapshot } = options;
@@ -109,6 +111,7 @@ export async function recoverFrom({ folders, output }: Context, name: string, so
   printPlan(output, plan);
   if (!yes) {
     await recovery.forget();
+    output.result(recoveryDocument(name, plan, undefined));
     throw needsConfirmation('This is only the plan.');
   }
   // Reading a large index takes minutes, and the pool may have been mounted in the meantime.
@@ -116,6 +119,28 @@ export async function recoverFrom({ folders, output }: Context, name: string, so
   const report = await recovery.carryOut();
   await recovery.forget();
   await printReport(output, name, report, join(folders.state, `recover-${name}-lost-files.txt`));
+  output.result(recoveryDocument(name, plan, report));
+}
+
+/** @param report undefined if the plan was not carried out */
+function recoveryDocument(pool: string, plan: RecoveryPlan, report: RecoveryReport | undefined): unknown {
+  const { from, about, rows, voters, newVoters, givenUp, givenUpPaths } = plan;
+  const { created, position, epoch } = about;
+  return {
+    pool,
+    plan: {
+      source: from,
+      created,
+      position,
+      epoch,
+      rows,
+      voters,
+      newVoters,
+      discardedChanges: givenUp,
+      affectedFiles: typedPaths(givenUpPaths),
+    },
+    result: report === undefined ? null : { ...report, lostFiles: typedPaths(report.lostFiles) },
+  };
 }
 
 function throttledNotes(output: Output): (text: string) => void {
@@ -162,7 +187,7 @@ async function printReport(output: Output, name: string, report: RecoveryReport,
   if (report.waitingBlobs > 0) output.line(`${plural(report.waitingBlobs, 'blob')} cannot be read until more disks are back.`);
   if (report.unknownBlobs > 0)
     output.line(
-      `Data that is newer than that index belongs to no file: about ${plural(report.unknownBlobs, 'blob')} (${formatBytes(report.unknownBytes)}). It is kept. To delete it, run: ostraka recover ${name} --discard-unknown`,
+      `Data that is newer than that index belongs to no file: about ${plural(report.unknownBlobs, 'blob')} (${formatBytes(report.unknownBytes)}). It is kept. To delete it, run: ostraka recover ${name} --discard-unknown --yes`,
     );
   if (report.setAside.length > 0)
     output.line(`The old logs are kept at ${report.setAside.join(', ')}. Delete them once you have checked your files.`);
@@ -177,6 +202,6 @@ async function printReport(output: Output, name: string, report: RecoveryReport,
     ),
   );
   for (const path of paths.slice(0, SHOWN_FILES)) output.line(`  ${path}`);
-  await writeFile(listPath, paths.map((path) => path + '\n').join(''), { mode: 0o600 });
+  await writeFile(listPath, report.lostFiles.map((path) => `/${path}\n`).join(''), { mode: 0o600, encoding: 'latin1' });
   output.line(`All of them are listed in ${listPath}`);
 }

@@ -4,6 +4,7 @@ import { homedir } from 'node:os';
 import { isAbsolute, join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import { crashOnBug, OperatingError } from '../../base/errors.js';
+import { shellWord } from '../../base/printable.js';
 import { createPool } from '../../daemon/offline/create-pool.js';
 import { importPool } from '../../daemon/offline/import-pool.js';
 import { findDefinition } from '../../daemon/config/pool-definition.js';
@@ -18,6 +19,7 @@ export function addDemo(program: Command, context: Context): void {
     .command('demo', { hidden: true })
     .description('mount a demo pool of six directories until Ctrl-C; the first run creates it')
     .argument('[MOUNTPOINT]', 'the mount point (default: ~/ostraka)')
+    .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  npm start -- /tmp/ostraka\n')
     .action(async (given: string | undefined) => {
       const { output } = context;
@@ -27,21 +29,25 @@ export function addDemo(program: Command, context: Context): void {
         // This is the mount of a killed daemon, which mounting cleans up. Mounting also reports anything else that is in the way.
         if (error.code !== 'ENOTCONN' && error.code !== 'EEXIST') throw error;
       });
-      const launched = await mountPool(context, POOL, mountpoint, [], true);
+      const launched = await mountPool(context, POOL, mountpoint, [], 'foreground with log file');
       const { bold, cyan } = output.colours;
+      const [drive, disk, away] = [mountpoint, disks[1] ?? '', `${disks[1] ?? ''}.gone`].map(shellWord) as [string, string, string];
       const command = (text: string): string => `    ${cyan(text)}`;
       output.line();
-      output.line(bold(`Pool "${POOL}" is mounted at ${mountpoint}, with code 4+2 over six directories in ${parent(disks)}.`));
-      output.line('This demo does not protect your data: its six directories share one disk. In a real pool, put each on its own disk.');
+      output.paragraph(bold(`Pool "${POOL}" is mounted at ${mountpoint}, with code 4+2 over six directories in ${parent(disks)}.`));
+      output.paragraph(
+        'This demo does not protect your data: its six directories share one disk. In a real pool, put each on its own disk.',
+      );
       output.line();
       output.line('Try this in another terminal:');
-      output.line(command(`cp -a /usr/include ${mountpoint}/`));
+      output.line(command(`cp -a /usr/include ${drive}/`));
       output.line(command(`npx ostraka status ${POOL}`));
       output.line(`  Then take a disk away (any two may fail), and read everything back:`);
-      output.line(command(`mv ${disks[1] ?? ''} ${disks[1] ?? ''}.gone`));
-      output.line(command(`diff -r /usr/include ${mountpoint}/include && echo identical`));
-      output.line(command(`mv ${disks[1] ?? ''}.gone ${disks[1] ?? ''}`));
+      output.line(command(`mv ${disk} ${away}`));
+      output.line(command(`diff -r /usr/include ${drive}/include && echo identical`));
+      output.line(command(`mv ${away} ${disk}`));
       output.line();
+      output.line(`The daemon logs to ${launched.logPath ?? ''}`);
       output.line('Ctrl-C unmounts the pool. Your files will still be there at the next start.');
       await waitInForeground(launched);
       output.line(`Unmounted. The data is in ${parent(disks)}.`);

@@ -28,11 +28,15 @@ export function addInstallHelper(program: Command, { output }: Context): void {
     .description('install the helpers that mount(8), umount(8) and /etc/fstab need ("ostraka systemd install" does this too)')
     .option('--dir <DIR>', 'the directory for the helpers', HELPER_FOLDER)
     .option('--remove', 'remove the helpers')
+    .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  ostraka install-helper\n  mount -t ostraka photos /srv/photos\n  umount /srv/photos\n')
     .action(async (options: { dir: string; remove?: boolean }) => {
       const folder = resolve(options.dir);
-      if (options.remove === true) for (const path of await removeHelpers(folder)) output.line(`removed ${path}`);
-      else for (const path of await installHelpers(folder)) output.line(`wrote ${path}`);
+      const removed = options.remove === true ? await removeHelpers(folder) : [];
+      const written = options.remove === true ? [] : await installHelpers(folder);
+      for (const path of removed) output.line(`removed ${path}`);
+      for (const path of written) output.line(`wrote ${path}`);
+      output.result({ written, removed });
     });
 }
 

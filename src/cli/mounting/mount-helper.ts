@@ -60,6 +60,7 @@ export function addMountHelper(program: Command, context: Context): void {
     .option('-v', 'ignored')
     .option('-t <TYPE>', 'ignored')
     .option('-N <NAMESPACE>', 'ignored')
+    .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  mount -t ostraka photos /srv/photos\n')
     .action((source: string, directory: string, options: MountArguments) =>
       asMountProgram(context, () => helpMount(context, source, directory, options)),
@@ -78,6 +79,7 @@ export function addUnmountHelper(program: Command, context: Context): void {
     .option('-v', 'ignored')
     .option('-t <TYPE>', 'ignored')
     .option('-N <NAMESPACE>', 'ignored')
+    .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  umount /srv/photos\n')
     .action((directory: string, options: UnmountArguments) =>
       asMountProgram(context, () => helpUnmount(context, directory, options.l === true || options.f === true)),
@@ -99,11 +101,12 @@ async function helpMount(context: Context, source: string, directory: string, { 
   const pool = await poolOf(context, source);
   if (names.includes('remount')) {
     if (f !== true) await remount(context, pool, directory, names);
+    context.output.result({ pool, mountpoint: resolve(directory) });
     return;
   }
   const options = s === true ? names.filter(isKnownMountOption) : names;
-  if (f === true) return;
-  await mountPool(context, pool, directory, [options.join(',')], false);
+  if (f === true) context.output.result({ pool, mountpoint: resolve(directory) });
+  else await mountPool(context, pool, directory, [options.join(',')], 'background');
 }
 
 /** mount(8) turns the pool's name into a path if its working directory contains a file of that name. */
@@ -135,7 +138,8 @@ async function remount({ folders }: Context, pool: string, directory: string, na
 
 async function helpUnmount(context: Context, directory: string, lazy: boolean): Promise<void> {
   const [definition] = await poolsAt(context.folders, (await (await pathResolver())(directory)).path);
+  if (definition !== undefined) return unmountPool(context, definition, lazy);
   // The pool is another user's, or is defined elsewhere. Its daemon notices the unmount by itself.
-  if (definition === undefined) await runProgram('umount', ['-i', ...(lazy ? ['-l'] : []), directory]);
-  else await unmountPool(context, definition, lazy);
+  await runProgram('umount', ['-i', ...(lazy ? ['-l'] : []), directory]);
+  context.output.result({ pool: null, mountpoint: resolve(directory) });
 }

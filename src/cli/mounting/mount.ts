@@ -3,6 +3,7 @@ import { readdir, realpath, stat } from 'node:fs/promises';
 import { join, resolve, sep } from 'node:path';
 import type { Command } from 'commander';
 import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
+import { shellWord } from '../../base/printable.js';
 import type { Folders } from '../../daemon/config/folders.js';
 import { becomeDaemon, launchDaemon, type Launched } from '../../daemon/client/launch.js';
 import { mountOptionNames, parseMountOptions } from '../../daemon/config/mount-options.js';
@@ -30,12 +31,13 @@ export function addMount(program: Command, context: Context): void {
     .option('--foreground', 'stay in the foreground, log to standard error, and unmount on Ctrl-C; for services')
     .option('-o, --options <OPT,...>', `mount options: ${mountOptionNames}`, (value: string, before: string[]) => [...before, value], [])
     .option('--binding <NAME>', `the FUSE binding: ${BINDINGS.join(', ')} (docs/mounting.md lists the limits of the latter)`)
+    .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  ostraka mount photos /srv/photos\n  ostraka mount photos /srv/photos -o ro,allow_other\n')
     .action(async (name: string, mountpoint: string, options: MountArguments) => {
       const lists = [...(options.options ?? []), ...(options.binding === undefined ? [] : [`binding=${options.binding}`])];
       if (options.foreground === true && serviceManagerOf(process.env, process.pid) !== undefined)
         throw await mountAsService(context, name, mountpoint, lists);
-      const launched = await mountPool(context, name, mountpoint, lists, options.foreground === true);
+      const launched = await mountPool(context, name, mountpoint, lists, options.foreground === true ? 'foreground' : 'background');
       if (options.foreground === true) await waitInForeground(launched);
       else
         context.output.line(
@@ -75,23 +77,33 @@ async function mountAsService(
   return becomeDaemon(await checkMount(folders, name, mountpoint, optionLists));
 }
 
-/** Checks the arguments, starts the daemon and prints its warnings. Resolves when the mount is usable. */
+/** Checks the arguments, starts the daemon and prints its warnings and the JSON result. Resolves when the mount is usable. */
 export async function mountPool(
   { folders, output }: Context,
   name: string,
   mountpoint: string,
   optionLists: readonly string[],
-  foreground: boolean,
+  mode: 'background' | 'foreground' | 'foreground with log file',
 ): Promise<Launched> {
+  const checked = await checkMount(folders, name, mountpoint, optionLists);
   const launched = await launchDaemon({
-    ...(await checkMount(folders, name, mountpoint, optionLists)),
-    foreground,
+    ...checked,
+    foreground: mode !== 'background',
+    logsToFile: mode !== 'foreground',
     progress: (text) => {
-      output.line(text);
+      output.remark(text);
     },
   });
+  const readOnly = launched.readOnlyReason !== undefined || parseMountOptions(optionLists).readOnly;
   if (launched.readOnlyReason !== undefined) output.warning(`the pool is read-only: ${launched.readOnlyReason}`);
   for (const message of launched.messages) output.warning(message);
+  output.result({
+    pool: name,
+    mountpoint: checked.mountpoint,
+    read_only: readOnly,
+    read_only_reason: launched.readOnlyReason ?? null,
+    warnings: launched.messages,
+  });
   return launched;
 }
 
@@ -126,7 +138,7 @@ async function checkMountpoint(path: string, nonEmpty: boolean): Promise<void> {
     if (nonEmpty || (await readdir(path)).length === 0) return;
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT')
-      throw new OperatingError('ENOENT', 'the mount point does not exist', { path, hint: `Create it first: mkdir -p ${path}` });
+      throw new OperatingError('ENOENT', 'the mount point does not exist', { path, hint: `Create it first: mkdir -p ${shellWord(path)}` });
     throw asOperatingError(error, { path });
   }
   throw new OperatingError('ENOTEMPTY', 'the mount point is not empty', {
@@ -147,6 +159,7 @@ export async function waitInForeground(launched: Launched): Promise<void> {
   const how = await launched.ended;
   if (how !== 0)
     throw new OperatingError('EIO', `the daemon exited with ${how}`, {
-      hint: 'See its messages above for the cause. The next mount recovers the pool.',
+      path: launched.logPath,
+      hint: `See its ${launched.logPath === undefined ? 'messages above' : 'log'} for the cause. The next mount recovers the pool.`,
     });
 }

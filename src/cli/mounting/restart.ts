@@ -5,6 +5,7 @@
 import type { Command } from 'commander';
 import { systemClock } from '../../base/async/clock.js';
 import { crashOnBug, OperatingError } from '../../base/errors.js';
+import { shellWord } from '../../base/printable.js';
 import { ControlClient, reachDaemon } from '../../daemon/client/control-client.js';
 import { daemonPaths } from '../../daemon/config/folders.js';
 import { daemonCommand } from '../../daemon/client/launch.js';
@@ -54,6 +55,7 @@ export function addRestart(program: Command, { folders, output }: Context): void
     .command('restart')
     .description('replace the daemon of a mounted pool with the installed version, keeping the mount and open files')
     .argument('<NAME>', 'the pool')
+    .option('--json', 'print JSON')
     .addHelpText(
       'after',
       `
@@ -71,7 +73,7 @@ Example:
       const client = await reachDaemon(folders, definition);
       if (client === undefined)
         throw new OperatingError('ENOTCONN', `pool "${name}" is not mounted`, {
-          hint: `"ostraka mount ${name} ${definition.lastMountpoint ?? 'MOUNTPOINT'}" starts the installed version.`,
+          hint: `"ostraka mount ${name} ${shellWord(definition.lastMountpoint ?? 'MOUNTPOINT')}" starts the installed version.`,
         });
       const startMs = systemClock.monotonicMs();
       const mountsBefore = await mountIds(name);
@@ -82,7 +84,7 @@ Example:
         if (!(await runs(pid)))
           throw new OperatingError('EIO', `the new daemon of pool "${name}" exited, and the pool is no longer mounted`, {
             path: log,
-            hint: `See the log for the cause. All data is durable. Mount the pool again: ostraka mount ${name} ${definition.lastMountpoint ?? 'MOUNTPOINT'}`,
+            hint: `See the log for the cause. All data is durable. Mount the pool again: ostraka mount ${name} ${shellWord(definition.lastMountpoint ?? 'MOUNTPOINT')}`,
           });
         if (!noted && systemClock.monotonicMs() - startMs > NOTE_AFTER_MS) {
           noted = true;
@@ -90,10 +92,12 @@ Example:
         }
         await systemClock.sleep(POLL_MS);
       }
-      const seconds = ((systemClock.monotonicMs() - startMs) / 1000).toFixed(1);
+      const seconds = Math.round(systemClock.monotonicMs() - startMs) / 1000;
       // The kernel may reuse the id of an old mount, but not while a program still has a file open there.
-      if (mountsBefore.length > 0 && !(await mountIds(name)).some((id) => mountsBefore.includes(id)))
+      const remounted = mountsBefore.length > 0 && !(await mountIds(name)).some((id) => mountsBefore.includes(id));
+      if (remounted)
         output.warning(`the pool had to be mounted again, so programs must reopen their files. See the daemon's log for the cause.`);
-      output.line(`Restarted the daemon of pool "${name}" in ${seconds} s.`);
+      output.line(`Restarted the daemon of pool "${name}" in ${seconds.toFixed(1)} s.`);
+      output.result({ pool: name, seconds, remounted });
     });
 }

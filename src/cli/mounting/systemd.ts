@@ -4,7 +4,7 @@ import { homedir } from 'node:os';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import { asOperatingError, crashOnBug, OperatingError, orElse } from '../../base/errors.js';
-import { printable } from '../../base/printable.js';
+import { printable, shellWord } from '../../base/printable.js';
 import { ownUid, type Folders } from '../../daemon/config/folders.js';
 import { parseMountOptions } from '../../daemon/config/mount-options.js';
 import { checkPoolName, readDefinition } from '../../daemon/config/pool-definition.js';
@@ -40,6 +40,7 @@ export function addSystemd(program: Command, context: Context): void {
     .option('--enable', 'start the service now and at every boot')
     .option('--unit-dir <DIR>', 'the directory for the units (default: /etc/systemd/system for root, otherwise ~/.config/systemd/user)')
     .option('--scrub <CALENDAR>', 'when to scrub, as a calendar event of systemd.time(7)', 'monthly')
+    .option('--json', 'print JSON')
     .addHelpText(
       'after',
       '\nRun as root, it also writes /sbin/mount.ostraka, so that "mount -t ostraka" and\nlines in /etc/fstab work.\n' +
@@ -51,6 +52,7 @@ export function addSystemd(program: Command, context: Context): void {
     .description("stop the service, unmount the pool and remove its units; the pool's data is kept")
     .argument('<NAME>', 'the pool')
     .option('--unit-dir <DIR>', 'the directory that holds the units')
+    .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  ostraka systemd uninstall photos\n')
     .action((name: string, options: { unitDir?: string }) => uninstall(context, name, options.unitDir));
   systemd
@@ -59,9 +61,12 @@ export function addSystemd(program: Command, context: Context): void {
     .argument('<NAME>', 'the pool')
     .argument('<MOUNTPOINT>', 'an empty directory')
     .option('-o, --options <OPT,...>', 'mount options', collect, [])
+    .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  ostraka install-helper\n  ostraka systemd fstab photos /srv/photos >>/etc/fstab\n')
     .action(async (name: string, mountpoint: string, options: { options: string[] }) => {
-      context.output.fileText(fstabLine(await unitOptions(context.folders, name, mountpoint, options.options, 'monthly')));
+      const line = fstabLine(await unitOptions(context.folders, name, mountpoint, options.options, 'monthly'));
+      context.output.fileText(line);
+      context.output.result({ pool: name, mountpoint: resolve(mountpoint), line });
     });
 }
 
@@ -122,9 +127,15 @@ async function install(context: Context, name: string, mountpoint: string, given
   const options = await unitOptions(folders, name, mountpoint, given.options, given.scrub);
   const units = unitsOf(options);
   const folder = unitFolder(given.unitDir);
+  const result = {
+    pool: name,
+    mountpoint: options.mountpoint,
+    units: units.map(({ name: file, text }) => ({ path: join(folder, file), text })),
+  };
   if (given.print === true) {
     for (const [index, { name: file, text }] of units.entries())
       output.fileText(`${index > 0 ? '\n' : ''}# ${printable(join(folder, file))}\n${text.trimEnd()}`);
+    output.result({ ...result, written: [], enabled: false });
     return;
   }
   await checkDirectory(options.mountpoint);
@@ -132,7 +143,8 @@ async function install(context: Context, name: string, mountpoint: string, given
     await replaceFile(join(folder, file), text, 0o644);
     output.line(`wrote ${join(folder, file)}`);
   }
-  if (ownUid() === 0 && given.unitDir === undefined) for (const path of await installHelpers(HELPER_FOLDER)) output.line(`wrote ${path}`);
+  const helpers = ownUid() === 0 && given.unitDir === undefined ? await installHelpers(HELPER_FOLDER) : [];
+  for (const path of helpers) output.line(`wrote ${path}`);
   const entries = await fstab();
   for (const path of options.diskMounts)
     if (entries.get(path)?.includes('nofail') === false)
@@ -151,12 +163,17 @@ async function install(context: Context, name: string, mountpoint: string, given
     output.line(
       `Start it now and at every boot: systemctl ${scope().join(' ')}${scope().length > 0 ? ' ' : ''}enable --now ${service} ${timer}`,
     );
+  output.result({ ...result, written: [...result.units.map(({ path }) => path), ...helpers], enabled: given.enable === true });
 }
 
 async function checkDirectory(path: string): Promise<void> {
   const found = await stat(path).catch((error: unknown) => {
     crashOnBug(error);
-    throw new OperatingError('ENOENT', 'the mount point does not exist', { path, hint: `Create it first: mkdir -p ${path}`, cause: error });
+    throw new OperatingError('ENOENT', 'the mount point does not exist', {
+      path,
+      hint: `Create it first: mkdir -p ${shellWord(path)}`,
+      cause: error,
+    });
   });
   if (!found.isDirectory()) throw new OperatingError('ENOTDIR', 'the mount point is not a directory', { path });
 }
@@ -193,6 +210,7 @@ async function uninstall({ output }: Context, name: string, unitDir: string | un
     output.line(`removed ${join(folder, unit)}`);
   }
   if (managed) await systemctl(['daemon-reload']);
+  output.result({ pool: name, removed: there.map((unit) => join(folder, unit)) });
 }
 
 /** sd_booted(3). */
@@ -205,5 +223,6 @@ function scope(): string[] {
 }
 
 function systemctl(args: readonly string[]): Promise<void> {
-  return runProgram('systemctl', [...scope(), ...args], `For details, run: journalctl -u ${args.at(-1) ?? ''}`);
+  const units = args.filter((word) => word.includes('@')).flatMap((unit) => ['-u', unit]);
+  return runProgram('systemctl', [...scope(), ...args], `For details, run: ${['journalctl', ...scope(), '-e', ...units].join(' ')}`);
 }

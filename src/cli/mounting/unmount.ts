@@ -27,7 +27,8 @@ export function addUnmount(program: Command, context: Context): void {
     .alias('umount')
     .description('unmount a pool; returns when everything is durable and the daemon has exited')
     .argument('<NAME|MOUNTPOINT>', 'the pool, or where it is mounted')
-    .option('--lazy', 'unmount even if files are open: the mount disappears at once, and files that stay open soon fail')
+    .option('--lazy', 'unmount even if files are open: the mount disappears at once, and files that are still open after ten seconds fail')
+    .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  ostraka unmount photos\n  ostraka unmount /srv/photos\n')
     .action(async (name: string, options: { lazy?: boolean }) => {
       await unmountPool(context, await readDefinition(context.folders, name), options.lazy === true);
@@ -36,10 +37,12 @@ export function addUnmount(program: Command, context: Context): void {
 
 /** Unmounts a pool and waits for its daemon to exit. If the daemon had died, it removes the stale mount. */
 export async function unmountPool({ folders, output }: Context, definition: PoolDefinition, lazy: boolean): Promise<void> {
+  const pool = { pool: definition.name, mountpoint: definition.lastMountpoint };
   const client = await reachDaemon(folders, definition);
   if (client === undefined) {
     if (await cleanDeadMount(definition)) {
       output.line(`The daemon of pool "${definition.name}" had died. Its stale mount at ${definition.lastMountpoint ?? '?'} was removed.`);
+      output.result({ ...pool, daemon_died: true, durable: false, stalled_disks: [] });
       return;
     }
     await refuseWaitingMount(definition);
@@ -72,6 +75,7 @@ export async function unmountPool({ folders, output }: Context, definition: Pool
         'bring the disks back and mount the pool again first.',
     );
   output.line(`Pool "${definition.name}" is unmounted.`);
+  output.result({ ...pool, daemon_died: false, durable: answer.durable ?? true, stalled_disks: answer.stalled_disks ?? [] });
 }
 
 /** Prints the progress of a stop every few seconds. Returns the function that ends this. */

@@ -44,7 +44,7 @@ export function printFrontEnd(output: Output, frontEnd: FrontEndReport | null): 
     fields.push(['stalls', `${stalls.count} of over ${STALL_MS} ms in the event loop, ${stalls.own} caused by its own work`]);
   const refused = frontEnd.refused_replies + frontEnd.refused_notifications;
   if (refused > 0) fields.push(['refused', output.colours.red(`${plural(refused, 'message')} to the kernel, which is a bug`)]);
-  for (const [label, text] of fields) output.line(`${label.padStart(10)}  ${text}`);
+  for (const [label, text] of fields) output.field(label, text);
   output.line();
   const row = (name: string, durations: DurationsReport, failures: string): string[] => [
     name,

@@ -3,6 +3,7 @@ import type { Command } from 'commander';
 import { plural } from '../../base/plural.js';
 import { importPool } from '../../daemon/offline/import-pool.js';
 import type { Context } from '../shared/context.js';
+import { definitionReport } from './definition-report.js';
 
 export function addImport(program: Command, { folders, output }: Context): void {
   program
@@ -10,6 +11,7 @@ export function addImport(program: Command, { folders, output }: Context): void 
     .description('register an existing pool on this machine, such as one moved from another machine')
     .requiredOption('--disk <DIR...>', "the pool's disks and witnesses")
     .option('--name <NAME>', "the pool's name on this machine (default: the name stored on its disks)")
+    .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  ostraka import --disk /mnt/a /mnt/b /mnt/c\n')
     .action(async (options: { disk: string[]; name?: string }) => {
       const { definition, missing } = await importPool({ folders, directories: options.disk, name: options.name });
@@ -17,5 +19,6 @@ export function addImport(program: Command, { folders, output }: Context): void 
       output.line(`Imported pool "${definition.name}" (${definition.code}, ${plural(definition.members.length, 'member')}).`);
       output.line(`It keeps the settings that are stored on its disks. Show them with: ostraka settings ${definition.name}`);
       output.line(`Mount it with: ostraka mount ${definition.name} MOUNTPOINT`);
+      output.result({ ...definitionReport(definition), missing });
     });
 }

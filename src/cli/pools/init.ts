@@ -4,6 +4,7 @@ import { plural } from '../../base/plural.js';
 import { formatCode, parseCode } from '../../base/values/code.js';
 import { createPool } from '../../daemon/offline/create-pool.js';
 import type { Context } from '../shared/context.js';
+import { definitionReport } from './definition-report.js';
 
 interface InitOptions {
   readonly disk: string[];
@@ -24,9 +25,10 @@ export function addInit(program: Command, { folders, output }: Context): void {
     )
     .option('--witness <DIR...>', 'small directories on other devices that store the index but no shards')
     .option('--zone <DIR=LABEL...>', 'put a disk in a zone; disks in a zone can fail together, so a zone gets at most M shards of a blob')
-    .addHelpText('after', '\nExample:\n  ostraka init photos --disk /mnt/a /mnt/b /mnt/c /mnt/d /mnt/e /mnt/f --code 4+2\n')
+    .option('--json', 'print JSON')
+    .addHelpText('after', '\nExample:\n  ostraka init photos --code 4+2 --disk /mnt/{a,b,c,d,e,f}\n')
     .action(async (name: string, options: InitOptions) => {
-      const { membership, warnings, notes } = await createPool({
+      const { definition, membership, warnings, notes } = await createPool({
         folders,
         name,
         disks: options.disk,
@@ -40,5 +42,6 @@ export function addInit(program: Command, { folders, output }: Context): void {
       const voters = membership.members.filter(({ voter }) => voter).length;
       output.line(`Pool "${name}" is ready: ${plural(data, 'disk')}, code ${formatCode(membership)}, ${plural(voters, 'voter')}.`);
       output.line(`Mount it with: ostraka mount ${name} MOUNTPOINT`);
+      output.result({ ...definitionReport(definition), voters, warnings, notes });
     });
 }

@@ -37,7 +37,7 @@ export function addList(program: Command, { folders, output }: Context): void {
       }
       if (options.json === true) output.json(listed);
       else if (listed.length === 0)
-        output.line(
+        output.paragraph(
           `No pools are defined in ${folders.config}. Create one with "ostraka init", or add an existing one with "ostraka import".`,
         );
       else

@@ -1,4 +1,5 @@
 /** `ostraka quota`: sets, shows and clears limits on the bytes and inodes in a directory tree. */
+import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { systemClock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
@@ -166,10 +167,15 @@ function addClear(quota: Command, { folders, output }: Context): void {
     .command('clear')
     .description("remove a directory's quota; its files are not affected")
     .argument('<DIR>', 'a directory on a mounted pool')
+    .option('--json', 'print JSON')
     .addHelpText('after', '\nEnclosing and nested quotas stay in force.\n\nExample:\n  ostraka quota clear /srv/photos/raw\n')
     .action(async (dir: string) => {
-      await withPath(folders, dir, (client, { ino }) => ask(client, { verb: 'quota-clear', ino }));
+      const { pool, ino } = await withPath(folders, dir, async (client, found) => {
+        await ask(client, { verb: 'quota-clear', ino: found.ino });
+        return found;
+      });
       output.line(`Removed the quota of ${dir}.`);
+      output.result({ pool, path: resolve(dir), directory: ino });
     });
 }
 

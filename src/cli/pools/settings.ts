@@ -2,9 +2,20 @@
 import type { Command } from 'commander';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { changeDefinition, readDefinition } from '../../daemon/config/pool-definition.js';
-import { defaultSettings, effectiveSettings, settingKey, settingKeys, type StoredSettings } from '../../daemon/config/settings.js';
+import {
+  defaultSettings,
+  effectiveSettings,
+  settingKey,
+  settingKeys,
+  type StoredSettings,
+  type SettingKey,
+  type Settings,
+} from '../../daemon/config/settings.js';
 import type { Context } from '../shared/context.js';
+import { wrapWords } from '../shared/terminal.js';
 import { withPool } from '../shared/with-pool.js';
+
+const HELP_TEXT_COLUMNS = 76;
 
 const HELP = `
 Settings are stored on the pool's disks and move with them. If the pool is not
@@ -33,24 +44,36 @@ export function addSettings(program: Command, context: Context): void {
     .argument('[KEY[=VALUE]...]', 'settings to show, or to change')
     .option('--json', 'print JSON')
     .addHelpText('after', HELP)
-    .addHelpText(
-      'after',
-      `\nSettings:\n${settingKeys.map(({ key, summary, values }) => `  ${key}: ${summary}\n    ${values}`).join('\n')}\n`,
-    )
+    .addHelpText('after', `\nSettings:\n${settingKeys.map(settingHelp).join('\n')}\n`)
     .action(async (name: string, given: string[], options: { json?: boolean }) => {
       const changes = given.filter((text) => text.includes('='));
       const shown = given.filter((text) => !text.includes('=')).map((text) => settingKey(text));
       const settings = effectiveSettings(await exchange(context, name, parseChanges(changes)));
       if (changes.length > 0 && shown.length === 0 && options.json !== true) return;
       const keys = shown.length > 0 ? shown : settingKeys;
-      if (options.json === true) output.json(Object.fromEntries(keys.map((key) => [key.key, key.format(settings)])));
+      if (options.json === true) output.json(settingsReport(keys, settings));
       else if (shown.length === 1) output.line(shown[0]?.format(settings));
       else
         output.table(
           ['SETTING', 'VALUE', 'DEFAULT', 'MEANING'],
           keys.map((key) => [key.key, key.format(settings), key.format(defaultSettings), key.summary]),
+          [],
+          3,
         );
     });
+}
+
+function settingHelp({ key, summary, values }: SettingKey): string {
+  const lines = [summary, `(${values})`].flatMap((text) => wrapWords(text, HELP_TEXT_COLUMNS));
+  return [`  ${key}`, ...lines.map((line) => `    ${line}`)].join('\n');
+}
+
+/** Holds each setting as text under the name that is typed, and as a plain value under a name that ends in its unit. */
+function settingsReport(keys: readonly SettingKey[], settings: Settings): Record<string, unknown> {
+  return {
+    ...Object.fromEntries(keys.map((key) => [key.key, key.format(settings)])),
+    ...Object.fromEntries(keys.map(({ field }) => [field, settings[field]])),
+  };
 }
 
 function parseChanges(changes: readonly string[]): StoredSettings {
@@ -100,6 +123,6 @@ async function exchange(context: Context, name: string, changed: StoredSettings)
     output.warning(`${problem}. ${consequence}`);
     return settings;
   }
-  if (pool.mounted && answer.pending.length > 0) output.line(`${answer.pending.join(', ')}: takes effect at the next mount.`);
+  if (pool.mounted && answer.pending.length > 0) output.remark(`${answer.pending.join(', ')}: takes effect at the next mount.`);
   return answer.settings ?? keepLocally();
 }

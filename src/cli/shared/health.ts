@@ -19,6 +19,6 @@ export function healthWord({ colours }: Output, health: PoolHealth): string {
 
 /** Prints the problems and then the health, as the last lines of a command's output. */
 export function printHealth(output: Output, { health, problems }: HealthSummary): void {
-  for (const { message } of problems) output.line(output.colours.yellow(message));
+  for (const { message } of problems) output.paragraph(output.colours.yellow(message));
   output.line(`Pool health: ${healthWord(output, health)}.`);
 }

@@ -36,6 +36,12 @@ export class Output {
     this.#printRendered([render(text)]);
   }
 
+  /** Prints a line that the JSON document does not replace. With `--json` it goes to standard error. */
+  remark(text: string): void {
+    if (this.wantsJson) this.note(text);
+    else this.line(text);
+  }
+
   /** Prints a labelled value, wrapped on a terminal. */
   field(label: string, text: string): void {
     const lines = this.#wrapped(text, LABEL_COLUMNS + 2);

@@ -11,6 +11,7 @@ import { fileSystemState } from '../health/probe.js';
 import { deriveHealth, type DiskFacts } from '../health/verdict.js';
 import { inspectDisks, newestMembership, type Inspected } from '../members/inspect.js';
 import { following, type PoolDefinition } from '../config/pool-definition.js';
+import { reasonWithoutPath } from '../control/disk-reason.js';
 import { findForeignDisks } from '../pool/pool-disks.js';
 import { shownState, type DiskReport, type StatusReport, type VoterReport } from '../control/status-report.js';
 
@@ -105,7 +106,12 @@ async function examine(
     zone: zone ?? null,
     state: shownState(disk === undefined ? 'offline' : 'online', member.state, false),
     present: disk !== undefined,
-    reason: disk !== undefined ? null : inPlace instanceof OperatingError ? inPlace.message : 'its directory holds a different disk',
+    reason:
+      disk !== undefined
+        ? null
+        : inPlace instanceof OperatingError
+          ? reasonWithoutPath(inPlace.message, inPlace.disk ?? member.directory)
+          : 'its directory holds a different disk',
     voter,
     size_bytes: totalBytes,
     used_bytes: totalBytes - freeBytes,

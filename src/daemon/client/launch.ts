@@ -68,6 +68,8 @@ export interface LaunchOptions {
   /** As given by `-o`. */
   readonly mountOptions: string;
   readonly foreground: boolean;
+  /** Whether the daemon logs to its file instead of this process's standard error. By default it does unless it is in the foreground. */
+  readonly logsToFile?: boolean;
   /** Called before each slow step of the start. */
   readonly progress: (text: string) => void;
 }
@@ -75,6 +77,8 @@ export interface LaunchOptions {
 export interface Launched {
   readonly readOnlyReason: string | undefined;
   readonly messages: readonly string[];
+  /** Undefined if the daemon logs to this process's standard error. */
+  readonly logPath: string | undefined;
   /** In the foreground: asks the daemon to unmount and exit, even if files are open. */
   stop(): void;
   /** Without a mount: tells the daemon that this command no longer needs it. */
@@ -141,10 +145,10 @@ export async function becomeDaemon(
  * @throws OperatingError the daemon's error, or EIO if it died while starting
  */
 export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
-  const { folders, pool, foreground, mountpoint } = options;
+  const { folders, pool, foreground, mountpoint, logsToFile = !foreground } = options;
   await ensureFolder(folders.state, false);
-  const logPath = poolPaths(folders, pool).log;
-  const log = foreground ? undefined : await open(logPath, 'a', 0o600);
+  const logPath = logsToFile ? poolPaths(folders, pool).log : undefined;
+  const log = logPath === undefined ? undefined : await open(logPath, 'a', 0o600);
   // Memory reclaim must not wait for the file system that the daemon serves. Set this before the daemon creates its threads. It needs
   // privilege, and is skipped without it.
   nativeIo().setIoFlusher();
@@ -171,7 +175,7 @@ export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
     void ended.then((how) => {
       reject(
         new OperatingError('EIO', `the daemon of pool "${pool}" exited while starting (${how})`, {
-          path: foreground ? undefined : logPath,
+          path: logPath,
           hint: 'See its log for the cause.',
         }),
       );
@@ -188,6 +192,7 @@ export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
   return {
     readOnlyReason: ready.readOnlyReason ?? undefined,
     messages: ready.messages,
+    logPath,
     stop: () => child.kill('SIGTERM'),
     disconnect,
     unref,

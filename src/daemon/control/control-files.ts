@@ -1,4 +1,5 @@
 /** The contents of the files in a mount's `/.ostraka` directory: parts of the status, as text for people and simple scripts. */
+import { printable, printableJson } from '../../base/printable.js';
 import type { ControlFile } from '../../frontend/fuse/session/control-directory.js';
 import { settingKeys, type Settings } from '../config/settings.js';
 import type { StatusReport } from './status-report.js';
@@ -28,7 +29,7 @@ function configText({ pool, pool_id, code, mountpoint, disks, daemon_pid }: Stat
     settings: Object.fromEntries(settingKeys.map((key) => [key.key, key.format(settings)])),
     disks: disks.map(({ number, id, path, role, zone, voter }) => ({ number, id, path, role, zone, voter })),
   };
-  return `${JSON.stringify(config, undefined, 2)}\n`;
+  return `${printableJson(JSON.stringify(config, undefined, 2))}\n`;
 }
 
 /** The first line is the health. Each further line is one problem. */
@@ -41,7 +42,7 @@ function healthText({ health, state, messages, disks, voters, troubles }: Status
     ...voters.filter((voter) => voter.state !== 'online').map((voter) => `voter ${voter.path}: ${voter.state}${because(voter.reason)}`),
     ...troubles.map(({ service, message }) => `${service}: ${message}`),
   ];
-  return lines.map((line) => `${line.replaceAll('\n', ' ')}\n`).join('');
+  return lines.map((line) => `${printable(line.replaceAll('\n', ' '))}\n`).join('');
 }
 
 function because(reason: string | null): string {

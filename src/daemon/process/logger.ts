@@ -7,6 +7,7 @@ import { systemClock } from '../../base/async/clock.js';
 import { crashOnBug, ignoreFailure } from '../../base/errors.js';
 import { KiB, MiB } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
+import { printable, printableJson } from '../../base/printable.js';
 
 /** The shortest interval between identical messages. A failing disk can fail thousands of times a second. */
 const REPEAT_MS = 1000;
@@ -52,7 +53,7 @@ const PRIORITIES = { error: '<3>', warn: '<4>', info: '<6>' } as const;
 export function journalLine(level: keyof typeof PRIORITIES, message: string, detail: Readonly<Record<string, unknown>> = {}): string {
   const hasDetail = Object.values(detail).some((value) => value !== undefined);
   // A line feed would start a new entry without a priority. The JSON contains none.
-  return `${PRIORITIES[level]}${message.replaceAll('\n', ' ')}${hasDetail ? ` ${JSON.stringify(detail)}` : ''}\n`;
+  return `${PRIORITIES[level]}${printable(message.replaceAll('\n', ' '))}${hasDetail ? ` ${printableJson(JSON.stringify(detail))}` : ''}\n`;
 }
 
 /** Returns whether standard error goes to the systemd journal. $JOURNAL_STREAM is the device:inode of the journal's stream. */
@@ -110,7 +111,12 @@ function journalLog(): Log {
 
 function jsonLog(pool: string, path: string | undefined): Log {
   const logger = pino(
-    { base: { pool, pid: process.pid }, timestamp: pino.stdTimeFunctions.isoTime, formatters: { level: (label) => ({ level: label }) } },
+    {
+      hooks: { streamWrite: printableJson },
+      base: { pool, pid: process.pid },
+      timestamp: pino.stdTimeFunctions.isoTime,
+      formatters: { level: (label) => ({ level: label }) },
+    },
     toStandardError(),
   );
   let lines = 0;

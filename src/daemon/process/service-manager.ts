@@ -6,6 +6,7 @@ import { readFileSync } from 'node:fs';
 import type { Clock } from '../../base/async/clock.js';
 import { crashOnBug, errnoNumber } from '../../base/errors.js';
 import { nativeIo, type Status } from '../../base/native/native-io.js';
+import { printable } from '../../base/printable.js';
 import { SERVICE_STATUS_CHARACTERS_MAX } from '../limits.js';
 
 /** The delay before a retry. The service manager empties its queue whenever it runs. */
@@ -18,7 +19,7 @@ export type Send = (socket: string, text: string, descriptor?: number) => Status
 /** Reduces text to one line without control characters, short enough for a datagram. */
 function oneLine(text: string): string {
   // eslint-disable-next-line no-control-regex -- control characters are what it matches
-  return text.replace(/[\x00-\x1f\x7f]+/g, ' ').slice(0, SERVICE_STATUS_CHARACTERS_MAX);
+  return printable(text.replace(/[\x00-\x1f\x7f]+/g, ' ')).slice(0, SERVICE_STATUS_CHARACTERS_MAX);
 }
 
 export class ServiceManager {

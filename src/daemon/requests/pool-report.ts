@@ -19,6 +19,7 @@ import { countDamagedBlobs, scrubDamage, unresolvedFindings } from '../health/kn
 import { fileSystemState, probeDisk, takeOffline, type Probe } from '../health/probe.js';
 import { deriveHealth, type DiskFacts } from '../health/verdict.js';
 import type { MountOptions } from '../config/mount-options.js';
+import { reasonWithoutPath } from '../control/disk-reason.js';
 import type { Pool } from '../pool/pool.js';
 import { jobReport, shownState, type CountReport, type DiskReport, type StatusReport, type VoterReport } from '../control/status-report.js';
 
@@ -174,7 +175,7 @@ function diskReport(each: ProbedMember, endangered: boolean, counted: CountedCon
     zone: member.zone ?? null,
     state: shownState(state, member.state, endangered && returned && member.role === 'data'),
     present: disk !== undefined,
-    reason: reason?.message ?? null,
+    reason: reason === undefined ? null : reasonWithoutPath(reason.message, reason.disk ?? member.directory),
     voter: member.voter,
     size_bytes: capacity?.totalBytes ?? 0,
     used_bytes: usedBytes,

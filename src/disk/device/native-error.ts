@@ -29,6 +29,6 @@ const texts: Partial<Record<ErrnoName, string>> = {
 export function nativeError(status: Status, action: string, directory: string, path: string | undefined): OperatingError {
   const code = errnoName(-status);
   const text = texts[code] ?? getSystemErrorMap().get(status)?.[1] ?? code;
-  const what = path === undefined || path === '' ? '' : ` ${path}`;
-  return new OperatingError(code, `cannot ${action}${what} on disk ${directory}: ${text}`, { disk: directory, path, hint: hints[code] });
+  const what = path === undefined || path === '' || path === directory ? '' : ` ${path} on`;
+  return new OperatingError(code, `cannot ${action}${what} disk ${directory}: ${text}`, { disk: directory, path, hint: hints[code] });
 }

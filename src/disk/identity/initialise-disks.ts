@@ -63,7 +63,7 @@ export async function makeDisk(opener: DiskOpener, path: string, superblock: Sup
   try {
     const check = async (): Promise<boolean> => {
       const unfinished = await isUnfinished(directory, superblock);
-      if (!unfinished) await checkUnused(directory);
+      if (!unfinished) await checkUnused(directory, superblock.membership);
       return unfinished;
     };
     await check();

@@ -99,18 +99,27 @@ async function openSuperblock(directory: SuperblockDirectory): Promise<DiskFile>
 
 /**
  * Checks that the directory can become a disk. It changes nothing.
+ * @param joined the pool that the directory is to join, if that pool exists already
  * @throws OperatingError EEXIST if it is or was a disk of a pool, which the message names; ENOTEMPTY if it holds other files; or the error
  *   of a failed read.
  */
-export async function checkUnused(directory: SuperblockDirectory): Promise<void> {
+export async function checkUnused(directory: SuperblockDirectory, joined?: Membership): Promise<void> {
   const names = await directory.list('');
   const where = { disk: directory.directory };
   if (names.includes(SUPERBLOCK_FILE)) {
     // If the superblock is unreadable, that error is reported instead.
-    const { membership, diskNumber } = await readSuperblock(directory);
+    const { membership, diskNumber, diskId } = await readSuperblock(directory);
+    const samePool = joined?.poolId === membership.poolId;
+    if (samePool && !joined.members.some(({ id }) => id === diskId))
+      throw new OperatingError('EEXIST', `${directory.directory} was disk ${diskNumber} of this pool, and still holds its old files`, {
+        ...where,
+        hint: 'The pool no longer needs them. Empty the directory, and run the command again.',
+      });
     throw new OperatingError('EEXIST', `${directory.directory} is already disk ${diskNumber} of pool "${membership.poolName}"`, {
       ...where,
-      hint: 'Give another directory, or use the existing pool with "ostraka import".',
+      hint: samePool
+        ? 'Give an empty directory.'
+        : 'Give another directory, or use that pool with "ostraka import". If the disk was removed from it, empty the directory first.',
     });
   }
   const others = names.filter((name) => !IGNORED_NAMES.has(name));

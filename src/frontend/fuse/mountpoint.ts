@@ -2,6 +2,7 @@
 import { realpath, stat } from 'node:fs/promises';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { fuseUnmount } from '../../base/native/native-fuse.js';
+import { shellWord } from '../../base/printable.js';
 import { mountsAt, mountTable, placeOf, type MountEntry } from './mount-table.js';
 import { MOUNT_SUBTYPE } from './stale-mount.js';
 
@@ -17,7 +18,7 @@ export async function usableMountpoint(path: string): Promise<string> {
     const resolved = await realpath(path);
     if ((await stat(resolved)).isDirectory()) return resolved;
   } catch (thrown) {
-    throw asOperatingError(thrown, { path, hint: `Create the mount point first: mkdir -p ${path}` });
+    throw asOperatingError(thrown, { path, hint: `Create the mount point first: mkdir -p ${shellWord(path)}` });
   }
   throw new OperatingError('ENOTDIR', `${path} is not a directory`, { path, hint: 'The mount point must be a directory.' });
 }
@@ -41,7 +42,7 @@ export async function removeMount(mount: MountEntry | undefined, lazy: boolean, 
     const error = asOperatingError(thrown, { path: place });
     if (error.code === 'EINVAL' && (await placeOf(mount)) === undefined) return;
     if (error.code !== 'EBUSY') throw error;
-    const hint = `Stop the programs that use it (fuser -vm ${place} lists them), or use a lazy unmount to let them finish.`;
+    const hint = `Stop the programs that use it (fuser -vm ${shellWord(place)} lists them). "ostraka unmount --lazy" gives them ten seconds, and then their open files fail.`;
     throw new OperatingError('EBUSY', `${place} is in use`, { path: place, hint, cause: thrown });
   }
 }
@@ -50,6 +51,6 @@ export async function removeMount(mount: MountEntry | undefined, lazy: boolean, 
 export async function stillMounted(mountpoint: string, mount: MountEntry | undefined): Promise<OperatingError> {
   const places = (await mountTable()).filter(({ device }) => device === mount?.device).map((entry) => entry.mountpoint);
   const where = places.length === 0 ? 'perhaps in a container, or detached with files still open' : `at ${places.join(', ')}`;
-  const hint = 'Unmount it there too to release the pool. A lazy unmount disconnects all of its mounts after a few seconds.';
+  const hint = 'Unmount it there too to release the pool. A lazy unmount disconnects all of its mounts after ten seconds.';
   return new OperatingError('EBUSY', `the pool is mounted elsewhere, too: ${where}`, { path: mountpoint, hint });
 }
