@@ -2,8 +2,8 @@
 # Sets up a checkout: installs Debian and npm packages, then builds the native modules and the TypeScript. The script skips the steps that
 # are already done, and prints what it installs and why. On other systems it names the packages to install.
 #
-# Usage: setup.sh [test|service|long|bench]
-# The argument adds the programs needed by "npm test", by the systemd test, by all long tests, or by the benchmarks.
+# Usage: setup.sh [test|service|long|bench|package]
+# The argument adds the programs needed by "npm test", by the systemd tests, by all long tests, by the benchmarks, or by "npm run package".
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -23,6 +23,7 @@ case "${1:-}" in
     command -v setfacl >/dev/null 2>&1 || need acl 'a program that the tests run on a mount'
     command -v setfattr >/dev/null 2>&1 || need attr 'a program that the tests run on a mount'
     command -v fincore >/dev/null 2>&1 || need util-linux-extra 'shows tests what is in the page cache' util-linux
+    command -v groff >/dev/null 2>&1 || need groff-base 'formats the man pages in the tests' groff-base groff
     command -v mkfs.btrfs >/dev/null 2>&1 || need btrfs-progs 'formats btrfs disks for the tests'
     command -v mkfs.xfs >/dev/null 2>&1 || need xfsprogs 'formats XFS disks for the tests'
     PATH=$PATH:/sbin ldconfig -p | grep -qF libfuse.so.2 || need libfuse2 'needed by the npm package fuse-native (ostraka mount --binding fuse-native)' fuse-libs fuse2
@@ -34,7 +35,14 @@ case "${1:-}" in
     command -v systemd-nspawn >/dev/null 2>&1 || need systemd-container 'boots the container of the systemd test'
     ;;
 esac
+case "${1:-}" in
+  long | service | package)
+    command -v dpkg-shlibdeps >/dev/null 2>&1 || need dpkg-dev 'builds the Debian package' dpkg-dev dpkg
+    ;;
+esac
 if [ "${1:-}" = long ]; then
+  command -v zsh >/dev/null 2>&1 || need zsh 'a shell in which the long tests try completion'
+  command -v fish >/dev/null 2>&1 || need fish 'a shell in which the long tests try completion'
   command -v bindfs >/dev/null 2>&1 || need bindfs 'makes a disk slow for the long tests'
   [ -d /usr/lib/postgresql ] || need postgresql 'a database that the long tests run on a mount'
   command -v restic >/dev/null 2>&1 || need restic 'a backup program that the long tests run on a mount'

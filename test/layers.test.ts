@@ -53,11 +53,12 @@ const owners: Readonly<Record<string, readonly string[]>> = {
   'better-sqlite3': ['index'],
   // Only disk/ reads and writes a pool's disks, through native code. The services below use other files: base/ finds the package,
   // index/ keeps the working replica, frontend/ reads the mount table, and daemon/ and cli/ keep the local configuration.
-  'node:fs': ['base', 'index', 'daemon', 'cli'],
-  'node:fs/promises': ['base', 'index', 'frontend', 'daemon', 'cli'],
-  'node:child_process': ['daemon', 'cli'],
+  // packaging/ runs only at build time.
+  'node:fs': ['base', 'index', 'daemon', 'cli', 'packaging'],
+  'node:fs/promises': ['base', 'index', 'frontend', 'daemon', 'cli', 'packaging'],
+  'node:child_process': ['daemon', 'cli', 'packaging'],
   'node:crypto': ['base'],
-  commander: ['cli'],
+  commander: ['cli', 'packaging'],
   'cli-progress': ['cli'],
   'string-width': ['cli'],
   pino: ['daemon'],

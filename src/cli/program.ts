@@ -31,6 +31,13 @@ const verbs = new Map<string, () => Promise<Add>>([
   ['index', async () => (await import('./maintenance/index-command.js')).addIndex],
   ['systemd', async () => (await import('./mounting/systemd.js')).addSystemd],
   ['install-helper', async () => (await import('./mounting/install-helper.js')).addInstallHelper],
+  [
+    'completion',
+    async () => {
+      const { addCompletion } = await import('./completion/completion.js');
+      return (program, context) => addCompletion(program, context, () => buildProgram(context));
+    },
+  ],
   ['mount-helper', async () => (await import('./mounting/mount-helper.js')).addMountHelper],
   ['unmount-helper', async () => (await import('./mounting/mount-helper.js')).addUnmountHelper],
   ['demo', async () => (await import('./mounting/demo.js')).addDemo],

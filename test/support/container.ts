@@ -1,7 +1,7 @@
 /**
  * Boots a real systemd in a Debian tree from debootstrap, using systemd-nspawn without a service manager on the host. The tree is built
  * once (in $OSTRAKA_TEST_CACHE, $XDG_CACHE_HOME or /var/cache), and each container writes to its own overlay, which survives its reboots.
- * The project and Node are mounted read-only at their host paths, and the container is always removed after the test.
+ * By default, the project and Node are mounted read-only at their host paths. The container is always removed after the test.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { access, mkdir, mkdtemp, readFile, readdir, realpath, rename, rm, rmdir, stat, writeFile } from 'node:fs/promises';
@@ -126,8 +126,9 @@ export class Container {
   }
 
   /** Boots the container and waits until its start-up has finished. */
-  async boot(binds: readonly Bind[]): Promise<void> {
-    const readOnly = new Set([packageRoot, await realpath(join(packageRoot, 'node_modules')), await realpath(process.execPath)]);
+  async boot(binds: readonly Bind[], { withProject = true } = {}): Promise<void> {
+    const project = [packageRoot, await realpath(join(packageRoot, 'node_modules')), await realpath(process.execPath)];
+    const readOnly = new Set(withProject ? project : []);
     const child = spawn(
       'sh',
       nspawn([

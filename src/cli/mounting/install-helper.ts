@@ -6,16 +6,21 @@ import { chmod, mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Command } from 'commander';
+import { DEBIAN_COMMAND, isDebianPackage } from '../../base/debian-layout.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import type { Context } from '../shared/context.js';
+import { shellWord } from '../shared/shell-word.js';
 
 /** The directory in which mount(8) searches for helpers. */
 export const HELPER_FOLDER = '/sbin';
 
 const MARK = '# Written by Ostraka';
 
+/** Marks the helpers of the Debian package. They belong to dpkg, so this command neither replaces nor removes them. */
+export const PACKAGE_MARK = '# Part of the Debian package ostraka.';
+
 /** File → verb. */
-const HELPERS: Readonly<Record<string, string>> = {
+export const HELPERS: Readonly<Record<string, string>> = {
   'mount.ostraka': 'mount-helper',
   'mount.fuse.ostraka': 'mount-helper',
   'umount.ostraka': 'unmount-helper',
@@ -32,6 +37,8 @@ export function addInstallHelper(program: Command, { output }: Context): void {
     .addHelpText('after', '\nExample:\n  ostraka install-helper\n  mount -t ostraka photos /srv/photos\n  umount /srv/photos\n')
     .action(async (options: { dir: string; remove?: boolean }) => {
       const folder = resolve(options.dir);
+      if ((await ownerOf(join(folder, 'mount.ostraka'))) === 'package')
+        output.note(`The helpers in ${folder} belong to the Debian package, and stay as they are.`);
       const removed = options.remove === true ? await removeHelpers(folder) : [];
       const written = options.remove === true ? [] : await installHelpers(folder);
       for (const path of removed) output.line(`removed ${path}`);
@@ -40,25 +47,22 @@ export function addInstallHelper(program: Command, { output }: Context): void {
     });
 }
 
-/** Returns the program and first argument that run this installation of `ostraka`. */
+/** Returns the words that run this installation of `ostraka`. */
 export function ownCommand(): string[] {
-  return [process.execPath, fileURLToPath(new URL('../main.js', import.meta.url))];
-}
-
-/** Quotes a word for sh(1). */
-function shellWord(word: string): string {
-  return `'${word.replaceAll("'", "'\\''")}'`;
+  return isDebianPackage ? [DEBIAN_COMMAND] : [process.execPath, fileURLToPath(new URL('../main.js', import.meta.url))];
 }
 
 /**
- * Writes the helpers and returns their paths.
+ * Writes the helpers, except those of the Debian package, and returns their paths.
  * @throws OperatingError EEXIST if a file that Ostraka did not write is in the way
  */
 export async function installHelpers(folder: string): Promise<string[]> {
   const paths: string[] = [];
   for (const [name, verb] of Object.entries(HELPERS)) {
     const path = join(folder, name);
-    if ((await ours(path)) === false)
+    const owner = await ownerOf(path);
+    if (owner === 'package') continue;
+    if (owner === 'other')
       throw new OperatingError('EEXIST', 'this file was not written by Ostraka', {
         path,
         hint: 'Remove it, or choose another directory with --dir.',
@@ -80,20 +84,22 @@ export async function installHelpers(folder: string): Promise<string[]> {
   return paths;
 }
 
-/** Returns whether Ostraka wrote the file, or undefined if it does not exist. */
-async function ours(path: string): Promise<boolean | undefined> {
+/** Returns what wrote the file, or undefined if it does not exist. */
+async function ownerOf(path: string): Promise<'command' | 'package' | 'other' | undefined> {
   const text = await readFile(path, 'utf8').catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ENOENT') return undefined;
     throw asOperatingError(error, { path });
   });
-  return text?.includes(MARK);
+  if (text === undefined) return undefined;
+  if (text.includes(PACKAGE_MARK)) return 'package';
+  return text.includes(MARK) ? 'command' : 'other';
 }
 
 async function removeHelpers(folder: string): Promise<string[]> {
   const removed: string[] = [];
   for (const name of Object.keys(HELPERS)) {
     const path = join(folder, name);
-    if ((await ours(path)) !== true) continue;
+    if ((await ownerOf(path)) !== 'command') continue;
     await rm(path);
     removed.push(path);
   }

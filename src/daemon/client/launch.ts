@@ -7,6 +7,7 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import * as v from 'valibot';
+import { DEBIAN_DAEMON, isDebianPackage } from '../../base/debian-layout.js';
 import { OperatingError, asOperatingError, errnoName } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
 import { nativeIo } from '../../base/native/native-io.js';
@@ -116,9 +117,14 @@ export function daemonCommand(): string[] {
  */
 const KEEPER = [join(packageRoot, 'native/fuse/build/Release/ostraka-keeper'), '5', '600'];
 
+/** The keeper repeats its command after a crash. By then, an upgrade of the Debian package may have replaced this version. */
+function keeperCommand(): string[] {
+  return [...KEEPER, ...(isDebianPackage ? [DEBIAN_DAEMON] : daemonCommand())];
+}
+
 function daemonArguments(options: Pick<LaunchOptions, 'pool' | 'mountpoint' | 'mountOptions' | 'work'>): string[] {
   const { pool, mountpoint = '', mountOptions, work } = options;
-  return [...daemonCommand().slice(1), pool, mountpoint, mountOptions, ...(work === undefined ? [] : [work])];
+  return [pool, mountpoint, mountOptions, ...(work === undefined ? [] : [work])];
 }
 
 /**
@@ -136,7 +142,7 @@ export async function becomeDaemon(
   const environment = environmentWords({ ...process.env, ...DAEMON_ENVIRONMENT });
   // Pass on the connection that the service manager kept from the last daemon.
   const kept = takeoverOf(process.env, process.pid)?.connection ?? -1;
-  const status = io.become(process.execPath, [process.execPath, ...daemonArguments(options)], environment, kept);
+  const status = io.become(process.execPath, [...daemonCommand(), ...daemonArguments(options)], environment, kept);
   return new OperatingError(errnoName(-status), 'the daemon could not be executed', { path: process.execPath });
 }
 
@@ -152,7 +158,7 @@ export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
   // Memory reclaim must not wait for the file system that the daemon serves. Set this before the daemon creates its threads. It needs
   // privilege, and is skipped without it.
   nativeIo().setIoFlusher();
-  const [program = '', ...words] = [...(mountpoint === undefined ? [] : KEEPER), process.execPath, ...daemonArguments(options)];
+  const [program = '', ...words] = [...(mountpoint === undefined ? daemonCommand() : keeperCommand()), ...daemonArguments(options)];
   const child = spawn(program, words, {
     // In its own session the daemon does not receive Ctrl-C. The command does, and asks the daemon to stop.
     detached: true,

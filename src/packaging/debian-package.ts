@@ -1,0 +1,119 @@
+/** Builds the Debian package: adds the documentation, the completion scripts and the control files to the tree, and runs dpkg-deb. */
+import { mkdir, mkdtemp, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { Command } from 'commander';
+import { packageRoot } from '../base/package-root.js';
+import { completionScript } from '../cli/completion/scripts.js';
+import { manPages } from './man-pages.js';
+import { addProgramFiles, filesBelow, readManifest, type Licence } from './program-files.js';
+import { addSystemFiles } from './system-files.js';
+import { runTool, Tree } from './tree.js';
+
+const DOCUMENTS = '/usr/share/doc/ostraka';
+
+const DESCRIPTION = `file system on several disks that survives disk failures
+ Ostraka combines several ordinary disks into one FUSE file system. It
+ erasure-codes files across the disks, verifies every read, and repairs damage
+ in the background. With six disks, any two can fail.
+ .
+ The package contains its own copy of Node.js.`;
+
+export interface Release {
+  /** The Debian version, such as 0.2.0-1. */
+  readonly version: string;
+  /** A name and an address, as in "Name <address>". */
+  readonly maintainer: string;
+  readonly date: Date;
+}
+
+async function addCommandHelp(tree: Tree, program: Command, { date }: Release): Promise<void> {
+  for (const { file, links, text } of manPages(program, date)) {
+    const folder = `/usr/share/man/man${file.slice(-1)}`;
+    await tree.writeCompressed(`${folder}/${file}`, text);
+    for (const link of links) await tree.link(`${folder}/${link}.gz`, `${file}.gz`);
+  }
+  await tree.write('/usr/share/bash-completion/completions/ostraka', completionScript(program, 'bash'));
+  await tree.write('/usr/share/zsh/vendor-completions/_ostraka', completionScript(program, 'zsh'));
+  await tree.write('/usr/share/fish/vendor_completions.d/ostraka.fish', completionScript(program, 'fish'));
+}
+
+async function addDocuments(tree: Tree, { version, maintainer, date }: Release, licences: readonly Licence[]): Promise<void> {
+  for (const file of ['README.md', ...(await filesBelow(join(packageRoot, 'docs'))).map((name) => `docs/${name}`)])
+    await tree.copy(join(packageRoot, file), `${DOCUMENTS}/${file}`);
+  await tree.writeCompressed(`${DOCUMENTS}/changelog`, await readFile(join(packageRoot, 'CHANGELOG.md'), 'utf8'));
+  const signature = ` -- ${maintainer}  ${date.toUTCString().replace('GMT', '+0000')}`;
+  const entry = `ostraka (${version}) unstable; urgency=medium\n\n  * See changelog.gz for the changes.\n\n${signature}\n`;
+  await tree.writeCompressed(`${DOCUMENTS}/changelog.Debian`, entry);
+  const own = `Ostraka is licensed under the Apache License, Version 2.0. See /usr/share/common-licenses/Apache-2.0.
+The package also contains the following software.\n`;
+  const others = licences.map(({ subject, text }) => `\n${subject}\n${'='.repeat(subject.length)}\n\n${text.trim()}\n`);
+  await tree.write(`${DOCUMENTS}/copyright`, own + others.join(''));
+}
+
+/** Returns the packages of the shared libraries that the binaries load. */
+async function libraryPackages(work: string, binaries: readonly string[]): Promise<string> {
+  // dpkg-shlibdeps requires the control file of a source package.
+  await writeFile(join(work, 'debian/control'), 'Source: ostraka\n\nPackage: ostraka\nArchitecture: any\n');
+  return (await runTool('dpkg-shlibdeps', ['-O', '--warnings=0', ...binaries], work)).replace('shlibs:Depends=', '');
+}
+
+async function addControlFiles(tree: Tree, { version, maintainer }: Release, architecture: string, libraries: string): Promise<void> {
+  const files = await filesBelow(tree.root);
+  let sizeKiB = 0;
+  for (const file of files) sizeKiB += Math.ceil((await stat(join(tree.root, file))).size / 1024);
+  await tree.write('/DEBIAN/md5sums', `${await runTool('md5sum', files, tree.root)}\n`);
+  const fields = {
+    Package: 'ostraka',
+    Version: version,
+    Architecture: architecture,
+    Maintainer: maintainer,
+    'Installed-Size': sizeKiB,
+    Depends: `${libraries}, fuse3`,
+    Section: 'admin',
+    Priority: 'optional',
+    Description: DESCRIPTION,
+  };
+  const lines = Object.entries(fields).map(([name, value]) => `${name}: ${value}\n`);
+  await tree.write('/DEBIAN/control', lines.join(''));
+  const source = (name: string): Promise<string> => readFile(join(packageRoot, 'src/packaging/debian', `${name}.sh`), 'utf8');
+  for (const name of ['postinst', 'prerm', 'postrm'])
+    await tree.write(`/DEBIAN/${name}`, `#!/bin/sh\nset -e\nversion=${version}\n\n${await source('common')}\n${await source(name)}`, 0o755);
+}
+
+/** Returns the release of this checkout. The variables are those of Debian's own tools. */
+export async function releaseOf(revision: string, env: NodeJS.ProcessEnv): Promise<Release> {
+  const { version } = await readManifest(packageRoot);
+  const epoch = env.SOURCE_DATE_EPOCH ?? '';
+  return {
+    // In Debian's order of versions, a tilde puts a pre-release before its release.
+    version: `${version.replace('-', '~')}-${revision}`,
+    maintainer: `${env.DEBFULLNAME ?? 'Local build'} <${env.DEBEMAIL ?? 'root@localhost'}>`,
+    date: /^\d+$/.test(epoch) ? new Date(Number(epoch) * 1000) : (await stat(join(packageRoot, 'CHANGELOG.md'))).mtime,
+  };
+}
+
+/**
+ * Writes the package into a folder, and returns its path.
+ * @param program the command with all verbs
+ */
+export async function buildPackage(program: Command, release: Release, folder: string): Promise<string> {
+  const architecture = await runTool('dpkg', ['--print-architecture']);
+  const path = join(folder, `ostraka_${release.version}_${architecture}.deb`);
+  await mkdir(folder, { recursive: true });
+  const work = await mkdtemp(join(tmpdir(), 'ostraka-package-'));
+  try {
+    const tree = new Tree(join(work, 'debian/ostraka'));
+    const { binaries, licences } = await addProgramFiles(tree);
+    await addSystemFiles(tree);
+    await addCommandHelp(tree, program, release);
+    await addDocuments(tree, release, licences);
+    await addControlFiles(tree, release, architecture, await libraryPackages(work, binaries));
+    await runTool('dpkg-deb', ['--root-owner-group', '--build', tree.root, `${path}.new`]);
+    await rename(`${path}.new`, path);
+    return path;
+  } finally {
+    await rm(`${path}.new`, { force: true });
+    await rm(work, { recursive: true, force: true });
+  }
+}

@@ -1,0 +1,120 @@
+/** Collects what the program needs at run time: Node, the compiled code, the native modules and the npm packages, with their licences. */
+import { existsSync } from 'node:fs';
+import { readdir, readFile } from 'node:fs/promises';
+import { dirname, join, relative } from 'node:path';
+import { DEBIAN_FOLDER } from '../base/debian-layout.js';
+import { OperatingError } from '../base/errors.js';
+import { packageRoot } from '../base/package-root.js';
+import { runTool, type Tree } from './tree.js';
+
+/** dpkg unpacks the program here. */
+export const FILES = `${DEBIAN_FOLDER}/files`;
+
+/** better-sqlite3 uses this package only while npm installs it. */
+const INSTALLER = 'prebuild-install';
+
+/** The files of an npm package that Node may load, and the folders that it never does. */
+const LOADED = /\.(js|cjs|mjs|json)$/;
+const NOT_LOADED =
+  /(^|\/)(node_modules|tests?|docs|examples?|benchmarks?|coverage|\.[^/]+)(\/|$)|^(bin\.js|eslint\.config\.js|tsconfig\.json)$/;
+
+export interface Manifest {
+  readonly name: string;
+  readonly version: string;
+  readonly description?: string;
+  readonly license?: string;
+  readonly dependencies?: Readonly<Record<string, string>>;
+}
+
+export interface Licence {
+  readonly subject: string;
+  readonly text: string;
+}
+
+export async function readManifest(folder: string): Promise<Manifest> {
+  return JSON.parse(await readFile(join(folder, 'package.json'), 'utf8')) as Manifest;
+}
+
+/** Lists the regular files below a folder, relative to it. */
+export async function filesBelow(folder: string): Promise<string[]> {
+  const entries = await readdir(folder, { recursive: true, withFileTypes: true });
+  return entries
+    .filter((entry) => entry.isFile())
+    .map((entry) => relative(folder, join(entry.parentPath, entry.name)))
+    .sort();
+}
+
+/** Finds the folder of a dependency as Node does, relative to the project. */
+function findPackage(name: string, from: string): string {
+  const folder = join(from, 'node_modules', name);
+  if (existsSync(join(packageRoot, folder, 'package.json'))) return folder;
+  if (from === '.') throw new OperatingError('ENOENT', `the npm package ${name} is not installed`, { hint: 'Run "npm run setup".' });
+  return findPackage(name, dirname(from));
+}
+
+/** Returns the folders of the packages that the code imports, and of all that they depend on. Optional dependencies are left out. */
+async function packagesOf(code: string): Promise<string[]> {
+  const { dependencies = {} } = await readManifest(packageRoot);
+  const imported = new Set([...code.matchAll(/(?:from |import ?\(?)['"]((?:@[\w.-]+\/)?[\w.-]+)/g)].map(([, name]) => name));
+  const roots = Object.keys(dependencies).filter((name) => imported.has(name));
+  const folders = new Set(roots.map((name) => findPackage(name, '.')));
+  for (const folder of folders)
+    for (const name of Object.keys((await readManifest(join(packageRoot, folder))).dependencies ?? {}))
+      if (name !== INSTALLER) folders.add(findPackage(name, folder));
+  return [...folders].sort();
+}
+
+async function licenceAt(subject: string, candidates: readonly string[]): Promise<Licence> {
+  const path = candidates.find((each) => existsSync(each));
+  if (path === undefined)
+    throw new OperatingError('ENOENT', `the licence of ${subject} was not found`, { hint: `It belongs in ${candidates.join(' or ')}.` });
+  return { subject, text: await readFile(path, 'utf8') };
+}
+
+async function addPackage(tree: Tree, folder: string): Promise<Licence> {
+  const source = join(packageRoot, folder);
+  const files = await filesBelow(source);
+  for (const file of files.filter((each) => LOADED.test(each) && !NOT_LOADED.test(each)))
+    await tree.copy(join(source, file), join(FILES, folder, file));
+  const { name, version, license = 'not stated' } = await readManifest(source);
+  const licenceFile = files.find((file) => /^licen[cs]e[^/]*$/i.test(file));
+  const text = licenceFile === undefined ? `Licence: ${license}` : await readFile(join(source, licenceFile), 'utf8');
+  return { subject: `${name} ${version}`, text };
+}
+
+async function nativeFiles(): Promise<string[]> {
+  const files = ['node_modules/better-sqlite3/build/Release/better_sqlite3.node'];
+  for (const folder of ['native/io/build/Release', 'native/fuse/build/Release'])
+    for (const name of await readdir(join(packageRoot, folder)))
+      if (/^ostraka(_\w+\.node|-\w+)$/.test(name)) files.push(join(folder, name));
+  return files;
+}
+
+/** Adds the program to the tree. Returns the paths of its machine code there, and the licences of the parts that others wrote. */
+export async function addProgramFiles(tree: Tree): Promise<{ binaries: string[]; licences: Licence[] }> {
+  const { name, version } = await readManifest(packageRoot);
+  await tree.write(join(FILES, 'package.json'), `${JSON.stringify({ name, version, type: 'module' })}\n`);
+  let code = '';
+  for (const file of await filesBelow(join(packageRoot, 'dist/src'))) {
+    if (!file.endsWith('.js') || file.startsWith('packaging/')) continue;
+    // The package has no source maps, and runs no file through its "#!" line.
+    const text = (await readFile(join(packageRoot, 'dist/src', file), 'utf8')).replace(/^(#!|\/\/# sourceMappingURL=).*/gm, '');
+    await tree.write(join(FILES, 'dist/src', file), text);
+    code += text;
+  }
+  const prefix = dirname(dirname(process.execPath));
+  const nodeLicences = ['LICENSE', 'share/doc/nodejs/LICENSE', 'share/doc/nodejs/copyright'].map((path) => join(prefix, path));
+  const licences = [
+    await licenceAt(`Node.js ${process.versions.node}`, nodeLicences),
+    await licenceAt('xxHash, which is compiled into the native modules', ['/usr/share/doc/libxxhash-dev/copyright']),
+    { subject: 'SQLite, which is compiled into better-sqlite3', text: 'SQLite is in the public domain.' },
+  ];
+  for (const folder of await packagesOf(code)) licences.push(await addPackage(tree, folder));
+  const native = await nativeFiles();
+  for (const file of native) await tree.copy(join(packageRoot, file), join(FILES, file), file.endsWith('.node') ? 0o644 : 0o755);
+  // better-sqlite3 works only with the major version of Node that it was built for, and Debian 12's Node is too old.
+  await tree.copy(process.execPath, join(FILES, 'node'), 0o755);
+  const binaries = ['node', ...native].map((file) => join(tree.root, FILES, file));
+  await runTool('strip', ['--strip-unneeded', '--remove-section=.comment', ...binaries]);
+  return { binaries, licences };
+}
