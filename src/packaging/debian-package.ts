@@ -52,9 +52,9 @@ The package also contains the following software.\n`;
 }
 
 /** Returns the packages of the shared libraries that the binaries load. */
-async function libraryPackages(work: string, binaries: readonly string[]): Promise<string> {
+async function libraryPackages(work: string, architecture: string, binaries: readonly string[]): Promise<string> {
   // dpkg-shlibdeps requires the control file of a source package.
-  await writeFile(join(work, 'debian/control'), 'Source: ostraka\n\nPackage: ostraka\nArchitecture: any\n');
+  await writeFile(join(work, 'debian/control'), `Source: ostraka\n\nPackage: ostraka\nArchitecture: ${architecture}\n`);
   return (await runTool('dpkg-shlibdeps', ['-O', '--warnings=0', ...binaries], work)).replace('shlibs:Depends=', '');
 }
 
@@ -108,7 +108,7 @@ export async function buildPackage(program: Command, release: Release, folder: s
     await addSystemFiles(tree);
     await addCommandHelp(tree, program, release);
     await addDocuments(tree, release, licences);
-    await addControlFiles(tree, release, architecture, await libraryPackages(work, binaries));
+    await addControlFiles(tree, release, architecture, await libraryPackages(work, architecture, binaries));
     await runTool('dpkg-deb', ['--root-owner-group', '--build', tree.root, `${path}.new`]);
     await rename(`${path}.new`, path);
     return path;
