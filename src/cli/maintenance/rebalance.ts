@@ -1,5 +1,5 @@
 /** `ostraka rebalance`: makes the disks of a pool about equally full. */
-import { InvalidArgumentError, type Command } from 'commander';
+import type { Command } from 'commander';
 import { plural } from '../../base/plural.js';
 import { formatBytes } from '../../base/values/size.js';
 import type { JobAction, JobAnswer } from '../../daemon/jobs/jobs.js';
@@ -9,7 +9,8 @@ import type { RebalanceResult } from '../../durability/repair/rebalance.js';
 import type { Context } from '../shared/context.js';
 import { RELEASED_JOB_FIELDS } from '../shared/json.js';
 import type { Output } from '../shared/output.js';
-import { describeJob, parseRate, refuseFailed, requestJob, watchJob } from '../shared/watch-job.js';
+import { rateOption } from '../shared/rate-option.js';
+import { describeJob, refuseFailed, requestJob, watchJob } from '../shared/watch-job.js';
 import { withPool } from '../shared/with-pool.js';
 
 const details = `
@@ -40,12 +41,6 @@ interface RebalanceArguments {
   readonly json?: boolean;
 }
 
-function rateOption(text: string): number {
-  const rate = parseRate(text);
-  if (rate === undefined) throw new InvalidArgumentError('A rate is a number of bytes per second, such as 50M.');
-  return rate;
-}
-
 function actionOf(options: RebalanceArguments): JobAction {
   if (options.pause === true) return 'pause';
   if (options.resume === true) return 'resume';
@@ -58,7 +53,7 @@ export function addRebalance(program: Command, context: Context): void {
     .description('move data until the disks are about equally full')
     .argument('<NAME>', 'the pool')
     .option('--watch', 'show progress until the rebalance ends')
-    .option('--rate <BYTES>', 'limit the rate, in bytes per second (suffixes K, M, G); 0 means no limit', rateOption)
+    .addOption(rateOption())
     .option('--pause', 'pause the rebalance')
     .option('--resume', 'resume a paused rebalance')
     .option('--cancel', 'cancel the rebalance; data that was moved stays where it is')

@@ -1,6 +1,5 @@
 /** `ostraka scrub`: reads and verifies everything on a pool's disks, and has the damage repaired. */
 import type { Command } from 'commander';
-import { InvalidArgumentError } from 'commander';
 import { systemClock } from '../../base/async/clock.js';
 import { isErrno, orElse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
@@ -19,7 +18,8 @@ import { printHealth, requestHealth } from '../shared/health.js';
 import { RELEASED_JOB_FIELDS } from '../shared/json.js';
 import { printMetadata } from './metadata-report.js';
 import { typedPaths, type Output } from '../shared/output.js';
-import { describeJob, formatSince, nowSeconds, parseRate, refuseFailed, requestJob, watchJob } from '../shared/watch-job.js';
+import { rateOption } from '../shared/rate-option.js';
+import { describeJob, formatSince, nowSeconds, refuseFailed, requestJob, watchJob } from '../shared/watch-job.js';
 import { withPool } from '../shared/with-pool.js';
 
 /** The next daemon may have to copy the whole index first. */
@@ -69,12 +69,6 @@ interface ScrubArguments {
   readonly json?: boolean;
 }
 
-function rateOption(text: string): number {
-  const rate = parseRate(text);
-  if (rate === undefined) throw new InvalidArgumentError('A rate is a number of bytes per second, such as 200M.');
-  return rate;
-}
-
 /** Returns the job action that the options select. */
 function actionOf(options: ScrubArguments): JobAction {
   if (options.pause === true) return 'pause';
@@ -89,7 +83,7 @@ export function addScrub(program: Command, context: Context): void {
     .description('read and verify everything on the disks, and repair any damage')
     .argument('<NAME>', 'the pool')
     .option('--watch', 'show progress until the scrub ends')
-    .option('--rate <BYTES>', 'limit the rate, in bytes per second (suffixes K, M, G); 0 means no limit', rateOption)
+    .addOption(rateOption())
     .option('--pause', 'pause the scrub')
     .option('--resume', 'resume a paused scrub')
     .option('--cancel', 'cancel the scrub; the next one starts from the beginning')

@@ -15,24 +15,27 @@
 import { basename, resolve } from 'node:path';
 import type { Command } from 'commander';
 import { crashOnBug, OperatingError } from '../../base/errors.js';
-import { isKnownMountOption } from '../../daemon/config/mount-options.js';
+import { isKnownMountOption, mountOptionWarnings, splitMountOptions } from '../../daemon/config/mount-options.js';
 import { definedPools, readDefinition } from '../../daemon/config/pool-definition.js';
 import { poolStatus } from '../../daemon/client/pool-status.js';
+import { mountsAt } from '../../frontend/fuse/mount-table.js';
+import { mayMount } from '../../frontend/fuse/stale-mount.js';
 import type { Context } from '../shared/context.js';
 import { pathResolver } from '../shared/physical-path.js';
 import { poolsAt } from '../shared/pool-arguments.js';
 import { mountPool } from './mount.js';
 import { runProgram } from '../shared/run-program.js';
 import { unmountPool } from './unmount.js';
+import { withheldOptions } from './withheld-options.js';
 
 /** mount(8): "mount failure". */
 const EXIT_MOUNT_FAILED = 32;
 
-/** Options that only concern mount(8) and fstab(5), such as which users may mount. */
-const MOUNT_ONLY_OPTION = /^(user|users|nouser|owner|group|nogroup|noowner|(user|uhelper|helper|comment|loop|offset)=.*|X-.*)$/;
+/** Options that only concern mount(8), such as which users may mount. It passes the options that they imply. */
+const MOUNT_ONLY_OPTION = /^(user|users|nouser|owner|group|nogroup|noowner|(user|uhelper|helper|comment|loop|offset)=.*|[xX]-.*)$/;
 
 /** The options that the kernel can change on an existing mount. */
-const REMOUNTABLE: ReadonlySet<string> = new Set(['ro', 'rw', 'exec', 'noexec', 'atime', 'noatime']);
+const REMOUNTABLE = /^(ro|rw|(no)?(exec|atime|suid|dev))$/;
 
 interface MountArguments {
   readonly o: string[];
@@ -97,8 +100,9 @@ async function asMountProgram({ output }: Context, work: () => Promise<void>): P
 }
 
 async function helpMount(context: Context, source: string, directory: string, { o, f, s }: MountArguments): Promise<void> {
-  const names = o.flatMap((list) => list.split(',')).filter((name) => name !== '' && !MOUNT_ONLY_OPTION.test(name));
+  const passed = splitMountOptions(o).filter((name) => !MOUNT_ONLY_OPTION.test(name));
   const pool = await poolOf(context, source);
+  const names = [...passed, ...(await withheldOptions(pool, directory, passed))];
   if (names.includes('remount')) {
     if (f !== true) await remount(context, pool, directory, names);
     context.output.result({ pool, mountpoint: resolve(directory) });
@@ -116,8 +120,8 @@ async function poolOf({ folders }: Context, source: string): Promise<string> {
 }
 
 /** Changes the kernel's mount flags. mount(8) also passes all other options, from fstab or the current mount, and these are ignored. */
-async function remount({ folders }: Context, pool: string, directory: string, names: readonly string[]): Promise<void> {
-  const changed = names.filter((name) => REMOUNTABLE.has(name));
+async function remount({ folders, output }: Context, pool: string, directory: string, names: readonly string[]): Promise<void> {
+  const changed = names.filter((name) => REMOUNTABLE.test(name));
   const last = changed.filter((name) => name === 'ro' || name === 'rw').at(-1);
   const { state } = await poolStatus(folders, await readDefinition(folders, pool));
   if (last === 'rw' && state === 'read-only')
@@ -125,15 +129,12 @@ async function remount({ folders }: Context, pool: string, directory: string, na
       path: directory,
       hint: `"ostraka status ${pool}" shows the reason. Unmount the pool and mount it again.`,
     });
+  for (const warning of mountOptionWarnings(names.filter(isKnownMountOption), { root: mayMount(), byMount8: true }))
+    output.warning(warning);
   // A remount clears every flag that is not listed.
-  await runProgram('mount', [
-    '-i',
-    '--options-mode',
-    'ignore',
-    '-o',
-    ['remount', 'nosuid', 'nodev', ...changed].join(','),
-    resolve(directory),
-  ]);
+  const flags = (await mountsAt(directory)).at(-1)?.flags.split(',');
+  const kept = ['nosuid', 'nodev'].filter((flag) => flags?.includes(flag) !== false);
+  await runProgram('mount', ['-i', '--options-mode', 'ignore', '-o', ['remount', ...kept, ...changed].join(','), resolve(directory)]);
 }
 
 async function helpUnmount(context: Context, directory: string, lazy: boolean): Promise<void> {

@@ -6,13 +6,13 @@ import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../b
 import { shellWord } from '../../base/printable.js';
 import type { Folders } from '../../daemon/config/folders.js';
 import { becomeDaemon, launchDaemon, type Launched } from '../../daemon/client/launch.js';
-import { mountOptionNames, parseMountOptions } from '../../daemon/config/mount-options.js';
+import { mountOptionNames, parseMountOptions, mountOptionWarnings, splitMountOptions } from '../../daemon/config/mount-options.js';
 import { definedPools, definitionPath, findDefinition, readDefinition } from '../../daemon/config/pool-definition.js';
 import { refuseMountedPool } from '../../daemon/client/pool-status.js';
 import { serviceManagerOf } from '../../daemon/process/service-manager.js';
 import { takeoverOf } from '../../daemon/process/takeover.js';
 import { mountsAt } from '../../frontend/fuse/mount-table.js';
-import { isStaleMount } from '../../frontend/fuse/stale-mount.js';
+import { isStaleMount, mayMount } from '../../frontend/fuse/stale-mount.js';
 import { BINDINGS } from '../../frontend/api/mount.js';
 import type { Context } from '../shared/context.js';
 
@@ -53,9 +53,19 @@ interface CheckedMount {
   readonly mountOptions: string;
 }
 
+function optionWarnings(lists: readonly string[]): string[] {
+  return mountOptionWarnings(lists, { root: mayMount(), byMount8: false });
+}
+
 /** Checks the options, the pool's state and the mount point before a daemon is started. */
-async function checkMount(folders: Folders, pool: string, mountpoint: string, optionLists: readonly string[]): Promise<CheckedMount> {
+async function checkMount(
+  { folders, output }: Context,
+  pool: string,
+  mountpoint: string,
+  optionLists: readonly string[],
+): Promise<CheckedMount> {
   const { nonEmpty } = parseMountOptions(optionLists);
+  for (const warning of optionWarnings(optionLists)) output.warning(warning);
   const definition = await readDefinition(folders, pool);
   const target = resolve(mountpoint);
   // Skip the checks for a mount that the service manager kept for a takeover: no daemon answers for it yet.
@@ -64,17 +74,12 @@ async function checkMount(folders: Folders, pool: string, mountpoint: string, op
     await checkMountpoint(target, nonEmpty);
     await refuseOverDisks(folders, target);
   }
-  return { folders, pool, mountpoint: target, mountOptions: optionLists.join(',') };
+  return { folders, pool, mountpoint: target, mountOptions: splitMountOptions(optionLists).join(',') };
 }
 
 /** Turns this process into the daemon, so that the service manager watches it directly. Returns only on failure, with the error. */
-async function mountAsService(
-  { folders }: Context,
-  name: string,
-  mountpoint: string,
-  optionLists: readonly string[],
-): Promise<OperatingError> {
-  return becomeDaemon(await checkMount(folders, name, mountpoint, optionLists));
+async function mountAsService(context: Context, name: string, mountpoint: string, optionLists: readonly string[]): Promise<OperatingError> {
+  return becomeDaemon(await checkMount(context, name, mountpoint, optionLists));
 }
 
 /** Checks the arguments, starts the daemon and prints its warnings and the JSON result. Resolves when the mount is usable. */
@@ -85,7 +90,7 @@ export async function mountPool(
   optionLists: readonly string[],
   mode: 'background' | 'foreground' | 'foreground with log file',
 ): Promise<Launched> {
-  const checked = await checkMount(folders, name, mountpoint, optionLists);
+  const checked = await checkMount({ folders, output }, name, mountpoint, optionLists);
   const launched = await launchDaemon({
     ...checked,
     foreground: mode !== 'background',
@@ -102,7 +107,7 @@ export async function mountPool(
     mountpoint: checked.mountpoint,
     read_only: readOnly,
     read_only_reason: launched.readOnlyReason ?? null,
-    warnings: launched.messages,
+    warnings: [...optionWarnings(optionLists), ...launched.messages],
   });
   return launched;
 }

@@ -6,13 +6,15 @@ import type { Command } from 'commander';
 import { asOperatingError, crashOnBug, OperatingError, orElse } from '../../base/errors.js';
 import { printable, shellWord } from '../../base/printable.js';
 import { ownUid, type Folders } from '../../daemon/config/folders.js';
-import { parseMountOptions } from '../../daemon/config/mount-options.js';
+import { mountOptionWarnings, splitMountOptions } from '../../daemon/config/mount-options.js';
 import { checkPoolName, readDefinition } from '../../daemon/config/pool-definition.js';
 import { mountTable } from '../../frontend/fuse/mount-table.js';
 import type { Context } from '../shared/context.js';
+import { pathResolver, type PhysicalPath } from '../shared/physical-path.js';
 import { HELPER_FOLDER, installHelpers, ownCommand } from './install-helper.js';
 import { fstabEntries, mountsToWaitFor } from './mounts-to-wait-for.js';
 import { runProgram } from '../shared/run-program.js';
+import { checkScrubCalendar } from './scrub-calendar.js';
 import { fstabLine, unitNames, unitsOf, type UnitOptions } from './service-units.js';
 
 interface InstallArguments {
@@ -64,6 +66,7 @@ export function addSystemd(program: Command, context: Context): void {
     .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  ostraka install-helper\n  ostraka systemd fstab photos /srv/photos >>/etc/fstab\n')
     .action(async (name: string, mountpoint: string, options: { options: string[] }) => {
+      warnOfOptions(context, options.options, true);
       const line = fstabLine(await unitOptions(context.folders, name, mountpoint, options.options, 'monthly'));
       context.output.fileText(line);
       context.output.result({ pool: name, mountpoint: resolve(mountpoint), line });
@@ -80,6 +83,10 @@ function folderVariables(): Record<string, string> {
   return found;
 }
 
+function warnOfOptions({ output }: Context, lists: readonly string[], byMount8: boolean): void {
+  for (const warning of mountOptionWarnings(lists, { root: ownUid() === 0 || byMount8, byMount8 })) output.warning(warning);
+}
+
 async function unitOptions(
   folders: Folders,
   pool: string,
@@ -87,22 +94,22 @@ async function unitOptions(
   optionLists: readonly string[],
   scrubCalendar: string,
 ): Promise<UnitOptions> {
-  if (!/^[\w *.,:/~-]+$/.test(scrubCalendar))
-    throw new OperatingError('EINVAL', `"${scrubCalendar}" is not a calendar event`, {
-      hint: 'See systemd.time(7), and test the value with "systemd-analyze calendar".',
-    });
-  parseMountOptions(optionLists);
+  await checkScrubCalendar(scrubCalendar);
+  const physical = await pathResolver();
   const { members } = await readDefinition(folders, pool);
-  const disks = members.map(({ directory }) => directory);
+  const disks = await Promise.all(members.map(({ directory }) => physical(directory)));
+  const real = async (path: string): Promise<string> => (await physical(path)).path;
+  // RequiresMountsFor= does not follow symbolic links.
+  const behindLinks = [await real(folders.config), await real(folders.state), dirname(await real(resolve(mountpoint)))];
   return {
     pool,
     mountpoint: resolve(mountpoint),
-    mountOptions: optionLists.join(','),
-    diskMounts: mountsToWaitFor(disks, await mountpoints(), await fstab()),
-    folders: [folders.config, folders.state],
+    mountOptions: splitMountOptions(optionLists).join(','),
+    diskMounts: mountsToWaitFor(disks, await mountpoints(), await fstab(physical)),
+    folders: [folders.config, folders.state, ...behindLinks],
     command: ownCommand(),
     environment: folderVariables(),
-    scrubCalendar,
+    scrubCalendar: scrubCalendar.trim(),
     user: ownUid() !== 0,
   };
 }
@@ -111,8 +118,10 @@ async function mountpoints(): Promise<Set<string>> {
   return new Set((await mountTable()).map(({ mountpoint }) => mountpoint));
 }
 
-async function fstab(): Promise<ReadonlyMap<string, readonly string[]>> {
-  return fstabEntries(await readFile('/etc/fstab', 'utf8').catch(orElse('')));
+/** Returns the options of each mount point in fstab(5). systemd names a mount unit after the path without symbolic links. */
+async function fstab(physical: (path: string) => Promise<PhysicalPath>): Promise<ReadonlyMap<string, readonly string[]>> {
+  const entries = [...fstabEntries(await readFile('/etc/fstab', 'utf8').catch(orElse('')))].filter(([path]) => isAbsolute(path));
+  return new Map(await Promise.all(entries.map(async ([path, options]) => [(await physical(path)).path, options] as const)));
 }
 
 function unitFolder(given: string | undefined): string {
@@ -124,6 +133,7 @@ function unitFolder(given: string | undefined): string {
 
 async function install(context: Context, name: string, mountpoint: string, given: InstallArguments): Promise<void> {
   const { folders, output } = context;
+  warnOfOptions(context, given.options, false);
   const options = await unitOptions(folders, name, mountpoint, given.options, given.scrub);
   const units = unitsOf(options);
   const folder = unitFolder(given.unitDir);
@@ -145,7 +155,7 @@ async function install(context: Context, name: string, mountpoint: string, given
   }
   const helpers = ownUid() === 0 && given.unitDir === undefined ? await installHelpers(HELPER_FOLDER) : [];
   for (const path of helpers) output.line(`wrote ${path}`);
-  const entries = await fstab();
+  const entries = await fstab(await pathResolver());
   for (const path of options.diskMounts)
     if (entries.get(path)?.includes('nofail') === false)
       output.warning(`${path} has no "nofail" in /etc/fstab: without that disk this machine would not boot, although the pool could run.`);

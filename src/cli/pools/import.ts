@@ -18,6 +18,8 @@ export function addImport(program: Command, { folders, output }: Context): void 
       for (const directory of missing) output.warning(`a disk or witness of this pool was not given; it was last seen at ${directory}`);
       output.line(`Imported pool "${definition.name}" (${definition.code}, ${plural(definition.members.length, 'member')}).`);
       output.line(`It keeps the settings that are stored on its disks. Show them with: ostraka settings ${definition.name}`);
+      if (Object.keys(definition.settings).length === 0)
+        output.line('A setting that was only in a lost pool definition, where version 0.1.0 kept all of them, has its default again.');
       output.line(`Mount it with: ostraka mount ${definition.name} MOUNTPOINT`);
       output.result({ ...definitionReport(definition), missing });
     });

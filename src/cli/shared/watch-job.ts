@@ -98,13 +98,6 @@ export function describeJob(job: Job): string {
   return describeProgress(progressOf(job));
 }
 
-/** Parses a size such as "200M" into bytes. Returns undefined if the text is not a size. */
-export function parseRate(text: string): number | undefined {
-  const [, digits, unit] = /^(\d+(?:\.\d+)?)\s*([KMGT]?)(?:iB|B)?$/i.exec(text) ?? [];
-  if (digits === undefined || unit === undefined) return undefined;
-  return Math.round(Number(digits) * 1024 ** (unit === '' ? 0 : 'KMGT'.indexOf(unit.toUpperCase()) + 1));
-}
-
 export function nowSeconds(): number {
   return systemClock.now().seconds;
 }

@@ -12,50 +12,72 @@ export interface MountOptions {
   readonly nonEmpty: boolean;
   readonly noExec: boolean;
   readonly noAtime: boolean;
+  /** Set-user-ID and set-group-ID bits and file capabilities take effect, if root mounts. */
+  readonly setId: boolean;
+  /** Device nodes can be opened, if root mounts. */
+  readonly devices: boolean;
   /** The FUSE binding, which carries requests between the kernel and the daemon. */
   readonly binding: Binding;
 }
 
 const BINDING = 'binding=';
 
-const KNOWN: ReadonlySet<string> = new Set([
-  ...BINDINGS.map((binding) => `${BINDING}${binding}`),
-  'ro',
-  'rw',
-  'allow_other',
-  'noallow_other',
-  'nonempty',
-  'noexec',
-  'exec',
-  'noatime',
-  'atime',
-  'salvage',
-]);
+const EFFECTIVE = /^(ro|rw|nonempty|salvage|(no)?(allow_other|exec|atime|suid|dev)|users?|owner|group)$/;
+/** Options that ask for what is always so. */
+const ALWAYS_SO =
+  /^(defaults|default_permissions|async|acl|user_xattr|barrier(=1)?|no(relatime|strictatime|diratime|lazytime|iversion|mand|discard))$/;
+/** Options for mount(8), systemd and other programs that read fstab(5). */
+const FOR_OTHERS = /^((no)?auto|nofail|_netdev|no(users?|owner|group)|silent|loud|(user|u?helper|comment)=.*|[xX]-[\w.-]+(=.*)?)$/;
 
-/**
- * Options that are accepted and ignored. They are meant for other programs, or concern behaviour that is fixed: device files, set-user-ID
- * programs and access times.
- */
-const WITHOUT_EFFECT =
-  /^(defaults|default_permissions|(no)?suid|(no)?dev|async|(no)?relatime|strictatime|(no)?diratime|(no)?lazytime|(no)?auto|nofail|_netdev|x-[\w.-]+(=.*)?)$/;
+/** Options that are accepted, but do not do what they ask for. Each group has its reason. */
+const WITHOUT_EFFECT: readonly (readonly [RegExp, string])[] = [
+  [/^(rel|strict|dir)?atime$/, 'reading never updates access times'],
+  [/^errors=(continue|remount-ro|panic)$/, 'a pool repairs what it can, and reports other errors to the program'],
+  [/^(noacl|nouser_xattr)$/, 'ACLs and extended attributes cannot be turned off'],
+  [/^commit=\d+$/, 'use the setting commit-interval instead'],
+  [/^(discard|nobarrier|barrier=0|data=(ordered|writeback|journal))$/, "it belongs in the options of the disks' own file systems"],
+  [/^(lazytime|iversion|mand)$/, 'Ostraka does not implement it'],
+];
 
-export const mountOptionNames = 'ro, rw, allow_other, noallow_other, nonempty, noexec, noatime, salvage, binding=NAME';
+/** Options that are refused, because a user relies on them for safety. Each group has its remedy. */
+const REFUSED: readonly (readonly [RegExp, string])[] = [
+  [/^(dir)?sync$/, 'To make close and rename wait for the disks, use the setting durability=close.'],
+  [/^([ug]id|[udf]mask|mode)=/, 'A pool stores owners and permissions. Change them with chown and chmod.'],
+];
+
+export const mountOptionNames = 'ro, rw, allow_other, noallow_other, nonempty, noexec, noatime, suid, dev, salvage, binding=NAME';
+
+/** Splits lists into single options. As in fstab(5), a comma between double quotes belongs to the value. */
+export function splitMountOptions(lists: readonly string[]): string[] {
+  return lists.flatMap((list) => list.match(/(?:"[^"]*"|[^,])+/g) ?? []).flatMap((name) => (name.trim() === '' ? [] : [name.trim()]));
+}
 
 /** Returns whether an option is supported, or accepted and ignored. */
 export function isKnownMountOption(name: string): boolean {
-  return KNOWN.has(name) || WITHOUT_EFFECT.test(name);
+  if (BINDINGS.some((binding) => name === `${BINDING}${binding}`)) return true;
+  return [EFFECTIVE, ALWAYS_SO, FOR_OTHERS, ...WITHOUT_EFFECT.map(([pattern]) => pattern)].some((pattern) => pattern.test(name));
+}
+
+function refuseUnknown(name: string): never {
+  if (name.startsWith(BINDING))
+    throw new OperatingError('EINVAL', `"${name.slice(BINDING.length)}" is not a binding`, {
+      hint: `Bindings are ${BINDINGS.join(', ')}.`,
+    });
+  throw new OperatingError('EINVAL', `"${name}" is not a supported mount option`, {
+    hint: REFUSED.find(([pattern]) => pattern.test(name))?.[1] ?? `Options are ${mountOptionNames}.`,
+  });
+}
+
+/** Returns the options that mount(8) derives from one that lets users mount. */
+function implied(name: string): string[] {
+  if (name === 'user' || name === 'users') return ['noexec', 'nosuid', 'nodev'];
+  return name === 'owner' || name === 'group' ? ['nosuid', 'nodev'] : [name];
 }
 
 /** @throws OperatingError EINVAL on an option that is not known. */
 export function parseMountOptions(lists: readonly string[]): MountOptions {
-  const names = lists.flatMap((list) => list.split(',')).filter((name) => name !== '');
-  for (const name of names)
-    if (!isKnownMountOption(name) && name.startsWith(BINDING))
-      throw new OperatingError('EINVAL', `"${name.slice(BINDING.length)}" is not a binding`, {
-        hint: `Bindings are ${BINDINGS.join(', ')}.`,
-      });
-    else if (!isKnownMountOption(name))
-      throw new OperatingError('EINVAL', `"${name}" is not a supported mount option`, { hint: `Options are ${mountOptionNames}.` });
+  const names = splitMountOptions(lists).flatMap(implied);
+  for (const name of names) if (!isKnownMountOption(name)) refuseUnknown(name);
   /** Of two opposite options, the later one wins. */
   const either = (yes: string, no: string): boolean | undefined =>
     names.includes(yes) || names.includes(no) ? names.lastIndexOf(yes) > names.lastIndexOf(no) : undefined;
@@ -67,6 +89,27 @@ export function parseMountOptions(lists: readonly string[]): MountOptions {
     noExec: either('noexec', 'exec') ?? false,
     // Reads never update access times, so the mount shows noatime by default.
     noAtime: either('noatime', 'atime') ?? true,
+    setId: either('suid', 'nosuid') ?? false,
+    devices: either('dev', 'nodev') ?? false,
     binding: BINDINGS.find((binding) => `${BINDING}${binding}` === names.findLast((name) => name.startsWith(BINDING))) ?? 'channel',
   };
+}
+
+/**
+ * Returns one sentence for each option that will not do what it asks for.
+ * @param byMount8 mount(8) will read the options
+ * @throws OperatingError as `parseMountOptions` does
+ */
+export function mountOptionWarnings(lists: readonly string[], { root, byMount8 }: { root: boolean; byMount8: boolean }): string[] {
+  const { setId, devices, binding } = parseMountOptions(lists);
+  const reasonFor = (name: string): string | undefined => {
+    if (!root && ((name === 'suid' && setId) || (name === 'dev' && devices))) return 'only root can turn it on';
+    if (name === 'acl' && binding === 'fuse-native') return 'the binding fuse-native has no ACLs';
+    if (!byMount8 && /^[xX]-mount\./.test(name)) return 'only mount(8) acts on it';
+    return WITHOUT_EFFECT.find(([pattern]) => pattern.test(name))?.[1];
+  };
+  return [...new Set(splitMountOptions(lists))].flatMap((name) => {
+    const reason = reasonFor(name);
+    return reason === undefined ? [] : [`the mount option "${name}" has no effect: ${reason}.`];
+  });
 }

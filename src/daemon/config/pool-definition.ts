@@ -2,17 +2,18 @@
  * Reads and writes pool definitions. NAME.json in the configuration directory lists the directories of a pool on this machine, a copy of
  * its settings, and its last mount point. It only helps to find the disks: their superblocks decide which disks belong to the pool.
  */
-import { link, lstat, open, readFile, readdir, rename, rm } from 'node:fs/promises';
+import { link, lstat, open, readdir, rename, rm } from 'node:fs/promises';
 import { basename, isAbsolute, join } from 'node:path';
 import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
-import { asOperatingError, crashOnBug, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { POOL_DISKS_MAX } from '../../base/limits.js';
 import { integer, uuid } from '../../base/data/schemas.js';
 import type { Membership } from '../../disk/identity/membership.js';
 import { openNativeDirectory, type NativeDirectory } from '../../disk/device/native-disk.js';
 import { ensureFolder, renameDurably, syncFolder, type Folders } from './folders.js';
+import { readJsonFile, type JsonFile } from './json-file.js';
 import { settingsSchema } from './settings.js';
 
 const path = v.pipe(v.string(), v.check(isAbsolute, 'not an absolute path'));
@@ -65,31 +66,36 @@ export function definitionPath(folders: Folders, name: string): string {
 export async function findDefinition(folders: Folders, name: string): Promise<PoolDefinition | undefined> {
   checkPoolName(name);
   const file = definitionPath(folders, name);
-  let text: string;
+  const damaged = (reason: string): OperatingError =>
+    new OperatingError('EINVAL', `this pool definition is damaged: ${reason}`, {
+      path: file,
+      hint: 'Correct the file. Or move it away, and import the pool again with "ostraka import --disk DIR…".',
+    });
+  let json: JsonFile;
   try {
-    text = await readFile(file, 'utf8');
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
-    throw asOperatingError(error, { path: file });
+    json = await readJsonFile(file);
+  } catch (thrown) {
+    const error = asOperatingError(thrown, { path: file });
+    if (error.code === 'ENOENT') return undefined;
+    throw error.code === 'EINVAL' ? damaged(error.message) : error;
   }
-  const hint = 'Remove it, and import the pool again with "ostraka import --disk DIR…".';
-  let json: unknown;
-  try {
-    // Some editors put a byte order mark in front.
-    json = JSON.parse(text.replace(/^\uFEFF/, ''));
-  } catch (cause) {
-    crashOnBug(cause);
-    throw new OperatingError('EINVAL', 'this pool definition is not JSON', { path: file, hint, cause });
-  }
-  const parsed = v.safeParse(definitionSchema, json);
-  if (!parsed.success)
-    throw new OperatingError('EINVAL', `this pool definition is damaged: ${v.summarize(parsed.issues)}`, { path: file, hint });
+  const parsed = v.safeParse(definitionSchema, json.value);
+  if (!parsed.success) throw damaged(describeIssue(json, parsed.issues[0]));
   if (parsed.output.name !== name)
     throw new OperatingError('EINVAL', `this file defines a pool with another name, "${parsed.output.name}"`, {
       path: file,
       hint: 'Name the file after its pool.',
     });
   return parsed.output;
+}
+
+function describeIssue(json: JsonFile, issue: v.BaseIssue<unknown>): string {
+  const field = v.getDotPath(issue) ?? '';
+  const place = json.placeOf(field);
+  if (field === '') return `${place}: expected an object`;
+  if (issue.expected === 'never') return `${place}: there is no field "${field}"`;
+  if (issue.input === undefined) return `${place}: the field "${field}" is missing`;
+  return `${place}: "${field}" has a wrong value (${issue.message})`;
 }
 
 /** @throws OperatingError ENOENT when this machine knows no such pool. */

@@ -13,6 +13,8 @@ export interface MountEntry {
   readonly type: string;
   /** What was mounted: a device, or the name of a pool. */
   readonly source: string;
+  /** The kernel's flags for this mount, such as "rw,nosuid,nodev". */
+  readonly flags: string;
 }
 
 /** The table writes white space and backslashes as three octal digits. */
@@ -27,10 +29,10 @@ export function parseMountTable(table: string): MountEntry[] {
     const fields = line.split(' ');
     const dash = fields.indexOf('-', 6);
     const [type, source = ''] = [fields[dash + 1], fields[dash + 2]];
-    const [id = '', , device, , path] = fields;
+    const [id = '', , device, , path, flags = ''] = fields;
     if (device === undefined || path === undefined || type === undefined) continue;
     const text = (field: string): string => Buffer.from(unescaped(field), 'latin1').toString('utf8');
-    entries.push({ id, mountpoint: text(path), device, type, source: text(source) });
+    entries.push({ id, mountpoint: text(path), device, type, source: text(source), flags });
   }
   return entries;
 }

@@ -3,10 +3,11 @@
  * boots a real one.
  */
 import t from 'tap';
-import { mkdir, readFile, readdir, stat, writeFile } from 'node:fs/promises';
+import { mkdir, readFile, readdir, stat, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { exitCodes } from '../../../src/cli/shared/exit-codes.js';
 import { fstabEntries, mountsToWaitFor } from '../../../src/cli/mounting/mounts-to-wait-for.js';
+import { checkScrubCalendar } from '../../../src/cli/mounting/scrub-calendar.js';
 import { fstabLine, mountUnitName, unitsOf, type UnitOptions } from '../../../src/cli/mounting/service-units.js';
 import { TestPool, exists, mainProgram } from '../../support/pool.js';
 
@@ -81,12 +82,29 @@ t.test('names and lines', async (t) => {
       ['/mnt/my disk', ['nofail', 'noatime']],
     ],
   );
-  t.same(mountsToWaitFor(['/mnt/my disk/pool', '/srv/a', '/data/b'], new Set(['/', '/data', '/data/b']), fstab), [
-    '/mnt/my disk',
-    '/srv/a',
-    '/data',
-    '/data/b',
-  ]);
+  const disks = ['/mnt/my disk/pool', '/srv/a', '/data/b'].map((path) => ({ path, links: [] }));
+  t.same(mountsToWaitFor(disks, new Set(['/', '/data', '/data/b']), fstab), ['/mnt/my disk', '/srv/a', '/data', '/data/b']);
+  t.same(mountsToWaitFor([{ path: '/mnt/my disk', links: ['/data/link'] }], new Set(['/data']), fstab), ['/data', '/mnt/my disk']);
+});
+
+t.test('the scrub calendar', async (t) => {
+  await t.resolves(checkScrubCalendar('Sun *-*-1..7 03:00 UTC'));
+  if (await exists('/usr/share/zoneinfo/Europe/Berlin')) await t.resolves(checkScrubCalendar('weekly Europe/Berlin'));
+  await t.rejects(checkScrubCalendar('weekly Europe/Berlim'), { code: 'EINVAL' });
+  await t.rejects(checkScrubCalendar('*-02-30'), { code: 'EINVAL', message: /no future day/ });
+});
+
+t.test('disks behind symbolic links, and a mistyped calendar', async (t) => {
+  const pool = await TestPool.create(t, { disks: 1, loopBytes: 600 << 20, raw: true });
+  const [real = ''] = pool.disks;
+  await symlink(real, join(pool.root, 'link'));
+  await pool.ostraka(['init', pool.name, '--disk', join(pool.root, 'link')]);
+  const install = ['systemd', 'install', pool.name, pool.mountpoint, '--print'];
+  const after = values((await pool.ostraka(install)).stdout, 'After');
+  t.ok(after.includes(mountUnitName(real)));
+  t.notMatch(after.join(), /link/);
+  t.match((await pool.ostraka(['systemd', 'fstab', pool.name, pool.mountpoint])).stdout, `x-systemd.after=${real}`);
+  t.equal((await pool.ostraka([...install, '--scrub', 'montly'], { mayFail: true })).code, exitCodes.usage.code);
 });
 
 t.test('install and uninstall', async (t) => {

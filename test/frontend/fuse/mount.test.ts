@@ -25,9 +25,9 @@ t.test('the mount table: escapes, optional fields, what covers what', async (t) 
     'nonsense',
   ].join('\n');
   t.same(parseMountTable(text), [
-    { id: '36', mountpoint: '/mnt1', device: '98:0', type: 'ext3', source: '/dev/root' },
-    { id: '37', mountpoint: '/mnt 1\\', device: '0:45', type: 'fuse.ostraka', source: 'a' },
-    { id: '38', mountpoint: '/mnt/ä', device: '0:46', type: 'fuse.ostraka', source: 'a' },
+    { id: '36', mountpoint: '/mnt1', device: '98:0', type: 'ext3', source: '/dev/root', flags: 'rw,noatime' },
+    { id: '37', mountpoint: '/mnt 1\\', device: '0:45', type: 'fuse.ostraka', source: 'a', flags: 'rw' },
+    { id: '38', mountpoint: '/mnt/ä', device: '0:46', type: 'fuse.ostraka', source: 'a', flags: 'rw' },
   ]);
 });
 
