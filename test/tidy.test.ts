@@ -38,6 +38,18 @@ const bans: readonly Ban[] = [
   { what: 'real timers', pattern: /\b(setTimeout|setInterval|setImmediate)\(/, allowed: ['src/base/', 'src/cli/'] },
   { what: 'real randomness', pattern: /\b(Math\.random|randomBytes|randomUUID)\(/, allowed: ['src/base/'] },
   { what: 'console', pattern: /\bconsole\./, allowed: [] },
+  {
+    // `Output` escapes what it prints. These files only measure the streams, watch them for errors, or copy an export.
+    what: 'a standard stream',
+    pattern: /\bprocess\.std(out|err)\b/,
+    allowed: [
+      'src/cli/shared/output.ts',
+      'src/cli/shared/progress.ts',
+      'src/cli/main.ts',
+      'src/cli/program.ts',
+      'src/cli/maintenance/index-command.ts',
+    ],
+  },
   { what: 'debugger', pattern: /^\s*debugger\b/, allowed: [] },
   { what: 'a leftover', pattern: /\b(TODO|FIXME|XXX|HACK)\b/, allowed: [] },
   { what: 'a silenced type error', pattern: /@ts-(ignore|nocheck|expect-error)/, allowed: [] },

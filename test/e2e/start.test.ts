@@ -54,11 +54,13 @@ t.test('npm start, twice', async (t) => {
       }
     }
     t.notOk(await mounted(), 'unmounted after Ctrl-C');
+    t.notMatch(output, /"level"|Recovering/, 'the tour has no log lines');
     return output;
   };
 
   const first = await session(async () => writeFile(join(mountpoint, 'hello'), 'hello'));
   t.match(first, /protect/i, 'it says what six folders of one disk are worth');
+  t.match(await readFile(join(root, 'state', 'demo.log'), 'utf8'), /"msg":"mounted"/);
   const disks = (await run('find', [join(root, 'data'), '-name', 'ostraka.superblock'])).stdout.trim().split('\n').sort();
   t.equal(disks.length, 6);
   const lost = join(disks[1] ?? '', '..');

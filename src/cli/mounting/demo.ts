@@ -20,7 +20,7 @@ export function addDemo(program: Command, context: Context): void {
     .description('mount a demo pool of six directories until Ctrl-C; the first run creates it')
     .argument('[MOUNTPOINT]', 'the mount point (default: ~/ostraka)')
     .option('--json', 'print JSON')
-    .addHelpText('after', '\nExample:\n  npm start -- /tmp/ostraka\n')
+    .addHelpText('after', '\nExample:\n  ostraka demo /tmp/ostraka\n')
     .action(async (given: string | undefined) => {
       const { output } = context;
       const disks = await preparePool(context);
@@ -41,7 +41,7 @@ export function addDemo(program: Command, context: Context): void {
       output.line();
       output.line('Try this in another terminal:');
       output.line(command(`cp -a /usr/include ${drive}/`));
-      output.line(command(`npx ostraka status ${POOL}`));
+      output.line(command(`${process.env.npm_lifecycle_event === 'start' ? 'npx ' : ''}ostraka status ${POOL}`));
       output.line(`  Then take a disk away (any two may fail), and read everything back:`);
       output.line(command(`mv ${disk} ${away}`));
       output.line(command(`diff -r /usr/include ${drive}/include && echo identical`));

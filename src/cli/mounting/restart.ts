@@ -64,7 +64,7 @@ take over the mount, it mounts the pool again, and programs must reopen their
 files.
 
 Example:
-  npm run setup && ostraka restart photos
+  ostraka restart photos
 `,
     )
     .action(async (name: string) => {

@@ -5,12 +5,12 @@ import { OperatingError } from '../../base/errors.js';
 export const exitCodes = {
   ok: { code: 0, meaning: 'success' },
   failed: { code: 1, meaning: 'the command failed; the message gives the reason' },
-  usage: { code: 2, meaning: 'invalid command line: an unknown option, or an invalid name, code or value' },
+  usage: { code: 2, meaning: 'invalid command line: an unknown option, or an invalid name or value' },
   missing: { code: 3, meaning: 'a named pool, path or directory does not exist, or is of the wrong kind' },
-  refused: { code: 4, meaning: 'refused to protect data: in use, not empty, mounted, or part of another pool' },
+  refused: { code: 4, meaning: 'refused to protect data: in use, not empty, mounted, or in another pool' },
   disks: { code: 5, meaning: 'a problem with the disks: too few, damaged, full or unreadable' },
   permission: { code: 6, meaning: 'permission denied' },
-  found: { code: 7, meaning: 'check found a fault that remains, or status --check found a pool that is not healthy' },
+  found: { code: 7, meaning: 'check found a fault that remains, or status --check an unhealthy pool' },
   repaired: { code: 8, meaning: 'check found faults and repaired all of them' },
   internal: { code: 70, meaning: 'a bug in Ostraka; please report it' },
 } as const;

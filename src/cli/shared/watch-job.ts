@@ -83,6 +83,7 @@ function progressOf(job: Job): Progress {
   const bytes = totalBytes > 0 || doneBytes > 0;
   if (bytes) details.push(totalBytes > 0 ? `${formatBytes(doneBytes)} of ${formatBytes(totalBytes)}` : formatBytes(doneBytes));
   else if (totalItems > 0) details.push(`${doneItems} of ${totalItems}`);
+  else if (doneItems > 0) details.push(String(doneItems));
   if (running && ratePerSecond > 0) details.push(bytes ? `${formatBytes(ratePerSecond)}/s` : `${Math.round(ratePerSecond)}/s`);
   return {
     label: kind,

@@ -143,6 +143,8 @@ export class CheckJob {
       failedDisks: new Set(members.filter(({ state }) => state === 'failed').map(({ number }) => number)),
       ...(depth !== 'none' && { records: { storage, depth } }),
       progress: (phase, done, total) => {
+        // Each phase has a rate of its own.
+        if (progress.message !== PHASES[phase]) progress.restart(0, done);
         progress.message = PHASES[phase];
         progress.doneItems = done;
         progress.totalItems = total;

@@ -32,7 +32,7 @@ export interface CheckOptions {
   readonly failedDisks?: ReadonlySet<number>;
   /** How to read the records. Without it, only the index is checked. */
   readonly records?: { readonly storage: Pick<Storage, 'inspect' | 'scanRecords' | 'compareParity'>; readonly depth: RecordDepth };
-  /** Called with the current phase and its progress in rows. */
+  /** Called with the current phase and its progress in rows, or in blobs while records are read. */
   readonly progress?: (phase: CheckPhase, done: number, total: number) => void;
   /** Called often. It may throw to end the check early. */
   readonly checkpoint?: () => Promise<void> | void;
@@ -90,7 +90,7 @@ async function checkOnce(options: CheckOptions): Promise<Checked> {
     begin('quotas', census.rows);
     await checkQuotas(reading, findings, census);
     await checkCounters(reading, findings, census);
-    begin('records', 0);
+    begin('records', census.blobs);
     const found = records === undefined ? undefined : await checkRecords({ ...records, index, view, pause, findings, failedDisks, disks });
     const counts = Object.fromEntries(findings.counts) as CheckReport['counts'];
     const report = {

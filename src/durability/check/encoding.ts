@@ -36,6 +36,7 @@ const INO_MAX = 2 ** 48;
 export interface Census {
   readonly rows: number;
   readonly inodes: number;
+  readonly blobs: number;
   readonly usedBytes: number;
   readonly highestIno: number;
   /** The highest inode number in any row. A new file must not reuse it, or it would inherit the remains of a lost file. */
@@ -56,11 +57,12 @@ const names = new Map<number, string>(Object.entries(TABLES).map(([name, tag]) =
 export async function checkEncoding(reading: Reading, findings: Findings): Promise<Census> {
   const damaged = new Set<number>();
   const unknown = new Map<number, number>();
-  let [rows, inodes, usedBytes, highestIno, highestNumber] = [0, 0, 0, 0, 0];
+  let [rows, inodes, blobs, usedBytes, highestIno, highestNumber] = [0, 0, 0, 0, 0, 0];
   for await (const page of pagesOf(reading, { start: Buffer.from([0]), end: Buffer.from([0xff]), limit: Number.MAX_SAFE_INTEGER }))
     for (const row of page) {
       rows++;
       const tag = row.key[0] ?? 0;
+      if (tag === TABLES.blob) blobs++;
       if (!names.has(tag)) unknown.set(tag, (unknown.get(tag) ?? 0) + 1);
       highestNumber = Math.max(highestNumber, numberIn(row));
       const decode = DECODERS.get(tag);
@@ -87,7 +89,7 @@ export async function checkEncoding(reading: Reading, findings: Findings): Promi
       {},
       `${plural(count, 'row belongs', 'rows belong')} to a table that this version does not know (tag ${tag}); the table is ignored`,
     );
-  return { rows, inodes, usedBytes, highestIno, highestNumber, damaged };
+  return { rows, inodes, blobs, usedBytes, highestIno, highestNumber, damaged };
 }
 
 /** Returns the largest inode number in a row, or 0 if there is none or it cannot be read. */

@@ -43,7 +43,7 @@ export async function checkRecords(options: RecordsOptions): Promise<RecordsRepo
   const lost = new Set<BlobId>();
   let count = 0;
   let damagedBlobs = 0;
-  for await (const { blob, location } of blobs(options)) {
+  for await (const { blob, location } of blobs({ ...options, pause: () => options.pause(0) })) {
     count++;
     if (location?.blob !== blob) {
       if (lost.size < CHECK_FINDINGS_MAX) lost.add(blob);
@@ -53,7 +53,7 @@ export async function checkRecords(options: RecordsOptions): Promise<RecordsRepo
     const damaged = (damage.length > 0 || left(options, location, []) < location.k) && (await confirm(options, location, damage));
     const disagrees = depth === 'frames' && location.digests === undefined && !location.inconsistent && (await checkParity(options, blob));
     if (damaged || disagrees) damagedBlobs++;
-    await options.pause(0);
+    await options.pause(1);
   }
   if (lost.size > 0 && disks !== undefined) await findPlaces({ ...options, disks }, lost);
   return { depth, blobs: count, damagedBlobs };
