@@ -10,16 +10,18 @@ import { pathResolver } from '../../src/cli/shared/physical-path.js';
 import { resolveArguments } from '../../src/cli/shared/pool-arguments.js';
 import { foldersOf } from '../../src/daemon/config/folders.js';
 import { readDefinition, writeDefinition } from '../../src/daemon/config/pool-definition.js';
-import { TestPool } from '../support/pool.js';
+import { exists, TestPool } from '../support/pool.js';
 import { longOnly } from '../support/tier.js';
 
-const pool = await TestPool.create(t, { disks: 4, initArguments: ['--code', '2,1'] });
+const pool = await TestPool.create(t, { disks: 4, raw: true });
 const at = (...parts: string[]): string => join(pool.root, ...parts);
 const folders = foldersOf(pool.env, 0);
-const [first = '', second = ''] = pool.disks;
+const [, second = ''] = pool.disks;
 await symlink(relative(pool.root, pool.mountpoint), at('link'));
 await symlink(second, at('disk-link'));
+await mkdir(folders.config, { recursive: true });
 await writeFile(join(folders.config, 'broken.json'), '{\n  "version": 1,,');
+await pool.init(['--code', '2,1', '--zone', `${at('disk-link')}=left`]);
 await pool.ostraka(['mount', pool.name, at('link')]);
 await mkdir(pool.at('inside'));
 process.chdir(pool.root);
@@ -77,8 +79,9 @@ t.test('a disk', async (t) => {
 });
 
 t.test('the daemon gets the disk, and a damaged definition is only reported', async (t) => {
-  const { stdout } = await pool.ostraka(['disk', 'drain', 'link', relative(pool.root, first), '--cancel', '--json'], { cwd: pool.root });
-  t.match(JSON.parse(stdout), { disk: { number: 1 } });
+  const { stdout } = await pool.ostraka(['disk', 'drain', 'link', 'disk-link', '--cancel', '--json'], { cwd: pool.root });
+  t.match(JSON.parse(stdout), { disk: { number: 2 } });
+  t.match((await pool.status()).disks[1], { zone: 'left' });
   const list = await pool.ostraka(['list']);
   t.match(list.stdout, pool.name);
   t.match(list.stderr, /broken.*line\s+2,\s+column\s+16/s);
@@ -97,6 +100,9 @@ t.test('a hung mount is not entered', { skip: longOnly }, async (t) => {
 });
 
 t.test('a dead mount, and none', async (t) => {
+  await pool.kill9();
+  await pool.ostraka(['mount', pool.name, at('link')]);
+  t.ok(await exists(pool.at('inside')), 'a dead mount behind a link is replaced');
   await pool.kill9();
   await pool.ostraka(['umount', at('link')]);
   t.notMatch(await readFile('/proc/self/mountinfo', 'utf8'), pool.mountpoint);

@@ -1,8 +1,8 @@
 /** `ostraka mount`: starts the daemon of a pool. It returns when the mount is usable or, in the foreground, when the daemon exits. */
-import { readdir, realpath, stat } from 'node:fs/promises';
+import { readdir, stat } from 'node:fs/promises';
 import { join, resolve, sep } from 'node:path';
 import type { Command } from 'commander';
-import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { shellWord } from '../../base/printable.js';
 import type { Folders } from '../../daemon/config/folders.js';
 import { becomeDaemon, launchDaemon, type Launched } from '../../daemon/client/launch.js';
@@ -15,6 +15,7 @@ import { mountsAt } from '../../frontend/fuse/mount-table.js';
 import { isStaleMount, mayMount } from '../../frontend/fuse/stale-mount.js';
 import { BINDINGS } from '../../frontend/api/mount.js';
 import type { Context } from '../shared/context.js';
+import { pathResolver } from '../shared/physical-path.js';
 
 interface MountArguments {
   readonly foreground?: boolean;
@@ -67,12 +68,13 @@ async function checkMount(
   const { nonEmpty } = parseMountOptions(optionLists);
   for (const warning of optionWarnings(optionLists)) output.warning(warning);
   const definition = await readDefinition(folders, pool);
-  const target = resolve(mountpoint);
+  // A symbolic link may lead to the dead or waiting mount of an earlier daemon, which only the mount table can identify.
+  const { path: target } = await (await pathResolver())(resolve(mountpoint));
   // Skip the checks for a mount that the service manager kept for a takeover: no daemon answers for it yet.
   if (takeoverOf(process.env, process.pid) === undefined) {
     await refuseMountedPool(folders, definition);
     await checkMountpoint(target, nonEmpty);
-    await refuseOverDisks(folders, target);
+    await refuseOverDisks(folders, resolve(mountpoint), target);
   }
   return { folders, pool, mountpoint: target, mountOptions: splitMountOptions(optionLists).join(',') };
 }
@@ -113,8 +115,8 @@ export async function mountPool(
 }
 
 /** A mount hides the directories below it. Disks there would go offline, and an offline disk could not return. */
-async function refuseOverDisks(folders: Folders, path: string): Promise<void> {
-  const inside = [path, await realpath(path).catch(orElse(path))].map((name) => join(name, sep));
+async function refuseOverDisks(folders: Folders, path: string, physical: string): Promise<void> {
+  const inside = [path, physical].map((name) => join(name, sep));
   for (const name of await definedPools(folders)) {
     // A damaged definition must not keep other pools from being mounted.
     const definition = await findDefinition(folders, name).catch(ignoreFailure);

@@ -1,6 +1,7 @@
 /** `ostraka where FILE`: shows the blobs of a file and the disk that holds each shard. */
 import type { Command } from 'commander';
 import { plural } from '../../base/plural.js';
+import { parseCode } from '../../base/values/code.js';
 import { formatBytes } from '../../base/values/size.js';
 import type { ControlClient } from '../../daemon/client/control-client.js';
 import type { BlobPlace, WhereAnswer } from '../../daemon/requests/where.js';
@@ -49,7 +50,7 @@ async function ask(client: ControlClient, ino: number): Promise<Omit<WhereAnswer
 
 /** Names the shards of a blob that a disk holds: D0, D1 … for data and P0, P1 … for parity. */
 function shardText({ shards, code }: BlobPlace, disk: number): string {
-  const k = Number(code.split('+')[0]);
+  const { k } = parseCode(code);
   const here = shards.flatMap((each, i) => (each === disk ? [i < k ? `D${i}` : `P${i - k}`] : []));
   return here.length === 0 ? '·' : here.join(' ');
 }

@@ -50,11 +50,11 @@ async function poolName(folders: Folders, text: string): Promise<string> {
       path,
       hint: `Give the pool's name: ${found.map(({ name }) => name).join(', ')}.`,
     });
-  if (!text.includes('/') && !text.startsWith('.')) return text;
   const mount = (await mountTable()).findLast(({ mountpoint }) => `${path}/`.startsWith(`${mountpoint}/`));
   const ours = mount?.type === MOUNT_TYPE && isPoolName(mount.source);
   // If the definition of the mounted pool is damaged, that is the cause to report.
-  if (ours) await findDefinition(folders, mount.source);
+  if (ours && mount.mountpoint === path) await findDefinition(folders, mount.source);
+  if (!text.includes('/') && !text.startsWith('.')) return text;
   throw new OperatingError('ENOENT', 'no known pool is mounted at this path', {
     path,
     hint:

@@ -2,7 +2,7 @@
  * Creates a pool, for `ostraka init`. All directories are checked before any is initialised. After a failure, it removes what it had
  * created and nothing else.
  */
-import { lstat, mkdir, rm, rmdir } from 'node:fs/promises';
+import { lstat, mkdir, rm, rmdir, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { newUuid } from '../../base/data/ids.js';
@@ -58,7 +58,7 @@ export async function createPool(options: CreateOptions): Promise<Created> {
   for (const path of options.witnesses) candidates.push(await checkCandidate(path, 'witness'));
   refuseTwice(candidates);
   const disks = candidates.filter(({ role }) => role === 'data');
-  const zones = parseZones(options.zones, disks);
+  const zones = await parseZones(options.zones, disks);
   const zoneOf = disks.map(({ directory }) => zones.get(directory));
   const code = options.code ?? defaultCode(disks.length);
   checkCode(code, zoneOf);
@@ -101,7 +101,7 @@ async function removeUnfinished({ opener }: CreationEnvironment, candidates: rea
   return [...removed];
 }
 
-function parseZones(given: readonly string[], disks: readonly Candidate[]): Map<string, string> {
+async function parseZones(given: readonly string[], disks: readonly Candidate[]): Promise<Map<string, string>> {
   const zones = new Map<string, string>();
   for (const text of given) {
     const at = text.lastIndexOf('=');
@@ -110,12 +110,14 @@ function parseZones(given: readonly string[], disks: readonly Candidate[]): Map<
     if (directory === undefined)
       throw new OperatingError('EINVAL', `"${text}" is not a valid zone assignment`, { hint: 'Give DIR=LABEL.' });
     checkZone(label);
-    if (!disks.some((disk) => disk.directory === directory))
+    const found = await stat(directory).catch(ignoreFailure);
+    const disk = disks.find((each) => each.directory === directory || (each.device === found?.dev && each.inode === found.ino));
+    if (disk === undefined)
       throw new OperatingError('EINVAL', `zone "${label}" is given for a directory that is not a disk of this pool`, {
         path: directory,
         hint: 'Give zones for directories that are given with --disk.',
       });
-    zones.set(directory, label);
+    zones.set(disk.directory, label);
   }
   return zones;
 }
