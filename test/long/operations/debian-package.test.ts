@@ -152,11 +152,12 @@ t.test('the Debian package', { skip }, async (t) => {
     t.notOk(await machine.runsNextVersion('byhand'), 'unpacked files are not used yet');
     await write('unpacked');
     await machine.init('readonly');
+    await machine.sh('ostraka mount readonly /srv/readonly; cp /usr/bin/perl /srv/readonly; ostraka unmount readonly');
     await machine.sh('ostraka mount readonly /srv/readonly -o ro; mkdir /other; ln -s /bin/false /other/ostraka');
     const notices = await machine.sh('PATH=/other:$PATH dpkg --configure ostraka');
     t.match(notices, /pool "alice" of user \d+ keeps running the previous version/);
     t.match(notices, /pool "readonly" was not switched/);
-    await machine.sh('ls /srv/readonly; ostraka unmount readonly');
+    await machine.sh('cmp /usr/bin/perl /srv/readonly/perl; ostraka unmount readonly');
     for (const pool of POOLS) t.equal(await machine.runsNextVersion(pool), pool !== 'alice', pool);
     t.equal(await container.show('ostraka@service', 'NRestarts'), '0');
     t.equal(await countCopies(), 2, "the files of alice's daemon are kept");
