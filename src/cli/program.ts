@@ -18,6 +18,8 @@ const verbs = new Map<string, () => Promise<Add>>([
   ['status', async () => (await import('./pools/status.js')).addStatus],
   ['list', async () => (await import('./pools/list.js')).addList],
   ['import', async () => (await import('./pools/import.js')).addImport],
+  ['destroy', async () => (await import('./pools/destroy.js')).addDestroy],
+  ['iostat', async () => (await import('./pools/iostat.js')).addIostat],
   ['sync', async () => (await import('./pools/sync.js')).addSync],
   ['where', async () => (await import('./pools/where.js')).addWhere],
   ['disk', async () => (await import('./maintenance/disk.js')).addDisk],

@@ -33,6 +33,7 @@ import type { StatusReport } from './control/status-report.js';
 import { MountSession, warnUnlessWritten, type MountSessionOptions } from './mount-session.js';
 import { openPool, type PoolOptions } from './pool/open-pool.js';
 import { keepGhosts, removeMountState, type RecoveredState } from './process/takeover.js';
+import { sampleTraffic } from './requests/traffic-request.js';
 
 export interface DaemonOptions extends MountSessionOptions {
   /** Without a mount: the verb of the command for which the pool is opened. */
@@ -304,6 +305,8 @@ export class Daemon {
     switch (request.verb) {
       case 'status':
         return this.status();
+      case 'traffic':
+        return sampleTraffic(pool, this.#session.mount);
       case 'writers':
         return { mountpoint: await this.#needPlace(), paths: await pathsOf(pool.index, systemClock, this.#writers()) };
       case 'release':

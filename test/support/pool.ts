@@ -145,8 +145,8 @@ export class TestPool {
    * unwritten data, the journal in shared memory and the working replica. It then mounts the copies, as after a boot. A disk's volatile
    * cache is not simulated, so everything that reached a device survives.
    */
-  async cutPower(): Promise<void> {
-    await this.kill9();
+  async cutPower({ daemonRuns = true } = {}): Promise<void> {
+    if (daemonRuns) await this.kill9();
     for (const image of this.images) await run('cp', ['--sparse=always', image, `${image}.cut`]);
     await run('umount', ['-l', this.mountpoint], { mayFail: true });
     for (const [i, image] of this.images.entries()) {

@@ -270,6 +270,11 @@ int64_t Disk::unlink(const std::string& path) const {
   return place.error() != 0 ? -place.error() : result(unlinkat(place.parent(), place.name(), 0));
 }
 
+int64_t Disk::removeDirectory(const std::string& path) const {
+  const Place place(fd_, path);
+  return place.error() != 0 ? -place.error() : result(unlinkat(place.parent(), place.name(), AT_REMOVEDIR));
+}
+
 int64_t Disk::rename(const std::string& from, const std::string& to) const {
   const Place source(fd_, from), target(fd_, to);
   if (source.error() != 0) return -source.error();
@@ -308,6 +313,7 @@ int64_t Disk::openFile(const std::string& path, bool create, bool write) const {
 // ── Files ───────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 int64_t writeAll(int fd, int64_t offset, std::vector<iovec>& parts) {
+  Traffic::Call call(Traffic::kWrite);
   for (size_t at = 0; at < parts.size();) {
     const int count = static_cast<int>(std::min<size_t>(parts.size() - at, IOV_MAX));
     ssize_t written = pwritev(fd, &parts[at], count, offset);
@@ -316,6 +322,7 @@ int64_t writeAll(int fd, int64_t offset, std::vector<iovec>& parts) {
       return -errno;
     }
     offset += written;
+    call.bytes += static_cast<size_t>(written);
     bool progress = written > 0;
     for (; at < parts.size() && static_cast<size_t>(written) >= parts[at].iov_len; at++) {
       written -= static_cast<ssize_t>(parts[at].iov_len);
@@ -331,7 +338,8 @@ int64_t writeAll(int fd, int64_t offset, std::vector<iovec>& parts) {
 }
 
 int64_t readFully(int fd, int64_t offset, uint8_t* bytes, size_t count) {
-  size_t done = 0;
+  Traffic::Call call(Traffic::kRead);
+  size_t& done = call.bytes;
   while (done < count) {
     const ssize_t now = pread(fd, bytes + done, count - done, offset + static_cast<int64_t>(done));
     if (now == 0) break;
@@ -352,6 +360,7 @@ int64_t readToEnd(const std::string& path) {
 }
 
 int64_t dataSync(int fd) {
+  const Traffic::Call call(Traffic::kSync);
   int status;
   do status = fdatasync(fd);
   while (status != 0 && errno == EINTR);

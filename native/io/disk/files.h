@@ -41,6 +41,7 @@ class Disk {
   int64_t list(const std::string& path, std::vector<std::string>* names) const;
   int64_t makeDirectory(const std::string& path) const;
   int64_t unlink(const std::string& path) const;
+  int64_t removeDirectory(const std::string& path) const;
   int64_t rename(const std::string& from, const std::string& to) const;
   int64_t syncDirectory(const std::string& path) const;
   int64_t syncAll() const;

@@ -37,9 +37,10 @@ bool needsStablePages(int fd) {
     const int said = open((device + below).c_str(), O_RDONLY | O_CLOEXEC);
     if (said < 0) continue;
     uint8_t digit = 0;
-    readFully(said, 0, &digit, 1);
+    // `readFully` would count this as a read of the disk.
+    const bool answered = pread(said, &digit, 1, 0) == 1;
     close(said);
-    return digit != '0';
+    return !answered || digit != '0';
   }
   return true;
 }

@@ -253,6 +253,7 @@ void Queue::drainDescriptors(std::unique_lock<std::mutex>& lock) {
 
 void Queue::loop(size_t slot) {
   Scratch scratch;
+  Traffic::current = &traffic;
   std::unique_lock<std::mutex> lock(mutex_);
   while (!abandoned_) {
     if (!descriptors_.empty()) closeOne(lock, running_[slot]);

@@ -19,6 +19,8 @@
 #include <mutex>
 #include <vector>
 
+#include "engine/traffic.h"
+
 namespace ostraka {
 
 class Core;
@@ -168,6 +170,8 @@ class Queue : public std::enable_shared_from_this<Queue> {
 
   // Returns the number of abandoned threads in this process that still hang.
   static int hungThreads();
+
+  Traffic traffic;
 
  private:
   // What a thread is running: a task or, if `task` is null, a close(2).

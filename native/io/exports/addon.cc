@@ -85,6 +85,11 @@ napi_value unlink(const Arguments& args, Environment& environment) {
   return onDisk(args, environment, Outcome::Kind::kNumber, [path = relativeAt(args, 1)](Disk& disk, Outcome&) { return disk.unlink(path); });
 }
 
+napi_value removeDirectory(const Arguments& args, Environment& environment) {
+  return onDisk(args, environment, Outcome::Kind::kNumber,
+                [path = relativeAt(args, 1)](Disk& disk, Outcome&) { return disk.removeDirectory(path); });
+}
+
 napi_value rename(const Arguments& args, Environment& environment) {
   return onDisk(args, environment, Outcome::Kind::kNumber,
                 [from = relativeAt(args, 1), to = relativeAt(args, 2)](Disk& disk, Outcome&) { return disk.rename(from, to); });
@@ -117,6 +122,16 @@ napi_value openFile(const Arguments& args, Environment& environment) {
 napi_value oldestAgeMs(const Arguments& args, Environment& environment) {
   const auto& disk = environment.disk(handleAt(args, 0), false);
   return number(args.env, disk->oldestAgeMs());
+}
+
+napi_value traffic(const Arguments& args, Environment& environment) {
+  const auto& disk = environment.disk(handleAt(args, 0), false);
+  const Bytes out = args.bytes(1);
+  double totals[Traffic::kFigures] = {};
+  if (out.count != sizeof totals) throwType(args.env, "the traffic figures have another size");
+  for (const auto& queue : {disk->fetches, disk->transfers, disk->syncs}) queue->traffic.addTo(totals);
+  std::memcpy(out.data, totals, sizeof totals);
+  return undefined(args.env);
 }
 
 napi_value abandon(const Arguments& args, Environment& environment) {
@@ -322,12 +337,14 @@ void define(napi_env env, napi_value exports) {
       method<list>("list"),
       method<makeDirectory>("makeDirectory"),
       method<unlink>("unlink"),
+      method<removeDirectory>("removeDirectory"),
       method<rename>("rename"),
       method<syncDirectory>("syncDirectory"),
       method<syncAll>("syncAll"),
       method<capacity>("capacity"),
       method<openFile>("openFile"),
       method<oldestAgeMs>("oldestAgeMs"),
+      method<traffic>("traffic"),
       method<abandon>("abandon"),
       method<closeDisk>("closeDisk"),
       method<hungThreads>("hungThreads"),

@@ -57,6 +57,7 @@ export interface NativeIo {
   list(disk: DiskHandle, path: string): Promise<string[] | Status>;
   makeDirectory(disk: DiskHandle, path: string): Promise<Status>;
   unlink(disk: DiskHandle, path: string): Promise<Status>;
+  removeDirectory(disk: DiskHandle, path: string): Promise<Status>;
   rename(disk: DiskHandle, from: string, to: string): Promise<Status>;
   syncDirectory(disk: DiskHandle, path: string): Promise<Status>;
   syncAll(disk: DiskHandle): Promise<Status>;
@@ -64,6 +65,8 @@ export interface NativeIo {
   capacity(disk: DiskHandle): Promise<readonly [number, number] | Status>;
   /** Returns for how long the disk's oldest running call has been running, or 0 if it is idle. It does not wait. */
   oldestAgeMs(disk: DiskHandle): number;
+  /** Copies nine doubles into `out`: the calls, bytes and nanoseconds of the disk's reads, then of its writes, then of its syncs. */
+  traffic(disk: DiskHandle, out: Uint8Array): void;
   /** Fails all queued and running calls with ETIMEDOUT, abandons hung threads, and closes what it can in the background. */
   abandon(disk: DiskHandle): void;
   /** Closes all files, the lock and the directory after the queued calls. The handle is invalid at once. */

@@ -13,6 +13,7 @@ import type { Context } from '../shared/context.js';
 import { formatLevel, type Output } from '../shared/output.js';
 import { refuseFailed, watchJob } from '../shared/watch-job.js';
 import { withPool } from '../shared/with-pool.js';
+import { addOutageVerbs } from './disk-outage.js';
 import { removeRebuiltDisks } from './rebuilt-disks.js';
 
 const DISK_ARGUMENT = "the disk's path, number, or a prefix of its id";
@@ -25,6 +26,7 @@ export function addDisk(program: Command, context: Context): void {
   addDrain(disk, context);
   addReplace(disk, context);
   addRemove(disk, context);
+  addOutageVerbs(disk, context, DISK_ARGUMENT);
 }
 
 function addList(disk: Command, { folders, output }: Context): void {
@@ -39,7 +41,8 @@ function addList(disk: Command, { folders, output }: Context): void {
 States:
   online    in use
   suspect   in use, but slow or failing at times; reads avoid it
-  offline   missing or not working; used again automatically when it returns
+  offline   missing or not working; used again automatically when it returns,
+            unless it was taken offline with "disk offline"
   failed    declared dead by "disk replace" or "disk remove --force"
   draining  its shards are being moved to the other disks
   healing   it has joined or returned, and some blobs still lack shards

@@ -124,7 +124,7 @@ async function fstab(physical: (path: string) => Promise<PhysicalPath>): Promise
   return new Map(await Promise.all(entries.map(async ([path, options]) => [(await physical(path)).path, options] as const)));
 }
 
-function unitFolder(given: string | undefined): string {
+export function unitFolder(given: string | undefined): string {
   if (given !== undefined) return resolve(given);
   if (ownUid() === 0) return '/etc/systemd/system';
   const { XDG_CONFIG_HOME: xdg } = process.env;

@@ -67,6 +67,11 @@ export class Output {
     this.out.write(`${printableJson(JSON.stringify(withSnakeCase(value, kept), undefined, 2))}\n`);
   }
 
+  /** Prints one of a series of JSON documents, on one line. */
+  jsonLine(value: unknown): void {
+    this.out.write(`${printableJson(JSON.stringify(withSnakeCase(value)))}\n`);
+  }
+
   /** Prints the command's JSON document if `--json` was given. */
   result(value: unknown): void {
     if (this.wantsJson) this.json(value);

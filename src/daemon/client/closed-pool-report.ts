@@ -5,6 +5,7 @@ import { parseCode } from '../../base/values/code.js';
 import type { Member } from '../../disk/identity/membership.js';
 import { nativeOpener } from '../../disk/open-disk-set.js';
 import { votersOf } from '../../quorum/change-membership.js';
+import { isBeingDestroyed } from '../config/destroy-record.js';
 import type { Folders } from '../config/folders.js';
 import { sharedDeviceWarnings, type PlacedDisk } from '../health/devices.js';
 import { fileSystemState } from '../health/probe.js';
@@ -14,6 +15,7 @@ import { following, type PoolDefinition } from '../config/pool-definition.js';
 import { reasonWithoutPath } from '../control/disk-reason.js';
 import { findForeignDisks } from '../pool/pool-disks.js';
 import { shownState, type DiskReport, type StatusReport, type VoterReport } from '../control/status-report.js';
+import { PlannedOutages, takenOffline, withOutage } from '../members/planned-outages.js';
 
 type Inspections = Map<string, Inspected | OperatingError>;
 
@@ -23,7 +25,10 @@ interface ExaminedDisk extends DiskFacts, PlacedDisk {
 
 /** @param deadMount the mount point that a dead daemon left behind, if any */
 export async function reportClosedPool(folders: Folders, known: PoolDefinition, deadMount: string | undefined): Promise<StatusReport> {
-  const inspections: Inspections = new Map();
+  const outages = await PlannedOutages.load(folders, known);
+  // The directories that are already in the map are not touched.
+  const untouched = known.members.filter(({ directory }) => outages.covers(directory));
+  const inspections: Inspections = new Map(untouched.map(({ directory }) => [directory, takenOffline(directory)]));
   const membership = newestMembership(await inspectMembers(known, inspections));
   // Another machine may have added or removed disks since the definition was written.
   const definition = membership === undefined ? known : following(known, membership);
@@ -32,9 +37,9 @@ export async function reportClosedPool(folders: Folders, known: PoolDefinition, 
     definition.members.map((member) =>
       examine(
         { state: 'active', voter: false, zone: undefined, ...membership?.members.find(({ id }) => id === member.id), ...member },
-        found.find(({ superblock }) => superblock.diskId === member.id),
+        found.find(({ superblock }) => superblock.diskId === member.id && !outages.has(member.id)),
         inspections.get(member.directory),
-      ),
+      ).then((disk) => withOutage(disk, outages)),
     ),
   );
   const disks = examined.map(({ report }) => report);
@@ -47,6 +52,7 @@ export async function reportClosedPool(folders: Folders, known: PoolDefinition, 
     votersNeeded: membership === undefined ? 0 : votersOf(membership).acknowledgements,
     stateFolder: state && { ...state, path: folders.state },
     deadMount,
+    destroyed: await isBeingDestroyed(folders, known),
     open: undefined,
   });
   return {

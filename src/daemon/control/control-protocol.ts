@@ -48,6 +48,12 @@ export const requestSchema = v.variant('verb', [
   v.strictObject({ verb: v.literal('disk-replace'), disk: v.string(), directory: v.string(), force: v.boolean() }),
   /** Removes a disk permanently. → DiskAnswer */
   v.strictObject({ verb: v.literal('disk-remove'), disk: v.string(), force: v.boolean() }),
+  /** Takes a disk offline for planned work, and closes its files. → OutageAnswer */
+  v.strictObject({ verb: v.literal('offline'), disk: v.string() }),
+  /** Ends the planned work on a disk, and tries to open it. → OutageAnswer */
+  v.strictObject({ verb: v.literal('online'), disk: v.string() }),
+  /** Reads the I/O counters. → TrafficSample */
+  v.strictObject({ verb: v.literal('traffic') }),
   /** Sets a directory's quota. Null means no limit, and an omitted limit is unchanged. → QuotaAnswer, as for quota-show */
   v.strictObject({ verb: v.literal('quota-set'), ino: inoSchema, bytes: limitSchema, inodes: limitSchema }),
   /** Removes a directory's own quota. → an empty QuotaAnswer */

@@ -25,6 +25,7 @@ export type PoolHealth = 'good' | 'degraded' | 'endangered' | 'failing' | 'unkno
 /** The kinds of problem. docs/health.md explains each one. */
 export type ProblemCode =
   | 'daemon-dead'
+  | 'destroyed'
   | 'read-only'
   | 'sync-failed'
   | 'no-quorum'
@@ -72,6 +73,8 @@ export interface DiskReport {
   readonly present: boolean;
   /** Why it is offline. */
   readonly reason: string | null;
+  /** The operator took it offline with `disk offline`. Older daemons omit this. */
+  readonly taken_offline?: boolean;
   /** Whether the disk is a voter. */
   readonly voter: boolean;
   /** The size of the disk's file system. The used and free bytes also refer to the whole file system. */

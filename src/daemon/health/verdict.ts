@@ -10,7 +10,10 @@ import { DISK_FREE_BYTES_MIN, FREE_INODES_MIN, POOL_FREE_BYTES_MIN, STATE_FREE_B
 import type { FileSystemState } from './probe.js';
 
 export interface DiskFacts {
-  readonly report: Pick<DiskReport, 'number' | 'path' | 'role' | 'state' | 'reason' | 'free_bytes' | 'free_inodes' | 'reserve_bytes'>;
+  readonly report: Pick<
+    DiskReport,
+    'number' | 'path' | 'role' | 'state' | 'reason' | 'taken_offline' | 'free_bytes' | 'free_inodes' | 'reserve_bytes'
+  >;
   readonly readOnly: boolean;
   /** Why the probe of a disk that is online has no result. The disk's free space is then unknown. */
   readonly unanswered: string | undefined;
@@ -47,6 +50,8 @@ export interface HealthFacts {
   readonly stateFolder: (FileSystemState & { readonly path: string }) | undefined;
   /** The mount point that a dead daemon left behind. */
   readonly deadMount: string | undefined;
+  /** `destroy` has begun to remove the pool. */
+  readonly destroyed?: boolean;
   /** Undefined if the pool is closed. */
   readonly open: OpenPoolFacts | undefined;
 }
@@ -75,7 +80,8 @@ const isUnavailable = ({ report }: DiskFacts): boolean => report.state === 'offl
 const holdsData = ({ report, emptied }: DiskFacts): boolean => report.role === 'data' && !emptied;
 const lacksInodes = (freeInodes: number | null): boolean => freeInodes !== null && freeInodes < FREE_INODES_MIN;
 
-function* writeProblems({ open, deadMount }: HealthFacts): Generator<HealthProblem> {
+function* writeProblems({ open, deadMount, destroyed }: HealthFacts): Generator<HealthProblem> {
+  if (destroyed === true) yield problem('destroyed', 'failing', 'The pool is partly destroyed. Run "ostraka destroy" again to finish');
   if (deadMount !== undefined)
     yield problem('daemon-dead', 'failing', `The daemon died, and the mount at ${deadMount} does not work. Run "ostraka mount" again`);
   if (open?.readOnlyReason !== undefined) yield problem('read-only', 'failing', `The pool is read-only: ${open.readOnlyReason}`);
@@ -84,9 +90,13 @@ function* writeProblems({ open, deadMount }: HealthFacts): Generator<HealthProbl
 }
 
 function* diskProblems({ disks, code: { k, m } }: HealthFacts): Generator<HealthProblem> {
-  const offline = disks.filter((disk) => holdsData(disk) && isUnavailable(disk)).length;
+  const unavailable = disks.filter((disk) => holdsData(disk) && isUnavailable(disk));
+  const offline = unavailable.length;
+  const planned = unavailable.some(({ report }) => report.taken_offline === true);
   const tally = `${plural(offline, 'disk is', 'disks are')} unavailable, and the code tolerates ${m}`;
   if (offline > m) yield problem('disks-missing', 'failing', `${tally}. Some files cannot be read until disks return`);
+  // The problem of each disk gives its remedy.
+  else if (planned) yield problem('disks-missing', 'degraded', tally);
   else if (offline > 0) yield problem('disks-missing', 'degraded', `${tally}. Reconnect or replace ${offline === 1 ? 'it' : 'them'}`);
   const members = disks.filter(({ report }) => report.role === 'data').length;
   if (members < k + m)

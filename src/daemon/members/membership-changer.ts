@@ -85,7 +85,7 @@ export class MembershipChanger {
    * @throws OperatingError EROFS; EEXIST, ENOTEMPTY and others if the directory is unsuitable
    */
   add(disk: NewDisk): Promise<Member> {
-    return this.#exclusively(async () => {
+    return this.exclusively(async () => {
       const member = this.#newMember(disk);
       await this.#change([...this.membership.members, member]);
       await this.#settle();
@@ -98,7 +98,7 @@ export class MembershipChanger {
    * @throws OperatingError EINVAL if too few disks would be left for the code
    */
   setDraining(number: DiskNumber, on: boolean): Promise<Member> {
-    return this.#exclusively(async () => {
+    return this.exclusively(async () => {
       const { state, role } = this.member(number);
       if (state === 'failed') throw new OperatingError('EINVAL', `disk ${number} has failed: there is nothing to drain`);
       if (on && role === 'data') this.#refuseTooFew(number);
@@ -114,7 +114,7 @@ export class MembershipChanger {
    * @throws OperatingError EEXIST if `disk` is already a member, possibly from a call that a crash interrupted; and as `add` does
    */
   replace(old: DiskNumber, disk: NewDisk, force: boolean): Promise<Member> {
-    return this.#exclusively(async () => {
+    return this.exclusively(async () => {
       const { members } = this.membership;
       const { role, state, zone } = this.member(old);
       if (role === 'witness') throw new OperatingError('EINVAL', `disk ${old} is a witness, and only data disks can be replaced`);
@@ -302,17 +302,17 @@ export class MembershipChanger {
     this.#retry = clock.after(delayMs, () => {
       this.#retry = undefined;
       if (!quorum.writable) return;
-      this.#exclusively(() => this.#settle()).catch((thrown: unknown) => {
+      this.exclusively(() => this.#settle()).catch((thrown: unknown) => {
         log('warn', `the voters could not be changed yet: ${asOperatingError(thrown).message}`);
         this.#settleLater(MEMBERS_RETRY_MS);
       });
     });
   }
 
-  /** Like `#exclusively`, and keeps new shards off the disk, so that a disk that is found empty stays empty. */
+  /** Like `exclusively`, and keeps new shards off the disk, so that a disk that is found empty stays empty. */
   #whileLeaving<T>(number: DiskNumber, work: () => Promise<T>): Promise<T> {
     const { diskSet } = this.#options;
-    return this.#exclusively(async () => {
+    return this.exclusively(async () => {
       diskSet.leaving = number;
       try {
         return await work();
@@ -322,7 +322,8 @@ export class MembershipChanger {
     });
   }
 
-  #exclusively<T>(work: () => Promise<T>): Promise<T> {
+  /** Runs `work` while no membership change runs. */
+  exclusively<T>(work: () => Promise<T>): Promise<T> {
     return this.#changing.enqueue(() => {
       if (this.#stopped) throw new OperatingError('ECONNRESET', 'the daemon is shutting down');
       return work();
@@ -334,8 +335,11 @@ export class MembershipChanger {
  * Finds a member by its path, its number or a prefix of its id.
  * @throws OperatingError ENOENT if none matches; EINVAL if several do
  */
-export function findMember(membership: Membership, text: string, directoryOf: (number: DiskNumber) => string | undefined): Member {
-  const { members } = membership;
+export function findMember<T extends Pick<Member, 'number' | 'id' | 'directory'>>(
+  { members }: { readonly members: readonly T[] },
+  text: string,
+  directoryOf: (number: DiskNumber) => string | undefined,
+): T {
   const byPath = members.filter(({ number, directory }) => directory === text || directoryOf(number) === text);
   const byNumber = members.filter(({ number }) => String(number) === text);
   const byId = /^[0-9a-f]{4,}$/.test(text) ? members.filter(({ id }) => id.startsWith(text)) : [];

@@ -116,6 +116,7 @@ export class Recovery {
   async plan(): Promise<RecoveryPlan> {
     const { source, folders } = this.#options;
     await ensureFolder(folders.state, false);
+    await this.#refuseOutages();
     const opened = await this.#examineVoters();
     const from = source.kind === 'latest' ? await this.#stageLatest() : (opened.from ?? `the file ${this.#path}`);
     const { about, rows } = await this.#verify();
@@ -139,6 +140,17 @@ export class Recovery {
       });
     this.#path = this.#activeCopy;
     return 'the copy that the interrupted recovery made';
+  }
+
+  /** A disk that was taken offline may hold the newest index, which a recovery without it would give up. */
+  async #refuseOutages(): Promise<void> {
+    const { name, members } = this.#options.definition;
+    const outages = await this.#environment.loadOutages?.();
+    const offline = members.find(({ id }) => outages?.has(id) === true);
+    if (offline === undefined) return;
+    throw new OperatingError('EBUSY', `disk ${offline.number} was taken offline, and may hold the newest copy of the index`, {
+      hint: `Bring it back first: ostraka disk online ${name} ${offline.number}`,
+    });
   }
 
   /** Examines the voters. If the source is the surviving index, it also exports that index to a file. */

@@ -24,10 +24,12 @@ import { openQuorumLog } from '../../quorum/open.js';
 import type { Journal, OpenQuorumLog } from '../../quorum/api/quorum-log.js';
 import type { ReplicaStore } from '../../quorum/api/state-machine.js';
 import { createStorage } from '../../storage/create-storage.js';
+import { refuseDestroyed } from '../config/destroy-record.js';
 import { ensureFolder, poolPaths, type Folders } from '../config/folders.js';
 import { changeDefinition, type PoolDefinition } from '../config/pool-definition.js';
 import { adoptSharedPath } from '../config/shared-files.js';
 import { JOURNAL_BYTES } from '../limits.js';
+import { PlannedOutages } from '../members/planned-outages.js';
 
 /** The size of the journal's header, which precedes its ring buffer (src/quorum/README.md). */
 const JOURNAL_HEADER_BYTES = 4 * KiB;
@@ -59,6 +61,11 @@ export interface PoolEnvironment {
   removeJournal(): Promise<void>;
   /** Changes the pool's definition on this machine. A simulated pool has no such file. */
   readonly changeDefinition?: (change: (definition: PoolDefinition) => PoolDefinition) => Promise<unknown>;
+  /**
+   * Returns the disks that the operator took offline. It is called before any disk is touched. A simulated pool has none.
+   * @throws OperatingError ENXIO if the pool is partly destroyed
+   */
+  readonly loadOutages?: () => Promise<PlannedOutages>;
   /** Lets the simulation wrap or shrink layers. Each defaults to the real one. */
   readonly layers?: Partial<Layers>;
 }
@@ -93,12 +100,8 @@ export function creationEnvironment(log: Log, threads = new ReplicaThreads(syste
  * Returns the real environment for a pool.
  * @param workingFailed is called if the working replica fails; the next process builds a new one
  */
-export function nativeEnvironment(
-  folders: Folders,
-  { name, poolId, code }: PoolDefinition,
-  log: Log,
-  workingFailed?: () => void,
-): PoolEnvironment {
+export function nativeEnvironment(folders: Folders, definition: PoolDefinition, log: Log, workingFailed?: () => void): PoolEnvironment {
+  const { name, poolId, code } = definition;
   const journalPath = (): Promise<string> => adoptSharedPath(folders, { name, poolId }, 'journal');
   const threads = new ReplicaThreads(systemClock);
   return {
@@ -106,6 +109,10 @@ export function nativeEnvironment(
     stripeIo: new NativeStripeIo(code),
     owner: { uid: process.geteuid?.() ?? 0, gid: process.getegid?.() ?? 0, pid: process.pid },
     changeDefinition: (change) => changeDefinition(folders, name, change),
+    async loadOutages() {
+      await refuseDestroyed(folders, definition);
+      return PlannedOutages.load(folders, definition);
+    },
     async makeWitness(number) {
       // An earlier pool of this name may have left one with this number.
       const directory = `${poolPaths(folders, name).witness}-${number}-${poolId.slice(0, 8)}`;

@@ -17,6 +17,7 @@ import { plural } from '../../base/plural.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import type { Membership } from '../../disk/identity/membership.js';
 import { clearMark } from '../../disk/identity/unfinished.js';
+import { TrafficMeter } from '../../disk/traffic-meter.js';
 import { blobsThatNeed, namesDisk } from '../../durability/survey/disk-use.js';
 import { MetadataAudit } from '../../durability/metadata/metadata-audit.js';
 import { isRestoring } from '../../durability/recover/restore.js';
@@ -138,7 +139,7 @@ class PoolOpener {
     const { definition, environment, log, readOnly } = this.#options;
     const { clock, random, stripeIo } = environment;
     const disks = await this.#openDisks();
-    const { diskSet } = disks;
+    const { diskSet, traffic, outages } = disks;
     if (this.#options.restoring !== true && diskSet.membership.recovering === true) throw interrupted(definition.name);
     const wiring = new Wiring(diskSet);
     const { quorum, working, doubtful } = await this.#openLog(disks, wiring);
@@ -212,7 +213,7 @@ class PoolOpener {
     this.#closing.push(() => contents.stop());
     this.#closing.push(() => environment.replicas.hurry?.());
     const parts = { diskSet, log: quorum, index, storage, namespace, jobs, contents, services, members, check, settings, damage };
-    wiring.pool = new Pool({ ...parts, settingsStore }, this.#closing);
+    wiring.pool = new Pool({ ...parts, settingsStore, traffic, outages }, this.#closing);
     return wiring.pool;
   }
 
@@ -246,11 +247,14 @@ class PoolOpener {
   }
 
   /** Finds, locks and syncs the pool's disks. The sync ensures that a later power cut cannot lose what recovery has read. */
-  async #openDisks(): Promise<PoolDisks> {
+  async #openDisks(): Promise<PoolDisks & Pick<Pool, 'traffic' | 'outages'>> {
     const { definition, environment, log, progress } = this.#options;
     progress(`Looking for the disks of pool "${definition.name}"…`);
-    const { diskSet, lineage } = await openPoolDisks(environment, definition, log);
+    const outages = await environment.loadOutages?.();
+    const opener = outages?.guard(environment.opener) ?? environment.opener;
+    const { diskSet, lineage } = await openPoolDisks({ ...environment, opener }, definition, log);
     this.#closing.push(() => diskSet.close());
+    const traffic = new TrafficMeter(diskSet, environment.clock);
     await Promise.all(
       diskSet.members().map(async ({ member, disk }) => {
         try {
@@ -268,7 +272,7 @@ class PoolOpener {
         diskSet.reportFailure(number, asOperatingError(error));
       });
     });
-    return { diskSet, lineage };
+    return { diskSet, lineage, traffic, outages };
   }
 
   async #openLog({ diskSet, lineage }: PoolDisks, wiring: Wiring): Promise<Recovered> {

@@ -4,6 +4,7 @@
  */
 import { crashOnBug } from '../../base/errors.js';
 import type { DiskSet } from '../../disk/disk-set.js';
+import type { TrafficMeter } from '../../disk/traffic-meter.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import type { PoolNamespace } from '../../namespace/pool-namespace.js';
 import type { QuorumLog } from '../../quorum/api/quorum-log.js';
@@ -15,6 +16,7 @@ import type { PoolSettings } from './pool-settings.js';
 import type { MembershipChanger } from '../members/membership-changer.js';
 import type { Services } from '../jobs/services.js';
 import { settingKeys, type SettingKey, type Settings, type StoredSettings } from '../config/settings.js';
+import type { PlannedOutages } from '../members/planned-outages.js';
 
 const SYNC_BLOCKED =
   'disks went offline with unsynced data, so no later change can be made durable. Bring back the offline disks. ' +
@@ -25,6 +27,9 @@ export type Closing = () => Promise<void> | void;
 
 export class Pool {
   readonly diskSet: DiskSet;
+  readonly traffic: TrafficMeter;
+  /** Undefined in simulation. */
+  readonly outages: PlannedOutages | undefined;
   readonly log: QuorumLog;
   readonly index: IndexStore;
   readonly storage: Storage;
@@ -45,6 +50,8 @@ export class Pool {
 
   constructor(parts: Omit<Pool, 'changeSettings' | 'close' | 'readOnlyReason'>, closing: readonly Closing[]) {
     this.diskSet = parts.diskSet;
+    this.traffic = parts.traffic;
+    this.outages = parts.outages;
     this.log = parts.log;
     this.index = parts.index;
     this.storage = parts.storage;

@@ -60,7 +60,9 @@ export async function handleDiskRequest(pool: Pool, request: DiskRequest, enviro
     }
     case 'disk-replace': {
       const warnings = await environment.checkNew(pool, request.directory, { zone: found.zone, replaces: found.number });
-      const member = await members.replace(found.number, { directory: request.directory, zone: undefined }, request.force);
+      const member = await joinAt(pool, request.directory, () =>
+        members.replace(found.number, { directory: request.directory, zone: undefined }, request.force),
+      );
       await startJob(pool, 'heal');
       if (diskSet.membership.members.some(({ state }) => state === 'draining')) await startDrain(pool, environment);
       return answer(pool, member, warnings);
@@ -82,10 +84,15 @@ async function add(
 ): Promise<DiskAnswer> {
   if (zone !== null) checkZone(zone);
   const warnings = await environment.checkNew(pool, directory, { zone: zone ?? undefined });
-  const member = await members.add({ directory, zone: zone ?? undefined });
+  const member = await joinAt(pool, directory, () => members.add({ directory, zone: zone ?? undefined }));
   // Shards that had no disk to go to can now be rebuilt.
   await startJob(pool, 'heal');
   return answer(pool, member, warnings);
+}
+
+/** A new disk may be mounted in the place of one that was taken offline. */
+function joinAt({ outages }: Pool, directory: string, join: () => Promise<Member>): Promise<Member> {
+  return outages?.reusing(directory, join) ?? join();
 }
 
 /** Probes the disks, because a request often comes right after the operator has unplugged or reconnected one. */

@@ -2,10 +2,11 @@
 import type { ControlRequest } from '../control/control-protocol.js';
 import { handleDiskRequest, probeDisksNow } from './disk-requests.js';
 import type { Pool } from '../pool/pool.js';
+import { handleOutageRequest } from './outage-requests.js';
 import { handleQuotaRequest } from './quota-requests.js';
 import { whereIs } from './where.js';
 
-type PoolRequest = Exclude<ControlRequest, { verb: 'stop-progress' | 'status' | 'writers' | 'release' | 'restart' | 'stop' }>;
+type PoolRequest = Exclude<ControlRequest, { verb: 'stop-progress' | 'status' | 'traffic' | 'writers' | 'release' | 'restart' | 'stop' }>;
 
 /** @param mountpoint undefined while the pool is not mounted */
 export async function handlePoolRequest(pool: Pool, mountpoint: string | undefined, request: PoolRequest): Promise<unknown> {
@@ -27,6 +28,9 @@ export async function handlePoolRequest(pool: Pool, mountpoint: string | undefin
     case 'disk-replace':
     case 'disk-remove':
       return handleDiskRequest(pool, request);
+    case 'offline':
+    case 'online':
+      return handleOutageRequest(pool, request);
     case 'quota-set':
     case 'quota-clear':
     case 'quota-show':

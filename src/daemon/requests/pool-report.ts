@@ -22,6 +22,7 @@ import type { MountOptions } from '../config/mount-options.js';
 import { reasonWithoutPath } from '../control/disk-reason.js';
 import type { Pool } from '../pool/pool.js';
 import { jobReport, shownState, type CountReport, type DiskReport, type StatusReport, type VoterReport } from '../control/status-report.js';
+import { withOutage } from '../members/planned-outages.js';
 
 export interface ReportOptions {
   readonly pool: Pool;
@@ -56,7 +57,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
   const { endangered, lost } = await countDamagedBlobs(pool.index, systemClock, membership.m);
   const status = pool.namespace.status();
   const emptied = emptiedDisks(pool, counted);
-  const examined = probed.map((each) => examine(each, endangered > 0, counted, emptied));
+  const examined = probed.map((each) => examine(each, endangered > 0, counted, emptied)).map((each) => withOutage(each, pool.outages));
   const disks = examined.map(({ report }) => report);
   const voters = voterReports(pool);
   const troubles = (pool.services?.troubles() ?? []).map(({ service, error }) => ({ service, code: error.code, message: error.message }));

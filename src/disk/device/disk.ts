@@ -9,6 +9,7 @@
  * - No call blocks the event loop.
  */
 import type { Uuid } from '../../base/data/ids.js';
+import type { Traffic } from '../../base/data/traffic.js';
 
 /** How to open a file on a disk. */
 export interface OpenMode {
@@ -103,6 +104,8 @@ export interface Disk {
   probe(): Promise<void>;
   /** Returns a path for libraries that open files themselves (SQLite), after checking that it leads into the identified directory. */
   externalPath(path: string): Promise<string>;
+  /** The I/O since the disk was opened, including stripe I/O but not that of `externalPath`. Simulated disks do not count it. */
+  traffic?(): Traffic;
   /** Releases the lock and all descriptors. */
   close(): Promise<void>;
 }

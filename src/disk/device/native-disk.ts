@@ -15,6 +15,7 @@ import { isDescriptorShortage, retryOnShortage } from '../../base/async/descript
 import { repeatEvery } from '../../base/async/repeater.js';
 import { crashOnBug, OperatingError } from '../../base/errors.js';
 import type { Uuid } from '../../base/data/ids.js';
+import { noTraffic, type Traffic, type Transfers } from '../../base/data/traffic.js';
 import { nativeIo, type DiskHandle, type FileHandle, type NativeIo, type Status } from '../../base/native/native-io.js';
 import { DISK_STALL_CHECK_MS, DISK_STALL_MS } from '../limits.js';
 import type { Capacity, Disk, DiskFile, DiskHealth, OpenMode } from './disk.js';
@@ -38,6 +39,13 @@ export type Identify = (directory: NativeDirectory) => Promise<Uuid>;
 
 type HealthCounter = keyof DiskHealth;
 
+function readTraffic(io: NativeIo, disk: DiskHandle): Traffic {
+  const figures = new Float64Array(9);
+  io.traffic(disk, new Uint8Array(figures.buffer));
+  const row = (at: number): Transfers => ({ operations: figures[at] ?? 0, bytes: figures[at + 1] ?? 0, ms: (figures[at + 2] ?? 0) / 1e6 });
+  return { read: row(0), write: row(3), sync: row(6) };
+}
+
 /** An open directory, identified by device and inode, with its own I/O threads. It is not locked until `lock` resolves. */
 export class NativeDirectory {
   readonly health: DiskHealth = { readErrors: 0, writeErrors: 0, syncErrors: 0, checksumErrors: 0, stalls: 0 };
@@ -49,6 +57,7 @@ export class NativeDirectory {
   readonly #stallMs: number;
   #watch: Cancel | undefined;
   #fileSystem = '';
+  #traffic = noTraffic();
   /** Once the directory is closed or abandoned, every further call rejects with this error. */
   #ended: OperatingError | undefined;
 
@@ -90,7 +99,14 @@ export class NativeDirectory {
     this.#io.abandon(this.#handle);
   }
 
+  /** See `Disk.traffic`. The counters stop when the directory is closed or abandoned. */
+  traffic(): Traffic {
+    if (this.#ended === undefined) this.#traffic = readTraffic(this.#io, this.#handle);
+    return this.#traffic;
+  }
+
   #end(reason: OperatingError): void {
+    this.traffic();
     this.#ended = reason;
     this.#watch?.();
   }
@@ -188,6 +204,11 @@ export class NativeDirectory {
 
   async unlink(path: string): Promise<void> {
     await this.call('unlink', path, undefined, (io, disk) => io.unlink(disk, path));
+  }
+
+  /** Rejects with ENOTEMPTY unless the directory is empty. */
+  async removeDirectory(path: string): Promise<void> {
+    await this.call('remove directory', path, undefined, (io, disk) => io.removeDirectory(disk, path));
   }
 
   async rename(from: string, to: string): Promise<void> {
@@ -413,6 +434,10 @@ class NativeDisk implements Disk {
 
   externalPath(path: string): Promise<string> {
     return this.native.externalPath(path);
+  }
+
+  traffic(): Traffic {
+    return this.native.traffic();
   }
 
   close(): Promise<void> {

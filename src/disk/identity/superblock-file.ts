@@ -18,7 +18,10 @@ import { TRIAL_FILE } from '../device/trial.js';
 
 /** The directory operations that the superblock needs. Every `Disk` provides them. */
 export type SuperblockDirectory = Pick<Disk, 'directory' | 'open' | 'list' | 'unlink' | 'rename' | 'syncDirectory'>;
+type ReadableDirectory = Pick<Disk, 'directory' | 'open'>;
 
+/** The name to which `destroy` renames a superblock before it removes the disk's other files. */
+export const RETIRED_FILE = 'ostraka.destroyed';
 /** The temporary name of a superblock that is being written. An interrupted write may leave it behind. */
 export const UNFINISHED_FILE = `${SUPERBLOCK_FILE}.new`;
 /** The lock file of ../device/native-disk.ts, which an earlier process may have left. */
@@ -70,11 +73,11 @@ async function readCurrent(file: DiskFile, directory: string): Promise<Found> {
  * @throws OperatingError ENOENT if there is none; EBADMSG if both copies are damaged; ENOTSUP if it has a newer version or requires an
  *   unknown feature; or the error of a failed read.
  */
-export async function readSuperblock(directory: SuperblockDirectory): Promise<Superblock> {
+export async function readSuperblock(directory: ReadableDirectory): Promise<Superblock> {
   return (await readFound(directory)).superblock;
 }
 
-async function readFound(directory: SuperblockDirectory): Promise<Found> {
+async function readFound(directory: ReadableDirectory): Promise<Found> {
   const file = await openSuperblock(directory);
   try {
     return await readCurrent(file, directory.directory);
@@ -83,7 +86,7 @@ async function readFound(directory: SuperblockDirectory): Promise<Found> {
   }
 }
 
-async function openSuperblock(directory: SuperblockDirectory): Promise<DiskFile> {
+async function openSuperblock(directory: ReadableDirectory): Promise<DiskFile> {
   try {
     return await directory.open(SUPERBLOCK_FILE);
   } catch (error) {
@@ -122,6 +125,11 @@ export async function checkUnused(directory: SuperblockDirectory, joined?: Membe
         : 'Give another directory, or use that pool with "ostraka import". If the disk was removed from it, empty the directory first.',
     });
   }
+  if (names.includes(RETIRED_FILE))
+    throw new OperatingError('ENOTEMPTY', 'this directory is a disk of a partly destroyed pool', {
+      ...where,
+      hint: 'Run "ostraka destroy" for that pool again.',
+    });
   const others = names.filter((name) => !IGNORED_NAMES.has(name));
   if (others.length > 0) {
     const shown = others.sort().slice(0, 3).join(', ');

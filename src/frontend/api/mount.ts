@@ -1,6 +1,7 @@
 /** The interface of a mount, which both bindings implement. `bindings.ts` creates mounts. */
 import type { Clock } from '../../base/async/clock.js';
 import type { Durations } from '../../base/async/histogram.js';
+import type { Traffic } from '../../base/data/traffic.js';
 import type { Log } from '../../base/log.js';
 import type { Ino, Namespace } from '../../namespace/api/namespace.js';
 
@@ -92,5 +93,7 @@ export interface Mount {
   connection(): Connection;
   /** Statistics for each operation, the most frequent first. */
   operations(): OperationStats[];
+  /** The reads, writes and fsync calls that this process has served. */
+  traffic(): Traffic;
   stats(): MountStats;
 }

@@ -5,6 +5,7 @@
 import { Buffer } from 'node:buffer';
 import { readdir, readlink } from 'node:fs/promises';
 import { systemClock, type Clock } from '../../base/async/clock.js';
+import type { Traffic } from '../../base/data/traffic.js';
 import { crashOnBug, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { fuseUnmount } from '../../base/native/native-fuse.js';
 import { mountsAt, placeOf, type MountEntry } from '../fuse/mount-table.js';
@@ -162,6 +163,10 @@ class NativeMount implements Mount {
 
   operations(): OperationStats[] {
     return this.#server.operations();
+  }
+
+  traffic(): Traffic {
+    return this.#server.traffic();
   }
 
   stats(): MountStats {

@@ -6,6 +6,7 @@
  */
 import { isBug } from '../../base/bugs.js';
 import type { Clock } from '../../base/async/clock.js';
+import type { Traffic } from '../../base/data/traffic.js';
 import { crashOnBug, errnoNumber } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { failureOf } from '../fuse/wire/errors.js';
@@ -116,6 +117,10 @@ export class Server {
     return this.#meters.stats();
   }
 
+  traffic(): Traffic {
+    return this.#meters.traffic();
+  }
+
   /** Arguments are as fuse-native.c passes them, answers as its signals take them. */
   #table(): Record<Operation, Handler> {
     const files = new FileOperations(this.#context);
@@ -138,12 +143,16 @@ export class Server {
       read: (record, _, _path: string, file: number, room: Buffer, _bytes: number, low: number, high: number) => {
         const { buffer } = room;
         const work = (): Promise<number> => files.read(file, room, wide(low, high));
-        this.#serve('read', record, { work, answer: (bytes) => [bytes, bytes, buffer], failure: [0, buffer] });
+        this.#serve('read', record, { work, answer: (bytes) => [this.#count('readBytes', bytes), bytes, buffer], failure: [0, buffer] });
       },
       write: (record, _, _path: string, file: number, data: Buffer, _bytes: number, low: number, high: number) => {
         const { buffer } = data;
         const work = (): Promise<number> => files.write(file, data, wide(low, high));
-        this.#serve('write', record, { work, answer: (bytes) => [bytes, bytes, buffer], failure: [0, buffer] });
+        this.#serve('write', record, {
+          work,
+          answer: (bytes) => [this.#count('writtenBytes', bytes), bytes, buffer],
+          failure: [0, buffer],
+        });
       },
       flush: (record, _, _path: string, file: number) => this.#serve('flush', record, { work: () => files.flush(file), answer: done }),
       fsync: (record, _, _path: string, dataOnly: number, file: number) =>
@@ -265,6 +274,11 @@ export class Server {
       this.#underWay--;
       if (this.#underWay === 0) this.#drained?.();
     }
+  }
+
+  #count(counter: 'readBytes' | 'writtenBytes', bytes: number): number {
+    this.#meters[counter] += bytes;
+    return bytes;
   }
 
   #report(operation: Operation, errno: number, thrown: unknown): void {

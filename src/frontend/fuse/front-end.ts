@@ -17,6 +17,7 @@ import { isBug, reportedBug, reportIfBug } from '../../base/bugs.js';
 import type { Awaitable } from '../../base/async/awaitable.js';
 import { errnoNumber } from '../../base/errors.js';
 import type { Clock } from '../../base/async/clock.js';
+import type { Traffic } from '../../base/data/traffic.js';
 import type { Log } from '../../base/log.js';
 import type { FuseChannel } from '../../base/native/native-fuse.js';
 import type { Ino, Namespace } from '../../namespace/api/namespace.js';
@@ -146,7 +147,7 @@ export class FuseFrontEnd {
       this.#outbox.error(request, EINTR);
     });
     this.#retries = new Retries(options.namespace, options.clock, options.log);
-    this.#priming = new Priming(options.namespace, this.#outbox);
+    this.#priming = new Priming(options.namespace, this.#outbox, this.#meters);
     this.ready = new Promise((agree, refuse) => {
       this.#agree = agree;
       this.#refuse = refuse;
@@ -154,6 +155,7 @@ export class FuseFrontEnd {
     const context: Context = {
       namespace: options.namespace,
       outbox: this.#outbox,
+      meters: this.#meters,
       validity: options.validity,
       state: this.#state,
       retries: this.#retries,
@@ -208,6 +210,10 @@ export class FuseFrontEnd {
   /** Statistics for each operation, the most frequent first. */
   operations(): OperationStats[] {
     return this.#meters.stats();
+  }
+
+  traffic(): Traffic {
+    return this.#meters.traffic();
   }
 
   /** Serves a batch of `count` requests of the channel. */

@@ -5,6 +5,7 @@
  */
 import { writeFile } from 'node:fs/promises';
 import { systemClock, type Clock } from '../../base/async/clock.js';
+import type { Traffic } from '../../base/data/traffic.js';
 import { crashOnBug, errnoNumber, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { FUSE_IO_BYTES_MAX, KiB } from '../../base/limits.js';
 import { FuseChannel, fuseMount, fuseUnmount, type FuseChannelCounters } from '../../base/native/native-fuse.js';
@@ -290,6 +291,10 @@ export class FuseMount implements Mount {
 
   operations(): OperationStats[] {
     return this.#frontEnd.operations();
+  }
+
+  traffic(): Traffic {
+    return this.#frontEnd.traffic();
   }
 
   stats(): ChannelMountStats {

@@ -11,6 +11,7 @@
 import { opensForWrite, truncatesOnOpen } from '../../../namespace/api/modes.js';
 import type { Handle, Ino, Namespace } from '../../../namespace/api/namespace.js';
 import { FUSE_OUTBOX_BYTES } from '../../limits.js';
+import type { RequestMeters } from '../session/meters.js';
 import type { Outbox } from '../session/outbox.js';
 
 /** The largest file that is primed. */
@@ -21,10 +22,12 @@ const INODE_BITS = 2 ** 20;
 export class Priming {
   readonly #namespace: Namespace;
   readonly #outbox: Outbox;
+  readonly #meters: RequestMeters;
   /** Inodes that have been opened since the kernel learned of them. It probably has their pages. */
   readonly #cached = new Uint8Array(INODE_BITS / 8);
 
-  constructor(namespace: Namespace, outbox: Outbox) {
+  constructor(namespace: Namespace, outbox: Outbox, meters: RequestMeters) {
+    this.#meters = meters;
     this.#namespace = namespace;
     this.#outbox = outbox;
   }
@@ -33,7 +36,10 @@ export class Priming {
   opened(ino: Ino, handle: Handle, flags: number): void {
     if (this.#mark(ino, true) || opensForWrite(flags) || truncatesOnOpen(flags)) return;
     const content = this.#namespace.contentAtHand(ino, handle, PRIMED_BYTES_MAX);
-    if (content !== undefined) this.#outbox.store(ino, content);
+    if (content === undefined) return;
+    this.#outbox.store(ino, content);
+    this.#meters.primedFiles++;
+    for (const piece of content) this.#meters.readBytes += piece.length;
   }
 
   /** Marks a new file as cached, since all of its content will pass through the kernel. */

@@ -6,6 +6,7 @@ import type { Validity } from '../wire/encode.js';
 import type { MountState } from '../session/mount-state.js';
 import type { Outbox } from '../session/outbox.js';
 import type { Priming } from '../cache/priming.js';
+import type { RequestMeters } from '../session/meters.js';
 import type { Request } from '../wire/request.js';
 import type { Retries } from '../session/retries.js';
 
@@ -18,6 +19,7 @@ export type Operation = (request: Request) => Awaitable<void>;
 export interface Context {
   readonly namespace: Namespace;
   readonly outbox: Outbox;
+  readonly meters: RequestMeters;
   readonly validity: Validity;
   /** Tracks open files, among other things, so that they can be released if the mount ends without RELEASE requests. */
   readonly state: MountState;

@@ -106,7 +106,7 @@ export function openOperations(context: Context): Map<number, Operation> {
 }
 
 export function fileOperations(context: Context): Map<number, Operation> {
-  const { namespace, outbox } = context;
+  const { namespace, outbox, meters } = context;
 
   function read(request: Request): Awaitable<void> {
     const { handle, offset, bytes } = decodeRead(request);
@@ -116,6 +116,7 @@ export function fileOperations(context: Context): Map<number, Operation> {
         const total = lengthOf(content.pieces);
         assert(total <= bytes, 'a read returned more bytes than were requested');
         outbox.pieces(request, content.pieces);
+        meters.readBytes += total;
       } finally {
         content.release();
       }
@@ -140,6 +141,7 @@ export function fileOperations(context: Context): Map<number, Operation> {
       return;
     }
     if (written instanceof Promise) return writeLater(request, flags, written, data.length);
+    meters.writtenBytes += written;
     encodeSize(outbox.memory, outbox.reserve(request, WRITE_OUT_BYTES), written);
   }
 
@@ -147,6 +149,7 @@ export function fileOperations(context: Context): Map<number, Operation> {
     context.writing(length);
     try {
       const written = await writing;
+      meters.writtenBytes += written;
       encodeSize(outbox.memory, outbox.reserve(request, WRITE_OUT_BYTES), written);
     } catch (thrown) {
       refused(request, flags, length, thrown);

@@ -1,22 +1,42 @@
 /** Counts requests and failures for each operation, and measures the time from reading a request to answering it. */
 import { Histogram } from '../../../base/async/histogram.js';
+import type { Traffic, Transfers } from '../../../base/data/traffic.js';
 import type { OperationStats } from '../../api/mount.js';
-import { opcodeName } from '../wire/protocol.js';
+import { Opcode, opcodeName } from '../wire/protocol.js';
 
 interface Meter {
   readonly histogram: Histogram;
   failures: number;
+  totalMs: number;
 }
 
 export class RequestMeters {
   /** By opcode: few and small. */
   readonly #meters = new Map<number, Meter>();
+  /** The operations add the bytes that they have transferred. */
+  readBytes = 0;
+  writtenBytes = 0;
+  /** The small files whose content went to the kernel with their OPEN. Each counts as a read that took no time. */
+  primedFiles = 0;
 
   done(opcode: number, milliseconds: number, failed: boolean): void {
     let meter = this.#meters.get(opcode);
-    if (meter === undefined) this.#meters.set(opcode, (meter = { histogram: new Histogram(), failures: 0 }));
+    if (meter === undefined) this.#meters.set(opcode, (meter = { histogram: new Histogram(), failures: 0, totalMs: 0 }));
     meter.histogram.add(milliseconds);
+    meter.totalMs += milliseconds;
     if (failed) meter.failures++;
+  }
+
+  traffic(): Traffic {
+    const transfers = (opcode: number, bytes: number, more = 0): Transfers => {
+      const meter = this.#meters.get(opcode);
+      return { operations: (meter?.histogram.durations.count ?? 0) + more, bytes, ms: meter?.totalMs ?? 0 };
+    };
+    return {
+      read: transfers(Opcode.READ, this.readBytes, this.primedFiles),
+      write: transfers(Opcode.WRITE, this.writtenBytes),
+      sync: transfers(Opcode.FSYNC, 0),
+    };
   }
 
   /** The most frequent first. */

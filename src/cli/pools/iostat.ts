@@ -1,0 +1,169 @@
+/** `ostraka iostat`: reports the I/O of open pools and their disks, from the counters of their daemons. */
+import type { Command } from 'commander';
+import { systemClock } from '../../base/async/clock.js';
+import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
+import { formatDuration, formatMicroseconds, parseDuration } from '../../base/values/duration.js';
+import { parseCount } from '../../base/values/number.js';
+import { formatBytes } from '../../base/values/size.js';
+import { reachDaemon } from '../../daemon/client/control-client.js';
+import { refuseOpenPool, refuseWaitingMount } from '../../daemon/client/pool-status.js';
+import { exists, type Folders } from '../../daemon/config/folders.js';
+import { definedPools, definitionPath, isPoolName, readDefinition } from '../../daemon/config/pool-definition.js';
+import { trafficReport, type Rate, type Rates, type TrafficReport, type TrafficSample } from '../../daemon/control/traffic-report.js';
+import type { Context } from '../shared/context.js';
+import { exitCodeOf } from '../shared/exit-codes.js';
+import type { Output } from '../shared/output.js';
+
+/** A shorter interval would mostly measure the requests for the reports. */
+const INTERVAL_MS_MIN = 100;
+/** A day is well below the longest delay of a timer. */
+const INTERVAL_MS_MAX = 86_400_000;
+/** With a longer path, a disk's row would not fit in 80 columns. */
+const PATH_COLUMNS_MAX = 18;
+
+interface Schedule {
+  readonly pool: string | undefined;
+  readonly intervalMs: number;
+  readonly count: number;
+}
+
+const HELP = `
+The first report covers the time since the pool's daemon started, and each later
+one the time since the previous report. Without COUNT it runs until Ctrl-C.
+
+Columns:
+  R/S, W/S          reads and writes per second
+  READ/S, WRITE/S   bytes per second
+  R-LAT, W-LAT      the mean time that one took
+  S/S               syncs per second
+
+The row "mount" shows the requests from the kernel, without reads that its cache
+answers. The rows of the disks show Ostraka's calls, including parity, the log
+and background jobs, but not SQLite's I/O on the replicas of the index.
+
+With --json and an interval, each report is one line.
+
+Examples:
+  ostraka iostat
+  ostraka iostat photos 5
+  ostraka iostat photos 1s 10 --json
+`;
+
+export function addIostat(program: Command, context: Context): void {
+  program
+    .command('iostat')
+    .description('show the reads and writes of pools and their disks')
+    .argument('[NAME]', 'the pool (default: all that are mounted)')
+    .argument('[INTERVAL]', 'the time between reports, such as 5 or 1min')
+    .argument('[COUNT]', 'the number of reports')
+    .option('--json', 'print JSON')
+    .addHelpText('after', HELP)
+    .action(async (...given: unknown[]) => {
+      const words = given.slice(0, 3).filter((word) => typeof word === 'string');
+      await iostat(context, await scheduleOf(context.folders, words));
+    });
+}
+
+/** The first word is the interval if it begins like a number and no pool has that name. */
+async function scheduleOf(folders: Folders, words: readonly string[]): Promise<Schedule> {
+  const [first] = words;
+  const isPool = first !== undefined && (!/^\d/.test(first) || (isPoolName(first) && (await exists(definitionPath(folders, first)))));
+  const [interval, times, surplus] = isPool ? words.slice(1) : words;
+  const pool = isPool ? first : undefined;
+  if (interval === undefined) return { pool, intervalMs: 0, count: 1 };
+  const intervalMs = parseDuration(interval);
+  if (surplus !== undefined || (intervalMs === undefined && !isPool)) await readDefinition(folders, interval);
+  if (intervalMs === undefined || intervalMs < INTERVAL_MS_MIN || intervalMs > INTERVAL_MS_MAX)
+    throw new OperatingError('EINVAL', `"${interval}" is not a valid interval`, {
+      hint: 'Give a time from 100ms to 1d, such as 5 or 1min.',
+    });
+  const count = times === undefined ? Infinity : parseCount(times);
+  if (count === undefined || count < 1)
+    throw new OperatingError('EINVAL', `"${times ?? ''}" is not a valid count`, { hint: 'Give a whole number, 1 or more.' });
+  return { pool, intervalMs, count };
+}
+
+async function iostat(context: Context, { pool, intervalMs, count }: Schedule): Promise<void> {
+  const { output } = context;
+  const previous = new Map<string, TrafficSample>();
+  const warned = new Set<string>();
+  let dueMs = systemClock.monotonicMs();
+  // Standard output stops being writable when its reader exits, as head(1) does.
+  for (let done = 0; done < count && process.stdout.writable; done++) {
+    if (done > 0) await systemClock.sleep(Math.max(0, dueMs - systemClock.monotonicMs()));
+    const reports: TrafficReport[] = [];
+    let failed = false;
+    for (const name of pool === undefined ? await definedPools(context.folders) : [pool])
+      try {
+        const now = await sample(context.folders, name, pool !== undefined);
+        if (now === undefined) continue;
+        reports.push(trafficReport(name, now, previous.get(name)));
+        previous.set(name, now);
+      } catch (thrown) {
+        const error = asOperatingError(thrown);
+        const restarts = previous.has(name) && (error.code === 'EBUSY' || error.code === 'ECONNRESET');
+        // One pool's trouble must not hide the others, and a restart of the daemon only costs a report.
+        if (pool !== undefined && !restarts) throw error;
+        failed = true;
+        if (!restarts) process.exitCode = exitCodeOf(error);
+        const why = restarts ? 'its daemon is starting or stopping.' : `${error.message}. ${error.hint ?? ''}`.trimEnd();
+        if (!warned.has(name + error.code)) output.warning(`no report for pool "${name}": ${why}`);
+        warned.add(name + error.code);
+      }
+    // The reports keep to their schedule, but a late one is not followed at once by the next.
+    dueMs = Math.max(dueMs + intervalMs, systemClock.monotonicMs() + intervalMs / 2);
+    const document = { time: systemClock.now().seconds, pools: reports };
+    if (reports.length === 0 && !failed) output.line('No pool is mounted.');
+    if (!output.wantsJson) print(output, reports, done === 0);
+    else if (intervalMs === 0) output.json(document);
+    else output.jsonLine(document);
+  }
+}
+
+/**
+ * Connects for each sample, because an open connection would keep a daemon without a mount from exiting.
+ * @param required throw, instead of returning undefined, if the pool is closed
+ */
+async function sample(folders: Folders, name: string, required: boolean): Promise<TrafficSample | undefined> {
+  const definition = await readDefinition(folders, name);
+  const client = await reachDaemon(folders, definition);
+  try {
+    if (client !== undefined) return (await client.request({ verb: 'traffic' })) as TrafficSample;
+  } catch (error) {
+    if (required || !isErrno(error, 'ECONNRESET')) throw error;
+  } finally {
+    client?.close();
+  }
+  if (!required) return undefined;
+  await refuseWaitingMount(definition);
+  await refuseOpenPool(definition);
+  throw new OperatingError('ENOTCONN', `pool "${name}" is not mounted, so it has no I/O to report`);
+}
+
+function perSecond({ operations_per_second: rate }: Pick<Rate, 'operations_per_second'>): string {
+  return rate.toFixed(rate > 0 && rate < 10 ? 1 : 0);
+}
+
+function shortPath(path: string): string {
+  const characters = Array.from(path);
+  return characters.length <= PATH_COLUMNS_MAX ? path : `…${characters.slice(1 - PATH_COLUMNS_MAX).join('')}`;
+}
+
+function cells({ read, write, sync }: Rates): string[] {
+  const latency = ({ mean_latency_us: us }: Rate): string => (us === null ? '-' : formatMicroseconds(us));
+  return [...[read, write].flatMap((rate) => [perSecond(rate), formatBytes(rate.bytes_per_second), latency(rate)]), perSecond(sync)];
+}
+
+function print(output: Output, reports: readonly TrafficReport[], first: boolean): void {
+  for (const [index, { pool, seconds, since_start: sinceStart, front_end: frontEnd, disks }] of reports.entries()) {
+    if (!first || index > 0) output.line();
+    const period = seconds < 10 ? `${seconds.toFixed(1)} s` : formatDuration(seconds);
+    output.line(`${pool}: ${sinceStart ? `the ${period} since its daemon started` : `the last ${period}`}`);
+    const rows = disks.map((disk) => [`${disk.number} ${disk.present ? shortPath(disk.path) : '(offline)'}`, ...cells(disk)]);
+    output.table(
+      ['DISK', 'R/S', 'READ/S', 'R-LAT', 'W/S', 'WRITE/S', 'W-LAT', 'S/S'],
+      frontEnd === null ? rows : [['mount', ...cells(frontEnd)], ...rows],
+      [1, 2, 3, 4, 5, 6, 7],
+    );
+  }
+}
