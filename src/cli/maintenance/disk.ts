@@ -19,7 +19,7 @@ import { removeRebuiltDisks } from './rebuilt-disks.js';
 const DISK_ARGUMENT = "the disk's path, number, or a prefix of its id";
 
 export function addDisk(program: Command, context: Context): void {
-  const disk = program.command('disk').description('list, add, drain, replace and remove the disks of a pool');
+  const disk = program.command('disk').description('list, add, replace and remove the disks of a pool, or take one offline');
   disk.addHelpText('after', '\nExample:\n  ostraka disk list photos\n  ostraka disk replace photos /mnt/c /mnt/g --watch\n');
   addList(disk, context);
   addAdd(disk, context);

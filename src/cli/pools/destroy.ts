@@ -1,7 +1,6 @@
 /** `ostraka destroy`: shows what it will remove, asks for the pool's name, and deletes the pool. */
 import { readFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { createInterface } from 'node:readline';
 import type { Command } from 'commander';
 import { systemClock } from '../../base/async/clock.js';
 import { OperatingError, orElse } from '../../base/errors.js';
@@ -68,7 +67,7 @@ async function destroy({ folders, output }: Context, name: string, { confirm, di
     name,
     confirm: async (plan: DestroyPlan): Promise<void> => {
       showPlan(output, plan, disk === undefined);
-      if (confirm === undefined) refuseOtherName(name, await askName(name));
+      if (confirm === undefined) refuseOtherName(name, await askName(output, name));
       startMs = systemClock.monotonicMs();
     },
     progress: (done: number, total: number): void => {
@@ -105,20 +104,13 @@ function refuseOtherName(name: string, given: string): void {
 }
 
 /** @throws OperatingError EINVAL without a terminal; ECANCELED at the end of the input */
-async function askName(name: string): Promise<string> {
-  if (!process.stdin.isTTY || !process.stderr.isTTY)
+async function askName(output: Output, name: string): Promise<string> {
+  if (!output.interactive)
     throw new OperatingError('EINVAL', "there is no terminal to ask for the pool's name, so nothing was removed", {
       hint: `To confirm, add: --confirm ${name}`,
     });
-  process.stderr.write("Type the pool's name to confirm: ");
-  // The terminal itself edits the line, and Ctrl-C ends the process as usual.
-  const lines = createInterface({ input: process.stdin, terminal: false });
-  try {
-    for await (const line of lines) return line.trim();
-  } finally {
-    lines.close();
-  }
-  process.stderr.write('\n');
+  const typed = await output.ask("Type the pool's name to confirm: ");
+  if (typed !== undefined) return typed;
   throw new OperatingError('ECANCELED', 'no name was typed, so nothing was removed');
 }
 

@@ -88,8 +88,7 @@ async function iostat(context: Context, { pool, intervalMs, count }: Schedule): 
   const previous = new Map<string, TrafficSample>();
   const warned = new Set<string>();
   let dueMs = systemClock.monotonicMs();
-  // Standard output stops being writable when its reader exits, as head(1) does.
-  for (let done = 0; done < count && process.stdout.writable; done++) {
+  for (let done = 0; done < count && !output.readerGone; done++) {
     if (done > 0) await systemClock.sleep(Math.max(0, dueMs - systemClock.monotonicMs()));
     const reports: TrafficReport[] = [];
     let failed = false;

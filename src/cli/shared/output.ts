@@ -82,6 +82,31 @@ export class Output {
     writeLines(this.errors, [text]);
   }
 
+  /** Whether the reader of standard output has exited, as head(1) does. */
+  get readerGone(): boolean {
+    return this.out.writable === false;
+  }
+
+  /** Whether a person can see a question and answer it. */
+  get interactive(): boolean {
+    return process.stdin.isTTY && this.errors.isTTY === true;
+  }
+
+  /** Asks on standard error, and reads one line. Resolves with undefined at the end of the input. */
+  async ask(question: string): Promise<string | undefined> {
+    const { createInterface } = await import('node:readline');
+    this.errors.write(render(question));
+    // The terminal itself edits the line, and Ctrl-C ends the process as usual.
+    const lines = createInterface({ input: process.stdin, terminal: false });
+    try {
+      for await (const line of lines) return line.trim();
+    } finally {
+      lines.close();
+    }
+    this.note('');
+    return undefined;
+  }
+
   warning(text: string): void {
     writeLines(this.errors, [`${this.#errorColours.yellow('warning:')} ${text}`]);
   }

@@ -6,6 +6,7 @@ export interface TextSink {
   write(text: string): unknown;
   readonly isTTY?: boolean | undefined;
   readonly columns?: number | undefined;
+  readonly writable?: boolean;
 }
 
 const DEFAULT_COLUMNS = 80;
