@@ -271,7 +271,7 @@ napi_value Notifier(napi_env env, napi_callback_info info) {
   });
 }
 
-// mount(mountpoint, source, subtype, maxReadBytes, allowOther, readOnly, noExec, noAtime, byHelper) -> Promise
+// mount(mountpoint, source, subtype, maxReadBytes, allowOther, readOnly, noExec, noAtime, byHelper, setId, devices) -> Promise
 napi_value Mount(napi_env env, napi_callback_info info) {
   const Arguments arguments(env, info);
   MountRequest request;
@@ -284,6 +284,8 @@ napi_value Mount(napi_env env, napi_callback_info info) {
   request.noExec = arguments.flag(6);
   request.noAtime = arguments.flag(7);
   request.byHelper = arguments.flag(8);
+  request.setId = arguments.flag(9);
+  request.devices = arguments.flag(10);
   return runInThread(env, [request] { return ostraka::fuse::mount(request); });
 }
 

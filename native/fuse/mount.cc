@@ -133,7 +133,9 @@ Outcome mountDirect(const MountRequest& request) {
   char options[256];
   snprintf(options, sizeof options, "fd=%d,rootmode=%o,user_id=%u,group_id=%u,default_permissions,max_read=%u%s", fd, root.st_mode & S_IFMT,
            geteuid(), getegid(), request.maxReadBytes, request.allowOther ? ",allow_other" : "");
-  unsigned long flags = MS_NOSUID | MS_NODEV;
+  unsigned long flags = 0;
+  if (!request.setId) flags |= MS_NOSUID;
+  if (!request.devices) flags |= MS_NODEV;
   if (request.readOnly) flags |= MS_RDONLY;
   if (request.noExec) flags |= MS_NOEXEC;
   if (request.noAtime) flags |= MS_NOATIME;

@@ -15,6 +15,8 @@ struct MountRequest {
   bool readOnly = false;
   bool noExec = false;
   bool noAtime = false;
+  bool setId = false;     // without MS_NOSUID; ignored with byHelper
+  bool devices = false;   // without MS_NODEV; ignored with byHelper
   bool byHelper = false;  // use fusermount3, for users without the right to call mount(2)
 };
 

@@ -123,7 +123,7 @@ export class MountSession {
    */
   async mountAt(mountpoint: string, pool: Pool, status: () => Promise<StatusReport>): Promise<Mount> {
     const { folders, definition, mountOptions, log } = this.#options;
-    const { binding, readOnly, allowOther, noExec, noAtime } = mountOptions;
+    const { binding, readOnly, allowOther, noExec, noAtime, setId, devices } = mountOptions;
     const options = {
       mountpoint,
       namespace: pool.namespace,
@@ -132,6 +132,8 @@ export class MountSession {
       readOnly: readOnly || pool.damage !== undefined,
       noExec,
       noAtime,
+      setId,
+      devices,
       ...(allowOther !== undefined && { allowOther }),
       busyWord: nativeIo().busyWord,
       describe: (ino: number, attribute: string) => describeInode(pool, ino, attribute),

@@ -51,6 +51,8 @@ interface NativeModule {
     noExec: boolean,
     noAtime: boolean,
     byHelper: boolean,
+    setId: boolean,
+    devices: boolean,
   ): Promise<NativeOutcome>;
   unmount(waiter: string, mountpoint: string, lazy: boolean, byHelper: boolean): Promise<NativeOutcome>;
   cut(waiter: string, mountpoint: string): Promise<NativeOutcome>;
@@ -220,6 +222,9 @@ export interface FuseMountRequest {
   readonly readOnly: boolean;
   readonly noExec: boolean;
   readonly noAtime: boolean;
+  /** A mount through fusermount3 ignores this and `devices`. */
+  readonly setId: boolean;
+  readonly devices: boolean;
   /** Mounts through fusermount3 instead of mount(2). */
   readonly byHelper: boolean;
 }
@@ -242,6 +247,8 @@ export async function fuseMount(request: FuseMountRequest, hint?: string): Promi
     r.noExec,
     r.noAtime,
     r.byHelper,
+    r.setId,
+    r.devices,
   );
   return check(outcome, r.mountpoint, hint).fd;
 }

@@ -22,6 +22,10 @@ export interface MountRequest {
   readonly allowOther?: boolean;
   readonly noExec?: boolean;
   readonly noAtime?: boolean;
+  /** Set-id bits and file capabilities take effect. Only root can ask for this and for `devices`. */
+  readonly setId?: boolean;
+  /** Device nodes can be opened. */
+  readonly devices?: boolean;
   /** Mounts and unmounts through fusermount3. The default is true unless the process runs as root. */
   readonly byHelper?: boolean;
   /** Supplies the `user.ostraka.…` attributes, which show where a file is stored. */

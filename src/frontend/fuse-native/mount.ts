@@ -40,6 +40,8 @@ function optionsOf(request: MountRequest, source: string): string[] {
     ...(request.readOnly === true ? ['ro'] : []),
     ...(request.noExec === true ? ['noexec'] : []),
     ...(request.noAtime === true ? ['noatime'] : []),
+    ...(request.setId === true && mayMount() ? ['suid'] : []),
+    ...(request.devices === true && mayMount() ? ['dev'] : []),
   ];
 }
 

@@ -339,6 +339,8 @@ export async function mountFuse(options: MountOptions): Promise<FuseMount> {
       readOnly: options.readOnly ?? false,
       noExec: options.noExec ?? false,
       noAtime: options.noAtime ?? false,
+      setId: options.setId ?? false,
+      devices: options.devices ?? false,
       byHelper,
     },
     mayMount() ? AS_ROOT_HINT : WITHOUT_ROOT_HINT,

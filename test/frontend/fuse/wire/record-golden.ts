@@ -63,6 +63,8 @@ const fd = await fuseMount({
   readOnly: false,
   noExec: false,
   noAtime: false,
+  setId: false,
+  devices: false,
   byHelper: false,
 });
 let gone: () => void = () => undefined;
