@@ -39,13 +39,14 @@ const bans: readonly Ban[] = [
   { what: 'real randomness', pattern: /\b(Math\.random|randomBytes|randomUUID)\(/, allowed: ['src/base/'] },
   { what: 'console', pattern: /\bconsole\./, allowed: [] },
   {
-    // `Output` escapes what it prints. These files only measure the streams, watch them for errors, or copy an export.
+    // `Output` escapes what it prints. These files only measure the streams, watch them for errors, ask a fixed question or copy an export.
     what: 'a standard stream',
-    pattern: /\bprocess\.std(out|err)\b/,
+    pattern: /\bprocess\.std(out|err)\b(?!\.(isTTY|writable)\b)/,
     allowed: [
       'src/cli/shared/output.ts',
       'src/cli/shared/progress.ts',
       'src/cli/main.ts',
+      'src/cli/pools/destroy.ts',
       'src/cli/program.ts',
       'src/cli/maintenance/index-command.ts',
     ],

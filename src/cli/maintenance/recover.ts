@@ -16,15 +16,16 @@ import {
   type RecoveryPlan,
   type RecoveryReport,
   type RecoverySource,
+  type RecoveryOptions,
 } from '../../daemon/offline/recover-pool.js';
+import { Progress } from '../../durability/jobs/progress.js';
 import { checkDescriptorLimit } from '../../storage/segments/descriptor-budget.js';
 import type { Context } from '../shared/context.js';
 import { typedPaths, type Output } from '../shared/output.js';
+import { progressView, type ProgressView } from '../shared/progress.js';
 
 /** How many affected files are printed. The full list of lost files is written to a file. */
 const SHOWN_FILES = 50;
-/** The shortest interval between progress lines. */
-const NOTE_MS = 2000;
 
 interface RecoverArguments {
   readonly fromSnapshot?: string;
@@ -106,7 +107,8 @@ export async function recoverFrom({ folders, output }: Context, name: string, so
   const definition = await takePool(folders, name, source.kind === 'import' ? 'index import' : 'recover');
   await learnDescriptorLimit();
   checkDescriptorLimit(descriptorLimit(), definition.members.length);
-  const recovery = new Recovery({ folders, definition, source, log: quiet, progress: throttledNotes(output) });
+  const view = progressView();
+  const recovery = new Recovery({ folders, definition, source, log: quiet, progress: stepPrinter(output, view) });
   const plan = await recovery.plan();
   printPlan(output, plan);
   if (!yes) {
@@ -116,7 +118,9 @@ export async function recoverFrom({ folders, output }: Context, name: string, so
   }
   // Reading a large index takes minutes, and the pool may have been mounted in the meantime.
   await refuseMountedPool(folders, await readDefinition(folders, name));
-  const report = await recovery.carryOut();
+  const report = await recovery.carryOut().finally(() => {
+    view.end();
+  });
   await recovery.forget();
   await printReport(output, name, report, join(folders.state, `recover-${name}-lost-files.txt`));
   output.result(recoveryDocument(name, plan, report));
@@ -143,12 +147,21 @@ function recoveryDocument(pool: string, plan: RecoveryPlan, report: RecoveryRepo
   };
 }
 
-function throttledNotes(output: Output): (text: string) => void {
-  let last = -Infinity;
-  return (text) => {
-    if (systemClock.monotonicMs() - last < NOTE_MS) return;
-    last = systemClock.monotonicMs();
-    output.note(text);
+function stepPrinter(output: Output, view: ProgressView): RecoveryOptions['progress'] {
+  let [last, counters] = ['', new Progress(systemClock)];
+  return (step, work) => {
+    const begins = step !== last;
+    if (begins) {
+      view.end();
+      [last, counters] = [step, new Progress(systemClock)];
+    }
+    if (work === undefined) {
+      if (begins) output.note(step);
+      return;
+    }
+    counters.doneItems = work.done;
+    counters.totalItems = Math.max(work.total, work.done, 1);
+    view.show({ label: step, fraction: work.done / counters.totalItems, secondsLeft: counters.secondsLeft, details: [] });
   };
 }
 

@@ -92,7 +92,8 @@ function* writeProblems({ open, deadMount, destroyed }: HealthFacts): Generator<
 function* diskProblems({ disks, code: { k, m } }: HealthFacts): Generator<HealthProblem> {
   const unavailable = disks.filter((disk) => holdsData(disk) && isUnavailable(disk));
   const offline = unavailable.length;
-  const planned = unavailable.some(({ report }) => report.taken_offline === true);
+  // Reconnecting does not bring back a disk that was taken offline or declared failed.
+  const planned = unavailable.some(({ report }) => report.taken_offline === true || report.state === 'failed');
   const tally = `${plural(offline, 'disk is', 'disks are')} unavailable, and the code tolerates ${m}`;
   if (offline > m) yield problem('disks-missing', 'failing', `${tally}. Some files cannot be read until disks return`);
   // The problem of each disk gives its remedy.
@@ -105,7 +106,11 @@ function* diskProblems({ disks, code: { k, m } }: HealthFacts): Generator<Health
     const { state, reason } = disk.report;
     if (disk.emptied) continue;
     if (state === 'failed')
-      yield problem('disk-failed', 'degraded', `${named(disk)} was declared failed. It leaves the pool when heal has rebuilt its shards`);
+      yield problem(
+        'disk-failed',
+        'degraded',
+        `${named(disk)} was declared failed. It leaves the pool soon after heal has rebuilt its shards`,
+      );
     else if (state === 'offline') yield problem('disk-offline', 'degraded', `${named(disk)} is offline: ${reason ?? 'it cannot be found'}`);
     else if (disk.unanswered !== undefined)
       yield problem('disk-unresponsive', 'degraded', `${named(disk)} could not be checked: ${disk.unanswered}`);

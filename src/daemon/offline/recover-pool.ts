@@ -54,7 +54,8 @@ export interface RecoveryOptions {
   readonly definition: PoolDefinition;
   readonly source: RecoverySource;
   readonly log: Log;
-  readonly progress: (text: string) => void;
+  /** Called before each slow step, and repeatedly during a step whose work can be counted. The total may be an estimate. */
+  readonly progress: (step: string, work?: { readonly done: number; readonly total: number }) => void;
 }
 
 /** The plan that the operator sees before anything is changed. */
@@ -320,13 +321,17 @@ export class Recovery {
       const { index, storage, diskSet, log: quorum } = pool;
       if (!quorum.writable) throw new OperatingError('EROFS', `the pool is still read-only: ${quorum.readOnlyReason ?? ''}`);
       if (source.kind === 'import' && !newVoters && !(await isRestoring(index))) await this.#backUpFirst(pool);
-      const rows = await restoreRows({ index, clock, progress: (count) => progress(`Restoring rows: ${count}`) }, await this.#reader());
+      const planned = must(this.#plan, 'it was planned').rows;
+      const rows = await restoreRows(
+        { index, clock, progress: (done) => progress('Restoring rows', { done, total: planned }) },
+        await this.#reader(),
+      );
       const found = await relocate({
         index,
         storage,
         diskSet,
         clock,
-        progress: (what, done) => progress(`Locating data: ${what}, ${done}`),
+        progress: (done, total) => progress('Locating data', { done, total }),
       });
       const lostFiles = await this.#filesOf(pool, found.lostBlobs);
       await finishRestore(index, quorum.epoch);

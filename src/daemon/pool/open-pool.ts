@@ -286,7 +286,7 @@ class PoolOpener {
     });
     const data = await openRecoveredData(diskSet, environment, log);
     try {
-      progress('Recovering the index…');
+      progress('Opening the index…');
       const voters: Voter[] = diskSet
         .members()
         .filter(({ member }) => member.voter)

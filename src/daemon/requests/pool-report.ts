@@ -274,7 +274,9 @@ function notes(
       `The mount cannot survive a daemon crash or restart: ${endsBecause}. Free space in /dev/shm, then unmount the pool and mount it again.`,
     );
   if (keptUnknown)
-    found.push('Recovery kept data that belongs to no file. If no files are missing, delete it with "ostraka recover --discard-unknown".');
+    found.push(
+      'Recovery kept data that belongs to no file. If no files are missing, unmount the pool and delete it with "ostraka recover --discard-unknown".',
+    );
   found.push(...drainMessages(pool, emptied));
   return found;
 }

@@ -72,6 +72,7 @@ export class FullScrub implements JobKind {
       ),
       beforeDiscard: (found) => context.save({ ...shardCursor, beforeDiscard: reportOf(found).problems }, { now: true }),
     });
+    context.progress.message = null;
     // What the last process found damaged and this one finds intact was repaired in between.
     for (const before of earlier) {
       const at = items.findIndex(({ part, disk, state }) => part === before.part && disk === before.disk && state === 'verified');

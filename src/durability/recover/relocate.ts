@@ -21,8 +21,8 @@ export interface RelocateOptions {
   readonly storage: Pick<Storage, 'scanRecords' | 'inspect'>;
   readonly diskSet: DiskSet;
   readonly clock: Pick<Clock, 'yield'>;
-  /** Called with the current step (a disk, or "blobs") and the number of records or blobs done. */
-  readonly progress: (what: string, done: number) => void;
+  /** Called with the records and blobs done, and an estimate of their total. */
+  readonly progress: (done: number, total: number) => void;
 }
 
 export interface RelocateReport {
@@ -48,23 +48,34 @@ export interface RelocateReport {
  * @throws OperatingError if a disk cannot be read; the recovery must then be repeated, without that disk or after repairing it
  */
 export async function relocate(options: RelocateOptions): Promise<RelocateReport> {
-  const diskPass = new DiskPass(options);
+  const total = await expectedWork(options);
+  const diskPass = new DiskPass(options, total);
   for (const { member, disk } of options.diskSet.members())
     if (member.role === 'data' && disk !== undefined) await diskPass.disk(member.number);
-  const found = await blobPass(options);
+  const found = await blobPass(options, (done) => options.progress(diskPass.records + done, total));
   await options.index.durable();
   return { records: diskPass.records, movedShards: diskPass.moved, ...found, ...diskPass.unknown() };
+}
+
+/** Counts the blobs and their shards on online disks. The disks may also hold records that the index does not know. */
+async function expectedWork({ index, diskSet, clock }: RelocateOptions): Promise<number> {
+  let count = 0;
+  for await (const { location } of blobs({ view: index, pause: () => clock.yield() }))
+    count += 1 + (location?.shards.filter(({ disk }) => diskSet.disk(disk) !== undefined).length ?? 0);
+  return count;
 }
 
 class DiskPass {
   records = 0;
   moved = 0;
   readonly #options: RelocateOptions;
+  readonly #total: number;
   /** Counts by shard number. A blob normally has one record for each number, so the largest count estimates the number of blobs. */
   readonly #unknownCounts = new Map<number, { blobs: number; bytes: number }>();
 
-  constructor(options: RelocateOptions) {
+  constructor(options: RelocateOptions, total: number) {
     this.#options = options;
+    this.#total = total;
   }
 
   async disk(number: number): Promise<void> {
@@ -73,7 +84,7 @@ class DiskPass {
       if (record.kind !== 'record') continue;
       await this.#record(record);
       if (++this.records % 64 === 0) {
-        progress(`disk ${number}`, this.records);
+        progress(this.records, this.#total);
         await clock.yield();
       }
     }
@@ -131,12 +142,12 @@ async function put(index: IndexStore, location: Location, unreadable: readonly n
 type Found = Pick<RelocateReport, 'blobs' | 'endangeredBlobs' | 'lostBlobs' | 'lostBlobCount' | 'waitingBlobs'>;
 
 /** Checks that every shard is where its row says. Shards on offline disks cannot be checked, and keep their places. */
-async function blobPass({ index, storage, diskSet, clock, progress }: RelocateOptions): Promise<Found> {
+async function blobPass({ index, storage, diskSet, clock }: RelocateOptions, progress: (blobs: number) => void): Promise<Found> {
   const lostBlobs: BlobId[] = [];
   const members = new Set(diskSet.membership.members.map(({ number }) => number));
   const found = { blobs: 0, endangeredBlobs: 0, lostBlobCount: 0, waitingBlobs: 0 };
   const pause = async (): Promise<void> => {
-    progress('blobs', found.blobs);
+    progress(found.blobs);
     await clock.yield();
   };
   for await (const { location } of blobs({ view: index, pause })) {

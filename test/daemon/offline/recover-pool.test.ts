@@ -105,7 +105,7 @@ t.test('new voters are made, and that is cut off at any step', async (t) => {
     t.equal(await look(rig), 'the copy that the interrupted recovery made', `${when}: looked at`);
   };
   // The first one after the voters are new, and before anything is in their index.
-  for (const step of ['Recovering the index', 'Restoring rows', 'Locating data']) {
+  for (const step of ['Opening the index', 'Restoring rows', 'Locating data']) {
     await t.rejects(recover(rig, { kind: 'survivor' }, before(step)), CUT);
     await isRefused(step);
   }

@@ -63,6 +63,9 @@ t.test('every command prints one JSON document', async (t) => {
     await json([job, name, '--watch'], { job: { state: 'done' }, history: [{ started_at: Number, startedAt: Number }] });
   await json(['check', name], { records: { damaged_blobs: 0, damagedBlobs: 0 } });
   await json(['status', name], { health: 'good' });
+  await json(['iostat', name], Object);
+  await json(['disk', 'offline', name, '4'], { disk: { number: 4 } });
+  await json(['disk', 'online', name, '4'], { disk: { number: 4 } });
   await json(['list'], [{ state: 'mounted' }]);
   await json(['index', 'snapshot', name], { rows: Number, disks: Array });
   await json(['index', 'export', name, exported], { path: exported, bytes: Number });
@@ -98,7 +101,14 @@ t.test('names on a terminal', async (t) => {
   await shown('quota', 'set', pool.at(`d${NAME}`), '--bytes', '1G');
   t.match(await shown('status', pool.name, '--json'), '\\u009b\\u202e');
   t.match(await shown('index', 'export', pool.name), /binary data is not written to a terminal/);
-  for (const args of [['status', '-v'], ['list'], ['disk', 'list', pool.name], ['settings', pool.name], ['quota', 'list']]) {
+  for (const args of [
+    ['status', '-v'],
+    ['list'],
+    ['disk', 'list', pool.name],
+    ['settings', pool.name],
+    ['quota', 'list'],
+    ['iostat', pool.name],
+  ]) {
     // Only a path within a sentence is too long to wrap.
     const wide = (await shown(...args)).split('\n').filter((line) => line.length > 80 && line.trim().includes(' '));
     t.same(wide, [], args.join(' '));
