@@ -71,7 +71,9 @@ async function destroy({ folders, output }: Context, name: string, { confirm, di
       startMs = systemClock.monotonicMs();
     },
     progress: (done: number, total: number): void => {
-      const secondsLeft = ((systemClock.monotonicMs() - startMs) / 1000 / done) * (total - done);
+      const seconds = (systemClock.monotonicMs() - startMs) / 1000;
+      // The first files give no usable estimate.
+      const secondsLeft = seconds < 1 ? null : (seconds / done) * (total - done);
       view.show({ label: 'destroy', fraction: done / total, secondsLeft, details: [`${done} of ${plural(total, 'file')}`] });
     },
   };

@@ -116,7 +116,7 @@ export async function checkUnused(directory: SuperblockDirectory, joined?: Membe
     if (samePool && !joined.members.some(({ id }) => id === diskId))
       throw new OperatingError('EEXIST', `${directory.directory} was disk ${diskNumber} of this pool, and still holds its old files`, {
         ...where,
-        hint: 'The pool no longer needs them. Empty the directory, and run the command again.',
+        hint: 'The pool no longer needs them. Empty the directory with "ostraka destroy NAME --disk DIR", and run the command again.',
       });
     throw new OperatingError('EEXIST', `${directory.directory} is already disk ${diskNumber} of pool "${membership.poolName}"`, {
       ...where,
