@@ -26,6 +26,8 @@ export const FUSE_IO_BYTES_MAX = 1 * MiB;
 
 /** The length of a file name (NAME_MAX). */
 export const NAME_BYTES_MAX = 255;
+/** The length of an S3 key in UTF-8, as in Amazon S3. */
+export const KEY_BYTES_MAX = 1024;
 /** The length of a symbolic link's target (PATH_MAX - 1). */
 export const SYMLINK_BYTES_MAX = 4095;
 /** The size of one extended attribute's value (XATTR_SIZE_MAX). */

@@ -1,4 +1,6 @@
 /** Creates the components of a namespace and connects them. It starts nothing and reads nothing. */
+import { Activity } from './activity.js';
+import { PoolObjects } from './objects/pool-objects.js';
 import { AttributeChanges } from './files/attributes.js';
 import { Background } from '../base/async/background.js';
 import { BlobWriter } from './content/blob-writer.js';
@@ -50,10 +52,19 @@ export interface Components {
   readonly attributes: AttributeChanges;
   readonly xattrs: Xattrs;
   readonly takeover: NamespaceTakeover;
+  readonly activity: Activity;
+  readonly objects: PoolObjects;
 }
 
-/** @param stopped returns true once the namespace is closing */
-export function createComponents(options: NamespaceOptions, stopped: () => boolean): Components {
+/** The state of the namespace that its components ask for. */
+export interface NamespaceState {
+  /** Returns true once the namespace is closing. */
+  readonly stopped: () => boolean;
+  /** @throws OperatingError EROFS */
+  readonly checkWritable: () => void;
+}
+
+export function createComponents(options: NamespaceOptions, { stopped, checkWritable }: NamespaceState): Components {
   const { index, storage, clock, log, settings, epoch, onInvalidate = (): void => undefined } = options;
   const metadataStore = new MetadataStore(index, storage, log);
   const pins = new Pins();
@@ -85,7 +96,13 @@ export function createComponents(options: NamespaceOptions, stopped: () => boole
   const reader = new Reader(metadataStore, new Manifests(index), fetcher, pins);
   const files = new Files({ index, activeInodes, writeBack, committer, reader, now: () => fileClock.now(), settings });
   const directories = new Directories(metadataStore, activeInodes, fileClock);
+  const xattrs = new Xattrs(metadataStore, activeInodes, fileClock);
+  const activity = new Activity(clock);
+  const { beforeObjects = (): Promise<void> => Promise.resolve() } = options;
+  const parts = { activeInodes, activity, writeBack, packer, fetcher, pins, directories, xattrs };
   return {
+    objects: new PoolObjects({ ...common, ...parts, stopped, checkWritable, beforeObjects }),
+    activity,
     metadataStore,
     pins,
     background,
@@ -103,7 +120,7 @@ export function createComponents(options: NamespaceOptions, stopped: () => boole
     ranges: new Ranges({ ...common, writeBack, committer, onPackable: (ino, bytes) => packer.noteCopied(ino, bytes) }),
     renames: new Renames(metadataStore, activeInodes, directories, fileClock),
     attributes: new AttributeChanges(metadataStore, activeInodes, files, writeBack, fileClock),
-    xattrs: new Xattrs(metadataStore, activeInodes, fileClock),
+    xattrs,
     takeover: new NamespaceTakeover(options, { metadataStore, activeInodes, files, writeBack }),
   };
 }

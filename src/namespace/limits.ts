@@ -105,3 +105,24 @@ export const REPACK_PAUSE_MS = 5;
 export const XATTR_TOTALS_MAX = 1024;
 /** Unused cache entries are evicted after this time. With the read-ahead of the kernel, a reader of 1 MiB/s asks every four seconds. */
 export const READ_CACHE_REST_MS = 10_000;
+/** No path can create directories this deep (PATH_MAX). The limit bounds a walk to the root. */
+export const DIRECTORY_DEPTH_MAX = 65_536;
+
+/** The buckets of a pool, as in Amazon S3. All rows stay in memory. */
+export const BUCKETS_MAX = 10_000;
+/** The size of a bucket's row. It has room for the CORS rules and tags that Amazon S3 allows. */
+export const BUCKET_SETTINGS_BYTES_MAX = 160 * KiB;
+/** The access keys of a pool, and separately its users. All rows stay in memory. */
+export const ACCESS_KEYS_MAX = 10_000;
+/** The content headers, user metadata and tags of one object. */
+export const METADATA_BYTES_MAX = 48 * KiB;
+/** The uploads that collect blobs at one time. More get EAGAIN. */
+export const DRAFTS_MAX = 256;
+/** Their buffers take as much memory as this many full blobs. Beyond that, each upload gets an eighth of a blob. */
+export const DRAFT_BLOBS_IN_MEMORY = 12;
+/** The extents that a reader of an object pins in advance, at about 100 bytes each. As full blobs they cover 64 GiB. */
+export const OBJECT_EXTENTS_MAX = 8192;
+/** The inline data among those extents. */
+export const OBJECT_INLINE_BYTES_MAX = 1 * MiB;
+/** The parts that one transaction removes. Each may drop CHANGE_STEP_ROWS extents. */
+export const PARTS_REMOVED_AT_A_TIME = 32;

@@ -21,6 +21,8 @@ export interface NamespaceOptions {
   readonly readOnly: boolean;
   /** Called when the kernel's cached content and attributes of an inode are no longer valid. */
   readonly onInvalidate?: (ino: Ino) => void;
+  /** Is awaited before the first row of the object store is written. It adds the required feature to the pool's disks. */
+  readonly beforeObjects?: () => Promise<void>;
   /** The table in which the namespace records the files with unsaved changes, for a takeover. */
   readonly unsaved?: SlotTable;
   /** The table of their written ranges, if the kernel can be asked for the pages again (`NamespaceTakeover`). */

@@ -11,7 +11,7 @@ import { type InodeRow, ROOT_INO } from '../index/schema/inode-row.js';
 import type { QuotaRow } from '../index/schema/quota-row.js';
 import type { Counters } from '../index/schema/work-rows.js';
 import type { StoredBlob } from '../storage/api/storage.js';
-import { Activity } from './activity.js';
+import type { Activity } from './activity.js';
 import { type Pins } from '../base/data/pins.js';
 import { isBlobDeleted } from './content/deleted-blobs.js';
 import { type NamespaceTakeover } from './files/takeover.js';
@@ -33,6 +33,7 @@ import type {
 import { createComponents, type Components } from './components.js';
 import { attributesOf, type ActiveInode } from './inodes/active-inode.js';
 import type { NamespaceOptions } from './options.js';
+import type { PoolObjects } from './objects/pool-objects.js';
 import { type Packer } from './packing/packer.js';
 import { placementOf, type Placement } from './read/placement.js';
 import type { ReadResult } from './read/reader.js';
@@ -63,16 +64,19 @@ export class PoolNamespace implements Namespace {
   /** Used by a daemon that takes a mount over. */
   readonly takeover: NamespaceTakeover;
   readonly space: Space;
+  /** The same files, addressed by bucket and key. */
+  readonly objects: PoolObjects;
   readonly #options: NamespaceOptions;
   readonly #components: Components;
   #closing = false;
 
   constructor(options: NamespaceOptions) {
     this.#options = options;
-    this.#components = createComponents(options, () => this.#closing);
-    this.activity = new Activity(options.clock);
+    this.#components = createComponents(options, { stopped: () => this.#closing, checkWritable: () => this.#checkWritable() });
     ({
       metadataStore: this.metadataStore,
+      activity: this.activity,
+      objects: this.objects,
       pins: this.pins,
       packer: this.packer,
       quotas: this.quotas,
@@ -88,6 +92,7 @@ export class PoolNamespace implements Namespace {
   async start(): Promise<void> {
     const { readOnly, clock, epoch, log, inherited } = this.#options;
     const damage = await this.metadataStore.load();
+    await this.objects.load();
     await this.space.refresh();
     if (damage !== undefined && !readOnly) throw new DecodeError(damage);
     if (inherited !== undefined) await this.takeover.take(inherited);
@@ -105,6 +110,7 @@ export class PoolNamespace implements Namespace {
         log('info', 'cleaned up the unfinished work of the previous daemon', { cuts, uploads: writeBacks, orphans });
     });
     this.#components.background.run('cleanup after the previous daemon', cleared);
+    if (this.metadataStore.countsChanges) this.#components.background.run('removal of ended uploads', this.objects.uploads.resume());
     this.packer.start();
     if (this.metadataStore.quotas.size > 0) this.quotas.resume();
   }
@@ -426,6 +432,7 @@ export class PoolNamespace implements Namespace {
       await this.#components.background.idle();
       this.#components.fetcher.close();
       this.#components.windows.close();
+      this.objects.close();
     }
   }
 }

@@ -44,6 +44,8 @@ export async function initialiseNamespace(metadataStore: MetadataStore, clock: C
       ctime: now,
       btime: now,
       quota: 0,
+      changes: 0,
+      etag: '',
     };
     change.putInode(root);
     change.count(1, 0);

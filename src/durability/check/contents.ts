@@ -118,6 +118,8 @@ function unowned(findings: Findings, row: InodeRow | undefined, { ino, generatio
         flags: 0,
         parent: 0,
         nextCookie: 0,
+        changes: 0,
+        etag: '',
         btime: undefined,
       };
       return adopt(ino, made)(change);

@@ -5,6 +5,7 @@
 import { Buffer } from 'node:buffer';
 import { decodeDirent, decodeOrder } from '../../index/schema/dirent-row.js';
 import { INODE_HAS_XATTRS, type InodeRow, ROOT_INO } from '../../index/schema/inode-row.js';
+import { decodePart } from '../../index/schema/object-rows.js';
 import {
   direntKey,
   direntRange,
@@ -23,7 +24,19 @@ import { fileType, isDirectory, S_IFDIR, S_IFLNK } from '../../namespace/api/mod
 import { CHECK_INODES_MAX } from '../limits.js';
 import type { Findings } from './finding.js';
 import { adopt, changeInode, dropRow, namesIn, removeName, rewriteName } from './repairs.js';
-import { attempt, dirents, inodeAt, inodes, keysOf, orders, Peeked, type Dirent, type Order, type Reading } from '../survey/rows.js';
+import {
+  attempt,
+  dirents,
+  inodeAt,
+  inodes,
+  keysOf,
+  orders,
+  Peeked,
+  rowsOf,
+  type Dirent,
+  type Order,
+  type Reading,
+} from '../survey/rows.js';
 
 const REMOVED = 'the entry is removed';
 
@@ -172,6 +185,13 @@ async function checkLinks(reading: Reading, findings: Findings, first: number, c
     if (folder < 0 || folder >= count) continue;
     entries[folder] = (entries[folder] ?? 0) + 1;
     if (type === S_IFDIR) links[folder] = (links[folder] ?? 0) + 1;
+  }
+  // The row of a part of a multipart upload is the only link of its inode.
+  for await (const { ino } of rowsOf(reading, TABLES.part, decodePart)) {
+    const target = ino - first;
+    if (target < 0 || target >= count) continue;
+    links[target] = (links[target] ?? 0) + 1;
+    names[target] = Math.min(255, (names[target] ?? 0) + 1);
   }
   const start = inodeKey(first);
   for await (const { row } of inodes(reading, { start, end: inodeKey(first + count), limit: 1000 })) {

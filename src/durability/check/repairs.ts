@@ -135,6 +135,7 @@ async function lostAndFound(change: MetadataTransaction): Promise<InodeRow | und
     flags: 0,
     parent: ROOT_INO,
     nextCookie: FIRST_COOKIE,
+    etag: '',
     btime: undefined,
   };
   change.putInode(made);

@@ -12,6 +12,8 @@ import { decodeEndangered, decodeLocationRow, decodeReferences } from '../../ind
 import { decodeBytes, decodeDirent, decodeOrder, type DirentRow, type OrderRow } from '../../index/schema/dirent-row.js';
 import { decodeExtent, type Extent } from '../../index/schema/extent-row.js';
 import { decodeInode, type InodeRow } from '../../index/schema/inode-row.js';
+import { decodeAccessKey, decodeBucket, decodeUser } from '../../index/schema/bucket-rows.js';
+import { decodeObject, decodeObjectParts, decodePart, decodeUpload } from '../../index/schema/object-rows.js';
 import { decodeQuota } from '../../index/schema/quota-row.js';
 import { decodeDiskOut, decodeSetting } from '../../index/schema/pool-rows.js';
 import {
@@ -181,6 +183,14 @@ type Decode = (row: Row) => unknown;
 /** The decoder for each table. Tables that are not listed belong to a later version, or are decoded by their owner (the jobs). */
 export const DECODERS: ReadonlyMap<number, Decode> = new Map<number, Decode>([
   [TABLES.blob, ({ key, value }) => [parseBlobKey(key), decodeLocation(decodeLocationRow(value))]],
+  [TABLES.accessKey, decodeAccessKey],
+  [TABLES.bucket, decodeBucket],
+  [TABLES.user, decodeUser],
+  [TABLES.object, ({ key, value }) => [parseNumberKey(key), decodeObject(value)]],
+  [TABLES.objectParts, ({ key, value }) => [parseNumberKey(key), decodeObjectParts(value)]],
+  [TABLES.upload, decodeUpload],
+  [TABLES.part, decodePart],
+  [TABLES.endedUpload, ({ key, value }) => [parseNumberKey(key), decodeNumber(value)]],
   [TABLES.counters, ({ value }) => decodeCounters(value)],
   [TABLES.dirent, parseDirent],
   [TABLES.extent, ({ key, value }) => decodeExtent(parseExtentKey(key).offset, value)],

@@ -5,12 +5,14 @@ import type { Time } from '../../base/async/clock.js';
 /** The inode number of the root directory. FUSE uses the same number for the root of a mount. */
 export const ROOT_INO = 1;
 
-/** The optional fields at the end of a row, by version. Old rows and rows outside any quota keep their shorter encoding. */
-const VERSIONS: ReadonlyMap<number, { readonly birth: boolean; readonly quota: boolean }> = new Map([
-  [1, { birth: false, quota: false }],
-  [2, { birth: true, quota: false }],
-  [3, { birth: true, quota: true }],
-  [4, { birth: false, quota: true }],
+/** The optional fields at the end of a row, by version. A row uses the shortest encoding that holds it. */
+const VERSIONS: ReadonlyMap<number, { readonly birth: boolean; readonly quota: boolean; readonly object: boolean }> = new Map([
+  [1, { birth: false, quota: false, object: false }],
+  [2, { birth: true, quota: false, object: false }],
+  [3, { birth: true, quota: true, object: false }],
+  [4, { birth: false, quota: true, object: false }],
+  [5, { birth: true, quota: true, object: true }],
+  [6, { birth: false, quota: true, object: true }],
 ]);
 const writer = new ByteWriter(128);
 
@@ -20,6 +22,8 @@ export const TIME_SECONDS_MAX = 2 ** 52 - 1;
 export const INODE_HAS_XATTRS = 1;
 /** Flag: the inode has or once had several names, so it may count toward the quota of a name that was removed. */
 export const INODE_HAD_NAMES = 2;
+/** Flag: a directory that was made for an S3 key, and is removed with the last key below it. */
+export const INODE_IMPLICIT = 4;
 
 export interface InodeRow {
   readonly ino: number;
@@ -47,6 +51,10 @@ export interface InodeRow {
   readonly btime: Time | undefined;
   /** The inode number of the quota directory that this inode counts toward, or 0. A directory with a quota names itself. */
   readonly quota: number;
+  /** Counts the commits that changed the content, in a pool that uses the S3 API. */
+  readonly changes: number;
+  /** The ETag that S3 gave the content, or empty if the mount wrote it. A directory has one if it is an object. */
+  readonly etag: string;
 }
 
 /** A mutable row that has not been shared yet. */
@@ -75,6 +83,8 @@ export function draftOf(row: InodeRow): InodeDraft {
     ctime: row.ctime,
     btime: row.btime,
     quota: row.quota,
+    changes: row.changes,
+    etag: row.etag,
   };
 }
 
@@ -102,16 +112,22 @@ function getTime(reader: ByteReader): Time {
   return { seconds: zigzag % 2 === 0 ? zigzag / 2 : -(zigzag + 1) / 2, nanoseconds };
 }
 
+function versionOf({ btime, quota }: InodeRow, isObject: boolean): number {
+  if (isObject) return btime === undefined ? 6 : 5;
+  return btime === undefined ? (quota === 0 ? 1 : 4) : quota === 0 ? 2 : 3;
+}
+
 export function encodeInode(row: InodeRow): Buffer {
-  const { btime, quota } = row;
-  const version = btime === undefined ? (quota === 0 ? 1 : 4) : quota === 0 ? 2 : 3;
-  writer.reset().u8(version).varint(row.mode).varint(row.links).varint(row.uid).varint(row.gid).varint(row.rdev);
+  const { btime, quota, changes, etag } = row;
+  const isObject = changes !== 0 || etag !== '';
+  writer.reset().u8(versionOf(row, isObject)).varint(row.mode).varint(row.links).varint(row.uid).varint(row.gid).varint(row.rdev);
   writer.varint(row.size).varint(row.allocatedBytes).varint(row.generation).varint(row.flags).varint(row.parent).varint(row.nextCookie);
   putTime(row.atime);
   putTime(row.mtime);
   putTime(row.ctime);
   if (btime !== undefined) putTime(btime);
-  if (quota !== 0) writer.varint(quota);
+  if (quota !== 0 || isObject) writer.varint(quota);
+  if (isObject) writer.varint(changes).text(etag);
   return writer.copy();
 }
 
@@ -139,6 +155,8 @@ export function decodeInode(ino: number, value: Uint8Array): InodeRow {
     ctime: getTime(reader),
     btime: parts.birth ? getTime(reader) : undefined,
     quota: parts.quota ? reader.varint() : 0,
+    changes: parts.object ? reader.varint() : 0,
+    etag: parts.object ? reader.text() : '',
   };
   reader.end();
   return row;

@@ -11,6 +11,14 @@ const tag = (letter: string): number => letter.charCodeAt(0);
 
 /** Table tags, the first byte of each key. */
 export const TABLES = {
+  accessKey: tag('A'),
+  bucket: tag('B'),
+  endedUpload: tag('E'),
+  objectParts: tag('L'),
+  upload: tag('M'),
+  object: tag('O'),
+  part: tag('P'),
+  user: tag('U'),
   blob: tag('b'),
   counters: tag('c'),
   dirent: tag('d'),

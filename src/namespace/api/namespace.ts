@@ -201,3 +201,6 @@ export interface Namespace {
   /** Commits the changes of all files and stops the background work. */
   close(): Promise<void>;
 }
+
+/** The front end's control directory hides an entry of this name in the root directory. */
+export const CONTROL_NAME = '.ostraka';

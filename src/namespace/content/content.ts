@@ -197,6 +197,7 @@ export async function cutStep(change: MetadataTransaction, ino: number, offset: 
   if (done) change.delete(garbageKey(ino, row.generation));
   else change.put(garbageKey(ino, row.generation), encodeNumber(offset));
   change.count(0, -droppedBytes);
-  change.putInode(changedInode(row, { size: Math.min(row.size, offset), allocatedBytes: row.allocatedBytes - droppedBytes }));
+  const cut = changedInode(row, { size: Math.min(row.size, offset), allocatedBytes: row.allocatedBytes - droppedBytes });
+  change.putInode(change.withChangedContent(cut));
   return done;
 }

@@ -40,7 +40,7 @@ export interface FilePlace {
   readonly offset: number;
 }
 
-interface ExtentRun {
+export interface ExtentRun {
   /** The extents in order. The first and the last may extend past the range. */
   readonly extents: readonly Extent[];
   /** `extents` is complete up to this offset. */
@@ -126,7 +126,7 @@ export class Ranges {
         if (from >= stop) return end;
         const { droppedBytes, reached } = await clearRange(change, row, from, stop);
         change.count(0, -droppedBytes);
-        change.putInode(changedInode(row, { allocatedBytes: row.allocatedBytes - droppedBytes }));
+        change.putInode(change.withChangedContent(changedInode(row, { allocatedBytes: row.allocatedBytes - droppedBytes })));
         change.onCommit(() => {
           active.contentVersion++;
         });
@@ -173,7 +173,7 @@ export class Ranges {
       }
       const size = Math.max(to.size, reached);
       change.count(0, copiedBytes - droppedBytes);
-      change.putInode({ ...to, size, allocatedBytes: to.allocatedBytes + copiedBytes - droppedBytes });
+      change.putInode(change.withChangedContent({ ...to, size, allocatedBytes: to.allocatedBytes + copiedBytes - droppedBytes }));
       if (packableBytes > 0) change.put(packableKey(to.ino), encodeNumber(0));
       change.onCommit(() => {
         target.active.contentVersion++;
@@ -212,7 +212,7 @@ export class Ranges {
 }
 
 /** Returns the extents that overlap `start` … `end`, as many as one transaction may copy. */
-async function extentsToCopy(change: MetadataTransaction, row: InodeRow, start: number, end: number): Promise<ExtentRun> {
+export async function extentsToCopy(change: MetadataTransaction, row: InodeRow, start: number, end: number): Promise<ExtentRun> {
   if (start >= end) return { extents: [], end: start };
   const { extents: found, all } = await overlapping(change, row, start, end);
   const extents: Extent[] = [];

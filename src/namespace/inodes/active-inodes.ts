@@ -10,7 +10,7 @@ import { when, type Awaitable } from '../../base/async/awaitable.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { NumberMap } from '../../base/data/number-map.js';
 import { pages } from '../../index/kv/pages.js';
-import { changedInode, INODE_HAS_XATTRS, type InodeRow } from '../../index/schema/inode-row.js';
+import { changedInode, INODE_HAS_XATTRS, type InodeRow, ROOT_INO } from '../../index/schema/inode-row.js';
 import { orphanKey, packableKey, symlinkKey, xattrRange } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
 import type { Background } from '../../base/async/background.js';
@@ -77,6 +77,11 @@ export class ActiveInodes {
   /** Counts one lookup by the kernel, which reports later when it forgets the inode. */
   remember(ino: Ino): void {
     this.#lookups.add(ino, 1);
+  }
+
+  /** Returns true if the kernel may have the inode in its caches. */
+  isLookedUp(ino: Ino): boolean {
+    return ino === ROOT_INO || ino < this.#inheritedEnd || this.#lookups.has(ino);
   }
 
   /** Subtracts lookups, and returns true if the kernel no longer knows the inode. */
@@ -184,6 +189,7 @@ export class ActiveInodes {
     const { ino } = row;
     if (row.allocatedBytes > 0) change.delete(packableKey(ino));
     if (fileType(row.mode) === S_IFLNK) change.delete(symlinkKey(ino));
+    change.dropObjectRows(row);
     change.deleteInode(ino);
     change.count(-1, 0);
     change.onCommit(() => {

@@ -13,6 +13,7 @@ import { DecodeError } from '../../base/data/bytes.js';
 import { asOperatingError } from '../../base/errors.js';
 import type { Location } from '../../base/data/location.js';
 import { type Committed, type IndexStore, readOnlyError } from '../../index/api/index-store.js';
+import type { BucketRow } from '../../index/schema/bucket-rows.js';
 import type { DirentRow } from '../../index/schema/dirent-row.js';
 import { decodeDirent } from '../../index/schema/dirent-row.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
@@ -38,6 +39,10 @@ export class MetadataStore {
   readonly index: IndexStore;
   readonly locations: Locations;
   readonly quotas = new Quotas();
+  /** The committed buckets, by their directories. The object store maintains this and the next field. */
+  readonly buckets = new Map<number, BucketRow>();
+  /** True if the pool uses the S3 API. See `InodeRow.changes`. */
+  countsChanges = false;
   /** Called for each inode row that a commit wrote or deleted (undefined), before the commit is visible to other callers. */
   onInode: (ino: number, row: InodeRow | undefined) => void = () => undefined;
   /** Called for each inode whose extents a commit changed, before the `onCommit` effects run. */

@@ -18,7 +18,8 @@ import { encodeEndangered, encodeLocationRow, encodeReferences, referencesOf } f
 import type { DirentRow } from '../../index/schema/dirent-row.js';
 import { decodeDirent, encodeDirent, encodeOrder } from '../../index/schema/dirent-row.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
-import { decodeInode, encodeInode } from '../../index/schema/inode-row.js';
+import { decodeInode, draftOf, encodeInode } from '../../index/schema/inode-row.js';
+import { objectKey, objectPartsKey } from '../../index/schema/object-rows.js';
 import { encodeQuota } from '../../index/schema/quota-row.js';
 import {
   blobKey,
@@ -65,6 +66,7 @@ export interface CommittedState {
   readonly counters: Counters;
   readonly locations: Locations;
   readonly quotas: Quotas;
+  readonly countsChanges: boolean;
   partialDrops: number;
   cachedInode(ino: number): InodeRow | undefined;
   cachedDirent(parent: number, name: string): DirentRow | typeof ABSENT | undefined;
@@ -136,6 +138,23 @@ export class MetadataTransaction implements Transaction {
 
   deleteInode(ino: number): void {
     this.inodes.set(ino, undefined);
+  }
+
+  /** Returns the row of a file whose content this transaction changes. The ETag and checksums that S3 stored no longer apply. */
+  withChangedContent(row: InodeRow): InodeRow {
+    if (!this.#metadataStore.countsChanges) return row;
+    this.dropObjectRows(row);
+    const draft = draftOf(row);
+    draft.changes++;
+    draft.etag = '';
+    return draft;
+  }
+
+  /** Deletes the rows that only an inode with an ETag has. */
+  dropObjectRows({ ino, etag }: InodeRow): void {
+    if (etag === '') return;
+    this.delete(objectKey(ino));
+    if (etag.includes('-')) this.delete(objectPartsKey(ino));
   }
 
   /** Returns an inode number that the pool has never used. */

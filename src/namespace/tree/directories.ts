@@ -22,6 +22,7 @@ import type { Attributes, Caller, DirectoryEntry, Ino } from '../api/namespace.j
 import { attributesOf } from '../inodes/active-inode.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { LINKS_MAX } from '../limits.js';
+import { checkNotBucket } from './bucket-directories.js';
 
 /** The entries fetched at once for a listing. The first batch fills one page, which is all that many kernels ask for; later ones grow. */
 const LIST_ROWS_MIN = 32;
@@ -264,6 +265,7 @@ export class Directories {
     return this.#changeIn(parent, (change, above, now) =>
       when(entry(change, parent, name), (dirent) => {
         if (dirent.type !== S_IFDIR) refuse('ENOTDIR', 'not a directory');
+        checkNotBucket(this.#metadataStore.buckets, dirent.ino);
         return when(checkEmpty(change, dirent.ino), () => {
           change.deleteDirent(parent, name, dirent);
           change.putInode(grown(above, -1, -1, now));
@@ -359,17 +361,17 @@ export function grown(row: InodeRow, entries: number, subdirectories: number, no
 }
 
 /** Returns the row of a new inode. Its owner, group, mode and ACLs follow from the caller and the directory `above`. */
-function fresh(
+export function fresh(
   change: MetadataTransaction,
   above: InodeRow,
   defaultAcl: Acl | undefined,
   mode: number,
   caller: Caller,
   now: Time,
+  ino = change.newIno(),
 ): InodeDraft {
   const isDir = isDirectory(mode);
   const inherits = (above.mode & S_ISGID) !== 0;
-  const ino = change.newIno();
   const made = fileType(mode) === S_IFLNK ? { mode, flags: 0 } : inherit(change, defaultAcl, ino, mode, caller);
   const contexts = caller.contexts ?? [];
   for (const { name, value } of contexts) change.put(xattrKey(ino, name), encodeBytes(value));
@@ -391,11 +393,13 @@ function fresh(
     ctime: now,
     btime: now,
     quota: change.quotas.effective(above.quota),
+    changes: 0,
+    etag: '',
   };
 }
 
 /** Returns the default ACL that applies to a new inode in this directory. None applies to a symbolic link. */
-function defaultAclOf(change: MetadataTransaction, above: InodeRow, mode: number): Awaitable<Acl | undefined> {
+export function defaultAclOf(change: MetadataTransaction, above: InodeRow, mode: number): Awaitable<Acl | undefined> {
   return (above.flags & INODE_HAS_XATTRS) === 0 || fileType(mode) === S_IFLNK ? undefined : readDefaultAcl(change, above.ino);
 }
 

@@ -12,6 +12,8 @@ import type { MetadataStore } from '../transactions/metadata-store.js';
 import { isDirectory, S_IFDIR } from '../api/modes.js';
 import type { Ino, RenameFlags } from '../api/namespace.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
+import { DIRECTORY_DEPTH_MAX } from '../limits.js';
+import { checkNoNesting, checkNotBucket } from './bucket-directories.js';
 import { moveToQuota } from './quota-moves.js';
 
 /** One side of a rename. */
@@ -29,9 +31,6 @@ interface Entries {
   readonly moved: InodeRow;
 }
 
-/** No path can create directories this deep (PATH_MAX). The limit bounds the walk to the root. */
-const DEPTH_MAX = 65_536;
-
 export class Renames {
   readonly #metadataStore: MetadataStore;
   readonly #activeInodes: ActiveInodes;
@@ -47,7 +46,7 @@ export class Renames {
 
   /**
    * Returns the directories whose parent changed.
-   * @throws OperatingError ENOENT, EEXIST, EINVAL, ENOTDIR, EISDIR, ENOTEMPTY, EXDEV, EDQUOT
+   * @throws OperatingError ENOENT, EEXIST, EINVAL, ENOTDIR, EISDIR, ENOTEMPTY, EXDEV, EDQUOT, EBUSY
    */
   rename(from: Side, to: Side, flags: RenameFlags): Awaitable<Committed<readonly Ino[]>> {
     checkName(from.name);
@@ -59,7 +58,7 @@ export class Renames {
         const { source, replaced, moved } = entries;
         // If both names belong to one file, POSIX requires that nothing happens.
         if (replaced?.ino === source.ino) return [];
-        const outside = isDirectory(moved.mode) ? this.#checkOutside(change, source.ino, to.parent) : undefined;
+        const outside = isDirectory(moved.mode) ? this.#checkOutside(change, moved, to.parent) : undefined;
         const other = flags.exchange ? replaced : undefined;
         const done = when(outside, () =>
           other === undefined ? this.#move(change, from, to, entries, now) : this.#exchange(change, from, to, entries, other, now),
@@ -87,15 +86,16 @@ export class Renames {
   }
 
   /**
-   * Refuses to move a directory into its own tree.
-   * @throws OperatingError EINVAL
+   * Refuses to move a directory into its own tree, or a bucket into another.
+   * @throws OperatingError EINVAL, EBUSY
    */
-  async #checkOutside(change: MetadataTransaction, ino: Ino, under: Ino): Promise<void> {
+  async #checkOutside(change: MetadataTransaction, moved: InodeRow, under: Ino): Promise<void> {
+    const { buckets } = this.#metadataStore;
     let at = under;
-    for (let depth = 0; depth < DEPTH_MAX; depth++) {
-      if (at === ino) refuse('EINVAL', 'a directory cannot be moved into itself');
+    for (let depth = 0; depth < DIRECTORY_DEPTH_MAX; depth++) {
+      if (at === moved.ino) refuse('EINVAL', 'a directory cannot be moved into itself');
       const row = await directory(change, at);
-      if (row.parent === at) return;
+      if (row.parent === at) return buckets.size === 0 ? undefined : checkNoNesting(change, buckets, moved, under);
       at = row.parent;
     }
     refuse('EINVAL', 'the directories are nested too deeply');
@@ -135,6 +135,7 @@ export class Renames {
         return when(this.#directories.dropLink(change, old, now), () => 0);
       }
       if (!byDirectory) refuse('EISDIR', 'only a directory can replace a directory');
+      checkNotBucket(this.#metadataStore.buckets, old.ino);
       const empty = when(checkEmpty(change, old.ino), () => this.#activeInodes.remove(change, changedInode(old, { ctime: now })));
       return when(empty, () => 1);
     });
@@ -149,7 +150,7 @@ export class Renames {
     now: Time,
   ): Promise<void> {
     const back = await target(change, other);
-    if (isDirectory(back.mode)) await this.#checkOutside(change, back.ino, from.parent);
+    if (isDirectory(back.mode)) await this.#checkOutside(change, back, from.parent);
     change.putDirent(to.parent, to.name, { ...source, cookie: other.cookie });
     change.putDirent(from.parent, from.name, { ...other, cookie: source.cookie });
     const directories = (isDirectory(moved.mode) ? 1 : 0) - (isDirectory(back.mode) ? 1 : 0);

@@ -160,11 +160,16 @@ export class Xattrs {
     );
   }
 
-  /** Returns the inode's flags after a removal or an ACL change, and drops the cached total. */
-  #left(change: MetadataTransaction, { ino, flags }: InodeRow): Awaitable<number> {
+  /** Drops the cached total of an inode whose attributes a transaction changes without `set`. */
+  changedBy(change: MetadataTransaction, ino: Ino): void {
     change.onCommit(() => {
       this.#totals.delete(ino);
     });
+  }
+
+  /** Returns the inode's flags after a removal or an ACL change, and drops the cached total. */
+  #left(change: MetadataTransaction, { ino, flags }: InodeRow): Awaitable<number> {
+    this.changedBy(change, ino);
     return when(change.scan(xattrRange(ino, 1)), (left) => (left.length > 0 ? flags | INODE_HAS_XATTRS : flags & ~INODE_HAS_XATTRS));
   }
 

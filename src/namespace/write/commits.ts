@@ -224,7 +224,8 @@ export class Committer {
   }
 
   /** Returns the row after the buffer's truncation. A content truncated to zero is replaced by a new, empty generation. */
-  #shortened(change: MetadataTransaction, writeBuffer: WriteBuffer, row: InodeRow): Awaitable<InodeRow> {
+  #shortened(change: MetadataTransaction, writeBuffer: WriteBuffer, before: InodeRow): Awaitable<InodeRow> {
+    const row = change.withChangedContent(before);
     const { cutOffset } = writeBuffer;
     if (cutOffset === 0)
       return when(dropContent(change, row), () =>
@@ -314,11 +315,13 @@ export class Committer {
     step.offset = reached === end ? (extents[++step.index]?.offset ?? end) : reached;
   }
 
-  #putRow(change: MetadataTransaction, writeBuffer: WriteBuffer, { packableBytes }: Prepared, step: Step, last: boolean): void {
+  #putRow(change: MetadataTransaction, writeBuffer: WriteBuffer, { extents, packableBytes }: Prepared, step: Step, last: boolean): void {
     const { row, size, allocatedBytes, fresh, inline } = step;
     const { ino, generation } = row;
     change.count(0, allocatedBytes - row.allocatedBytes);
-    change.putInode(withWriteBuffer(row, writeBuffer, { size: last ? writeBuffer.size : size, allocatedBytes }));
+    const written = withWriteBuffer(row, writeBuffer, { size: last ? writeBuffer.size : size, allocatedBytes });
+    // A commit may carry nothing but times.
+    change.putInode(extents.length > 0 || written.size !== row.size ? change.withChangedContent(written) : written);
     if (packableBytes > 0) change.put(packableKey(ino), encodeNumber(0));
     const bytes = fresh.reduce((sum, extent) => sum + extent.bytes, 0);
     const whole = row.allocatedBytes === 0 ? { ino, generation, extents: fresh, bytes } : undefined;

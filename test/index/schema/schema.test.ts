@@ -33,6 +33,8 @@ const file: InodeRow = {
   ctime: { seconds: 0, nanoseconds: 0 },
   btime: { seconds: 1_600_000_000, nanoseconds: 5 },
   quota: 0,
+  changes: 0,
+  etag: '',
 };
 const directory: InodeRow = {
   ...file,

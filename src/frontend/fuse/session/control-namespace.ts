@@ -20,9 +20,8 @@ import type {
   OpenPlace,
   RenameFlags,
 } from '../../../namespace/api/namespace.js';
+import { CONTROL_NAME } from '../../../namespace/api/namespace.js';
 import { CONTROL_INO, isControlInode, refuseChange, type ControlDirectory } from './control-directory.js';
-
-export const CONTROL_NAME = '.ostraka';
 
 function isControlName(parent: Ino, name: string): boolean {
   return parent === ROOT_INO && name === CONTROL_NAME;

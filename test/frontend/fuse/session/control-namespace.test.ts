@@ -5,7 +5,8 @@
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { ControlDirectory, CONTROL_INO } from '../../../../src/frontend/fuse/session/control-directory.js';
-import { ControlNamespace, CONTROL_NAME } from '../../../../src/frontend/fuse/session/control-namespace.js';
+import { ControlNamespace } from '../../../../src/frontend/fuse/session/control-namespace.js';
+import { CONTROL_NAME } from '../../../../src/namespace/api/namespace.js';
 import { codeOf, O_WRONLY, openPool, ROOT, root, writeFile } from '../../../namespace/fixture.js';
 
 const plain = { noReplace: false, exchange: false };

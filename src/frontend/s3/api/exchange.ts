@@ -1,0 +1,72 @@
+/** What an operation receives and returns. The server has authenticated the request and decoded its target before an operation runs. */
+import type { User } from '../../../namespace/api/object-store.js';
+
+export const CHECKSUM_ALGORITHMS = ['CRC32', 'CRC32C', 'CRC64NVME', 'SHA1', 'SHA256'] as const;
+export type ChecksumAlgorithm = (typeof CHECKSUM_ALGORITHMS)[number];
+
+/** The digests of a body or of an object's content. */
+export interface Digests {
+  readonly bytes: number;
+  /** In hexadecimal. */
+  readonly md5: string;
+  /** The value is in base64. */
+  readonly checksum: { readonly algorithm: ChecksumAlgorithm; readonly value: string } | undefined;
+}
+
+/** A request's body, without any `aws-chunked` framing. It can be read once. `100 Continue` is sent only when reading begins. */
+export interface Body {
+  /** The announced length, if there is one. */
+  readonly bytes: number | undefined;
+  /** The algorithm of the checksum that the client sends in a header or a trailer, if it sends one. */
+  readonly algorithm: ChecksumAlgorithm | undefined;
+  /**
+   * Passes the body to `sink`, one call at a time. It resolves only if the length, the signatures and all digests that the client sent
+   * are right, so the caller must publish nothing before that.
+   * @param algorithm the checksum to compute if the client sends none
+   * @throws S3Error
+   */
+  receive(sink: (data: Uint8Array) => Promise<void>, algorithm?: ChecksumAlgorithm): Promise<Digests>;
+  /**
+   * Returns a small body, such as an XML document, verified like `receive`.
+   * @param ownChecksum false if the `x-amz-checksum-…` headers describe something else, as in CompleteMultipartUpload
+   * @throws S3Error, at once if the announced length exceeds `bytesMax`
+   */
+  buffer(bytesMax: number, ownChecksum?: boolean): Promise<Buffer>;
+}
+
+export interface S3Request {
+  readonly method: string;
+  /** From the host name or the path. It is empty for a request to the service. */
+  readonly bucket: string;
+  /** Percent-decoded, and never normalised. It is empty for a request to a bucket. */
+  readonly key: string;
+  /** The decoded parameters, without those of a presigned URL's signature. */
+  readonly query: ReadonlyMap<string, string>;
+  /** Names are in lower case, and values have one character for each byte. The `x-amz-…` parameters of a presigned URL are included. */
+  readonly headers: ReadonlyMap<string, string>;
+  /** The scheme and host at which the client reached the server, and the bucket's path if that is not in the host name. */
+  readonly bucketUrl: string;
+  readonly user: User;
+  readonly body: Body;
+}
+
+export interface S3Response {
+  /** The default is 200. */
+  readonly status?: number;
+  /** Values have one character for each byte. The server leaves out a header that HTTP cannot carry. */
+  readonly headers?: Readonly<Record<string, string | number | undefined>>;
+  /** An XML document. */
+  readonly xml?: string;
+  /**
+   * Content, whose length is in `headers`. The server is done with a piece before it asks for the next. It asks for the first before it
+   * sends the headers, so that an early failure gets an error response. A later one closes the connection.
+   */
+  readonly content?: AsyncGenerator<Uint8Array, void, undefined>;
+  /** The server calls this once when the response has ended, with any outcome. */
+  readonly close?: () => Promise<void>;
+}
+
+/** Computes digests, off the event loop unless the data is small. */
+export interface Hashing {
+  digest(content: AsyncIterable<Uint8Array>, algorithm: ChecksumAlgorithm | undefined): Promise<Digests>;
+}

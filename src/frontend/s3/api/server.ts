@@ -1,0 +1,31 @@
+/** The interface between the daemon and the S3 server. `startS3Server` in ../server.ts implements it. */
+import type { Clock, Random } from '../../../base/async/clock.js';
+import type { Log } from '../../../base/log.js';
+import type { ObjectStore } from '../../../namespace/api/object-store.js';
+
+export interface S3ServerOptions {
+  readonly store: ObjectStore;
+  readonly host: string;
+  /** 0 lets the kernel choose. */
+  readonly port: number;
+  /** The paths of a certificate chain and its key, in PEM. The server reloads them when they change. */
+  readonly tls?: { readonly cert: string; readonly key: string } | undefined;
+  /** The name under which BUCKET.NAME addresses a bucket. */
+  readonly domain?: string | undefined;
+  readonly region: string;
+  /** Whether Signature Version 2 is accepted. */
+  readonly signatureV2: boolean;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+}
+
+export interface S3Server {
+  /** With the real port, such as "http://127.0.0.1:9000". */
+  readonly url: string;
+  /**
+   * Stops listening, gives the requests in progress a few seconds, and then closes their connections. When it resolves, no request uses
+   * the store.
+   */
+  close(): Promise<void>;
+}

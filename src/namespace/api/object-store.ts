@@ -1,0 +1,233 @@
+/**
+ * The interface that the S3 front end uses: the files of the namespace, addressed by bucket and key. Every change is durable, and known to
+ * the mount, when its promise resolves (I11). The store checks no permissions.
+ *
+ * Keys are well-formed strings of 1 to KEY_BYTES_MAX bytes in UTF-8, and are ordered by those bytes. A method fails with an `ObjectError`,
+ * or with another `OperatingError`: EDQUOT, ENOSPC, EROFS, EIO, or EAGAIN if too many requests are in progress.
+ */
+import type { Time } from '../../base/async/clock.js';
+import { OperatingError, type ErrnoName } from '../../base/errors.js';
+import type { AccessKeyRow, BucketRow, UserRow } from '../../index/schema/bucket-rows.js';
+import type { Checksum, Metadata, ObjectPart } from '../../index/schema/object-rows.js';
+import type { Ino } from './namespace.js';
+
+export type { Checksum, Metadata, ObjectPart };
+export type Bucket = BucketRow;
+export type User = UserRow;
+export type AccessKey = AccessKeyRow;
+
+const ERRNOS = {
+  NoSuchBucket: 'ENOENT',
+  NoSuchUpload: 'ENOENT',
+  BucketExists: 'EEXIST',
+  BucketNotEmpty: 'ENOTEMPTY',
+  InvalidBucketName: 'EINVAL',
+  TooManyBuckets: 'ENOSPC',
+  KeyTooLong: 'ENAMETOOLONG',
+  MetadataTooLarge: 'E2BIG',
+  /** A part to be joined does not exist, or was replaced meanwhile. */
+  InvalidPart: 'EINVAL',
+  /** A file made through the mount is in the way of the directory `.s3-keys`. */
+  KeyConflict: 'EEXIST',
+  /** The file was changed in place, through the mount, after it was opened. The caller may start again. */
+  ObjectChanged: 'ESTALE',
+} as const satisfies Record<string, ErrnoName>;
+
+export class ObjectError extends OperatingError {
+  constructor(
+    readonly reason: keyof typeof ERRNOS,
+    message: string,
+    hint?: string,
+  ) {
+    super(ERRNOS[reason], message, { hint });
+  }
+}
+
+/** The owner of the files that a request creates, unless the bucket names one. */
+export type Owner = Pick<User, 'uid' | 'gid'>;
+
+/** What a listing shows of an object. */
+export interface ObjectSummary {
+  readonly key: string;
+  readonly size: number;
+  /** Without quotes: an MD5 in hexadecimal, `md5-N` after a multipart upload, or a value ending in `-1` after a write through the mount. */
+  readonly etag: string;
+  readonly modified: Time;
+}
+
+export interface ObjectInfo extends ObjectSummary {
+  /** The mount can change these, so the front end must not trust their form. */
+  readonly metadata: Metadata;
+  readonly checksum: Checksum | undefined;
+  /** The multipart upload that made the content, or 0. */
+  readonly upload: number;
+}
+
+/**
+ * Runs inside the transaction that replaces or deletes an object, and throws to prevent that. It may run more than once, and must have no
+ * other effect.
+ */
+export type Precondition = (current: ObjectSummary | undefined) => void;
+
+/** One version of an object. Replacing or deleting the key does not affect it. The caller must close it. */
+export interface ObjectReader {
+  readonly info: ObjectInfo;
+  /** Returns the parts of a multipart object in order, or none. @throws ObjectError ObjectChanged */
+  parts(): Promise<readonly ObjectPart[]>;
+  /**
+   * Yields the verified bytes from `start` to `end` in pieces of at most 1 MiB. A piece is valid until the caller asks for the next one.
+   * @throws ObjectError ObjectChanged, normally before the first piece; later only if the range has very many extents
+   */
+  read(start: number, end: number): AsyncGenerator<Uint8Array, void, undefined>;
+  close(): Promise<void>;
+}
+
+/** The content of a new object or part. Nothing of it is visible before `put` or `putPart`. The caller must close it in any case. */
+export interface Draft {
+  readonly size: number;
+  /** Appends bytes. They are copied by the time the promise resolves. The caller makes one call at a time. */
+  write(data: Uint8Array): Promise<void>;
+  /** Appends a range of an object by sharing its blobs. @throws ObjectError ObjectChanged */
+  share(source: ObjectReader, start: number, end: number): Promise<void>;
+  /** Frees the content unless it was published. It never rejects. */
+  close(): Promise<void>;
+}
+
+export interface PutOptions {
+  readonly owner: Owner;
+  readonly etag: string;
+  readonly checksum?: Checksum | undefined;
+  readonly metadata: Metadata;
+  readonly precondition?: Precondition | undefined;
+}
+
+export interface ListOptions {
+  readonly prefix: string;
+  /** An empty string means none. */
+  readonly delimiter: string;
+  /** Only keys and common prefixes that are greater than this are listed. */
+  readonly after: string;
+  /** The most keys and common prefixes together. */
+  readonly limit: number;
+}
+
+export interface Listing {
+  readonly objects: readonly ObjectSummary[];
+  readonly prefixes: readonly string[];
+  /** The `after` of the next page, or undefined if nothing follows. */
+  readonly next: string | undefined;
+}
+
+/** Identifies a multipart upload. Ids are never reused, and increase with time. */
+export interface UploadName {
+  readonly key: string;
+  readonly id: number;
+}
+
+export interface Upload extends UploadName {
+  readonly initiator: string;
+  readonly created: Time;
+  readonly metadata: Metadata;
+  /** The checksum that the parts must have. Both are empty if none was asked for. */
+  readonly checksumAlgorithm: string;
+  readonly checksumType: string;
+}
+
+export interface Part extends ObjectPart {
+  readonly etag: string;
+  readonly modified: Time;
+  /** Distinguishes this part from a later one with the same number. */
+  readonly ino: Ino;
+}
+
+export interface UploadListing {
+  readonly uploads: readonly Upload[];
+  readonly prefixes: readonly string[];
+  /** The `after` and `afterId` of the next page, or undefined if nothing follows. */
+  readonly next: { readonly key: string; readonly id: number | undefined } | undefined;
+}
+
+export interface MultipartUploads {
+  create(bucket: Bucket, upload: Omit<Upload, 'id' | 'created'>): Promise<Upload>;
+  /** @throws ObjectError NoSuchUpload, as do the other methods that take an `UploadName` */
+  get(bucket: Bucket, name: UploadName): Promise<Upload>;
+  /** Lists by key, then by id. With `afterId`, later uploads of the key `after` are listed too. */
+  list(bucket: Bucket, options: ListOptions & { readonly afterId?: number | undefined }): Promise<UploadListing>;
+  /** Adds or replaces a part. */
+  putPart(bucket: Bucket, name: UploadName, draft: Draft, part: Pick<Part, 'number' | 'etag' | 'checksum'>): Promise<Part>;
+  /** Returns at most `limit` parts whose numbers are greater than `after`, in order. */
+  parts(bucket: Bucket, name: UploadName, after: number, limit: number): Promise<Part[]>;
+  /**
+   * Joins parts without moving data, and publishes the object with the upload's metadata. The upload stays if that fails.
+   * @param parts as `parts` returned them; the caller has checked their order and sizes
+   */
+  complete(bucket: Bucket, name: UploadName, parts: readonly Part[], options: Omit<PutOptions, 'metadata'>): Promise<ObjectSummary>;
+  abort(bucket: Bucket, name: UploadName): Promise<void>;
+}
+
+export interface NewBucket {
+  readonly name: string;
+  /** The name of the user who owns it. */
+  readonly owner: string;
+  /** The owner of a new directory, unless `files` is given. */
+  readonly creator: Owner;
+  /** An existing directory to publish. By default the directory /NAME is made, and must not exist. */
+  readonly directory?: Ino | undefined;
+  /** The owner of all files made in the bucket. */
+  readonly files?: Owner | undefined;
+  readonly settings?: Bucket['settings'] | undefined;
+}
+
+export interface Buckets {
+  get(name: string): Bucket | undefined;
+  /** In order of their names. */
+  all(): Bucket[];
+  /** @throws OperatingError EINVAL if the directory is a bucket, is inside one or contains one */
+  create(bucket: NewBucket): Promise<Bucket>;
+  /**
+   * Removes a bucket and aborts its uploads. Its directory is removed if `create` made it and it is empty.
+   * @param keepFiles remove the bucket although it has keys, and leave its directory
+   */
+  delete(bucket: Bucket, keepFiles?: boolean): Promise<void>;
+  /** Stores a setting such as the CORS rules, or removes it. The front end defines the names and their contents. */
+  configure(bucket: Bucket, name: string, value: string | undefined): Promise<void>;
+}
+
+export interface Accounts {
+  user(name: string): User | undefined;
+  users(): User[];
+  accessKey(id: string): AccessKey | undefined;
+  accessKeys(): AccessKey[];
+  /** Adds an access key, and creates or replaces its user in the same transaction. @throws OperatingError EEXIST, ENOSPC */
+  addKey(user: User, key: Pick<AccessKey, 'id' | 'secret'>): Promise<AccessKey>;
+  /** The user stays, and keeps its buckets. @throws OperatingError ENOENT */
+  deleteKey(id: string): Promise<void>;
+}
+
+/** What the kernel may have cached wrongly after a change through the object store. */
+export interface Outdated {
+  /** Names that were created, replaced or removed. */
+  readonly names: readonly { readonly parent: Ino; readonly name: string }[];
+  /** Inodes whose attributes have changed. For a directory, that includes its listing. The content of a file never changes. */
+  readonly inodes: readonly { readonly ino: Ino; readonly isDirectory: boolean }[];
+}
+
+export interface ObjectStore {
+  readonly accounts: Accounts;
+  readonly buckets: Buckets;
+  readonly uploads: MultipartUploads;
+  head(bucket: Bucket, key: string): Promise<ObjectInfo | undefined>;
+  open(bucket: Bucket, key: string): Promise<ObjectReader | undefined>;
+  list(bucket: Bucket, options: ListOptions): Promise<Listing>;
+  /** @param bytes the final size if it is known; a lack of space or quota is then reported at once */
+  draft(bucket: Bucket, key: string, bytes: number | undefined): Promise<Draft>;
+  /** Makes the draft the key's content with one transaction (I3). */
+  put(bucket: Bucket, key: string, draft: Draft, options: PutOptions): Promise<ObjectSummary>;
+  /**
+   * Sets entries of an object's metadata in place, or removes those that are undefined. The ETag and the modification time stay.
+   * @returns false if the key does not exist
+   */
+  updateMetadata(bucket: Bucket, key: string, changes: ReadonlyMap<string, string | undefined>): Promise<boolean>;
+  /** Returns false if the key did not exist. Concurrent calls share the wait for the disks. */
+  delete(bucket: Bucket, key: string, precondition?: Precondition): Promise<boolean>;
+}

@@ -1,0 +1,137 @@
+/** Creates, configures and deletes buckets. All bucket rows stay in memory, because every request needs one. */
+import type { Clock, Time } from '../../base/async/clock.js';
+import { OperatingError } from '../../base/errors.js';
+import { bucketKey, encodeBucket } from '../../index/schema/bucket-rows.js';
+import { ROOT_INO } from '../../index/schema/inode-row.js';
+import { uploadRange } from '../../index/schema/object-rows.js';
+import type { Ino } from '../api/namespace.js';
+import { ObjectError, type Bucket, type Buckets, type NewBucket } from '../api/object-store.js';
+import { BUCKET_SETTINGS_BYTES_MAX, BUCKETS_MAX } from '../limits.js';
+import type { MetadataStore } from '../transactions/metadata-store.js';
+import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import { bucketAround, bucketWithin } from '../tree/bucket-directories.js';
+import { directory } from '../tree/directories.js';
+import type { WriteBack } from '../write/write-back.js';
+import { makeDirectory, type KeyTree } from './key-tree.js';
+import { KeyWalker } from './key-walker.js';
+import { listObjects } from './listing.js';
+import type { Multipart } from './multipart.js';
+import type { ObjectChanges } from './object-changes.js';
+
+export interface BucketStoreOptions {
+  readonly metadataStore: MetadataStore;
+  readonly changes: ObjectChanges;
+  readonly tree: KeyTree;
+  readonly uploads: Multipart;
+  readonly writeBack: Pick<WriteBack, 'room'>;
+  readonly clock: Pick<Clock, 'yield'>;
+}
+
+/** Applies the naming rules of Amazon S3. @throws ObjectError InvalidBucketName */
+function checkBucketName(name: string): void {
+  if (/^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/.test(name) && !/\.\.|\.-|-\.|^\d+(\.\d+){3}$/.test(name)) return;
+  const hint = 'Use 3 to 63 lower-case letters, digits, hyphens and dots. Begin and end each part between dots with a letter or a digit.';
+  throw new ObjectError('InvalidBucketName', `"${name}" is not a valid bucket name`, hint);
+}
+
+export class BucketStore implements Buckets {
+  readonly #options: BucketStoreOptions;
+  readonly #byName = new Map<string, Bucket>();
+
+  constructor(options: BucketStoreOptions) {
+    this.#options = options;
+  }
+
+  /** Records a committed row. */
+  remember(bucket: Bucket): void {
+    this.#byName.set(bucket.name, bucket);
+    this.#options.metadataStore.buckets.set(bucket.directory, bucket);
+  }
+
+  get(name: string): Bucket | undefined {
+    return this.#byName.get(name);
+  }
+
+  all(): Bucket[] {
+    return [...this.#byName.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
+  }
+
+  async create(wanted: NewBucket): Promise<Bucket> {
+    const { name, owner, files, settings = new Map<string, string>() } = wanted;
+    checkBucketName(name);
+    await this.#options.writeBack.room();
+    return this.#options.changes.first(async (change, now) => {
+      // The row is read too, because a damaged one is not in memory.
+      if ((await change.get(bucketKey(name))) !== undefined) throw new ObjectError('BucketExists', `the bucket "${name}" exists`);
+      if (this.#byName.size >= BUCKETS_MAX) throw new ObjectError('TooManyBuckets', `a pool has at most ${BUCKETS_MAX} buckets`);
+      const madeDirectory = wanted.directory === undefined;
+      const ino = await this.#directoryFor(change, wanted, now);
+      return this.#put(change, { name, directory: ino, owner, createdSeconds: now.seconds, madeDirectory, files, settings });
+    });
+  }
+
+  async #directoryFor(change: MetadataTransaction, wanted: NewBucket, now: Time): Promise<Ino> {
+    const { buckets } = this.#options.metadataStore;
+    const { name, directory: existing } = wanted;
+    const other =
+      (await bucketAround(change, buckets, existing ?? ROOT_INO)) ??
+      (existing === undefined ? undefined : await bucketWithin(change, buckets, existing));
+    if (other !== undefined) throw new OperatingError('EINVAL', `buckets cannot be nested, and the directory overlaps "${other.name}"`);
+    if (existing !== undefined) return (await directory(change, existing)).ino;
+    if ((await change.dirent(ROOT_INO, name)) !== undefined)
+      throw new ObjectError('BucketExists', `/${name} exists in the pool`, 'To publish an existing directory, name it with --path.');
+    return (await makeDirectory(change, { parent: ROOT_INO, name }, wanted.files ?? wanted.creator, now)).ino;
+  }
+
+  #put(change: MetadataTransaction, bucket: Bucket): Bucket {
+    const row = encodeBucket(bucket);
+    if (row.length > BUCKET_SETTINGS_BYTES_MAX)
+      throw new ObjectError('MetadataTooLarge', `the settings of a bucket have at most ${BUCKET_SETTINGS_BYTES_MAX} bytes`);
+    change.put(bucketKey(bucket.name), row);
+    change.onCommit(() => {
+      this.remember(bucket);
+    });
+    return bucket;
+  }
+
+  async configure(bucket: Bucket, name: string, value: string | undefined): Promise<void> {
+    const { changes } = this.#options;
+    await changes.run(async (change) => {
+      const now = changes.checkBucket(bucket);
+      const settings = new Map(now.settings);
+      if (value === undefined) settings.delete(name);
+      else settings.set(name, value);
+      this.#put(change, { ...now, settings });
+    });
+  }
+
+  async delete(bucket: Bucket, keepFiles = false): Promise<void> {
+    const { changes, uploads, metadataStore } = this.#options;
+    const attempt = async (change: MetadataTransaction, now: Time): Promise<boolean> => {
+      changes.checkBucket(bucket);
+      if (!keepFiles) await this.#checkEmpty(bucket);
+      if ((await change.scan(uploadRange(bucket.directory, 1))).length > 0) return false;
+      change.delete(bucketKey(bucket.name));
+      if (bucket.madeDirectory && !keepFiles) await this.#removeDirectory(change, bucket, now);
+      change.onCommit(() => {
+        this.#byName.delete(bucket.name);
+        metadataStore.buckets.delete(bucket.directory);
+      });
+      return true;
+    };
+    while (!(await changes.run(attempt))) await uploads.abortSome(bucket);
+  }
+
+  /** The caller holds the lock and has written nothing, so the committed state is the transaction's. */
+  async #checkEmpty({ name, directory: ino }: Bucket): Promise<void> {
+    const { metadataStore, clock } = this.#options;
+    const { objects } = await listObjects(new KeyWalker(metadataStore, clock, ino), { prefix: '', delimiter: '', after: '', limit: 1 });
+    if (objects.length > 0) throw new ObjectError('BucketNotEmpty', `the bucket "${name}" is not empty`);
+  }
+
+  /** The directory stays if the mount has renamed it, or has left something in it that is no key. */
+  async #removeDirectory(change: MetadataTransaction, { name, directory: ino }: Bucket, now: Time): Promise<void> {
+    const row = (await change.dirent(ROOT_INO, name))?.ino === ino ? await change.inode(ino) : undefined;
+    if (row?.size === 0) await this.#options.tree.removeDirectory(change, row, name, now);
+  }
+}

@@ -1,0 +1,236 @@
+/**
+ * Collects the content of a new object or part. Each blob becomes an extent of an inode without a name. That inode is an orphan, so the
+ * next daemon frees it after a crash (I10). It counts in no quota until it is published. A small object needs no such inode: its bytes stay
+ * in memory, and the transaction that publishes it writes them inline.
+ *
+ *   write, share ──▶ seal ──▶ take (in the publishing transaction) ──▶ close
+ */
+import { Buffer } from 'node:buffer';
+import { assert } from '../../base/assert.js';
+import type { Clock } from '../../base/async/clock.js';
+import { asOperatingError, ignoreFailure, refuse, type OperatingError } from '../../base/errors.js';
+import { sliceExtent, type Extent } from '../../index/schema/extent-row.js';
+import { changedInode, type InodeRow } from '../../index/schema/inode-row.js';
+import { orphanKey, packableKey } from '../../index/schema/tables.js';
+import { encodeNumber } from '../../index/schema/work-rows.js';
+import type { Storage } from '../../storage/api/storage.js';
+import type { Activity } from '../activity.js';
+import { S_IFREG } from '../api/modes.js';
+import type { Draft, ObjectReader } from '../api/object-store.js';
+import type { BlobWriter } from '../content/blob-writer.js';
+import { putExtent } from '../content/content.js';
+import { extentsToCopy } from '../files/ranges.js';
+import type { ActiveInode } from '../inodes/active-inode.js';
+import type { ActiveInodes } from '../inodes/active-inodes.js';
+import { PACK_EXTENT_BYTES_MIN } from '../limits.js';
+import type { Packer } from '../packing/packer.js';
+import type { MetadataStore } from '../transactions/metadata-store.js';
+import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import { DIRECT_WRITE_OFFSET_MIN, type WriteBack } from '../write/write-back.js';
+import type { DraftBuffers } from './draft-buffers.js';
+import { OpenObject } from './open-object.js';
+
+export interface DraftOptions {
+  readonly metadataStore: MetadataStore;
+  readonly activeInodes: ActiveInodes;
+  readonly activity: Pick<Activity, 'during'>;
+  readonly storage: Pick<Storage, 'smallBytesMax'>;
+  readonly writer: BlobWriter;
+  readonly writeBack: Pick<WriteBack, 'room'>;
+  readonly packer: Packer;
+  readonly buffers: DraftBuffers;
+  readonly clock: Pick<Clock, 'now' | 'yield'>;
+  readonly epoch: number;
+}
+
+export class ContentDraft implements Draft {
+  size = 0;
+  readonly #options: DraftOptions;
+  readonly #expectedBytes: number;
+  /** Holds the inode, once there is one. */
+  #active: ActiveInode | undefined;
+  /** The last `#filled` bytes of the content. */
+  #buffer: Buffer | undefined;
+  #filled = 0;
+  /** True once the draft takes its buffers from `DraftBuffers`. */
+  #pooled = false;
+  /** Ends when all earlier blobs are stored. It never rejects. */
+  #storing: Promise<void> = Promise.resolve();
+  #failure: OperatingError | undefined;
+
+  constructor(options: DraftOptions, expectedBytes: number | undefined) {
+    this.#options = options;
+    this.#expectedBytes = expectedBytes ?? Infinity;
+  }
+
+  /** True if nothing was written or shared. */
+  get isEmpty(): boolean {
+    return this.size === 0;
+  }
+
+  async write(data: Uint8Array): Promise<void> {
+    assert(this.size + data.length <= this.#expectedBytes, 'a draft gets no more bytes than were announced');
+    for (let at = 0; at < data.length;) {
+      const buffer = (this.#buffer ??= this.#newBuffer());
+      const bytes = Math.min(data.length - at, buffer.length - this.#filled);
+      buffer.set(data.subarray(at, at + bytes), this.#filled);
+      at += bytes;
+      this.#filled += bytes;
+      this.size += bytes;
+      if (this.#pooled && this.#filled === buffer.length) await this.#storeBuffer(buffer);
+    }
+  }
+
+  #newBuffer(): Buffer {
+    const { storage, buffers } = this.#options;
+    if (this.#expectedBytes < storage.smallBytesMax) return Buffer.allocUnsafe(this.#expectedBytes);
+    if (!this.#pooled) buffers.join();
+    this.#pooled = true;
+    return buffers.take(this.#expectedBytes - this.size);
+  }
+
+  async #storeBuffer(buffer: Buffer): Promise<void> {
+    const { buffers, activity } = this.#options;
+    await this.#stored();
+    const data = buffer.subarray(0, this.#filled);
+    const offset = this.size - data.length;
+    this.#buffer = undefined;
+    this.#filled = 0;
+    this.#storing = Promise.resolve(activity.during(() => this.#storeBlob(data, offset)))
+      .catch((error: unknown) => {
+        this.#failure = asOperatingError(error);
+      })
+      .finally(() => {
+        buffers.give(buffer);
+      });
+    if (!buffers.plenty) await this.#stored();
+  }
+
+  async #stored(): Promise<void> {
+    await this.#storing;
+    if (this.#failure !== undefined) throw this.#failure;
+  }
+
+  async #storeBlob(data: Buffer, offset: number): Promise<void> {
+    const { writer, writeBack, metadataStore } = this.#options;
+    await writeBack.room(data.length);
+    const stored = await writer.store(data, offset >= DIRECT_WRITE_OFFSET_MIN);
+    const { blob } = stored.location;
+    try {
+      await metadataStore.change(async (change) => {
+        change.registerBlob(blob);
+        const extent = { kind: 'blob', offset, bytes: data.length, blob, blobOffset: 0 } as const;
+        this.#append(change, await this.#inode(change), [extent], offset + data.length);
+      });
+    } catch (error) {
+      await writer.abandon(stored);
+      throw error;
+    }
+  }
+
+  async share(source: ObjectReader, start: number, end: number): Promise<void> {
+    assert(source instanceof OpenObject, 'the reader is of this store');
+    await this.shareInode(async (change) => source.unchanged(await change.inode(source.row.ino)), start, end);
+  }
+
+  /**
+   * Appends a range of another inode, in bounded steps.
+   * @param source returns that inode's row in each step, and throws if its content has changed
+   */
+  async shareInode(source: (change: MetadataTransaction) => Promise<InodeRow>, start: number, end: number): Promise<void> {
+    const { metadataStore, writeBack, clock } = this.#options;
+    assert(this.#filled === 0, 'written bytes do not precede shared ones');
+    await writeBack.room();
+    const shift = this.size - start;
+    for (let at = start; at < end; await clock.yield()) {
+      const from = at;
+      ({ value: at } = await metadataStore.change(async (change) => {
+        const run = await extentsToCopy(change, await source(change), from, end);
+        const extents = run.extents.map((extent) => {
+          const part = sliceExtent(extent, Math.max(extent.offset, from), Math.min(extent.offset + extent.bytes, run.end));
+          return { ...part, offset: part.offset + shift };
+        });
+        this.#append(change, await this.#inode(change), extents, run.end + shift);
+        return run.end;
+      }));
+    }
+    this.size += end - start;
+  }
+
+  /** Stores all that does not fit in the publishing transaction. */
+  async seal(): Promise<void> {
+    if (this.#buffer !== undefined && this.#filled >= this.#options.storage.smallBytesMax) await this.#storeBuffer(this.#buffer);
+    await this.#stored();
+    await this.#options.writeBack.room();
+  }
+
+  /** Returns the inode with the whole content. It has no link yet, so the transaction must give it one. */
+  async take(change: MetadataTransaction): Promise<InodeRow> {
+    const row = this.#active === undefined ? this.#newInode(change) : await this.#inode(change);
+    if (this.#active !== undefined) change.delete(orphanKey(row.ino));
+    const data = this.#buffer?.subarray(0, this.#filled);
+    const tail = data?.length ? [{ kind: 'inline', offset: this.size - data.length, bytes: data.length, data } as const] : [];
+    return this.#append(change, row, tail, this.size);
+  }
+
+  async #inode(change: MetadataTransaction): Promise<InodeRow> {
+    const { activeInodes, epoch } = this.#options;
+    if (this.#active !== undefined) return (await change.inode(this.#active.ino)) ?? refuse('EIO', 'the inode of an upload is missing');
+    const row = this.#newInode(change);
+    change.put(orphanKey(row.ino), encodeNumber(epoch));
+    change.onCommit(() => {
+      this.#active = activeInodes.adopt(change.inodes.get(row.ino) ?? row);
+      this.#active.holds++;
+    });
+    return row;
+  }
+
+  #newInode(change: MetadataTransaction): InodeRow {
+    const now = this.#options.clock.now();
+    const times = { atime: now, mtime: now, ctime: now, btime: now };
+    const empty = { size: 0, allocatedBytes: 0, generation: 0, changes: 0, etag: '' };
+    const unnamed = { links: 0, uid: 0, gid: 0, rdev: 0, flags: 0, parent: 0, nextCookie: 0, quota: 0 };
+    change.count(1, 0);
+    return { ino: change.newIno(), mode: S_IFREG | 0o600, ...unnamed, ...empty, ...times };
+  }
+
+  #append(change: MetadataTransaction, row: InodeRow, extents: readonly Extent[], size: number): InodeRow {
+    const { packer } = this.#options;
+    const { ino, generation } = row;
+    const sum = (list: readonly Extent[]): number => list.reduce((total, { bytes }) => total + bytes, 0);
+    for (const extent of extents) putExtent(change, row, extent);
+    change.count(0, sum(extents));
+    const grown = changedInode(row, { size, allocatedBytes: row.allocatedBytes + sum(extents) });
+    change.putInode(grown);
+    const packable = extents.filter(({ kind, bytes }) => kind === 'inline' && bytes > PACK_EXTENT_BYTES_MIN);
+    if (packable.length === 0) return grown;
+    change.put(packableKey(ino), encodeNumber(0));
+    const bytes = sum(packable);
+    const fresh = packable.map((extent) => ({ offset: extent.offset, bytes: extent.bytes }));
+    change.onCommit(() => {
+      if (row.allocatedBytes === 0) packer.note(bytes, { ino, generation, extents: fresh, bytes });
+      else packer.noteCopied(ino, bytes);
+    });
+    return grown;
+  }
+
+  async close(): Promise<void> {
+    const { buffers, activeInodes } = this.#options;
+    await this.#storing;
+    const [active, buffer, pooled] = [this.#active, this.#buffer, this.#pooled];
+    [this.#active, this.#buffer, this.#pooled] = [undefined, undefined, false];
+    if (pooled && buffer !== undefined) buffers.give(buffer);
+    if (pooled) buffers.leave();
+    if (active === undefined) return;
+    active.holds--;
+    // This removes the inode unless it has a link. If that fails, `ActiveInodes` tries again later.
+    await activeInodes.settle(active)?.catch(ignoreFailure);
+  }
+}
+
+/** Returns the draft, ready to be published. */
+export async function sealed(draft: Draft): Promise<ContentDraft> {
+  assert(draft instanceof ContentDraft, 'the draft is of this store');
+  await draft.seal();
+  return draft;
+}

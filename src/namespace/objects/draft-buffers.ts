@@ -1,0 +1,63 @@
+/**
+ * The buffers in which uploads collect their next blob. With many uploads at once the buffers get smaller, so the memory stays bounded and
+ * no upload has to wait for a slow client of another.
+ */
+import type { Clock } from '../../base/async/clock.js';
+import { BufferPool } from '../../base/data/buffers.js';
+import { refuse } from '../../base/errors.js';
+import { must } from '../../base/assert.js';
+import { DRAFT_BLOBS_IN_MEMORY, DRAFTS_MAX } from '../limits.js';
+
+/** Each size is this fraction of a full blob. */
+const FRACTIONS = [8, 4, 2, 1];
+/** Each pool keeps free buffers for this many full blobs. */
+const BLOBS_KEPT = 2;
+
+export class DraftBuffers {
+  /** In ascending order of size. */
+  readonly #pools: readonly BufferPool[];
+  readonly #bytesMax: number;
+  #takenBytes = 0;
+  #users = 0;
+
+  constructor(blobBytesMax: number, clock: Clock) {
+    const resting = { keepMax: 0, clock };
+    this.#pools = FRACTIONS.map(
+      (fraction) => new BufferPool(Math.ceil(blobBytesMax / fraction), { keepMax: BLOBS_KEPT * fraction, resting }),
+    );
+    this.#bytesMax = DRAFT_BLOBS_IN_MEMORY * blobBytesMax;
+  }
+
+  /** True if an upload may fill its next buffer while the last one is being stored. */
+  get plenty(): boolean {
+    return this.#takenBytes <= this.#bytesMax / 3;
+  }
+
+  /** Counts an upload that will take buffers. @throws OperatingError EAGAIN */
+  join(): void {
+    if (this.#users >= DRAFTS_MAX) refuse('EAGAIN', `${DRAFTS_MAX} large uploads are in progress`);
+    this.#users++;
+  }
+
+  leave(): void {
+    this.#users--;
+  }
+
+  /** Returns a buffer for `wanted` bytes, or a smaller one if memory is short. */
+  take(wanted: number): Buffer {
+    const allowed = Math.min(this.#bytesMax / this.#users, this.#bytesMax - this.#takenBytes);
+    const possible = this.#pools.filter(({ bytes }, at) => at === 0 || bytes <= allowed);
+    const pool = must(possible.find(({ bytes }) => bytes >= wanted) ?? possible.at(-1), 'the smallest is always possible');
+    this.#takenBytes += pool.bytes;
+    return pool.take();
+  }
+
+  give(buffer: Buffer): void {
+    this.#takenBytes -= buffer.length;
+    this.#pools.find(({ bytes }) => bytes === buffer.length)?.give(buffer);
+  }
+
+  close(): void {
+    for (const pool of this.#pools) pool.close();
+  }
+}

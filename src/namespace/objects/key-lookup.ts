@@ -1,0 +1,83 @@
+/** Finds the file of a key, and describes it. It never follows a symbolic link. The caller holds the lock of the `MetadataStore`. */
+import type { Awaitable } from '../../base/async/awaitable.js';
+import { refuse } from '../../base/errors.js';
+import type { DirentRow } from '../../index/schema/dirent-row.js';
+import type { InodeRow } from '../../index/schema/inode-row.js';
+import { isDirectory, S_IFDIR, S_IFREG } from '../api/modes.js';
+import type { Ino } from '../api/namespace.js';
+import type { ObjectSummary } from '../api/object-store.js';
+import { ESCAPED_KEYS_DIRECTORY, escapedPathOf, pathOf, toText } from './keys.js';
+
+/** A transaction, or the committed state. */
+export interface TreeReader {
+  dirent(parent: Ino, name: string): Awaitable<DirentRow | undefined>;
+  inode(ino: Ino): Awaitable<InodeRow | undefined>;
+}
+
+/** How far a path exists. */
+export interface Walk {
+  readonly names: readonly string[];
+  /** The directories that hold `names`, one for each name, as far as they exist. The first is the bucket's. */
+  readonly parents: readonly Ino[];
+  /** The entry in the last of `parents`. Unless that is the path's last name, it is not a directory. */
+  readonly entry: DirentRow | undefined;
+}
+
+/** An object, and the path at which it is. */
+export interface Found extends Walk {
+  readonly entry: DirentRow;
+  readonly row: InodeRow;
+}
+
+export async function walk(tree: TreeReader, bucket: Ino, names: readonly string[]): Promise<Walk> {
+  const parents = [bucket];
+  for (let parent = bucket; ; parents.push(parent)) {
+    const entry = await tree.dirent(parent, names[parents.length - 1] ?? '');
+    if (entry?.type !== S_IFDIR || parents.length === names.length) return { names, parents, entry };
+    parent = entry.ino;
+  }
+}
+
+/** Returns true if the path is free, or leads to a file of this type. */
+export function takes({ names, parents, entry }: Walk, type: number): boolean {
+  return entry === undefined || (parents.length === names.length && entry.type === type);
+}
+
+async function objectAt(tree: TreeReader, path: Walk, type: number): Promise<Found | undefined> {
+  const { entry } = path;
+  if (entry === undefined || !takes(path, type)) return undefined;
+  const row = (await tree.inode(entry.ino)) ?? refuse('EIO', `an entry points to inode ${entry.ino}, which does not exist`);
+  // A directory is a key only if it was put as one.
+  return type === S_IFDIR && row.etag === '' ? undefined : { ...path, entry, row };
+}
+
+export async function findAtPath(tree: TreeReader, bucket: Ino, key: string): Promise<Found | undefined> {
+  const names = pathOf(bucket, key);
+  return names && objectAt(tree, await walk(tree, bucket, names), key.endsWith('/') ? S_IFDIR : S_IFREG);
+}
+
+export async function findEscaped(tree: TreeReader, bucket: Ino, key: string): Promise<Found | undefined> {
+  if ((await tree.dirent(bucket, ESCAPED_KEYS_DIRECTORY)) === undefined) return undefined;
+  return objectAt(tree, await walk(tree, bucket, escapedPathOf(key)), S_IFREG);
+}
+
+/** A key has both files only if the mount made the one at its path later, so that one counts. */
+export async function findObject(tree: TreeReader, bucket: Ino, key: string): Promise<Found | undefined> {
+  return (await findAtPath(tree, bucket, key)) ?? findEscaped(tree, bucket, key);
+}
+
+const hex = (value: number, digits: number): string => value.toString(16).padStart(digits, '0');
+
+export function summaryOf(key: string, row: InodeRow): ObjectSummary {
+  // A directory's modification time changes with its entries, which are other objects.
+  if (isDirectory(row.mode)) return { key: toText(key), size: 0, etag: row.etag, modified: row.btime ?? row.mtime };
+  // The suffix keeps clients from taking this for an MD5. The creation time distinguishes the files of different pools.
+  const etag = row.etag === '' ? `${hex(row.btime?.nanoseconds ?? 0, 8)}${hex(row.ino, 12)}${hex(row.changes, 12)}-1` : row.etag;
+  return { key: toText(key), size: row.size, etag, modified: row.mtime };
+}
+
+/** Returns the quota in which a new file with this key would count, or 0. */
+export async function quotaOfKey(tree: TreeReader, bucket: Ino, key: string): Promise<number> {
+  const { parents } = await walk(tree, bucket, pathOf(bucket, key) ?? escapedPathOf(key));
+  return (await tree.inode(parents.at(-1) ?? bucket))?.quota ?? 0;
+}

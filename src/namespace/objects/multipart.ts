@@ -1,0 +1,238 @@
+/**
+ * Multipart uploads. An upload is a durable row, and each part is an inode whose only link is a row of the upload. Completion shares the
+ * parts' extents with a new inode, and publishes that with one transaction (I3). The same transaction, or an abort, replaces the upload's
+ * row by a marker. The parts are then removed in steps, which continue after a crash (I10).
+ */
+import type { Background } from '../../base/async/background.js';
+import type { Time } from '../../base/async/clock.js';
+import { ignoreFailure } from '../../base/errors.js';
+import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../base/limits.js';
+import type { IndexStore } from '../../index/api/index-store.js';
+import { pages } from '../../index/kv/pages.js';
+import { changedInode } from '../../index/schema/inode-row.js';
+import {
+  decodePart,
+  decodeUpload,
+  encodeObjectParts,
+  encodePart,
+  encodeUpload,
+  endedUploadKey,
+  objectPartsKey,
+  partKey,
+  partRange,
+  uploadKey,
+  uploadRange,
+  type UploadRow,
+} from '../../index/schema/object-rows.js';
+import { parseNumberKey, tableRange, TABLES } from '../../index/schema/tables.js';
+import { encodeNumber } from '../../index/schema/work-rows.js';
+import { ObjectError } from '../api/object-store.js';
+import type * as api from '../api/object-store.js';
+import { PARTS_REMOVED_AT_A_TIME } from '../limits.js';
+import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import type { Directories } from '../tree/directories.js';
+import { ContentDraft, sealed, type DraftOptions } from './content-draft.js';
+import { quotaOfKey, summaryOf } from './key-lookup.js';
+import type { KeyTree } from './key-tree.js';
+import { keyBytes, toText } from './keys.js';
+import { collect, inBytes } from './listing.js';
+import { checkMetadata } from './metadata.js';
+import type { ObjectChanges } from './object-changes.js';
+
+/** The uploads that are read at a time. Each row holds the metadata of its object. */
+const UPLOAD_ROWS = 32;
+
+export interface MultipartOptions extends DraftOptions {
+  readonly changes: ObjectChanges;
+  readonly tree: KeyTree;
+  readonly directories: Directories;
+  readonly background: Background;
+  readonly stopped: () => boolean;
+}
+
+const uploadOf = (row: UploadRow): api.Upload => ({ ...row, key: toText(row.key) });
+
+export class Multipart implements api.MultipartUploads {
+  readonly #options: MultipartOptions;
+
+  constructor(options: MultipartOptions) {
+    this.#options = options;
+  }
+
+  /** Removes the parts of uploads that an earlier daemon ended. */
+  async resume(): Promise<void> {
+    const { metadataStore, clock } = this.#options;
+    for await (const rows of pages(metadataStore.index, tableRange(TABLES.endedUpload, CHANGE_STEP_ROWS), clock))
+      for (const { key } of rows) await this.#removeParts(parseNumberKey(key));
+  }
+
+  async create(bucket: api.Bucket, upload: Omit<api.Upload, 'id' | 'created'>): Promise<api.Upload> {
+    const { changes, writeBack } = this.#options;
+    const key = keyBytes(upload.key);
+    checkMetadata(upload.metadata);
+    await writeBack.room();
+    return changes.run(async (change, created) => {
+      changes.checkBucket(bucket);
+      // Inode numbers are never reused, so they serve as ids too.
+      const row = { ...upload, bucket: bucket.directory, key, id: change.newIno(), created };
+      change.put(uploadKey(row.bucket, key, row.id), encodeUpload(row));
+      return uploadOf(row);
+    });
+  }
+
+  async get(bucket: api.Bucket, name: api.UploadName): Promise<api.Upload> {
+    return uploadOf(await this.#row(this.#options.metadataStore.index, bucket, name));
+  }
+
+  async #row(from: Pick<IndexStore, 'get'>, bucket: api.Bucket, name: api.UploadName): Promise<UploadRow> {
+    this.#options.changes.checkBucket(bucket);
+    const key = Number.isSafeInteger(name.id) && name.id > 0 ? uploadKey(bucket.directory, keyBytes(name.key), name.id) : undefined;
+    const value = key && (await from.get(key));
+    if (key === undefined || value === undefined) throw new ObjectError('NoSuchUpload', 'the upload does not exist, or has ended');
+    return decodeUpload({ key, value });
+  }
+
+  async list(bucket: api.Bucket, given: api.ListOptions & { readonly afterId?: number | undefined }): Promise<api.UploadListing> {
+    const { metadataStore, clock } = this.#options;
+    const options = inBytes(given);
+    const { afterId } = given;
+    async function* uploads(from: string, end: string): AsyncGenerator<{ key: string; row: UploadRow }, void, undefined> {
+      const start = uploadKey(bucket.directory, from, from === options.after && afterId !== undefined ? afterId + 1 : 0);
+      for await (const rows of pages(metadataStore.index, { ...uploadRange(bucket.directory, UPLOAD_ROWS), start }, clock))
+        for (const row of rows.map(decodeUpload)) {
+          if (row.key >= end) return;
+          yield { key: row.key, row };
+        }
+    }
+    const items = await collect(uploads, options, afterId === undefined ? undefined : options.after);
+    const page = items.slice(0, options.limit);
+    const last = page.at(-1);
+    return {
+      uploads: page.flatMap(({ row }) => (row === undefined ? [] : uploadOf(row))),
+      prefixes: page.flatMap(({ key, row }) => (row === undefined ? toText(key) : [])),
+      next: last !== undefined && items.length > page.length ? { key: toText(last.key), id: last.row?.id } : undefined,
+    };
+  }
+
+  async putPart(
+    bucket: api.Bucket,
+    name: api.UploadName,
+    draft: api.Draft,
+    { number, etag, checksum }: Pick<api.Part, 'number' | 'etag' | 'checksum'>,
+  ): Promise<api.Part> {
+    const content = await sealed(draft);
+    return this.#options.changes.run(async (change, modified) => {
+      const upload = await this.#row(change, bucket, name);
+      const key = partKey(upload.id, number);
+      const value = await change.get(key);
+      if (value !== undefined) await this.#dropPart(change, decodePart({ key, value }).ino, modified);
+      const quota = change.quotas.effective(await quotaOfKey(change, bucket.directory, upload.key));
+      const row = changedInode(await content.take(change), { links: 1, quota });
+      const part = { upload: upload.id, number, ino: row.ino, size: row.size, etag, checksum, modified };
+      change.putInode(row);
+      change.put(key, encodePart(part));
+      return part;
+    });
+  }
+
+  async parts(bucket: api.Bucket, name: api.UploadName, after: number, limit: number): Promise<api.Part[]> {
+    const { metadataStore, clock } = this.#options;
+    const { id } = await this.get(bucket, name);
+    const parts: api.Part[] = [];
+    for await (const rows of pages(metadataStore.index, { ...partRange(id, CHANGE_STEP_ROWS), start: partKey(id, after + 1) }, clock)) {
+      parts.push(...rows.map(decodePart));
+      if (parts.length >= limit) break;
+    }
+    // If the upload ended meanwhile, some parts were already removed.
+    await this.get(bucket, name);
+    return parts.slice(0, limit);
+  }
+
+  async complete(
+    bucket: api.Bucket,
+    name: api.UploadName,
+    parts: readonly api.Part[],
+    options: Omit<api.PutOptions, 'metadata'>,
+  ): Promise<api.ObjectSummary> {
+    const { changes, tree } = this.#options;
+    const draft = new ContentDraft(this.#options, undefined);
+    try {
+      for (const { ino, number, size } of parts)
+        await draft.shareInode(
+          async (change) => {
+            const row = await change.inode(ino);
+            if (row !== undefined) return row;
+            await this.#row(change, bucket, name);
+            throw new ObjectError('InvalidPart', `part ${number} was replaced during the completion`);
+          },
+          0,
+          size,
+        );
+      await draft.seal();
+      const summary = await changes.run(async (change, now) => {
+        const upload = await this.#row(change, bucket, name);
+        const { key, metadata, id } = upload;
+        // The parts already count in the quota, and are removed next.
+        change.quotas.enforced = false;
+        const row = await tree.put({ change, now, bucket, key }, () => draft.take(change), false, { ...options, metadata }, id);
+        change.put(objectPartsKey(row.ino), encodeObjectParts(parts));
+        end(change, upload);
+        return summaryOf(key, row);
+      });
+      await this.#ended(name.id);
+      return summary;
+    } finally {
+      await draft.close();
+    }
+  }
+
+  async abort(bucket: api.Bucket, name: api.UploadName): Promise<void> {
+    await this.#options.changes.run(async (change) => {
+      end(change, await this.#row(change, bucket, name));
+    });
+    await this.#ended(name.id);
+  }
+
+  /** Aborts some uploads of a bucket. Returns false if it had none. */
+  async abortSome(bucket: api.Bucket): Promise<boolean> {
+    const ids = await this.#options.changes.run(async (change) => {
+      const uploads = (await change.scan(uploadRange(bucket.directory, UPLOAD_ROWS))).map(decodeUpload);
+      for (const upload of uploads) end(change, upload);
+      return uploads.map(({ id }) => id);
+    });
+    for (const id of ids) await this.#ended(id);
+    return ids.length > 0;
+  }
+
+  /** Waits until the parts are removed, so that their quota is free again. A failure is only logged, because the upload has ended. */
+  async #ended(id: number): Promise<void> {
+    const removed = this.#removeParts(id);
+    this.#options.background.run(`removal of the parts of upload ${id}`, removed);
+    await removed.catch(ignoreFailure);
+  }
+
+  async #removeParts(id: number): Promise<void> {
+    const { metadataStore, clock, stopped } = this.#options;
+    const step = async (change: MetadataTransaction): Promise<boolean> => {
+      for (const row of await change.scan(partRange(id, PARTS_REMOVED_AT_A_TIME))) {
+        change.delete(row.key);
+        await this.#dropPart(change, decodePart(row).ino, clock.now());
+        if (change.entryBytes > CHANGE_STEP_BYTES) break;
+      }
+      const done = (await change.scan(partRange(id, 1))).length === 0;
+      if (done) change.delete(endedUploadKey(id));
+      return done;
+    };
+    while (!stopped() && !(await metadataStore.cleanUp(step)).value) await clock.yield();
+  }
+
+  async #dropPart(change: MetadataTransaction, ino: number, now: Time): Promise<void> {
+    const row = await change.inode(ino);
+    if (row !== undefined) await this.#options.directories.dropLink(change, row, now);
+  }
+}
+
+function end(change: MetadataTransaction, { bucket, key, id }: UploadRow): void {
+  change.delete(uploadKey(bucket, key, id));
+  change.put(endedUploadKey(id), encodeNumber(0));
+}

@@ -1,0 +1,153 @@
+/** The object store of one pool. It implements the operations on single keys, and connects the other parts of this folder. */
+import type { Background } from '../../base/async/background.js';
+import type { Clock } from '../../base/async/clock.js';
+import { CHANGE_STEP_ROWS } from '../../base/limits.js';
+import type { Row } from '../../index/api/index-store.js';
+import { pages } from '../../index/kv/pages.js';
+import { decodeAccessKey, decodeBucket, decodeUser, objectsUsedKey } from '../../index/schema/bucket-rows.js';
+import { changedInode, type InodeRow } from '../../index/schema/inode-row.js';
+import { decodeObject, objectKey } from '../../index/schema/object-rows.js';
+import { tableRange, TABLES } from '../../index/schema/tables.js';
+import type { Storage } from '../../storage/api/storage.js';
+import type * as api from '../api/object-store.js';
+import { overQuota } from '../transactions/quotas.js';
+import type { Directories } from '../tree/directories.js';
+import type { Xattrs } from '../tree/xattrs.js';
+import { AccountStore } from './account-store.js';
+import { BucketStore } from './bucket-store.js';
+import { ContentDraft, sealed, type DraftOptions } from './content-draft.js';
+import { DraftBuffers } from './draft-buffers.js';
+import { findObject, quotaOfKey, summaryOf } from './key-lookup.js';
+import { KeyTree } from './key-tree.js';
+import { KeyWalker } from './key-walker.js';
+import { keyBytes } from './keys.js';
+import { listObjects } from './listing.js';
+import { checkMetadata, readMetadata, writeMetadata, type MetadataChanges } from './metadata.js';
+import { Multipart } from './multipart.js';
+import { ObjectChanges, type ObjectChangesOptions } from './object-changes.js';
+import { OpenObject, type OpenObjectOptions } from './open-object.js';
+
+export type PoolObjectsOptions = Omit<DraftOptions, 'buffers'> &
+  OpenObjectOptions &
+  Omit<ObjectChangesOptions, 'now'> & {
+    readonly storage: Storage;
+    readonly clock: Clock;
+    readonly directories: Directories;
+    readonly xattrs: Xattrs;
+    readonly background: Background;
+    readonly stopped: () => boolean;
+  };
+
+export class PoolObjects implements api.ObjectStore {
+  readonly changes: ObjectChanges;
+  readonly accounts: AccountStore;
+  readonly buckets: BucketStore;
+  readonly uploads: Multipart;
+  readonly #options: PoolObjectsOptions & DraftOptions;
+  readonly #tree: KeyTree;
+
+  constructor(options: PoolObjectsOptions) {
+    const { storage, clock, directories, activeInodes, xattrs } = options;
+    this.#options = { ...options, buffers: new DraftBuffers(storage.blobBytesMax, clock) };
+    this.#tree = new KeyTree(directories, activeInodes, xattrs);
+    this.changes = new ObjectChanges({ ...options, now: () => clock.now() });
+    const parts = { ...this.#options, changes: this.changes, tree: this.#tree };
+    this.accounts = new AccountStore(this.changes);
+    this.uploads = new Multipart(parts);
+    this.buckets = new BucketStore({ ...parts, uploads: this.uploads });
+  }
+
+  /** Reads the buckets, users and access keys. It must be called before any change of the namespace. */
+  async load(): Promise<void> {
+    const { metadataStore, clock } = this.#options;
+    metadataStore.countsChanges = (await metadataStore.index.get(objectsUsedKey())) !== undefined;
+    const load = async (table: 'bucket' | 'user' | 'accessKey', remember: (row: Row) => void): Promise<void> => {
+      for await (const rows of pages(metadataStore.index, tableRange(TABLES[table], CHANGE_STEP_ROWS), clock))
+        for (const row of rows)
+          try {
+            remember(row);
+          } catch (error) {
+            metadataStore.skipDamaged('a bucket, user or access key', error);
+          }
+    };
+    await load('bucket', (row) => this.buckets.remember(decodeBucket(row)));
+    await load('user', (row) => this.accounts.rememberUser(decodeUser(row)));
+    await load('accessKey', (row) => this.accounts.rememberKey(decodeAccessKey(row)));
+    metadataStore.countsChanges ||= metadataStore.buckets.size > 0;
+  }
+
+  close(): void {
+    this.#options.buffers.close();
+  }
+
+  head(bucket: api.Bucket, key: string): Promise<api.ObjectInfo | undefined> {
+    return this.#find(bucket, key, (_row, info) => info);
+  }
+
+  open(bucket: api.Bucket, key: string): Promise<api.ObjectReader | undefined> {
+    return this.#find(bucket, key, (row, info) => new OpenObject(this.#options, row, info));
+  }
+
+  /** The lock makes the path, the inode and the metadata belong to one state. */
+  async #find<T>(bucket: api.Bucket, text: string, use: (row: InodeRow, info: api.ObjectInfo) => T): Promise<T | undefined> {
+    const { metadataStore } = this.#options;
+    const key = keyBytes(text);
+    return metadataStore.exclusively(async () => {
+      this.changes.checkBucket(bucket);
+      const row = (await findObject(metadataStore, bucket.directory, key))?.row;
+      if (row === undefined) return undefined;
+      const value = row.etag === '' ? undefined : await metadataStore.index.get(objectKey(row.ino));
+      const { checksum, upload } = value === undefined ? { checksum: undefined, upload: 0 } : decodeObject(value);
+      return use(row, { ...summaryOf(key, row), checksum, upload, metadata: await readMetadata(metadataStore.index, row) });
+    });
+  }
+
+  async list(bucket: api.Bucket, options: api.ListOptions): Promise<api.Listing> {
+    const { metadataStore, clock } = this.#options;
+    return listObjects(new KeyWalker(metadataStore, clock, this.changes.checkBucket(bucket).directory), options);
+  }
+
+  async draft(bucket: api.Bucket, text: string, bytes: number | undefined): Promise<api.Draft> {
+    const { metadataStore, writeBack, checkWritable } = this.#options;
+    const key = keyBytes(text);
+    checkWritable();
+    await writeBack.room(bytes);
+    if (bytes !== undefined && metadataStore.quotas.size > 0)
+      await metadataStore.exclusively(async () => {
+        const quota = await quotaOfKey(metadataStore, bucket.directory, key);
+        const replaced = (await findObject(metadataStore, bucket.directory, key))?.row.allocatedBytes ?? 0;
+        if (bytes - replaced > metadataStore.quotas.room(quota).bytes) throw overQuota(quota, 'no more bytes');
+      });
+    return new ContentDraft(this.#options, bytes);
+  }
+
+  async put(bucket: api.Bucket, text: string, draft: api.Draft, options: api.PutOptions): Promise<api.ObjectSummary> {
+    const key = keyBytes(text);
+    checkMetadata(options.metadata);
+    const content = await sealed(draft);
+    return this.changes.run(async (change, now) => {
+      const at = { change, now, bucket: this.changes.checkBucket(bucket), key };
+      return summaryOf(key, await this.#tree.put(at, () => content.take(change), content.isEmpty, options));
+    });
+  }
+
+  async updateMetadata(bucket: api.Bucket, text: string, changes: MetadataChanges): Promise<boolean> {
+    const key = keyBytes(text);
+    checkMetadata(changes);
+    await this.#options.writeBack.room();
+    return this.changes.run(async (change, ctime) => {
+      const found = await findObject(change, this.changes.checkBucket(bucket).directory, key);
+      if (found === undefined) return false;
+      change.putInode(changedInode(await writeMetadata(change, found.row, changes), { ctime }));
+      this.#options.xattrs.changedBy(change, found.row.ino);
+      return true;
+    });
+  }
+
+  async delete(bucket: api.Bucket, text: string, precondition?: api.Precondition): Promise<boolean> {
+    const key = keyBytes(text);
+    return this.changes.run((change, now) =>
+      this.#tree.delete({ change, now, bucket: this.changes.checkBucket(bucket), key }, precondition),
+    );
+  }
+}
