@@ -57,7 +57,8 @@ const owners: Readonly<Record<string, readonly string[]>> = {
   'node:fs': ['base', 'index', 'daemon', 'cli', 'packaging'],
   'node:fs/promises': ['base', 'index', 'frontend', 'daemon', 'cli', 'packaging'],
   'node:child_process': ['daemon', 'cli', 'packaging'],
-  'node:crypto': ['base'],
+  // frontend/ computes S3's digests and signatures. It gets its randomness from base/.
+  'node:crypto': ['base', 'frontend'],
   commander: ['cli', 'packaging'],
   'cli-progress': ['cli'],
   'string-width': ['cli'],

@@ -1,0 +1,146 @@
+/** The errors of the S3 API: one list of codes, and the translation of the store's errors into them. */
+import { OperatingError, asOperatingError, type ErrnoName } from '../../../base/errors.js';
+import { ObjectError } from '../../../namespace/api/object-store.js';
+
+/** The HTTP status and the default message of each code. */
+const CODES = {
+  AccessControlListNotSupported: [400, 'The bucket does not allow ACLs.'],
+  AccessDenied: [403, 'Access Denied'],
+  AccessForbidden: [403, 'The CORS rules of the bucket do not allow this request.'],
+  AuthorizationHeaderMalformed: [400, 'The Authorization header is malformed.'],
+  AuthorizationQueryParametersError: [400, 'The signature parameters in the query are malformed.'],
+  BadDigest: [400, 'The digest that you sent does not match the content that was received.'],
+  BadRequest: [400, 'The request is malformed.'],
+  BucketAlreadyExists: [409, 'The bucket name is not available.'],
+  BucketAlreadyOwnedByYou: [409, 'You already own this bucket.'],
+  BucketNotEmpty: [409, 'The bucket is not empty.'],
+  ConditionalRequestConflict: [409, 'The object changed during the request. Try again.'],
+  EntityTooLarge: [400, 'The upload exceeds the maximum allowed size.'],
+  EntityTooSmall: [400, 'The upload is smaller than the minimum allowed size.'],
+  IllegalLocationConstraintException: [400, 'The location constraint is not the region of this server.'],
+  IncompleteBody: [400, 'The body does not have the announced length.'],
+  IncorrectNumberOfFilesInPostRequest: [400, 'A POST upload requires exactly one file.'],
+  InsufficientStorage: [507, 'The pool is full.'],
+  InternalError: [500, 'The server could not complete the request. Try again.'],
+  InvalidAccessKeyId: [403, 'The access key does not exist.'],
+  InvalidArgument: [400, 'An argument is not valid.'],
+  InvalidBucketName: [400, 'The bucket name is not valid.'],
+  InvalidChunkSizeError: [403, 'Only the last chunk may be smaller than 8192 bytes.'],
+  InvalidDigest: [400, 'The Content-MD5 header is not valid.'],
+  InvalidLocationConstraint: [400, 'The location constraint is not valid.'],
+  InvalidPart: [400, 'A part was not found, or its ETag does not match.'],
+  InvalidPartNumber: [416, 'The object has no part with this number.'],
+  InvalidPartOrder: [400, 'The parts are not in ascending order.'],
+  InvalidPolicyDocument: [400, 'The policy of the form is not valid.'],
+  InvalidRange: [416, 'The requested range is not satisfiable.'],
+  InvalidRequest: [400, 'The request is not valid.'],
+  InvalidStorageClass: [400, 'The storage class is not valid.'],
+  InvalidTag: [400, 'A tag is not valid.'],
+  InvalidToken: [400, 'This server issues no session tokens.'],
+  InvalidURI: [400, 'The URI could not be parsed.'],
+  KeyConflict: [409, 'A file is in the way of this key.'],
+  KeyTooLongError: [400, 'The key is too long.'],
+  MalformedPOSTRequest: [400, 'The body of the POST request is not well-formed multipart/form-data.'],
+  MalformedTrailerError: [400, 'The trailer of the body is malformed.'],
+  MalformedXML: [400, 'The XML is not well-formed or does not match the schema.'],
+  MaxMessageLengthExceeded: [400, 'The request is too large.'],
+  MaxPostPreDataLengthExceededError: [400, 'The form fields before the file are too large.'],
+  MetadataTooLarge: [400, 'The metadata exceeds the maximum allowed size.'],
+  MethodNotAllowed: [405, 'The method is not allowed for this resource.'],
+  MissingContentLength: [411, 'The request must have a Content-Length header.'],
+  MissingRequestBodyError: [400, 'The body of the request is empty.'],
+  NoSuchBucket: [404, 'The specified bucket does not exist.'],
+  NoSuchBucketPolicy: [404, 'The bucket has no policy.'],
+  NoSuchCORSConfiguration: [404, 'The bucket has no CORS configuration.'],
+  NoSuchKey: [404, 'The specified key does not exist.'],
+  NoSuchLifecycleConfiguration: [404, 'The bucket has no lifecycle configuration.'],
+  NoSuchTagSet: [404, 'The bucket has no tags.'],
+  NoSuchUpload: [404, 'The multipart upload does not exist. It may have been aborted or completed.'],
+  NoSuchVersion: [404, 'The specified version does not exist.'],
+  NotImplemented: [501, 'The request needs a feature that is not implemented.'],
+  ObjectLockConfigurationNotFoundError: [404, 'The bucket has no Object Lock configuration.'],
+  OperationAborted: [409, 'A conflicting operation is in progress. Try again.'],
+  PreconditionFailed: [412, 'At least one of the preconditions did not hold.'],
+  QuotaExceeded: [403, 'The quota is exceeded.'],
+  RequestHeaderSectionTooLarge: [400, 'The headers of the request are too large.'],
+  RequestTimeTooSkewed: [403, "The difference between the request's time and the server's time is too large."],
+  RequestTimeout: [400, 'The connection was not read from or written to within the timeout.'],
+  ServerSideEncryptionConfigurationNotFoundError: [404, 'The bucket has no encryption configuration.'],
+  ServiceUnavailable: [503, 'The server cannot handle the request now.'],
+  SignatureDoesNotMatch: [403, 'The signature does not match the one that the server calculated. Check your key and signing method.'],
+  SlowDown: [503, 'Please reduce your request rate.'],
+  TooManyBuckets: [400, 'The pool has the maximum number of buckets.'],
+  XAmzContentSHA256Mismatch: [400, 'The x-amz-content-sha256 header does not match the content that was received.'],
+} as const satisfies Record<string, readonly [number, string]>;
+
+export type S3ErrorCode = keyof typeof CODES;
+
+export interface S3ErrorDetail {
+  /** More elements of the error document, such as `Key` or `ArgumentName`. */
+  readonly fields?: Readonly<Record<string, string | number | undefined>>;
+  /** More headers of the response. */
+  readonly headers?: Readonly<Record<string, string | number | undefined>>;
+  readonly cause?: unknown;
+}
+
+/** An operating error that the client receives as an error document. */
+export class S3Error extends OperatingError {
+  readonly status: number;
+  readonly fields: NonNullable<S3ErrorDetail['fields']>;
+  readonly headers: NonNullable<S3ErrorDetail['headers']>;
+
+  constructor(
+    readonly s3Code: S3ErrorCode,
+    message?: string,
+    detail: S3ErrorDetail = {},
+  ) {
+    const [status, standard] = CODES[s3Code];
+    // An ENOENT has no stack trace, which keeps the frequent NoSuchKey cheap.
+    super(status === 404 ? 'ENOENT' : status < 500 ? 'EINVAL' : 'EIO', message ?? standard, { cause: detail.cause });
+    this.status = status;
+    this.fields = detail.fields ?? {};
+    this.headers = detail.headers ?? {};
+  }
+}
+
+const BY_REASON: Readonly<Record<ObjectError['reason'], S3ErrorCode>> = {
+  NoSuchBucket: 'NoSuchBucket',
+  NoSuchUpload: 'NoSuchUpload',
+  BucketExists: 'BucketAlreadyExists',
+  BucketNotEmpty: 'BucketNotEmpty',
+  InvalidBucketName: 'InvalidBucketName',
+  TooManyBuckets: 'TooManyBuckets',
+  KeyTooLong: 'KeyTooLongError',
+  MetadataTooLarge: 'MetadataTooLarge',
+  InvalidPart: 'InvalidPart',
+  KeyConflict: 'KeyConflict',
+  // Clients retry after a 503, and the next attempt opens the new content.
+  ObjectChanged: 'ServiceUnavailable',
+};
+
+/** The messages of these errors may name disks and paths, so the client gets a fixed text. */
+const BY_ERRNO: Readonly<Partial<Record<ErrnoName, readonly [S3ErrorCode, string?]>>> = {
+  EDQUOT: ['QuotaExceeded'],
+  ENOSPC: ['InsufficientStorage'],
+  EROFS: ['ServiceUnavailable', 'The pool is read-only.'],
+  EAGAIN: ['SlowDown'],
+  EBUSY: ['SlowDown'],
+  ENOMEM: ['SlowDown'],
+  EFBIG: ['EntityTooLarge'],
+  E2BIG: ['MetadataTooLarge'],
+  ENAMETOOLONG: ['KeyTooLongError'],
+  EPERM: ['AccessDenied'],
+  EACCES: ['AccessDenied'],
+};
+
+/**
+ * Returns what the client is told about a failure. The original is its `cause`.
+ * @throws `thrown` itself if it is a programmer error, which ends the process
+ */
+export function asS3Error(thrown: unknown): S3Error {
+  if (thrown instanceof S3Error) return thrown;
+  if (thrown instanceof ObjectError) return new S3Error(BY_REASON[thrown.reason], thrown.message, { cause: thrown });
+  const cause = asOperatingError(thrown);
+  const [code, message] = BY_ERRNO[cause.code] ?? ['InternalError'];
+  return new S3Error(code, message, { cause });
+}
