@@ -185,7 +185,7 @@ for (const { name, make } of engines) {
     const log = new FakeLog(working);
     const store = createIndexStore(log, working);
     const rows = [0, 1, 4096, 16_384, 65_536, 500_000].map((bytes, i) => ({
-      key: Buffer.alloc(1024, i + 1),
+      key: Buffer.alloc(2112, i + 1),
       value: Buffer.alloc(bytes, bytes % 251),
     }));
     for (const { key, value } of rows) await store.transact(async (tx) => tx.put(key, value));

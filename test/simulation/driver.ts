@@ -6,6 +6,7 @@ import { seededRandom } from '../../src/base/async/clock.js';
 import type { CheckResult } from '../../src/daemon/jobs/check-job.js';
 import { Calm } from './calm.js';
 import { Client } from './clients/client.js';
+import { ObjectClient } from './clients/object-client.js';
 import { Faults } from './world/faults.js';
 import { removeGhosts, writeOn } from './clients/stale-process.js';
 import { describeStep, type History, type Step } from './history.js';
@@ -63,6 +64,8 @@ class Driver {
   readonly faults: Faults;
   readonly operator: Operator;
   readonly clients: Client[];
+  /** The S3 client, if the history has one. */
+  readonly #objects: ObjectClient[];
   readonly lines: string[] = [];
   /** What went wrong in the background. */
   #failure: Error | undefined;
@@ -80,6 +83,7 @@ class Driver {
     this.operator = new Operator(this.world, this.faults);
     this.#calmer = new Calm(this.world, this.faults, this.operator, () => this.#restart());
     this.clients = Array.from({ length: history.clients }, (_, index) => new Client(this.world, `c${index}`));
+    this.#objects = history.steps.some(({ kind }) => kind === 'objects') ? [new ObjectClient(this.world, 'bucket')] : [];
   }
 
   async run(): Promise<void> {
@@ -88,6 +92,7 @@ class Driver {
     const pool = await world.start();
     world.takeLeftPosition();
     await this.#all((client) => client.enter());
+    await this.#allObjects((client) => client.enter());
     await world.within(pool.namespace.syncAll(), READ_ALL_MS, 'the first sync');
     for (const step of this.history.steps) {
       await this.#step(step);
@@ -107,14 +112,24 @@ class Driver {
     await world.within(Promise.all(this.clients.map(action)), READ_ALL_MS, 'what all clients do');
   }
 
+  async #allObjects(action: (client: ObjectClient) => Promise<void>): Promise<void> {
+    for (const client of this.#objects) await this.world.within(action(client), READ_ALL_MS, 'what the S3 client does');
+  }
+
+  async #recover(position: number): Promise<void> {
+    await this.#all((client) => client.recover(position));
+    await this.#allObjects((client) => client.compare());
+  }
+
   #disconnect(): void {
-    for (const client of this.clients) client.disconnect();
+    for (const client of [...this.clients, ...this.#objects]) client.disconnect();
     this.operator.disconnect();
   }
 
   #checkClients(): void {
     if (this.#failure !== undefined) throw this.#failure;
-    for (const { failure } of [this.world.watch, ...this.clients, this.operator]) if (failure !== undefined) throw failure;
+    for (const { failure } of [this.world.watch, ...this.clients, ...this.#objects, this.operator])
+      if (failure !== undefined) throw failure;
   }
 
   async #step(step: Step): Promise<void> {
@@ -129,6 +144,13 @@ class Driver {
         client.start(step.operation, seededRandom(step.seed));
         await world.time.pass(step.afterMs);
         return;
+      }
+      case 'objects': {
+        const [client] = this.#objects;
+        if (client === undefined || client.busy !== undefined || world.process?.pool === undefined) return;
+        this.#say(describeStep(step));
+        client.start(seededRandom(step.seed));
+        return world.time.pass(step.afterMs);
       }
       case 'fault': {
         await this.faults.prepare(step.fault, step.seed);
@@ -215,7 +237,7 @@ class Driver {
     this.#strandedPossible = this.faults.impaired.size > 0;
     this.operator.checkMembers();
     const position = world.takeLeftPosition();
-    await this.#all((client) => client.recover(position));
+    await this.#recover(position);
     await checkAccounting(world);
     if (!must(world.process?.log, 'it is open').writable) await this.#putRight();
   }
@@ -232,7 +254,7 @@ class Driver {
     const { log } = must(world.process, 'it is open');
     expect(log?.writable === true, 'progress', () => `the pool stays read-only: ${log?.readOnlyReason ?? ''}`);
     const position = world.takeLeftPosition();
-    await this.#all((client) => client.recover(position));
+    await this.#recover(position);
   }
 
   async #takeOver({ forMs, writes = 0 }: Extract<Step, { kind: 'takeOver' }>): Promise<void> {
@@ -245,7 +267,7 @@ class Driver {
       );
     await this.#openBesideRival();
     const position = world.takeLeftPosition();
-    await this.#all((client) => client.recover(position));
+    await this.#recover(position);
     this.operator.checkMembers();
     await world.time.pass(forMs);
     world.endFenced(old);
@@ -306,7 +328,7 @@ class Driver {
 
   /** All operations under way are answered. */
   async #idle(): Promise<void> {
-    const idle = await this.world.time.run(() => this.clients.every(({ busy }) => busy === undefined), READ_ALL_MS);
+    const idle = await this.world.time.run(() => [...this.clients, ...this.#objects].every(({ busy }) => busy === undefined), READ_ALL_MS);
     this.#checkClients();
     expect(idle, 'progress', () => `operations have not come back${this.world.describe()}`);
   }
@@ -320,6 +342,7 @@ class Driver {
     await this.#calmer.reach(this.#strandedPossible);
     await checkAccounting(world);
     await this.#all((client) => client.compare());
+    await this.#allObjects((client) => client.compare());
   }
 
   async #end(): Promise<void> {
@@ -331,12 +354,14 @@ class Driver {
     await this.#calmer.reachRest();
     await this.#restart();
     await this.#all((client) => client.removeAll());
+    await this.#allObjects((client) => client.removeAll());
+    this.#objects.length = 0;
     await world.within(removeGhosts(must(world.process?.pool, 'it is open').namespace), READ_ALL_MS, 'deleting what ghosts left');
     await this.#calm();
     await this.#restart();
     await this.#calm();
     const rows = must(world.process?.working, 'it is open').rows();
-    for (const table of ['b', 'e', 'r', 'p', 'u', 'z', 'x'])
+    for (const table of ['b', 'e', 'r', 'p', 'u', 'z', 'x', 'B', 'E', 'L', 'M', 'O', 'P'])
       expect(!has(rows, table), 'I10 stranded space', `rows are left in table ${table}`);
     await this.#calmer.reachEmptiness();
     this.operator.countRuns();

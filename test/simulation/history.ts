@@ -13,6 +13,8 @@ import type { Shape } from './world/world.js';
 export type Step =
   /** One operation of a client; the next step comes `afterMs` later, answered or not. */
   | { readonly kind: 'operation'; readonly client: number; readonly operation: Operation; readonly seed: number; readonly afterMs: number }
+  /** One operation of the S3 client. */
+  | { readonly kind: 'objects'; readonly seed: number; readonly afterMs: number }
   | { readonly kind: 'fault'; readonly fault: Fault; readonly seed: number }
   /** The daemon dies, or the power goes, and takes disks with it for a while; so it does again while it recovers, after so many ms each. */
   | {
@@ -151,7 +153,17 @@ export function historyOf(seed: number, steps = isLong(seed) ? LONG_STEPS : STEP
         made.push({ kind: 'operation', client, operation: 'save', seed: random.below(2 ** 31), afterMs: 10 + random.below(50) });
     made.push(next);
   }
-  return { seed, shape, clients, steps: withPieces(seed, withQuotas(seed, made)) };
+  return { seed, shape, clients, steps: withObjects(seed, withPieces(seed, withQuotas(seed, made))) };
+}
+
+/** In every third history, adds operations of an S3 client. Some come just before a crash. */
+function withObjects(seed: number, steps: readonly Step[]): readonly Step[] {
+  const random = seededRandom(Math.imul(seed, 0x165667b1) ^ 0x7feb352d);
+  if (random.below(3) !== 0) return steps;
+  return steps.flatMap((each): readonly Step[] => {
+    if (each.kind !== 'crash' && random.below(isLong(seed) ? 10 : 3) !== 0) return [each];
+    return [{ kind: 'objects', seed: random.below(2 ** 31), afterMs: random.below(random.below(2) === 0 ? 10 : 100) }, each];
+  });
 }
 
 /** In some histories quotas are set and cleared instead of some operations. What else is in a history does not depend on it. */
@@ -193,6 +205,8 @@ function step(random: Random, kind: Step['kind'], clients: number): Step {
       ]);
       return { kind, client, operation: weighted(random, operationWeights), seed, afterMs };
     }
+    case 'objects':
+      return { kind, seed, afterMs: pause(random) };
     case 'fault':
       return { kind, fault: weighted(random, faultWeights), seed };
     case 'crash': {
@@ -253,6 +267,8 @@ export function describeStep(step: Step): string {
   switch (step.kind) {
     case 'operation':
       return `client ${step.client}: ${step.operation} (${step.seed}), then ${step.afterMs} ms`;
+    case 'objects':
+      return `S3 client (${step.seed}), then ${step.afterMs} ms`;
     case 'fault':
       return `fault: ${step.fault} (${step.seed})`;
     case 'crash':

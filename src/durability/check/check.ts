@@ -3,7 +3,7 @@
  * view of the index at one log position, so a pool in use causes no false alarms. Findings about records are confirmed against the current
  * index.
  *
- *   encoding (census) ─▶ names ─▶ contents ─▶ blobs ─▶ quotas ─▶ counters ─▶ records
+ *   encoding (census) ─▶ names ─▶ objects ─▶ contents ─▶ blobs ─▶ quotas ─▶ counters ─▶ records
  *
  * `repair` makes the repairs stage by stage, one transaction each, and checks again until nothing more can be repaired. It discards no
  * data: files that have lost their names move to /lost+found. The pool must not be in use during a repair. Any read error ends the check.
@@ -19,6 +19,7 @@ import { checkContents } from './contents.js';
 import { checkCounters, checkEncoding, type Census } from './encoding.js';
 import { Findings, RULES, type Finding, type FindingCode, type Repairable } from './finding.js';
 import { checkNames } from './names.js';
+import { checkObjects } from './objects.js';
 import { checkQuotas } from './quotas.js';
 import { checkRecords, type RecordDepth, type RecordsReport } from './records.js';
 import type { Reading } from '../survey/rows.js';
@@ -83,6 +84,7 @@ async function checkOnce(options: CheckOptions): Promise<Checked> {
     const census = await checkEncoding(reading, findings);
     begin('names', census.rows);
     await checkNames(reading, findings, census.highestIno);
+    await checkObjects(reading, findings, census);
     begin('contents', census.rows);
     await checkContents(reading, findings);
     begin('blobs', census.rows);

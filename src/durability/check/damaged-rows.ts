@@ -24,6 +24,7 @@ const DERIVED: ReadonlySet<number> = new Set([
   TABLES.packable,
   TABLES.orphan,
   TABLES.diskOut,
+  TABLES.endedUpload,
 ]);
 
 /** Returns the repair for a damaged row, or undefined if any repair would lose data. */
@@ -45,6 +46,18 @@ export function remedyOf(table: number, key: Buffer): Remedy | undefined {
       return dropped(key, 'the quota is removed; you must set it again');
     case TABLES.quotaWalk:
       return dropped(key, 'the row is removed, and quota usage is checked next');
+    case TABLES.bucket:
+      return dropped(key, 'the bucket is removed and its files stay; publish them again with "ostraka bucket create --path"');
+    case TABLES.user:
+    case TABLES.accessKey:
+      return dropped(key, 'the row is removed; make a new access key with "ostraka key create"');
+    case TABLES.object:
+    case TABLES.objectParts:
+      return dropped(key, 'the object loses its S3 checksum or its list of parts, and keeps its content');
+    case TABLES.upload:
+      return dropped(key, 'the unfinished multipart upload is removed, and its parts are checked next');
+    case TABLES.part:
+      return dropped(key, 'the part is removed from its multipart upload, and its content is moved to /lost+found');
     default:
       return undefined;
   }

@@ -7,6 +7,7 @@ import { Buffer } from 'node:buffer';
 import { DecodeError } from '../../base/data/bytes.js';
 import { plural } from '../../base/plural.js';
 import { decodeInode } from '../../index/schema/inode-row.js';
+import { decodePart, decodeUpload } from '../../index/schema/object-rows.js';
 import type { Row } from '../../index/api/index-store.js';
 import { KeyReader } from '../../index/kv/keys.js';
 import { countersKey, parseNumberKey, TABLES } from '../../index/schema/tables.js';
@@ -15,7 +16,7 @@ import { remedyOf } from './damaged-rows.js';
 import type { Findings } from './finding.js';
 import { attempt, DECODERS, pagesOf, parseDirent, type Reading } from '../survey/rows.js';
 
-/** Tables whose keys begin with the number of an inode. */
+/** Tables whose keys begin with the number of an inode, or with the id of a multipart upload, which comes from the same counter. */
 const BY_INODE: ReadonlySet<number> = new Set([
   TABLES.inode,
   TABLES.dirent,
@@ -28,6 +29,11 @@ const BY_INODE: ReadonlySet<number> = new Set([
   TABLES.orphan,
   TABLES.quota,
   TABLES.quotaWalk,
+  TABLES.object,
+  TABLES.objectParts,
+  TABLES.upload,
+  TABLES.part,
+  TABLES.endedUpload,
 ]);
 /** No pool has allocated this many inodes, so a larger number is a damaged key. */
 const INO_MAX = 2 ** 48;
@@ -51,6 +57,9 @@ const SCHEMA_NAMES: Partial<Record<number, string>> = {
   [TABLES.quotaWalk]: 'quota walk',
   [TABLES.writeBack]: 'write-back',
   [TABLES.diskOut]: 'offline disk',
+  [TABLES.accessKey]: 'access key',
+  [TABLES.objectParts]: 'object parts',
+  [TABLES.endedUpload]: 'ended upload',
 };
 const names = new Map<number, string>(Object.entries(TABLES).map(([name, tag]) => [tag, SCHEMA_NAMES[tag] ?? name]));
 
@@ -98,6 +107,8 @@ function numberIn(row: Row): number {
   if (!BY_INODE.has(tag)) return 0;
   const numbers = [attempt(() => new KeyReader(row.key).number())];
   if (tag === TABLES.dirent) numbers.push(attempt(() => parseDirent(row).ino));
+  if (tag === TABLES.upload) numbers.push(attempt(() => decodeUpload(row).id));
+  if (tag === TABLES.part) numbers.push(attempt(() => decodePart(row).ino));
   return Math.max(0, ...numbers.map((number = 0) => (number <= INO_MAX ? number : 0)));
 }
 

@@ -19,6 +19,7 @@ import { encodeLocation, MISSING } from '../../../src/storage/format/location-co
 import type { ParityVerdict, ShardDamage } from '../../../src/storage/api/storage.js';
 import { big, blob, direntOf, extentOf, inodeOf, inos, locationOf, pathless, putInode, small, sound, type Case } from './check-pool.js';
 import { locationCases } from './check-location-cases.js';
+import { objectCases } from './check-object-cases.js';
 import { parityCases } from './check-parity-cases.js';
 import { quotaCases } from './check-quota-cases.js';
 import { contentOf, indexAfter, openPool, root, ROOT } from '../../namespace/fixture.js';
@@ -403,6 +404,7 @@ const cases: readonly Case[] = [
   },
   ...parityCases,
   ...quotaCases,
+  ...objectCases,
 ];
 
 const disks = new Set(Array.from({ length: 100 }, (_, index) => index + 1));

@@ -11,6 +11,8 @@ import { decodeExtent, encodeExtent, sliceExtent, type Extent } from '../../../s
 import { decodeInode, encodeInode, type InodeRow } from '../../../src/index/schema/inode-row.js';
 import * as job from '../../../src/index/schema/job-rows.js';
 import * as pool from '../../../src/index/schema/pool-rows.js';
+import * as buckets from '../../../src/index/schema/bucket-rows.js';
+import * as objects from '../../../src/index/schema/object-rows.js';
 import * as keys from '../../../src/index/schema/tables.js';
 import { decodeQuota, encodeQuota, type QuotaRow } from '../../../src/index/schema/quota-row.js';
 import * as work from '../../../src/index/schema/work-rows.js';
@@ -74,6 +76,16 @@ const ended: job.JobRunRow = {
   result: '{"bad":0}',
 };
 
+const object: InodeRow = { ...file, changes: 2, etag: 'd41d8cd98f00b204e9800998ecf8427e-2' };
+const settings = new Map([['tags', 'a=b']]);
+const bucket = { name: 'photos', directory: 9, owner: 'main', createdSeconds: 5, madeDirectory: true, files: { uid: 1, gid: 2 }, settings };
+const user = { name: 'main', admin: true, uid: 1000, gid: 100 };
+const accessKey = { id: 'KEY', secret: 'secret', user: 'main', createdSeconds: 6 };
+const checksummed = { upload: 299, checksum: { algorithm: 'CRC32', type: 'COMPOSITE', value: 'AAAAAA==-2' } };
+const checksumKind = { checksumAlgorithm: 'CRC32', checksumType: 'COMPOSITE' };
+const multipart = { bucket: 9, key: 'a\0\xc3\xa4', id: 299, initiator: 'main', created: file.atime, ...checksumKind, metadata: settings };
+const part = { upload: 299, number: 2, ino: 301, size: 2 ** 32, etag: 'e', checksum: 'AAAAAA==', modified: file.atime };
+
 /** One example of each table: key and value. */
 const rows: Record<string, [Buffer, Buffer]> = {
   counters: [keys.countersKey(), work.encodeCounters({ inodes: 3, usedBytes: 2 ** 41, nextIno: 301 })],
@@ -101,12 +113,35 @@ const rows: Record<string, [Buffer, Buffer]> = {
   packable: [keys.packableKey(300), work.encodeNumber(0)],
   job: [job.jobKey('scrub'), job.encodeJob(underWay)],
   jobRun: [job.jobKey('scrub', 7), job.encodeJobRun(ended)],
+  inodeOfObject: [keys.inodeKey(300), encodeInode(object)],
+  inodeOfObjectWithoutBirth: [keys.inodeKey(300), encodeInode({ ...old, changes: 300 })],
+  bucket: [buckets.bucketKey(bucket.name), buckets.encodeBucket(bucket)],
+  user: [buckets.userKey(user.name), buckets.encodeUser(user)],
+  accessKey: [buckets.accessKeyKey(accessKey.id), buckets.encodeAccessKey(accessKey)],
+  object: [objects.objectKey(300), objects.encodeObject(checksummed)],
+  objectParts: [objects.objectPartsKey(300), objects.encodeObjectParts([part])],
+  multipartUpload: [objects.uploadKey(9, multipart.key, 299), objects.encodeUpload(multipart)],
+  multipartPart: [objects.partKey(299, 2), objects.encodePart(part)],
+  endedUpload: [objects.endedUploadKey(299), work.encodeNumber(0)],
 };
 
 t.test('golden rows', async (test) => {
   const golden = JSON.parse(readFileSync(join(packageRoot, 'test/golden/schema-rows.json'), 'utf8')) as Record<string, string[]>;
   const found = Object.fromEntries(Object.entries(rows).map(([name, parts]) => [name, parts.map((part) => part.toString('hex'))]));
   test.same(found, golden);
+});
+
+t.test('the rows of the S3 API read back', async (test) => {
+  const row = (name: string) => ({ key: rows[name]?.[0] ?? Buffer.alloc(0), value: rows[name]?.[1] ?? Buffer.alloc(0) });
+  test.same(decodeInode(300, row('inodeOfObject').value), object);
+  test.same(decodeInode(300, row('inodeOfObjectWithoutBirth').value), { ...old, changes: 300 });
+  test.same(
+    [buckets.decodeBucket(row('bucket')), buckets.decodeUser(row('user')), buckets.decodeAccessKey(row('accessKey'))],
+    [bucket, user, accessKey],
+  );
+  test.same([objects.decodeUpload(row('multipartUpload')), objects.decodePart(row('multipartPart'))], [multipart, part]);
+  test.same(objects.decodeObject(row('object').value), checksummed);
+  test.same(objects.decodeObjectParts(row('objectParts').value), [{ number: 2, size: part.size, checksum: part.checksum }]);
 });
 
 t.test('every row reads back', async (test) => {

@@ -83,19 +83,7 @@ export const operationWeights: readonly (readonly [Operation, number])[] = [
 export class Client extends RangeOperations {
   /** Starts an operation; `busy` until it is answered. */
   start(operation: Operation, random: Random): void {
-    const life = this.life;
-    const work = this.perform(operation, random).then(
-      () => {
-        if (life === this.life) this.answered++;
-      },
-      (error: unknown) => {
-        if (life === this.life) this.failure ??= error instanceof Error ? error : new Error(String(error));
-      },
-    );
-    const busy = work.finally(() => {
-      if (this.busy === busy) this.busy = undefined;
-    });
-    this.busy = busy;
+    this.begin(this.perform(operation, random));
   }
 
   protected async perform(operation: Operation, random: Random): Promise<void> {

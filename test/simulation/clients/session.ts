@@ -74,6 +74,23 @@ export class Session {
     for (const file of this.files.values()) file.handles.length = 0;
   }
 
+  /** Tracks an operation. The session is `busy` until it is answered. */
+  protected begin(operation: Promise<void>): void {
+    const life = this.life;
+    const work = operation.then(
+      () => {
+        if (life === this.life) this.answered++;
+      },
+      (error: unknown) => {
+        if (life === this.life) this.failure ??= error instanceof Error ? error : new Error(String(error));
+      },
+    );
+    const busy = work.finally(() => {
+      if (this.busy === busy) this.busy = undefined;
+    });
+    this.busy = busy;
+  }
+
   /** An answer; one to a client of an earlier life never comes. */
   protected async call<T>(
     work: () => Awaitable<T>,
