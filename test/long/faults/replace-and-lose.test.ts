@@ -40,7 +40,7 @@ t.test('a disk is replaced, the pool is scrubbed, and two other disks are lost',
   await pool.ostraka(['disk', 'replace', pool.name, disk(0), fresh, '--watch'], slow);
   await pool.ostraka(['heal', pool.name, '--watch'], slow);
   const { job } = (await pool.json(['scrub', pool.name, '--watch'])) as { job: { state: string; result: Record<string, number> } };
-  t.match(job, { state: 'done', result: { disks: 6, badRecords: 0, missingRecords: 0, comparedBlobs: 0 } });
+  t.match(job, { state: 'done', result: { disks: 6, badRecords: 0, missingRecords: 0, compared_blobs: 0 } });
   t.ok((job.result.bytes ?? 0) > 1.5 * LARGE_BYTES, 'the scrub read data and parity');
   await until('all voters follow', async () => (await pool.status()).voters.every(({ state }) => state === 'online'), 120_000);
   await pool.unmount();
