@@ -37,7 +37,7 @@ import { type Packer } from './packing/packer.js';
 import { placementOf, type Placement } from './read/placement.js';
 import type { ReadResult } from './read/reader.js';
 import { type QuotaKeeper, type QuotaLimits } from './tree/quota-keeper.js';
-import { clearDeadSessions, finishCuts, initialiseNamespace } from './recovery.js';
+import { clearDeadSessions, finishCuts, initialiseNamespace, newRoot } from './recovery.js';
 import { type Space, statusOf } from './content/space.js';
 
 /** The pauses before each request to the kernel to forget a file whose size it has wrong. */
@@ -91,6 +91,8 @@ export class PoolNamespace implements Namespace {
     await this.space.refresh();
     if (damage !== undefined && !readOnly) throw new DecodeError(damage);
     if (inherited !== undefined) await this.takeover.take(inherited);
+    const isNew = damage === undefined && this.metadataStore.counters.inodes === 0;
+    if (readOnly && isNew) this.#components.activeInodes.emptyRoot = newRoot(clock.now());
     if (readOnly) return;
     this.#options.storage.onLostBlob((blob) => isBlobDeleted(this.metadataStore, blob, clock));
     await initialiseNamespace(this.metadataStore, clock);

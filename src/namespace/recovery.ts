@@ -3,7 +3,7 @@
  * file can grow. The write-backs and orphans of dead daemons are removed in the background, in bounded steps (I10).
  */
 import { DecodeError } from '../base/data/bytes.js';
-import type { Clock } from '../base/async/clock.js';
+import type { Clock, Time } from '../base/async/clock.js';
 import { asOperatingError } from '../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../base/limits.js';
 import type { Log } from '../base/log.js';
@@ -21,31 +21,35 @@ import type { Ino } from './api/namespace.js';
 import type { ActiveInodes } from './inodes/active-inodes.js';
 import { abortWriteBack } from './content/staged-blobs.js';
 
+/** Returns the row of the root directory of a new pool. */
+export function newRoot(now: Time): InodeRow {
+  return {
+    ino: ROOT_INO,
+    mode: S_IFDIR | 0o755,
+    links: 2,
+    uid: 0,
+    gid: 0,
+    rdev: 0,
+    size: 0,
+    allocatedBytes: 0,
+    generation: 0,
+    flags: 0,
+    parent: ROOT_INO,
+    nextCookie: FIRST_COOKIE,
+    atime: now,
+    mtime: now,
+    ctime: now,
+    btime: now,
+    quota: 0,
+  };
+}
+
 /** Creates the root directory if it does not exist. */
 export async function initialiseNamespace(metadataStore: MetadataStore, clock: Clock): Promise<void> {
   if ((await metadataStore.index.get(inodeKey(ROOT_INO))) !== undefined) return;
-  const now = clock.now();
+  const root = newRoot(clock.now());
   await metadataStore.change(async (change) => {
-    const root: InodeRow = {
-      ino: change.newIno(),
-      mode: S_IFDIR | 0o755,
-      links: 2,
-      uid: 0,
-      gid: 0,
-      rdev: 0,
-      size: 0,
-      allocatedBytes: 0,
-      generation: 0,
-      flags: 0,
-      parent: ROOT_INO,
-      nextCookie: FIRST_COOKIE,
-      atime: now,
-      mtime: now,
-      ctime: now,
-      btime: now,
-      quota: 0,
-    };
-    change.putInode(root);
+    change.putInode({ ...root, ino: change.newIno() });
     change.count(1, 0);
   });
 }

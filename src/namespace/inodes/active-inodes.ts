@@ -24,6 +24,8 @@ import { ActiveInode } from './active-inode.js';
 import type { Unsaved } from './unsaved.js';
 
 export class ActiveInodes {
+  /** Stands for the root directory of a read-only pool that was never written to, and so has no rows. */
+  emptyRoot: InodeRow | undefined;
   readonly #metadataStore: MetadataStore;
   readonly #epoch: number;
   readonly #activeInodes = new NumberMap<ActiveInode>();
@@ -105,7 +107,7 @@ export class ActiveInodes {
 
   #readRow(ino: Ino): Awaitable<InodeRow> {
     return when(this.#metadataStore.inode(ino), (found) => {
-      const row = found ?? this.#ghosts.get(ino);
+      const row = found ?? (ino === this.emptyRoot?.ino ? this.emptyRoot : this.#ghosts.get(ino));
       if (row === undefined) throw new OperatingError('ESTALE', `inode ${ino} does not exist any more`);
       return row;
     });

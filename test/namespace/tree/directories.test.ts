@@ -376,3 +376,10 @@ t.test('statfs tells of the coded space and of what is on its way', async (test)
   const status = await namespace.statfs();
   test.match(status, { blockBytes: 4096, blocks: 1000, blocksFree: 1000 });
 });
+
+t.test('a new pool that is opened read-only shows an empty root directory', async (t) => {
+  const { namespace } = await openPool(t, { readOnly: true });
+  const names: string[] = [];
+  await namespace.readdir(ROOT, 0, true, ({ name }) => names.push(name) > 0);
+  t.same([(await namespace.getattr(ROOT)).mode, names, await namespace.lookup(ROOT, 'a')], [0o040755, ['.', '..'], undefined]);
+});
