@@ -127,6 +127,7 @@ export class MountSession {
     const options = {
       mountpoint,
       namespace: pool.namespace,
+      objectChanges: pool.namespace.objects.changes,
       source: definition.name,
       // Without a majority the daemon refuses changes itself: the kernel's flag could not be cleared when the voters return.
       readOnly: readOnly || pool.damage !== undefined,

@@ -24,7 +24,10 @@ export class FuseNotifier {
     this.#start = start;
   }
 
-  /** Resolves to 0 or an errno when the kernel has handled the message, and to ENODEV if the channel was closed first. */
+  /**
+   * Resolves to 0 or an errno when the kernel has handled the message. ENODEV means that the channel was closed first, and EAGAIN that the
+   * helper could not be started or was killed.
+   */
   async notify(message: Buffer): Promise<number> {
     const socket = this.#closed ? undefined : await (this.#socket ??= this.#connect());
     // A destroyed socket accepts nothing, and may already have emitted its close event.
@@ -59,7 +62,7 @@ export class FuseNotifier {
     // If the helper was killed, the next notification starts a new one.
     socket.on('close', () => {
       this.#socket = undefined;
-      for (const number of [...this.#waiting.keys()]) this.#settle(number, errnoNumber('ENODEV'));
+      for (const number of [...this.#waiting.keys()]) this.#settle(number, errnoNumber(this.#closed ? 'ENODEV' : 'EAGAIN'));
     });
     return socket;
   }

@@ -12,6 +12,7 @@ import { readFile, rm, writeFile } from 'node:fs/promises';
 import { errnoName, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { nativeIo } from '../../base/native/native-io.js';
 import { MOUNT_STATE_BYTES, MOUNT_STATE_BYTES_MIN, MountState, WRITTEN_BYTES } from '../../frontend/fuse/session/mount-state.js';
+import { OUTDATED_BYTES } from '../../frontend/fuse/session/outdated-records.js';
 import { decodeInode, encodeInode, type InodeRow } from '../../index/schema/inode-row.js';
 import type { LogPoint } from '../../quorum/api/state-machine.js';
 import type { Folders, PoolIdentity } from '../config/folders.js';
@@ -108,14 +109,16 @@ export async function openMountState(
     if (bytesMin < bytes) return map(file, bytesMin);
     throw new OperatingError(errnoName(-memory), 'the state of the mount cannot be mapped into memory', { path: file });
   };
-  // Map the fixed-size file first, because the other one can fall back to a smaller size.
+  // Map the fixed-size files first, because the last one can fall back to a smaller size.
   const written = map(await adoptSharedPath(folders, pool, 'written'), WRITTEN_BYTES);
-  return new MountState(map(path, MOUNT_STATE_BYTES, MOUNT_STATE_BYTES_MIN), !inherited, written);
+  const outdated = map(await adoptSharedPath(folders, pool, 'outdated'), OUTDATED_BYTES);
+  return new MountState(map(path, MOUNT_STATE_BYTES, MOUNT_STATE_BYTES_MIN), !inherited, written, outdated);
 }
 
 /** Deletes the shared state of a mount that has ended. */
 export async function removeMountState(folders: Folders, pool: PoolIdentity): Promise<void> {
-  for (const kind of ['mount', 'written', 'ghosts', 'view'] as const) await rm(await adoptSharedPath(folders, pool, kind), { force: true });
+  for (const kind of ['mount', 'written', 'outdated', 'ghosts', 'view'] as const)
+    await rm(await adoptSharedPath(folders, pool, kind), { force: true });
 }
 
 function viewText({ position, chain }: LogPoint): string {

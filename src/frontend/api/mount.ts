@@ -4,6 +4,7 @@ import type { Durations } from '../../base/async/histogram.js';
 import type { Traffic } from '../../base/data/traffic.js';
 import type { Log } from '../../base/log.js';
 import type { Ino, Namespace } from '../../namespace/api/namespace.js';
+import type { ObjectChangeFeed } from '../../namespace/api/object-store.js';
 
 /** The ways to exchange requests with the kernel: our own channel to /dev/fuse (`fuse/`), or the fuse-native package (`fuse-native/`). */
 export const BINDINGS = ['channel', 'fuse-native'] as const;
@@ -15,6 +16,8 @@ export type Describe = (ino: Ino, name: string) => Promise<string | undefined>;
 export interface MountRequest {
   readonly mountpoint: string;
   readonly namespace: Namespace;
+  /** Reports the changes of the namespace that do not pass through the mount. */
+  readonly objectChanges?: ObjectChangeFeed;
   /** The source that mount(8) and df(1) show. It must not contain a comma or a backslash. */
   readonly source?: string;
   readonly readOnly?: boolean;

@@ -63,6 +63,8 @@ export interface FrontEndOptions {
   readonly dropAttributes?: (ino: Ino) => Promise<void>;
   /** Makes the kernel look this name up again before using it. The default does nothing. */
   readonly dropName?: Context['dropName'];
+  /** Knows what the object store has changed. By default, all changes pass through the mount. */
+  readonly outdated?: Context['outdated'] | undefined;
   /** The newest minor protocol version to use. The default is the newest that we support. */
   readonly protocolMinorMax?: number | undefined;
   /** Supplies the `user.ostraka.…` attributes, which show where a file is stored. */
@@ -160,6 +162,7 @@ export class FuseFrontEnd {
       state: this.#state,
       retries: this.#retries,
       priming: this.#priming,
+      outdated: options.outdated ?? { inUse: false, has: () => false, renamed: () => undefined },
       describe: options.describe,
       setxattrExtended: () => this.#negotiated?.setxattrExtended ?? false,
       expiresNames: () => this.#negotiated?.expiresNames ?? false,

@@ -33,7 +33,9 @@ import { stillMounted, removeMount, usableMountpoint, usableSource } from './mou
 import type { Negotiated } from './wire/negotiate.js';
 import type { LoseWrite } from './operations/resent.js';
 import { Notifications } from './cache/notifications.js';
+import { OutdatedCaches } from './cache/outdated-caches.js';
 import { Retrieval } from './cache/retrieval.js';
+import { OutdatedRecords } from './session/outdated-records.js';
 import { FUSE_MINOR_PRUNE, IN_HEADER_BYTES, WRITE_IN_BYTES } from './wire/protocol.js';
 import { MOUNT_SUBTYPE, MOUNT_TYPE, mayMount } from './stale-mount.js';
 
@@ -99,6 +101,7 @@ export class FuseMount implements Mount {
     await this.invalidateInode(ino, true).catch(ignoreFailure);
     if ((this.negotiated?.minor ?? 0) >= FUSE_MINOR_PRUNE) await this.#notifications.send(encodePrune(ino)).catch(ignoreFailure);
   });
+  readonly #outdated: OutdatedCaches | undefined;
   readonly #gone: () => void;
   #isClosed = false;
   #counters: FuseChannelCounters | undefined;
@@ -134,13 +137,24 @@ export class FuseMount implements Mount {
       onGone: gone,
     });
     const clock = (this.#clock = options.clock ?? systemClock);
-    const { namespace, controlFiles } = options;
+    const { namespace, controlFiles, objectChanges, log = () => undefined } = options;
+    this.#outdated =
+      objectChanges &&
+      new OutdatedCaches({
+        changes: objectChanges,
+        records: options.state?.outdated ?? new OutdatedRecords(),
+        send: (message) => this.#notifications.send(message),
+        negotiated: () => this.negotiated,
+        clock,
+        log,
+      });
     this.#frontEnd = new FuseFrontEnd({
       namespace: controlFiles === undefined ? namespace : new ControlNamespace(namespace, new ControlDirectory(controlFiles, clock.now())),
       channel: this.#channel,
       validity: { entrySeconds: FUSE_VALIDITY_SECONDS, attributeSeconds: FUSE_VALIDITY_SECONDS },
       clock,
-      log: options.log ?? (() => undefined),
+      log,
+      outdated: this.#outdated,
       describe: async (ino, name) => (isControlInode(ino) ? undefined : options.describe?.(ino, name)),
       invalidate: (ino) => {
         this.forget(ino);
@@ -249,7 +263,7 @@ export class FuseMount implements Mount {
     const late = this.#clock.sleep(SUSPEND_LIMIT_MS).then(() => 'late' as const);
     for (;;) {
       // The kernel may have to write back before it accepts a notification, and it cannot while the mount is suspended.
-      const quiet = this.forgotten().then(() => this.#notifications.idle());
+      const quiet = Promise.all([this.forgotten(), this.#outdated?.idle()]).then(() => this.#notifications.idle());
       if ((await Promise.race([quiet, late])) === 'late') break;
       const notified = this.#notifications.next().then(() => 'again' as const);
       if ((await Promise.race([this.#frontEnd.suspend(), notified, late])) === undefined) return this.#fd;

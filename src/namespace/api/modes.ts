@@ -30,6 +30,8 @@ export const opensWriteOnly = (flags: number): boolean => (flags & O_ACCMODE) ==
 /** Returns true if a file created with O_TMPFILE and these flags may never be given a name. */
 export const staysUnnamed = (flags: number): boolean => (flags & O_EXCL) !== 0;
 
+export const createsExclusively = (flags: number): boolean => (flags & O_EXCL) !== 0;
+
 export const truncatesOnOpen = (flags: number): boolean => (flags & O_TRUNC) !== 0;
 
 /**

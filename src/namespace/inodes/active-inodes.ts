@@ -86,6 +86,11 @@ export class ActiveInodes {
     return ino === ROOT_INO || ino < this.#inheritedEnd || this.#lookups.has(ino);
   }
 
+  /** Returns true if lookups that this process counted are outstanding. */
+  hasLookups(ino: Ino): boolean {
+    return this.#lookups.has(ino);
+  }
+
   /** Subtracts lookups, and returns true if the kernel no longer knows the inode. */
   forget(ino: Ino, count: number, delivered: boolean): boolean {
     if (this.#lookups.add(ino, -count) > 0 || (!delivered && ino < this.#inheritedEnd)) return false;

@@ -4,8 +4,9 @@ import { allSettled } from '../../base/errors.js';
 import { objectsUsedKey } from '../../index/schema/bucket-rows.js';
 import { encodeSetting } from '../../index/schema/pool-rows.js';
 import type { Activity } from '../activity.js';
-import { isDirectory } from '../api/modes.js';
-import { ObjectError, type Bucket, type Outdated } from '../api/object-store.js';
+import { isDirectory, S_IFDIR } from '../api/modes.js';
+import type { Ino } from '../api/namespace.js';
+import { ObjectError, type Bucket, type ObjectChangeFeed, type Outdated } from '../api/object-store.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
@@ -23,15 +24,23 @@ export interface ObjectChangesOptions {
 
 type Body<T> = (change: MetadataTransaction, now: Time) => Promise<T>;
 
-export class ObjectChanges {
-  /** Is called at the moment of a commit, and resolves when the kernel has dropped what it had cached. The mount sets it. */
-  onOutdated: ((outdated: Outdated) => Promise<void>) | undefined;
+export class ObjectChanges implements ObjectChangeFeed {
+  beforeCommit: ObjectChangeFeed['beforeCommit'];
+  onOutdated: ObjectChangeFeed['onOutdated'];
   readonly #options: ObjectChangesOptions;
   /** The calls of `onOutdated` in progress. The requests in progress bound them. */
   readonly #notifying = new Set<Promise<void>>();
 
   constructor(options: ObjectChangesOptions) {
     this.#options = options;
+  }
+
+  get hasBuckets(): boolean {
+    return this.#options.metadataStore.buckets.size > 0;
+  }
+
+  hasLookups(ino: Ino): boolean {
+    return this.#options.activeInodes.hasLookups(ino);
   }
 
   /** @throws ObjectError NoSuchBucket if the bucket was deleted after the caller found it */
@@ -60,11 +69,13 @@ export class ObjectChanges {
     const { metadataStore, activity, checkWritable, now } = this.#options;
     checkWritable();
     return activity.during(async () => {
-      const { value } = await metadataStore.change((change) => {
+      const { value } = await metadataStore.change(async (change) => {
         change.onCommit(() => {
           this.#notify(change);
         });
-        return body(change, now());
+        const result = await body(change, now());
+        this.beforeCommit?.(outdatedBy(change, () => true));
+        return result;
       });
       // A result may rest on earlier changes, as when a key is already deleted. The wait therefore covers those too.
       for (const result of await allSettled([metadataStore.index.durable(), ...this.#notifying]))
@@ -74,16 +85,21 @@ export class ObjectChanges {
   }
 
   #notify(change: MetadataTransaction): void {
-    const { activeInodes } = this.#options;
     if (this.onOutdated === undefined) return;
-    const names = [...change.names.values()].filter(({ parent }) => activeInodes.isLookedUp(parent));
-    const inodes = [...change.inodes]
-      .filter(([ino]) => activeInodes.isLookedUp(ino))
-      .map(([ino, row]) => ({ ino, isDirectory: row !== undefined && isDirectory(row.mode) }));
-    if (names.length + inodes.length === 0) return;
-    const notified = this.onOutdated({ names, inodes });
+    // Even if this change outdates nothing, the mount may still be catching up with the changes of an earlier daemon.
+    const notified = this.onOutdated(outdatedBy(change, (ino) => this.#options.activeInodes.isLookedUp(ino)));
     const forget = (): boolean => this.#notifying.delete(notified);
     this.#notifying.add(notified);
     notified.then(forget, forget);
   }
+}
+
+function outdatedBy(change: MetadataTransaction, isCached: (ino: Ino) => boolean): Outdated {
+  const names = [...change.names.values()]
+    .filter(({ parent }) => isCached(parent))
+    .map(({ parent, name, row }) => ({ parent, name, ...(row?.type === S_IFDIR && { isNewDirectory: true as const }) }));
+  const inodes = [...change.inodes]
+    .filter(([ino]) => isCached(ino))
+    .map(([ino, row]) => ({ ino, isDirectory: row !== undefined && isDirectory(row.mode) }));
+  return { names, inodes };
 }

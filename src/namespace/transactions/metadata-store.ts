@@ -195,7 +195,9 @@ export class MetadataStore {
     return when(this.index.get(inodeKey(ino)), (value) => {
       if (value === undefined) return undefined;
       const row = decodeInode(ino, value);
-      if (version === this.#version) this.#inodes.set(ino, row);
+      // The kernel would cache an outdated row, and the commit has not notified it of an inode that it had not looked up yet.
+      if (version !== this.#version) return this.#inodes.get(ino) ?? row;
+      this.#inodes.set(ino, row);
       return row;
     });
   }

@@ -118,9 +118,15 @@ export class Directories {
     if (name.length > NAME_BYTES_MAX) refuse('ENAMETOOLONG', `a name of ${name.length} bytes is too long`);
     if (name === '.') return this.#found(parent);
     if (name === '..') return when(this.#activeInodes.row(parent), (row) => this.#found(row.parent));
-    return when(this.#metadataStore.dirent(parent, name), (dirent) =>
-      dirent === undefined ? this.#missed(parent) : this.#found(dirent.ino),
-    );
+    return this.#named(parent, name, 0);
+  }
+
+  /** @param gone the inode that the name led to a moment ago; the object store can replace it while the kernel has the directory locked */
+  #named(parent: Ino, name: string, gone: Ino): Awaitable<Attributes | undefined> {
+    return when(this.#metadataStore.dirent(parent, name), (dirent) => {
+      if (dirent === undefined || dirent.ino === gone) return this.#missed(parent);
+      return when(this.#found(dirent.ino), (attributes) => attributes ?? this.#named(parent, name, dirent.ino));
+    });
   }
 
   #missed(parent: Ino): Awaitable<undefined> {
@@ -339,8 +345,12 @@ export class Directories {
       const { ino: listed, name, type } = decodeOrder(row.value);
       if (!plus) return room({ ino: listed, name, type, nextOffset: after, attributes: undefined });
       return when(this.#listed(listed), (inode) => {
-        // Removed since the scan.
-        if (inode === undefined) return true;
+        // The inode was removed since the scan, but another one may have taken its place.
+        if (inode === undefined)
+          return when(this.#metadataStore.dirent(ino, name), (now) => {
+            if (now?.cookie !== after || now.ino === listed) return true;
+            return room({ ino: now.ino, name, type: now.type, nextOffset: after, attributes: undefined });
+          });
         const attributes = inode === DAMAGED ? undefined : this.#attributes(inode);
         const taken = room({ ino: listed, name, type, nextOffset: after, attributes });
         if (taken && attributes !== undefined) this.#activeInodes.remember(listed);

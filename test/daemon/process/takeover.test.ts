@@ -7,6 +7,7 @@ import { nativeIo } from '../../../src/base/native/native-io.js';
 import { journalFolder, ownFolders } from '../../../src/daemon/config/folders.js';
 import { openMountState, removeMountState } from '../../../src/daemon/process/takeover.js';
 import { MOUNT_STATE_BYTES, MOUNT_STATE_BYTES_MIN, MountState, WRITTEN_BYTES } from '../../../src/frontend/fuse/session/mount-state.js';
+import { OUTDATED_BYTES } from '../../../src/frontend/fuse/session/outdated-records.js';
 import { run } from '../../support/run.js';
 
 const source = (path: string): string => JSON.stringify(join(import.meta.dirname, '../../../src', path));
@@ -49,8 +50,8 @@ const LITTLE_ROOM = `
   console.log(readdirSync(folder).sort().map((name) => name.replace(/-.*-/, '-') + ' ' + statSync(folder + '/' + name).size).join());`;
 
 t.test('it has fewer places where there is little shared memory', { skip: process.geteuid?.() !== 0 && 'needs root' }, async (t) => {
-  const bytes = MOUNT_STATE_BYTES + WRITTEN_BYTES - 100_000;
+  const bytes = MOUNT_STATE_BYTES + WRITTEN_BYTES + OUTDATED_BYTES - 100_000;
   const inside = `mount -t tmpfs -o size=${bytes} none /dev/shm && exec "$@"`;
   const { stdout } = await run('unshare', ['-m', 'sh', '-c', inside, 'sh', process.execPath, '--input-type=module', '-e', LITTLE_ROOM]);
-  t.equal(stdout.trim(), `mount-p ${MOUNT_STATE_BYTES_MIN},written-p ${WRITTEN_BYTES}`);
+  t.equal(stdout.trim(), `mount-p ${MOUNT_STATE_BYTES_MIN},outdated-p ${OUTDATED_BYTES},written-p ${WRITTEN_BYTES}`);
 });

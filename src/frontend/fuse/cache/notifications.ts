@@ -9,6 +9,8 @@ import { errnoNumber } from '../../../base/errors.js';
 /** Results that mean success, that the kernel no longer had the item cached, or that the mount has ended. */
 const HARMLESS = new Set([0, errnoNumber('ENOENT'), errnoNumber('ENODEV'), errnoNumber('ENOTCONN'), errnoNumber('ENOTDIR')]);
 
+export const isHarmless = (errno: number): boolean => HARMLESS.has(errno);
+
 /** The most notifications in flight. Each occupies a thread. */
 export const IN_FLIGHT_MAX = 64;
 

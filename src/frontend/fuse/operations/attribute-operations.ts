@@ -11,7 +11,7 @@ import { errnoNumber, OperatingError } from '../../../base/errors.js';
 import { ACCESS_ACL } from '../../../namespace/api/acl.js';
 import { privilegesLost, S_ISGID, XATTR_CREATE } from '../../../namespace/api/modes.js';
 import type { Attributes, Caller, Ino, Namespace } from '../../../namespace/api/namespace.js';
-import type { Context, Operation } from './context.js';
+import { unorderedValidity, type Context, type Operation } from './context.js';
 import {
   decodeGetattr,
   decodeGetxattr,
@@ -72,7 +72,7 @@ export function attributeOperations(context: Context): Map<number, Operation> {
     return when(kills ? modeWithoutPrivileges(namespace, request.ino, request) : undefined, (mode) => {
       const change = mode === undefined ? asked : { ...asked, mode };
       return when(namespace.setattr(request.ino, change, request, handle), (attributes) => {
-        encodeAttrOut(outbox.memory, outbox.reserve(request, ATTR_OUT_BYTES), attributes, validity);
+        encodeAttrOut(outbox.memory, outbox.reserve(request, ATTR_OUT_BYTES), attributes, unorderedValidity(context));
       });
     });
   }

@@ -2,6 +2,7 @@
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import type { Ino, Namespace } from '../../../namespace/api/namespace.js';
 import type { Describe } from '../../api/mount.js';
+import type { OutdatedCaches } from '../cache/outdated-caches.js';
 import type { Validity } from '../wire/encode.js';
 import type { MountState } from '../session/mount-state.js';
 import type { Outbox } from '../session/outbox.js';
@@ -27,6 +28,8 @@ export interface Context {
   readonly retries: Retries;
   /** Must be informed of every file that is opened. */
   readonly priming: Priming;
+  /** The names that the object store has changed behind the kernel's caches. */
+  readonly outdated: Pick<OutdatedCaches, 'inUse' | 'has' | 'renamed'>;
   /** Supplies the `user.ostraka.…` attributes. */
   readonly describe: Describe | undefined;
   /** SETXATTR_EXT was negotiated. */
@@ -46,4 +49,12 @@ export interface Context {
    * unlocked.
    */
   dropName(parent: Ino, name: string): void;
+}
+
+/**
+ * Returns the validity for a reply whose attributes the kernel applies even if a notification has overtaken it (SETATTR, LINK, MKDIR).
+ * While the object store is in use, the kernel may not cache those.
+ */
+export function unorderedValidity({ validity, outdated }: Context): Validity {
+  return outdated.inUse ? { ...validity, attributeSeconds: 0 } : validity;
 }

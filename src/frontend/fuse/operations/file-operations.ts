@@ -3,9 +3,9 @@ import { Buffer } from 'node:buffer';
 import { assert } from '../../../base/assert.js';
 import { withFinally, when, type Awaitable } from '../../../base/async/awaitable.js';
 import { lengthOf } from '../../../base/data/bytes.js';
-import { isErrno } from '../../../base/errors.js';
+import { isErrno, OperatingError } from '../../../base/errors.js';
 import { FUSE_IO_BYTES_MAX, READ_ALONE_BYTES_MAX } from '../../../base/limits.js';
-import { opensWriteOnly } from '../../../namespace/api/modes.js';
+import { createsExclusively, opensWriteOnly } from '../../../namespace/api/modes.js';
 import type { Attributes, Handle } from '../../../namespace/api/namespace.js';
 import { clearPrivileges } from './attribute-operations.js';
 import type { Context, Operation } from './context.js';
@@ -61,9 +61,28 @@ export function openOperations(context: Context): Map<number, Operation> {
   }
 
   function create(request: Request): Awaitable<void> {
-    const { name, mode, flags } = decodeCreate(request);
-    const created = namespace.create(request.ino, checked(name), mode, flags, request);
-    return made(request, flags, false, invalidateOnFailure(context, created, [[request.ino, name]]));
+    const asked = decodeCreate(request);
+    const { name, mode, flags } = asked;
+    let created: Made;
+    try {
+      created = namespace.create(request.ino, checked(name), mode, flags, request);
+    } catch (thrown) {
+      return notCreated(request, asked, thrown);
+    }
+    const answered = made(request, flags, false, invalidateOnFailure(context, created, [[request.ino, name]]));
+    return answered instanceof Promise ? answered.catch((thrown: unknown) => notCreated(request, asked, thrown)) : undefined;
+  }
+
+  /**
+   * Handles a name that the object store created while the kernel took it for missing. We must not open that file here, because the kernel
+   * checks no permissions on a file that it believes to be new. ESTALE makes it look the name up again, but only once. If the name was
+   * missing even then, the caller gets a file that the object has already replaced. The object store is still waiting for this directory's
+   * lock, so that is a valid order of the two calls.
+   */
+  function notCreated(request: Request, { name, mode, flags }: ReturnType<typeof decodeCreate>, thrown: unknown): Awaitable<void> {
+    if (!isErrno(thrown, 'EEXIST') || createsExclusively(flags) || !context.outdated.has(request.ino, name)) throw thrown;
+    if (!context.retries.hasMissed(request.pid, request.ino, name)) throw new OperatingError('ESTALE', 'the name was created meanwhile');
+    return made(request, flags, true, namespace.createUnnamed(request.ino, mode, flags, request));
   }
 
   /** O_TMPFILE. */

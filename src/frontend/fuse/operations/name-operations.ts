@@ -3,7 +3,7 @@ import { when, type Awaitable } from '../../../base/async/awaitable.js';
 import { isErrno, OperatingError, orElse } from '../../../base/errors.js';
 import { NAME_BYTES_MAX, SYMLINK_BYTES_MAX } from '../../../base/limits.js';
 import type { Attributes, Ino, RenameFlags } from '../../../namespace/api/namespace.js';
-import type { Context, Operation } from './context.js';
+import { unorderedValidity, type Context, type Operation } from './context.js';
 import {
   decodeLink,
   decodeMkdir,
@@ -85,6 +85,7 @@ function renameAs(context: Context, request: Request, { newParent, name, newName
   };
   const invalidated = when(invalidateOnFailure(context, renamed, names, wasMade), (moved) => dropListings(context, moved));
   return when(invalidated, () => {
+    context.outdated.renamed(names);
     outbox.done(request);
   });
 }
@@ -92,16 +93,13 @@ function renameAs(context: Context, request: Request, { newParent, name, newName
 export function nameOperations(context: Context): Map<number, Operation> {
   const { namespace, outbox, validity, retries } = context;
 
-  function entry(request: Request, attributes: Attributes): void {
-    encodeEntry(outbox.memory, outbox.reserve(request, ENTRY_OUT_BYTES), attributes, validity);
-  }
-
   function lookup(request: Request): Awaitable<void> {
     const name = checked(decodeName(request));
     const found = retries.isExpected(request.pid)
       ? retries.found(request.pid, () => namespace.lookup(request.ino, name, request))
       : namespace.lookup(request.ino, name, request);
     return when(found, (attributes) => {
+      if (attributes === undefined) retries.missed(request.pid, request.ino, name);
       lookedUp(request, attributes);
     });
   }
@@ -110,14 +108,14 @@ export function nameOperations(context: Context): Map<number, Operation> {
     if (request.abandoned) {
       // The request was already answered with EINTR, so the kernel never learns of this lookup.
       if (found !== undefined) namespace.forget(found.ino, 1, false);
-    } else if (found !== undefined) entry(request, found);
+    } else if (found !== undefined) encodeEntry(outbox.memory, outbox.reserve(request, ENTRY_OUT_BYTES), found, validity);
     else encodeNoEntry(outbox.memory, outbox.reserve(request, ENTRY_OUT_BYTES), validity);
   }
 
   /** Answers with the new entry. */
   function made(request: Request, name: string, attributes: Awaitable<Attributes>): Awaitable<void> {
     return when(invalidateOnFailure(context, attributes, [[request.ino, name]]), (there) => {
-      entry(request, there);
+      encodeEntry(outbox.memory, outbox.reserve(request, ENTRY_OUT_BYTES), there, unorderedValidity(context));
     });
   }
 

@@ -3,9 +3,9 @@
  * (FUSE_NOTIFY_RESEND, Linux 6.9 and later), which does not know whether they were carried out. Most are safe to repeat. The others first
  * check whether their work is already done.
  *
- * That check is reliable. The kernel looks a name up before it requests a change, it keeps the directory locked until it has the reply, and
- * all changes pass through the mount. So if a name to be created exists, this request created it, and if a name to be removed is gone, this
- * request removed it.
+ * The kernel looks a name up before it requests a change, and it keeps the directory locked until it has the reply. So if a name to be
+ * created exists, this request created it, and if a name to be removed is gone, this request removed it. The exception is a name that the
+ * object store has changed. Its notification is still waiting for that lock, and the request counts as the later of the two changes.
  *
  * If several daemons in a row die right after a takeover, the next one refuses all resent requests (`refusals`).
  */
@@ -37,11 +37,12 @@ type Done = (request: Request) => Promise<boolean>;
 
 /** Changes of names and attributes. */
 function changes(context: Context): [number, Done][] {
-  const { namespace, outbox, validity, state } = context;
+  const { namespace, outbox, validity, state, outdated } = context;
 
   const made =
     (nameOf: (request: Request) => string): Done =>
     async (request) => {
+      if (outdated.has(request.ino, nameOf(request))) return false;
       const found = await namespace.lookup(request.ino, nameOf(request), request);
       if (found === undefined) return false;
       encodeEntry(outbox.memory, outbox.reserve(request, ENTRY_OUT_BYTES), found, validity);
@@ -71,13 +72,17 @@ function changes(context: Context): [number, Done][] {
       const back = await find(request, request.ino, name);
       const isExchange = (flags & RenameBit.EXCHANGE) !== 0;
       const isDone = isExchange ? back !== undefined && state.noted(request.number())?.second === back.ino : back === undefined;
-      if (!isDone) return false;
+      if (!isDone || (outdated.has(request.ino, name) && (await find(request, newParent, newName)) === undefined)) return false;
       // The daemon may have died before the kernel dropped the listings of moved directories.
       const moved = request.ino === newParent ? [] : [await find(request, newParent, newName), back];
       await dropListings(
         context,
         moved.flatMap((there) => (there !== undefined && isDirectory(there.mode) ? [there.ino] : [])),
       );
+      outdated.renamed([
+        [request.ino, name],
+        [newParent, newName],
+      ]);
       return true;
     });
 
@@ -103,7 +108,7 @@ function changes(context: Context): [number, Done][] {
 }
 
 /** Requests that return a handle. The mount state records each handle with the number of its request. */
-function opens({ namespace, outbox, validity, state }: Context): [number, Done][] {
+function opens({ namespace, outbox, validity, state, outdated }: Context): [number, Done][] {
   function answer(request: Request, file: Attributes, handle: Handle): void {
     const at = outbox.reserve(request, ENTRY_OUT_BYTES + OPEN_OUT_BYTES);
     encodeOpen(outbox.memory, encodeEntry(outbox.memory, at, file, validity), handle, OpenReplyFlag.KEEP_CACHE);
@@ -128,6 +133,7 @@ function opens({ namespace, outbox, validity, state }: Context): [number, Done][
   async function created(request: Request): Promise<boolean> {
     if (await madeUnnamed(request)) return true;
     const { name, flags } = decodeCreate(request);
+    if (outdated.has(request.ino, name)) return false;
     const found = await namespace.lookup(request.ino, name, request);
     if (found === undefined) return false;
     const handle = await namespace.open(found.ino, flags, request);

@@ -15,6 +15,7 @@ import { unsavedIn } from '../../../namespace/inodes/unsaved-records.js';
 import { FUSE_REQUESTS_MAX } from '../../limits.js';
 import { isControlInode } from './control-directory.js';
 import { negotiatedFrom, wordsOf, type Negotiated } from '../wire/negotiate.js';
+import { OutdatedRecords } from './outdated-records.js';
 
 const VERSION = 1;
 const HEADER_WORDS = 64;
@@ -52,6 +53,7 @@ export class MountState {
   /** The tables in which the namespace records uncommitted changes: the files, and their written ranges. */
   readonly unsaved: SlotTable;
   readonly written: SlotTable;
+  readonly outdated: OutdatedRecords;
   /** True if an earlier process maintained `written`. */
   readonly #knowsWritten: boolean;
   readonly #inodes = new NumberMap<Ino>();
@@ -63,8 +65,10 @@ export class MountState {
    * @param memory MOUNT_STATE_BYTES or MOUNT_STATE_BYTES_MIN long
    * @param isNew true if the memory holds only zeros; otherwise it holds the state of an earlier process
    * @param written WRITTEN_BYTES long; all zeros if the earlier process was of a version without this table
+   * @param outdated OUTDATED_BYTES long; the same applies
    */
-  constructor(memory = new ArrayBuffer(MOUNT_STATE_BYTES), isNew = true, written = new ArrayBuffer(WRITTEN_BYTES)) {
+  constructor(memory = new ArrayBuffer(MOUNT_STATE_BYTES), isNew = true, written = new ArrayBuffer(WRITTEN_BYTES), outdated?: ArrayBuffer) {
+    this.outdated = new OutdatedRecords(outdated);
     const rows = [ROWS, ROWS_MIN].find((count) => bytesFor(count) === memory.byteLength);
     const tableWords = COLUMNS * must(rows, 'the state of a mount has its size');
     this.#header = new Float64Array(memory, 0, HEADER_WORDS);

@@ -26,6 +26,8 @@ type Release = () => Promise<void>;
 interface Retry {
   readonly releases: Release[];
   cancel: Cancel;
+  /** The last name that the thread did not find since the ESTALE. */
+  missed?: { readonly parent: Ino; readonly name: string };
 }
 
 export class Retries {
@@ -60,6 +62,18 @@ export class Retries {
 
   isExpected(thread: number): boolean {
     return this.#retries.has(thread);
+  }
+
+  /** Records that a lookup of this thread found nothing. */
+  missed(thread: number, parent: Ino, name: string): void {
+    const retry = this.#retries.get(thread);
+    if (retry !== undefined) retry.missed = { parent, name };
+  }
+
+  /** Returns true if the thread may be walking its path for the second time, and found this name missing. */
+  hasMissed(thread: number, parent: Ino, name: string): boolean {
+    const missed = this.#retries.get(thread)?.missed;
+    return missed?.parent === parent && missed.name === name;
   }
 
   /**

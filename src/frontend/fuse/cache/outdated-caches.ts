@@ -1,0 +1,219 @@
+/**
+ * Makes the kernel drop what changes through the object store have outdated (I11). ../README.md explains the races with the kernel.
+ *
+ * Changes are collected into rounds, which merges the notifications for a busy directory. One round is sent while the next one fills. A
+ * round sends its names first and its inodes afterwards: the kernel takes a name only under its directory's lock, so every reply that it
+ * was still applying there is in its caches by the time those are dropped.
+ */
+import type { Buffer } from 'node:buffer';
+import type { Clock } from '../../../base/async/clock.js';
+import { Semaphore } from '../../../base/async/semaphore.js';
+import { errnoName, errnoNumber, ignoreFailure, OperatingError } from '../../../base/errors.js';
+import type { Log } from '../../../base/log.js';
+import type { Ino } from '../../../namespace/api/namespace.js';
+import type { ObjectChangeFeed, Outdated } from '../../../namespace/api/object-store.js';
+import { PREPARED, recordBytes, type OutdatedRecords } from '../session/outdated-records.js';
+import { encodeInvalidateEntry, encodeInvalidateInode, encodePrune } from '../wire/encode.js';
+import type { Negotiated } from '../wire/negotiate.js';
+import { FUSE_MINOR_PRUNE } from '../wire/protocol.js';
+import { IN_FLIGHT_MAX, isHarmless } from './notifications.js';
+
+/** Our notifications may all wait for a directory whose lock holder waits for another notification, so they leave most threads free. */
+const THREADS = IN_FLIGHT_MAX / 4;
+/** The pauses before an inode's notification is repeated because the kernel has not applied the reply that introduces the inode. */
+const UNKNOWN_PAUSES_MS = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 2048];
+/** The pauses before a failed round is repeated. The last one applies from then on, and the waiting changes fail before it. */
+const FAILURE_PAUSES_MS = [10, 100, 1000];
+/** The part of an area that changes leave free for the names that `renamed` adds. */
+const RENAME_ROOM_BYTES = 16_384;
+const ENOENT = errnoNumber('ENOENT');
+
+export interface OutdatedCachesOptions {
+  readonly changes: ObjectChangeFeed;
+  readonly records: OutdatedRecords;
+  /** Resolves to an errno or 0. */
+  readonly send: (message: Buffer) => Promise<number>;
+  readonly negotiated: () => Pick<Negotiated, 'expiresNames' | 'minor'> | undefined;
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
+interface Name {
+  readonly parent: Ino;
+  readonly name: string;
+  /** It is enough to mark the name as expired, which does not disturb a process that already uses it. */
+  readonly expires: boolean;
+}
+
+const keyOf = (parent: Ino, name: string): string => `${parent}/${name}`;
+
+class Round {
+  /** A name is removed when the kernel has dropped it. */
+  readonly names = new Map<string, Name>();
+  readonly inodes = new Map<Ino, Outdated['inodes'][number]>();
+  resolve: () => void = () => undefined;
+  reject: (error: Error) => void = () => undefined;
+  readonly done = new Promise<void>((resolve, reject) => {
+    this.resolve = resolve;
+    this.reject = reject;
+  });
+
+  constructor(readonly area: 0 | 1) {
+    this.done.catch(ignoreFailure);
+  }
+
+  get isEmpty(): boolean {
+    return this.names.size + this.inodes.size === 0;
+  }
+
+  add({ names, inodes }: Outdated, expires = false): void {
+    for (const { parent, name, isNewDirectory } of names) {
+      const key = keyOf(parent, name);
+      this.names.set(key, { parent, name, expires: (expires || isNewDirectory === true) && this.names.get(key)?.expires !== false });
+    }
+    for (const inode of inodes) this.inodes.set(inode.ino, inode);
+  }
+}
+
+export class OutdatedCaches {
+  readonly #options: OutdatedCachesOptions;
+  readonly #threads = new Semaphore(THREADS);
+  #sending: Round | undefined;
+  #filling = new Round(0);
+  #running: Promise<void> | undefined;
+
+  /** Subscribes to the changes, and starts to send what an earlier daemon has left in the records. */
+  constructor(options: OutdatedCachesOptions) {
+    this.#options = options;
+    const { changes, records } = options;
+    changes.beforeCommit = (outdated) => {
+      if (recordBytes(outdated) + RENAME_ROOM_BYTES > records.room(this.#filling.area))
+        throw new OperatingError('EAGAIN', 'too many changes are waiting for the kernel to update the mount');
+      records.clear(PREPARED);
+      records.add(PREPARED, outdated);
+    };
+    changes.onOutdated = (outdated) => this.#committed(outdated);
+    // The names may be up to date and in use, and no reply of the earlier daemon is still under way.
+    for (const area of [0, 1, PREPARED] as const) this.#filling.add(records.read(area), true);
+    if (this.#filling.isEmpty) return;
+    // The next change overwrites the prepared area.
+    records.add(records.room(0) > records.room(1) ? 0 : 1, records.read(PREPARED));
+    records.clear(PREPARED);
+    this.#start();
+  }
+
+  /** True if the object store may change the namespace. */
+  get inUse(): boolean {
+    return this.#options.changes.hasBuckets;
+  }
+
+  /** Returns true if the object store has changed this name and the kernel may not know that yet. */
+  has(parent: Ino, name: string): boolean {
+    if (this.#running === undefined) return false;
+    const key = keyOf(parent, name);
+    return this.#filling.names.has(key) || this.#sending?.names.has(key) === true;
+  }
+
+  /**
+   * Call this before answering a rename. The kernel moves its cached entries, so an outdated one would escape its notification.
+   * @param names the two pairs of parent and name
+   */
+  renamed(names: readonly (readonly [Ino, string])[]): void {
+    if (!names.some(([parent, name]) => this.has(parent, name))) return;
+    const outdated = { names: names.map(([parent, name]) => ({ parent, name })), inodes: [] };
+    const sending = this.#sending;
+    const round = sending !== undefined && names.some(([parent, name]) => sending.names.has(keyOf(parent, name))) ? sending : this.#filling;
+    this.#options.records.add(round.area, outdated);
+    round.add(outdated);
+  }
+
+  /** Resolves when nothing is left to send. */
+  async idle(): Promise<void> {
+    while (this.#running !== undefined) await this.#running;
+  }
+
+  /** Resolves when the kernel has dropped these items and all earlier ones. */
+  #committed(outdated: Outdated): Promise<void> {
+    const { records } = this.#options;
+    const round = this.#filling;
+    records.add(round.area, outdated);
+    records.clear(PREPARED);
+    round.add(outdated);
+    if (round.isEmpty) return this.#sending?.done ?? Promise.resolve();
+    this.#start();
+    return round.done;
+  }
+
+  #start(): void {
+    this.#running ??= this.#run();
+  }
+
+  async #run(): Promise<void> {
+    // The caller is in the middle of a commit.
+    await Promise.resolve();
+    while (!this.#filling.isEmpty) {
+      const round = (this.#sending = this.#filling);
+      this.#filling = new Round(round.area === 0 ? 1 : 0);
+      await this.#sendUntilTaken(round);
+      this.#options.records.clear(round.area);
+      this.#sending = undefined;
+      round.resolve();
+    }
+    // Only an earlier daemon's records can be left here.
+    this.#options.records.clear(this.#filling.area);
+    this.#running = undefined;
+  }
+
+  async #sendUntilTaken(round: Round): Promise<void> {
+    const { clock, log } = this.#options;
+    for (let failures = 0; ; failures++) {
+      const errno = await this.#send(round);
+      if (errno === 0) return;
+      const last = FAILURE_PAUSES_MS.length - 1;
+      if (failures >= last) {
+        const message = `the mount may show outdated files, because the kernel could not be notified of a change (${errnoName(errno)})`;
+        if (failures === last) log('error', message);
+        for (const waiting of [round, this.#filling]) if (!waiting.isEmpty) waiting.reject(new OperatingError('EIO', message));
+      }
+      await clock.sleep(FAILURE_PAUSES_MS[Math.min(failures, last)] as number);
+    }
+  }
+
+  /** Resolves to 0, or to the errno of a notification that failed. */
+  async #send({ names, inodes }: Round): Promise<number> {
+    const failure = (errnos: readonly number[]): number => errnos.find((errno) => errno !== 0) ?? 0;
+    // `renamed` may add names meanwhile.
+    while (names.size > 0) {
+      const errnos = [...names].map(async ([key, name]) => {
+        const expires = name.expires && this.#options.negotiated()?.expiresNames === true;
+        const errno = await this.#notify(encodeInvalidateEntry(name.parent, name.name, expires));
+        if (!isHarmless(errno)) return errno;
+        if (names.get(key) === name) names.delete(key);
+        return 0;
+      });
+      const errno = failure(await Promise.all(errnos));
+      if (errno !== 0) return errno;
+    }
+    return failure(await Promise.all([...inodes.values()].map((inode) => this.#dropInode(inode))));
+  }
+
+  async #dropInode({ ino, isDirectory }: Outdated['inodes'][number]): Promise<number> {
+    const { changes, clock, negotiated } = this.#options;
+    // A file's content has not changed, and dropping its pages would wait for its write-back.
+    const message = encodeInvalidateInode(ino, isDirectory ? 0 : -1, 0);
+    let errno = await this.#notify(message);
+    // If the kernel does not know an inode that we have given it, it has either not applied our reply yet or its FORGET is on the way.
+    for (const pauseMs of UNKNOWN_PAUSES_MS) {
+      if (errno !== ENOENT || !changes.hasLookups(ino)) break;
+      await clock.sleep(pauseMs);
+      if (changes.hasLookups(ino)) errno = await this.#notify(message);
+    }
+    // The kernel keeps a file's ctime for as long as it keeps the inode.
+    if (errno === 0 && !isDirectory && (negotiated()?.minor ?? 0) >= FUSE_MINOR_PRUNE) errno = await this.#notify(encodePrune(ino));
+    return isHarmless(errno) ? 0 : errno;
+  }
+
+  #notify(message: Buffer): Promise<number> {
+    return this.#threads.run(() => this.#options.send(message));
+  }
+}
