@@ -1,0 +1,72 @@
+/** What every operation receives, and the readers of its arguments. */
+import type { Clock } from '../../../base/async/clock.js';
+import type { Bucket, ObjectStore } from '../../../namespace/api/object-store.js';
+import type { Hashing, S3Request } from '../api/exchange.js';
+import { S3Error } from '../protocol/errors.js';
+import { readXml, type XmlElement } from '../protocol/xml.js';
+import { PAGE_ITEMS_MAX, SETTING_XML_BYTES_MAX } from './limits.js';
+
+export interface Context {
+  readonly store: ObjectStore;
+  readonly region: string;
+  readonly hashing: Hashing;
+  readonly clock: Clock;
+}
+
+export interface Call extends Context {
+  readonly request: S3Request;
+}
+
+/** A call on an existing bucket that the user may reach. */
+export interface BucketCall extends Call {
+  readonly bucket: Bucket;
+}
+
+export function invalidArgument(name: string, value: string | undefined, rule: string): S3Error {
+  return new S3Error('InvalidArgument', `${name} ${rule}.`, { fields: { ArgumentName: name, ArgumentValue: value } });
+}
+
+export function notImplemented(what: string): S3Error {
+  return new S3Error('NotImplemented', `${what} is not implemented.`);
+}
+
+export function noSuchKey(key: string): S3Error {
+  return new S3Error('NoSuchKey', undefined, { fields: { Key: key } });
+}
+
+/** @throws S3Error InvalidArgument unless `text` is a whole number from `min` to `max` */
+export function parseInteger(name: string, text: string, min = 0, max = Number.MAX_SAFE_INTEGER): number {
+  const value = /^\d+$/.test(text) ? Number(text) : NaN;
+  if (value >= min && value <= max) return value;
+  throw invalidArgument(name, text, `must be an integer from ${min} to ${max}`);
+}
+
+/** Reads a parameter or header. An empty one counts as absent. */
+export function integerOf(from: ReadonlyMap<string, string>, name: string, min?: number, max?: number): number | undefined {
+  const text = from.get(name) ?? '';
+  return text === '' ? undefined : parseInteger(name, text, min, max);
+}
+
+/** Reads the size of a page. A size beyond the limit is lowered to it. */
+export function pageSizeOf(from: ReadonlyMap<string, string>, name: string): number {
+  return Math.min(integerOf(from, name) ?? PAGE_ITEMS_MAX, PAGE_ITEMS_MAX);
+}
+
+/** Reads a parameter or header that has one of a few values. */
+export function choiceOf<T extends string>(from: ReadonlyMap<string, string>, name: string, choices: readonly T[]): T | undefined {
+  const text = from.get(name);
+  const choice = choices.find((each) => each.toLowerCase() === text?.toLowerCase());
+  if (text !== undefined && choice === undefined) throw invalidArgument(name, text, `must be ${choices.join(' or ')}`);
+  return choice;
+}
+
+/** In a bucket without versioning, the only version of an object is called "null". */
+export function checkVersionId(versionId: string | undefined): void {
+  if (versionId !== undefined && versionId !== 'null') throw invalidArgument('versionId', versionId, 'is not a version in this bucket');
+}
+
+/** Reads a body that holds a small document, or returns undefined if the body is empty. */
+export async function optionalDocument({ request, clock }: Call, root: string): Promise<XmlElement | undefined> {
+  const bytes = await request.body.buffer(SETTING_XML_BYTES_MAX);
+  return bytes.length === 0 ? undefined : readXml(bytes, root, clock);
+}

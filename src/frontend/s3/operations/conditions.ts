@@ -1,0 +1,84 @@
+/** Evaluates the conditions of reads, writes and deletions (RFC 9110, section 13). */
+import type { ObjectSummary, Precondition } from '../../../namespace/api/object-store.js';
+import { S3Error } from '../protocol/errors.js';
+import { integerOf, invalidArgument, noSuchKey } from './call.js';
+import { shownSeconds, unquoted } from './formats.js';
+
+type Headers = ReadonlyMap<string, string>;
+
+/** Returns the seconds of an HTTP or ISO 8601 date. `Date.parse` alone would accept almost any text with a digit. */
+function secondsOf(date: string | undefined): number | undefined {
+  const ms = date !== undefined && /\d:\d\d:\d\d/.test(date) ? Date.parse(/ \d{4}$/.test(date) ? `${date} GMT` : date) : NaN;
+  return Number.isNaN(ms) ? undefined : Math.floor(ms / 1000);
+}
+
+/** Reads the date of a condition that guards a deletion. Unlike an HTTP condition, it is not ignored if it is malformed. */
+export function requiredSeconds(name: string, date: string | undefined): number | undefined {
+  const seconds = secondsOf(date);
+  if (date !== undefined && seconds === undefined) throw invalidArgument(name, date, 'must be a date');
+  return seconds;
+}
+
+/** @param weak whether a weak ETag matches too */
+function matches(list: string, etag: string, weak = false): boolean {
+  return list.split(',').some((item) => [etag, '*'].includes(unquoted(weak ? item.trim().replace(/^W\//, '') : item)));
+}
+
+export function preconditionFailed(condition: string): S3Error {
+  return new S3Error('PreconditionFailed', undefined, { fields: { Condition: condition } });
+}
+
+/** @throws S3Error PreconditionFailed */
+function checkUnchanged(headers: Headers, prefix: string, { etag, modified }: ObjectSummary): void {
+  const list = headers.get(`${prefix}if-match`);
+  if (list !== undefined && !matches(list, etag)) throw preconditionFailed(`${prefix}If-Match`);
+  if (list === undefined && shownSeconds(modified) > (secondsOf(headers.get(`${prefix}if-unmodified-since`)) ?? Infinity))
+    throw preconditionFailed(`${prefix}If-Unmodified-Since`);
+}
+
+/**
+ * Returns the name of the condition which shows that the client already has this version, if there is one.
+ * @param prefix precedes the name of each header
+ * @throws S3Error PreconditionFailed if the client asks for another version
+ */
+export function checkRead(headers: Headers, object: ObjectSummary, prefix = ''): string | undefined {
+  checkUnchanged(headers, prefix, object);
+  const list = headers.get(`${prefix}if-none-match`);
+  if (list !== undefined) return matches(list, object.etag, true) ? `${prefix}If-None-Match` : undefined;
+  const since = secondsOf(headers.get(`${prefix}if-modified-since`)) ?? -Infinity;
+  return shownSeconds(object.modified) <= since ? `${prefix}If-Modified-Since` : undefined;
+}
+
+/** Returns false if an If-Range header names another version, so that the client needs the entire object. */
+export function rangeApplies(headers: Headers, { etag, modified }: ObjectSummary): boolean {
+  const version = headers.get('if-range');
+  return version === undefined || unquoted(version) === etag || secondsOf(version) === shownSeconds(modified);
+}
+
+export const WRITE_CONDITIONS = ['if-match', 'if-none-match', 'if-unmodified-since'];
+
+/** Returns the condition under which a request may replace or delete `key`, if it has one. */
+export function writeCondition(headers: Headers, key: string): Precondition | undefined {
+  if (!WRITE_CONDITIONS.some((name) => headers.has(name))) return undefined;
+  return (current) => {
+    if (current === undefined && headers.has('if-match')) throw noSuchKey(key);
+    if (current === undefined) return;
+    checkUnchanged(headers, '', current);
+    const list = headers.get('if-none-match');
+    if (list !== undefined && matches(list, current.etag, true)) throw preconditionFailed('If-None-Match');
+  };
+}
+
+/** Works like `writeCondition`, and also compares the size and the time if the key exists. */
+export function deleteCondition(headers: Headers, key: string): Precondition {
+  const general = writeCondition(headers, key);
+  const size = integerOf(headers, 'x-amz-if-match-size');
+  const time = 'x-amz-if-match-last-modified-time';
+  const seconds = requiredSeconds(time, headers.get(time));
+  return (current) => {
+    general?.(current);
+    if (current === undefined) return;
+    if (size !== undefined && size !== current.size) throw preconditionFailed('x-amz-if-match-size');
+    if (seconds !== undefined && seconds !== shownSeconds(current.modified)) throw preconditionFailed(time);
+  };
+}

@@ -1,0 +1,39 @@
+/** Formats the values that several responses contain. */
+import type { Time } from '../../../base/async/clock.js';
+import { element, group } from '../protocol/xml.js';
+
+/** The end of the year 9999. */
+const SECONDS_MAX = 253_402_300_799;
+
+/** Returns the time that clients see. The mount can give a file a time that they cannot parse. */
+export function shownSeconds({ seconds }: Pick<Time, 'seconds'>): number {
+  return Math.min(Math.max(seconds, 0), SECONDS_MAX);
+}
+
+/** Neighbours in a listing often have the same time, and formatting it is most of an entry's cost. */
+function keepingLast(format: (date: Date) => string): (time: Pick<Time, 'seconds'>) => string {
+  let last = { seconds: NaN, text: '' };
+  return (time) => {
+    if (time.seconds !== last.seconds) last = { seconds: time.seconds, text: format(new Date(shownSeconds(time) * 1000)) };
+    return last.text;
+  };
+}
+
+/** It has whole seconds too, so that a listing agrees with the Last-Modified header. */
+export const xmlTime = keepingLast((date) => date.toISOString());
+export const httpTime = keepingLast((date) => date.toUTCString());
+
+export const quoted = (etag: string): string => `"${etag}"`;
+
+/** Clients send ETags with and without quotes. */
+export const unquoted = (etag: string): string => etag.trim().replace(/^"(.*)"$/, '$1');
+
+/** A user's name serves as the id too. */
+export function userXml(name: string, user: string): string {
+  return group(name, element('ID', user), element('DisplayName', user));
+}
+
+/** Percent-encodes a key, except for its slashes. */
+export function urlEncoded(key: string): string {
+  return /^[\w./-]*$/.test(key) ? key : encodeURIComponent(key).replaceAll('%2F', '/');
+}

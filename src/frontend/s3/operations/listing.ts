@@ -1,0 +1,155 @@
+/** Lists the objects, the versions and the multipart uploads of a bucket. */
+import { Buffer, isUtf8 } from 'node:buffer';
+import type { Listing, ListOptions, ObjectSummary } from '../../../namespace/api/object-store.js';
+import type { S3Response } from '../api/exchange.js';
+import { element, group, xmlDocument } from '../protocol/xml.js';
+import { checkVersionId, choiceOf, invalidArgument, pageSizeOf, type BucketCall } from './call.js';
+import { urlEncoded, userXml, xmlTime } from './formats.js';
+import { parseUploadId, uploadIdText, uploadXml } from './uploads.js';
+
+/** The parameters that all listings have, and the elements that depend on them. */
+class Page {
+  readonly #options: Omit<ListOptions, 'after'>;
+  readonly #encoding: 'url' | undefined;
+
+  constructor(
+    private readonly call: BucketCall,
+    limitName = 'max-keys',
+  ) {
+    const { query } = call.request;
+    this.#options = { prefix: query.get('prefix') ?? '', delimiter: query.get('delimiter') ?? '', limit: pageSizeOf(query, limitName) };
+    this.#encoding = choiceOf(query, 'encoding-type', ['url']);
+  }
+
+  options(after: string): ListOptions {
+    return { ...this.#options, after };
+  }
+
+  list(after: string): Promise<Listing> {
+    return this.call.store.list(this.call.bucket, this.options(after));
+  }
+
+  /** Returns an element that holds a key, or a part of one. */
+  key(name: string, key: string | undefined): string {
+    return element(name, this.#encoding === undefined || key === undefined ? key : urlEncoded(key));
+  }
+
+  /** Returns the elements that precede the entries. */
+  head(limitName: string, next: unknown, prefix = this.key('Prefix', this.#options.prefix)): string {
+    const { delimiter, limit } = this.#options;
+    const paging = element(limitName, limit) + element('IsTruncated', next !== undefined);
+    return prefix + this.key('Delimiter', delimiter || undefined) + paging + element('EncodingType', this.#encoding);
+  }
+
+  /** @param shared the elements that are the same for every object */
+  objects(name: string, objects: readonly ObjectSummary[], shared: string): string {
+    const end = `</Size>${shared}<StorageClass>STANDARD</StorageClass></${name}>`;
+    let xml = '';
+    for (const { key, modified, etag, size } of objects) {
+      xml += `<${name}>${this.key('Key', key)}<LastModified>${xmlTime(modified)}</LastModified>`;
+      xml += `<ETag>&quot;${etag}&quot;</ETag><Size>${size}${end}`;
+    }
+    return xml;
+  }
+
+  prefixes(prefixes: readonly string[]): string {
+    return prefixes.map((prefix) => group('CommonPrefixes', this.key('Prefix', prefix))).join('');
+  }
+}
+
+export async function listObjects(call: BucketCall): Promise<S3Response> {
+  const { bucket, request } = call;
+  const page = new Page(call);
+  const marker = request.query.get('marker') ?? '';
+  const { objects, prefixes, next } = await page.list(marker);
+  const xml = xmlDocument(
+    'ListBucketResult',
+    element('Name', bucket.name),
+    // In this version Amazon S3 does not encode the prefix, and clients do not decode it.
+    page.head('MaxKeys', next, element('Prefix', request.query.get('prefix') ?? '')),
+    page.key('Marker', marker),
+    page.key('NextMarker', next),
+    page.objects('Contents', objects, userXml('Owner', bucket.owner)),
+    page.prefixes(prefixes),
+  );
+  return { xml };
+}
+
+const tokenAfter = (key: string): string => Buffer.from(key).toString('base64url');
+
+function keyOfToken(token: string): string {
+  const bytes = Buffer.from(token, 'base64url');
+  if (!isUtf8(bytes) || bytes.toString('base64url') !== token)
+    throw invalidArgument('continuation-token', token, 'is not from this server');
+  return bytes.toString();
+}
+
+export async function listObjectsV2(call: BucketCall): Promise<S3Response> {
+  const { bucket, request } = call;
+  const { query } = request;
+  choiceOf(query, 'list-type', ['2']);
+  const page = new Page(call);
+  const owner = choiceOf(query, 'fetch-owner', ['true', 'false']) === 'true' ? userXml('Owner', bucket.owner) : '';
+  const [token, startAfter] = [query.get('continuation-token'), query.get('start-after')];
+  const { objects, prefixes, next } = await page.list(token ? keyOfToken(token) : (startAfter ?? ''));
+  const xml = xmlDocument(
+    'ListBucketResult',
+    element('Name', bucket.name),
+    page.head('MaxKeys', next),
+    element('KeyCount', objects.length + prefixes.length),
+    element('ContinuationToken', token),
+    element('NextContinuationToken', next && tokenAfter(next)),
+    page.key('StartAfter', startAfter),
+    page.objects('Contents', objects, owner),
+    page.prefixes(prefixes),
+  );
+  return { xml };
+}
+
+/** Without versioning, each object has one version. */
+export async function listObjectVersions(call: BucketCall): Promise<S3Response> {
+  const { bucket, request } = call;
+  const page = new Page(call);
+  const [marker = '', versionMarker = ''] = [request.query.get('key-marker'), request.query.get('version-id-marker')];
+  checkVersionId(versionMarker || undefined);
+  if (versionMarker !== '' && marker === '') throw invalidArgument('version-id-marker', versionMarker, 'requires a key-marker');
+  const { objects, prefixes, next } = await page.list(marker);
+  const xml = xmlDocument(
+    'ListVersionsResult',
+    element('Name', bucket.name),
+    page.head('MaxKeys', next),
+    page.key('KeyMarker', marker),
+    element('VersionIdMarker', versionMarker),
+    page.key('NextKeyMarker', next),
+    element('NextVersionIdMarker', next && 'null'),
+    page.objects('Version', objects, element('VersionId', 'null') + element('IsLatest', true) + userXml('Owner', bucket.owner)),
+    page.prefixes(prefixes),
+  );
+  return { xml };
+}
+
+export async function listUploads(call: BucketCall): Promise<S3Response> {
+  const { store, bucket, request } = call;
+  const page = new Page(call, 'max-uploads');
+  const marker = request.query.get('key-marker') ?? '';
+  const idMarker = marker === '' ? '' : (request.query.get('upload-id-marker') ?? '');
+  const afterId = parseUploadId(idMarker);
+  if (idMarker !== '' && (afterId ?? Infinity) >= Number.MAX_SAFE_INTEGER)
+    throw invalidArgument('upload-id-marker', idMarker, 'is not the id of an upload');
+  const { uploads, prefixes, next } = await store.uploads.list(bucket, { ...page.options(marker), afterId });
+  const entries = uploads.map((upload) =>
+    group('Upload', page.key('Key', upload.key), uploadXml(upload, bucket.owner), element('Initiated', xmlTime(upload.created))),
+  );
+  const xml = xmlDocument(
+    'ListMultipartUploadsResult',
+    element('Bucket', bucket.name),
+    page.head('MaxUploads', next),
+    page.key('KeyMarker', marker),
+    element('UploadIdMarker', idMarker),
+    page.key('NextKeyMarker', next?.key ?? ''),
+    element('NextUploadIdMarker', next?.id === undefined ? '' : uploadIdText(next.id)),
+    ...entries,
+    page.prefixes(prefixes),
+  );
+  return { xml };
+}

@@ -1,0 +1,86 @@
+/** Converts between the headers of an object and its stored metadata. */
+import type { Metadata } from '../../../namespace/api/object-store.js';
+import { S3Error } from '../protocol/errors.js';
+import { CONTENT_HEADERS_BYTES_MAX, USER_METADATA_BYTES_MAX } from './limits.js';
+import { objectTags, TAGS, tagsOfHeader } from './tags.js';
+
+/** Each is stored under its own name. */
+export const CONTENT_HEADERS = ['cache-control', 'content-disposition', 'content-encoding', 'content-language', 'content-type', 'expires'];
+
+const USER_HEADER = 'x-amz-meta-';
+const USER_ENTRY = 'meta.';
+
+const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]*$/;
+export const HEADER_VALUE = /^[\t\x20-\x7e\x80-\xff]*$/;
+
+/** `aws-chunked` describes the request, not the content. */
+function withoutFraming(encodings: string): string {
+  const kept = encodings.split(',').filter((encoding) => encoding.trim().toLowerCase() !== 'aws-chunked');
+  return kept.join(',').trim();
+}
+
+/** Sorts entries into those that a response can carry within the limits, and the names of the others. */
+function sift(metadata: Metadata): { valid: Map<string, string>; invalid: string[] } {
+  const valid = new Map<string, string>();
+  const invalid: string[] = [];
+  const room = { user: USER_METADATA_BYTES_MAX, content: CONTENT_HEADERS_BYTES_MAX };
+  for (const [name, value] of metadata) {
+    const kind = name.startsWith(USER_ENTRY) ? 'user' : 'content';
+    if (kind === 'content' && !CONTENT_HEADERS.includes(name)) continue;
+    const bytes = value.length + (kind === 'user' ? name.length - USER_ENTRY.length : 0);
+    if (bytes > room[kind] || !HEADER_NAME.test(name) || !HEADER_VALUE.test(value)) invalid.push(name);
+    else {
+      room[kind] -= bytes;
+      valid.set(name.toLowerCase(), value);
+    }
+  }
+  return { valid, invalid };
+}
+
+/**
+ * Returns the content headers and the user metadata of a request.
+ * @param headers have names in lower case, and values with one character for each byte
+ * @throws S3Error MetadataTooLarge, InvalidArgument
+ */
+export function describedBy(headers: ReadonlyMap<string, string>): Map<string, string> {
+  const metadata = new Map<string, string>();
+  for (const [name, value] of headers) {
+    if (name.startsWith(USER_HEADER)) metadata.set(USER_ENTRY + name.slice(USER_HEADER.length), value);
+    else if (CONTENT_HEADERS.includes(name)) {
+      const stored = name === 'content-encoding' ? withoutFraming(value) : value;
+      if (stored !== '') metadata.set(name, stored);
+    }
+  }
+  const [name] = sift(metadata).invalid;
+  if (name === undefined) return metadata;
+  // A presigned URL or a form can hold what a header cannot.
+  if (!HEADER_NAME.test(name) || !HEADER_VALUE.test(metadata.get(name) ?? ''))
+    throw new S3Error('InvalidArgument', 'The metadata contains a character that an HTTP header cannot carry.');
+  const limits = `${USER_METADATA_BYTES_MAX} bytes of user metadata and ${CONTENT_HEADERS_BYTES_MAX} bytes of content headers`;
+  throw new S3Error('MetadataTooLarge', `An object has at most ${limits}.`);
+}
+
+/** Returns the content headers and the user metadata that a copy of an object gets. */
+export function copiedDescription(metadata: Metadata): Map<string, string> {
+  return sift(metadata).valid;
+}
+
+export function withTags(description: Map<string, string>, tags: string | undefined): Metadata {
+  return tags === undefined ? description : description.set(TAGS, tags);
+}
+
+/** Works like `describedBy`, and adds the tags of the `x-amz-tagging` header. */
+export function metadataOf(headers: ReadonlyMap<string, string>): Metadata {
+  return withTags(describedBy(headers), tagsOfHeader(headers.get('x-amz-tagging')));
+}
+
+/** Returns the headers that describe an object. The mount can store anything, so `x-amz-missing-meta` counts what had to be left out. */
+export function metadataHeaders(metadata: Metadata): Record<string, string | number | undefined> {
+  const headers: Record<string, string | number | undefined> = { 'content-type': 'binary/octet-stream' };
+  if (metadata.size === 0) return headers;
+  const { valid, invalid } = sift(metadata);
+  for (const [name, value] of valid) headers[name.startsWith(USER_ENTRY) ? USER_HEADER + name.slice(USER_ENTRY.length) : name] = value;
+  headers['x-amz-missing-meta'] = invalid.length || undefined;
+  headers['x-amz-tagging-count'] = objectTags(metadata).length || undefined;
+  return headers;
+}

@@ -1,0 +1,172 @@
+/** GetObject, HeadObject and GetObjectAttributes. */
+import { Buffer } from 'node:buffer';
+import {
+  ObjectError,
+  type Bucket,
+  type Checksum,
+  type ObjectInfo,
+  type ObjectPart,
+  type ObjectReader,
+  type ObjectStore,
+} from '../../../namespace/api/object-store.js';
+import type { S3Request, S3Response } from '../api/exchange.js';
+import { S3Error } from '../protocol/errors.js';
+import { element, group, xmlDocument } from '../protocol/xml.js';
+import { choiceOf, integerOf, invalidArgument, noSuchKey, pageSizeOf, type BucketCall } from './call.js';
+import { checksumHeaders, checksumValueXml, checksumXml } from './checksums.js';
+import { checkRead, rangeApplies } from './conditions.js';
+import { httpTime, quoted } from './formats.js';
+import { OPEN_ATTEMPTS_MAX, PARTS_MAX } from './limits.js';
+import { CONTENT_HEADERS, HEADER_VALUE, metadataHeaders } from './metadata.js';
+import { parseRange, type ByteRange } from './ranges.js';
+
+/**
+ * Opens an object for `use`, and starts again if the mount changes the file meanwhile. It closes the reader afterwards, unless the response
+ * has a `close` of its own.
+ */
+export async function withObject(
+  store: ObjectStore,
+  { bucket, key }: { readonly bucket: Bucket; readonly key: string },
+  use: (reader: ObjectReader) => Promise<S3Response>,
+): Promise<S3Response> {
+  for (let attempt = 1; ; attempt++) {
+    const reader = await store.open(bucket, key);
+    if (reader === undefined) throw noSuchKey(key);
+    let response: S3Response | undefined;
+    try {
+      return (response = await use(reader));
+    } catch (error) {
+      if (!(error instanceof ObjectError) || error.reason !== 'ObjectChanged' || attempt === OPEN_ATTEMPTS_MAX) throw error;
+    } finally {
+      if (response?.close === undefined) await reader.close();
+    }
+  }
+}
+
+/** What a request selects of an object. */
+interface Selection {
+  /** Undefined for the entire object. */
+  readonly range?: ByteRange | undefined;
+  /** The checksum of exactly the selected bytes. */
+  readonly checksum?: Checksum | undefined;
+  readonly partsCount?: number | undefined;
+}
+
+/** Parts are counted by their position, because the numbers of an upload may have gaps. Any other object has one part. */
+function selectPart(info: ObjectInfo, parts: readonly ObjectPart[], number: number): Selection {
+  const part = parts.length === 0 && number === 1 ? { size: info.size, checksum: info.checksum?.value ?? '' } : parts[number - 1];
+  if (part === undefined) throw new S3Error('InvalidPart', `The object has no part ${number}.`);
+  const start = parts.slice(0, number - 1).reduce((sum, { size }) => sum + size, 0);
+  const checksum = info.checksum && { ...info.checksum, value: part.checksum };
+  return { range: { start, end: start + part.size }, checksum, partsCount: parts.length || undefined };
+}
+
+async function select({ query, headers }: S3Request, reader: ObjectReader): Promise<Selection> {
+  const { info } = reader;
+  const number = integerOf(query, 'partNumber', 1, PARTS_MAX);
+  const header = headers.get('range');
+  if (number !== undefined && header !== undefined) throw new S3Error('InvalidRequest', 'A request cannot have a range and a part number.');
+  if (number !== undefined) return selectPart(info, await reader.parts(), number);
+  const range = header !== undefined && rangeApplies(headers, info) ? parseRange(header, info.size) : undefined;
+  return { range, checksum: range === undefined || range.end - range.start === info.size ? info.checksum : undefined };
+}
+
+/** Returns the headers that describe the object, with the request's `response-…` parameters in place of the stored ones. */
+function objectHeaders({ query }: S3Request, info: ObjectInfo): Record<string, string | number | undefined> {
+  const headers = metadataHeaders(info.metadata);
+  headers.etag = quoted(info.etag);
+  headers['last-modified'] = httpTime(info.modified);
+  for (const name of query.size === 0 ? [] : CONTENT_HEADERS) {
+    const text = query.get(`response-${name}`);
+    if (text === undefined) continue;
+    const value = Buffer.from(text).toString('latin1');
+    if (!HEADER_VALUE.test(value)) throw invalidArgument(`response-${name}`, text, 'must not contain control characters');
+    headers[name] = value;
+  }
+  return headers;
+}
+
+function notModified(request: S3Request, info: ObjectInfo): S3Response {
+  const all = objectHeaders(request, info);
+  return {
+    status: 304,
+    headers: Object.fromEntries(['etag', 'last-modified', 'cache-control', 'expires'].map((name) => [name, all[name]])),
+  };
+}
+
+/** Starts a read, so that a change of the file shows while the request can still open it again. */
+async function startContent(reader: ObjectReader, { start, end }: ByteRange): Promise<Pick<S3Response, 'content' | 'close'>> {
+  const pieces = reader.read(start, end);
+  const first = await pieces.next();
+  async function* content(): AsyncGenerator<Uint8Array, void, undefined> {
+    if (first.done !== true) yield first.value;
+    yield* pieces;
+  }
+  return { content: content(), close: () => pieces.return().then(() => reader.close()) };
+}
+
+/** Answers GET and HEAD. */
+export function getObject({ store, bucket, request }: BucketCall): Promise<S3Response> {
+  const wantsChecksum = choiceOf(request.headers, 'x-amz-checksum-mode', ['ENABLED']) !== undefined;
+  return withObject(store, { bucket, key: request.key }, async (reader) => {
+    const { info } = reader;
+    if (checkRead(request.headers, info) !== undefined) return notModified(request, info);
+    const { range, checksum, partsCount } = await select(request, reader);
+    const { start, end } = range ?? { start: 0, end: info.size };
+    const headers = objectHeaders(request, info);
+    // A Content-Range cannot describe an empty part.
+    const isPartial = range !== undefined && end > start;
+    headers['accept-ranges'] = 'bytes';
+    headers['content-length'] = end - start;
+    if (isPartial) headers['content-range'] = `bytes ${start}-${end - 1}/${info.size}`;
+    if (partsCount !== undefined) headers['x-amz-mp-parts-count'] = partsCount;
+    if (wantsChecksum) Object.assign(headers, checksumHeaders(checksum));
+    const status = isPartial ? 206 : 200;
+    return request.method === 'HEAD' ? { status, headers } : { status, headers, ...(await startContent(reader, { start, end })) };
+  });
+}
+
+function partsXml({ headers }: S3Request, { checksum }: ObjectInfo, parts: readonly ObjectPart[]): string {
+  if (parts.length === 0) return '';
+  const limit = pageSizeOf(headers, 'x-amz-max-parts');
+  const after = integerOf(headers, 'x-amz-part-number-marker') ?? 0;
+  const page = parts.slice(after, after + limit);
+  const entries = page.map((part, index) =>
+    group(
+      'Part',
+      element('PartNumber', after + index + 1),
+      element('Size', part.size),
+      checksumValueXml(checksum?.algorithm, part.checksum),
+    ),
+  );
+  return group(
+    'ObjectParts',
+    element('PartsCount', parts.length),
+    element('PartNumberMarker', after),
+    element('NextPartNumberMarker', after + page.length),
+    element('MaxParts', limit),
+    element('IsTruncated', limit > 0 && after + limit < parts.length),
+    ...entries,
+  );
+}
+
+export function getObjectAttributes({ store, bucket, request }: BucketCall): Promise<S3Response> {
+  const header = request.headers.get('x-amz-object-attributes');
+  const wanted = (header ?? '').split(',').map((name) => name.trim());
+  const known = ['ETag', 'Checksum', 'ObjectParts', 'StorageClass', 'ObjectSize'];
+  if (!wanted.every((name) => known.includes(name)))
+    throw invalidArgument('x-amz-object-attributes', header, `must list some of ${known.join(', ')}`);
+  return withObject(store, { bucket, key: request.key }, async (reader) => {
+    const { info } = reader;
+    if (checkRead(request.headers, info) !== undefined) return notModified(request, info);
+    const xml = xmlDocument(
+      'GetObjectAttributesResponse',
+      wanted.includes('ETag') ? element('ETag', info.etag) : '',
+      wanted.includes('Checksum') && info.checksum !== undefined ? group('Checksum', checksumXml(info.checksum)) : '',
+      wanted.includes('ObjectParts') ? partsXml(request, info, await reader.parts()) : '',
+      wanted.includes('StorageClass') ? element('StorageClass', 'STANDARD') : '',
+      wanted.includes('ObjectSize') ? element('ObjectSize', info.size) : '',
+    );
+    return { headers: { 'last-modified': httpTime(info.modified) }, xml };
+  });
+}

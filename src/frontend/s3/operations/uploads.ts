@@ -1,0 +1,105 @@
+/** Starts multipart uploads, receives and lists their parts, and aborts them. */
+import type { Upload, UploadName } from '../../../namespace/api/object-store.js';
+import type { S3Request, S3Response } from '../api/exchange.js';
+import { S3Error } from '../protocol/errors.js';
+import { element, group, xmlDocument } from '../protocol/xml.js';
+import { choiceOf, integerOf, pageSizeOf, parseInteger, type BucketCall } from './call.js';
+import { algorithmNamed, CHECKSUM_TYPES, checksumHeader, checksumType, checksumValueXml, wantedAlgorithm } from './checksums.js';
+import { preconditionFailed, requiredSeconds } from './conditions.js';
+import { quoted, userXml, xmlTime } from './formats.js';
+import { PARTS_MAX } from './limits.js';
+import { metadataOf } from './metadata.js';
+import { withBody } from './writing.js';
+
+/** The fixed width makes the order of the texts that of the numbers. */
+export const uploadIdText = (id: number): string => id.toString(16).padStart(16, '0');
+
+export function parseUploadId(text: string): number | undefined {
+  return /^00[01][\da-f]{13}$/.test(text) ? parseInt(text, 16) : undefined;
+}
+
+export function uploadNameOf({ key, query }: S3Request): UploadName {
+  const id = parseUploadId(query.get('uploadId') ?? '');
+  if (id === undefined || id === 0) throw new S3Error('NoSuchUpload');
+  return { key, id };
+}
+
+export function partNumberOf({ query }: S3Request): number {
+  return parseInteger('partNumber', query.get('partNumber') ?? '', 1, PARTS_MAX);
+}
+
+/** Returns the elements that describe an upload in both listings. */
+export function uploadXml(upload: Upload, owner: string): string {
+  return [
+    element('UploadId', uploadIdText(upload.id)),
+    userXml('Initiator', upload.initiator),
+    userXml('Owner', owner),
+    element('StorageClass', 'STANDARD'),
+    element('ChecksumAlgorithm', upload.checksumAlgorithm || undefined),
+    element('ChecksumType', upload.checksumType || undefined),
+  ].join('');
+}
+
+export async function createUpload({ store, bucket, request: { key, headers, user } }: BucketCall): Promise<S3Response> {
+  const algorithm = wantedAlgorithm(headers);
+  const wantedType = choiceOf(headers, 'x-amz-checksum-type', CHECKSUM_TYPES);
+  if (algorithm === undefined && wantedType !== undefined)
+    throw new S3Error('InvalidRequest', 'The header x-amz-checksum-type requires x-amz-checksum-algorithm.');
+  const type = algorithm && checksumType(algorithm, wantedType);
+  const checksum = { checksumAlgorithm: algorithm ?? '', checksumType: type ?? '' };
+  const { id } = await store.uploads.create(bucket, { key, initiator: user.name, metadata: metadataOf(headers), ...checksum });
+  const name = [element('Bucket', bucket.name), element('Key', key), element('UploadId', uploadIdText(id))];
+  return {
+    headers: { 'x-amz-checksum-algorithm': algorithm, 'x-amz-checksum-type': type },
+    xml: xmlDocument('InitiateMultipartUploadResult', ...name),
+  };
+}
+
+export async function uploadPart(call: BucketCall): Promise<S3Response> {
+  const { store, bucket, request } = call;
+  const number = partNumberOf(request);
+  const upload = await store.uploads.get(bucket, uploadNameOf(request));
+  return withBody(call, algorithmNamed(upload.checksumAlgorithm), async (draft, { md5, checksum }) => {
+    await store.uploads.putPart(bucket, upload, draft, { number, etag: md5, checksum: checksum?.value ?? '' });
+    return { headers: { etag: quoted(md5), ...(checksum && { [checksumHeader(checksum.algorithm)]: checksum.value }) } };
+  });
+}
+
+export async function listParts({ store, bucket, request }: BucketCall): Promise<S3Response> {
+  const limit = pageSizeOf(request.query, 'max-parts');
+  const after = integerOf(request.query, 'part-number-marker') ?? 0;
+  const upload = await store.uploads.get(bucket, uploadNameOf(request));
+  const found = await store.uploads.parts(bucket, upload, Math.min(after, PARTS_MAX), limit + 1);
+  const page = found.slice(0, limit);
+  const entries = page.map(({ number, modified, etag, size, checksum }) =>
+    group(
+      'Part',
+      element('PartNumber', number),
+      element('LastModified', xmlTime(modified)),
+      element('ETag', quoted(etag)),
+      element('Size', size),
+      checksumValueXml(upload.checksumAlgorithm, checksum),
+    ),
+  );
+  const xml = xmlDocument(
+    'ListPartsResult',
+    element('Bucket', bucket.name),
+    element('Key', upload.key),
+    uploadXml(upload, bucket.owner),
+    element('PartNumberMarker', after),
+    element('NextPartNumberMarker', page.at(-1)?.number ?? after),
+    element('MaxParts', limit),
+    element('IsTruncated', limit > 0 && found.length > limit),
+    ...entries,
+  );
+  return { xml };
+}
+
+export async function abortUpload({ store, bucket, request }: BucketCall): Promise<S3Response> {
+  const name = uploadNameOf(request);
+  const condition = 'x-amz-if-match-initiated-time';
+  const seconds = requiredSeconds(condition, request.headers.get(condition));
+  if (seconds !== undefined && seconds !== (await store.uploads.get(bucket, name)).created.seconds) throw preconditionFailed(condition);
+  await store.uploads.abort(bucket, name);
+  return { status: 204 };
+}
