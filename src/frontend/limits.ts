@@ -35,8 +35,8 @@ export const FUSE_SPIN_MICROSECONDS = 100;
 /** The longest that the channel serves requests before it lets timers and other I/O run. */
 export const FUSE_TICK_MICROSECONDS = 1500;
 /**
- * How long the kernel may cache names and attributes: long enough for the next nightly backup to find them. All changes pass through this
- * mount, so the limit is only a safeguard.
+ * How long the kernel may cache names and attributes: long enough for the next nightly backup to find them. The kernel learns of every
+ * change, so the limit is only a safeguard.
  */
 export const FUSE_VALIDITY_SECONDS = 7 * 86_400;
 /** The kernel's read-ahead: four of its largest READs, so that a blob's disks stay busy while the previous READ is copied. */
