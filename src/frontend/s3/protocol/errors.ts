@@ -25,7 +25,6 @@ const CODES = {
   InvalidAccessKeyId: [403, 'The access key does not exist.'],
   InvalidArgument: [400, 'An argument is not valid.'],
   InvalidBucketName: [400, 'The bucket name is not valid.'],
-  InvalidChunkSizeError: [403, 'Only the last chunk may be smaller than 8192 bytes.'],
   InvalidDigest: [400, 'The Content-MD5 header is not valid.'],
   InvalidLocationConstraint: [400, 'The location constraint is not valid.'],
   InvalidPart: [400, 'A part was not found, or its ETag does not match.'],

@@ -11,3 +11,61 @@ export const XML_ELEMENTS_MAX = 65_536;
 export const XML_BATCH_CHARS = 16 * KiB;
 /** The longest child of the root element, since a child is parsed in one piece. The largest real one is a set of 50 tags. */
 export const XML_CHILD_CHARS_MAX = 128 * KiB;
+/** The most bytes of XML that all requests together may have received and not yet handed to their operations. */
+export const BUFFERED_BYTES_MAX = 32 * MiB;
+
+/** The request line and the headers together. A long key, a copy source, tags and metadata need about 16 KiB when they are encoded. */
+export const HEADER_BYTES_MAX = 32 * KiB;
+/** The most open connections. At this limit a new one replaces the one that has been idle longest. Each costs a file descriptor. */
+export const CONNECTIONS_MAX = 1024;
+/** The most requests that a client may pipeline on one connection. They are served one at a time. */
+export const PIPELINED_MAX = 16;
+/** The server stops reading a connection when this much of a body waits for its operation. */
+export const BODY_QUEUE_BYTES = 128 * KiB;
+/** A response is written in slices of this size, and each slice counts as progress. */
+export const WRITE_SLICE_BYTES = 256 * KiB;
+/** A response lets other work run after this many bytes, since neither a hole in a file nor a fast client makes it wait. */
+export const WRITE_YIELD_BYTES = 4 * MiB;
+/** After an early response, a connection stays open if the body is at most this long. Otherwise a new connection is cheaper. */
+export const DISCARD_BYTES_MAX = 1 * MiB;
+
+/** The timeouts below are checked at this interval, so that a request needs no timer of its own. */
+export const TIMEOUT_CHECK_MS = 5000;
+/** The time for the next request's headers to arrive. It exceeds the 90 s after which common clients drop an idle connection. */
+export const IDLE_MS = 120_000;
+/** The time for which a client may send nothing of a body, or accept no slice of a response. */
+export const STALL_MS = 120_000;
+/** The time for which the server discards a refused body. Closing at once would reset the connection before the client reads the error. */
+export const DISCARD_MS = 30_000;
+/** The time that requests in progress get when the server closes. */
+export const CLOSE_GRACE_MS = 3000;
+/** The interval at which the certificate's files are compared with those in use. */
+export const CERTIFICATE_CHECK_MS = 2000;
+/** The largest certificate chain or key. Real ones have a few KiB. */
+export const CERTIFICATE_BYTES_MAX = 1 * MiB;
+/** The server logs at most one failed request in this time, so that a client's retries cannot flood the log. */
+export const FAILURE_LOG_MS = 1000;
+
+/** The largest difference between a request's time and the server's, as on AWS. */
+export const CLOCK_SKEW_SECONDS_MAX = 15 * 60;
+/** The longest life of a URL presigned with Signature Version 4, as on AWS. */
+export const PRESIGNED_SECONDS_MAX = 7 * 24 * 3600;
+/** The signing keys that are kept. There is one for each access key and day. */
+export const SIGNING_KEYS_KEPT = 1024;
+/** The longest header line of an `aws-chunked` chunk. A signed one has about 90 bytes. */
+export const CHUNK_LINE_BYTES_MAX = 256;
+/** The longest trailer of an `aws-chunked` body. A checksum and a signature need about 170 bytes. */
+export const TRAILER_BYTES_MAX = 1 * KiB;
+
+/** A body up to this size is hashed on the event loop, which takes less than half a millisecond. */
+export const HASH_INLINE_BYTES_MAX = 128 * KiB;
+/** The most hashing threads. Each computes about 600 MiB of MD5 a second and needs about 12 MiB of memory. */
+export const HASH_THREADS_MAX = 4;
+/** The shared buffer of one hashing thread. When it is full, the bodies that use the thread wait. */
+export const HASH_RING_BYTES = 2 * MiB;
+/** A hashing thread gets one message for this much data. */
+export const HASH_BATCH_BYTES = 256 * KiB;
+/** Each step takes at least this much of the shared buffer, which bounds the number of steps in progress too. */
+export const HASH_STEP_BYTES_MIN = 512;
+/** A hashing thread ends after this long without work. */
+export const HASH_THREAD_IDLE_MS = 30_000;

@@ -1,0 +1,101 @@
+/** Finds out how a request is signed, and which user has signed it. */
+import type { Clock } from '../../../base/async/clock.js';
+import type { User } from '../../../namespace/api/object-store.js';
+import { S3Error } from '../protocol/errors.js';
+import { asBytes } from '../protocol/target.js';
+import type { Directory, SignedRequest } from './credentials.js';
+import { SignatureV2, V2_PARAMETERS } from './signature-v2.js';
+import { SignatureV4, V4_ALGORITHM, V4_PARAMETERS, type Verified } from './signature-v4.js';
+
+/** A verified request. The `x-amz-…` parameters of a presigned URL have become headers, and its signature is gone from the query. */
+export interface Authenticated extends Verified {
+  readonly query: ReadonlyMap<string, string>;
+  readonly headers: ReadonlyMap<string, string>;
+}
+
+export interface AuthenticatorOptions {
+  readonly region: string;
+  readonly signatureV2: boolean;
+  readonly clock: Pick<Clock, 'now'>;
+}
+
+function moveParameters({ target, headers: sent }: SignedRequest, signature: readonly string[]): Omit<Authenticated, 'user'> {
+  const [query, headers] = [new Map<string, string>(), new Map(sent)];
+  for (const [name, value] of target.query) {
+    const header = name.toLowerCase();
+    if (signature.includes(name)) continue;
+    if (!header.startsWith('x-amz-')) query.set(name, value);
+    // A line break would let one parameter pass for two signed headers.
+    else if (!/^[\w!#$%&'*+.^`|~-]+$/.test(name) || /[\0\r\n]/.test(value) || (headers.get(header) ?? asBytes(value)) !== asBytes(value))
+      throw new S3Error('InvalidArgument', 'A query parameter is no valid header, or contradicts one.', { fields: { ArgumentName: name } });
+    else headers.set(header, asBytes(value));
+  }
+  // The AWS SDK for JavaScript presigns a PUT with the CRC32 of an empty body, whatever is uploaded later.
+  if (target.query.get('x-amz-checksum-crc32') === 'AAAAAA==') {
+    headers.delete('x-amz-checksum-crc32');
+    headers.delete('x-amz-sdk-checksum-algorithm');
+  }
+  return { query, headers };
+}
+
+function refuseToken(values: ReadonlyMap<string, string>): void {
+  if (values.get('x-amz-security-token')) throw new S3Error('InvalidToken');
+}
+
+export class Authenticator {
+  readonly #v4: SignatureV4;
+  readonly #v2: SignatureV2 | undefined;
+  readonly #clock: AuthenticatorOptions['clock'];
+
+  constructor(accounts: Directory, { region, signatureV2, clock }: AuthenticatorOptions) {
+    this.#v4 = new SignatureV4(accounts, region);
+    this.#v2 = signatureV2 ? new SignatureV2(accounts) : undefined;
+    this.#clock = clock;
+  }
+
+  /** @throws S3Error */
+  authenticate(request: SignedRequest): Authenticated {
+    const verified = this.#verify(request, this.#clock.now().seconds);
+    refuseToken(verified.headers);
+    return verified;
+  }
+
+  /**
+   * Verifies the signature of a POST form's policy.
+   * @param fields with names in lower case
+   * @throws S3Error
+   */
+  authenticateForm(fields: ReadonlyMap<string, string>): User {
+    const v4 = fields.has('x-amz-signature') || fields.has('x-amz-credential');
+    const policy = fields.get('policy');
+    if (!v4 && !fields.has('signature') && !fields.has('awsaccesskeyid')) throw new S3Error('AccessDenied', 'The form is not signed.');
+    if (policy === undefined) throw new S3Error('InvalidArgument', 'A signed form needs a policy.');
+    refuseToken(fields);
+    return (v4 ? this.#v4 : this.#allowedV2()).verifyForm(fields, policy);
+  }
+
+  #verify(request: SignedRequest, now: number): Authenticated {
+    const { headers } = request;
+    const { query } = request.target;
+    const authorization = headers.get('authorization') ?? '';
+    const queryV4 = query.has('X-Amz-Algorithm') || query.has('X-Amz-Signature');
+    const queryV2 = query.has('AWSAccessKeyId') || query.has('Signature');
+    if (Number(authorization !== '') + Number(queryV4) + Number(queryV2) > 1)
+      throw new S3Error('InvalidArgument', 'A request may be signed in only one way.');
+    if (authorization.startsWith(`${V4_ALGORITHM} `)) return { ...this.#v4.verifyHeader(request, authorization, now), query, headers };
+    if (queryV4) return { ...this.#v4.verifyQuery(request, now), ...moveParameters(request, V4_PARAMETERS) };
+    if (authorization.startsWith('AWS ')) return { user: this.#allowedV2().verifyHeader(request, authorization, now), query, headers };
+    if (queryV2) {
+      const moved = moveParameters(request, V2_PARAMETERS);
+      return { user: this.#allowedV2().verifyQuery({ ...request, headers: moved.headers }, now), ...moved };
+    }
+    if (authorization !== '') throw new S3Error('InvalidArgument', 'Unsupported Authorization Type');
+    throw new S3Error('AccessDenied', 'The request is not signed.');
+  }
+
+  #allowedV2(): SignatureV2 {
+    if (this.#v2 !== undefined) return this.#v2;
+    // Some clients change to version 4 when they get exactly this message.
+    throw new S3Error('InvalidRequest', 'The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256.');
+  }
+}

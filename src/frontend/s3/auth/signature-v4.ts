@@ -1,0 +1,202 @@
+/** Verifies Signature Version 4: in the Authorization header, in a presigned URL, in a form, and on the chunks of a body. */
+import { createHmac, hash } from 'node:crypto';
+import { Buffer } from 'node:buffer';
+import { LRUCache } from 'lru-cache';
+import type { User } from '../../../namespace/api/object-store.js';
+import { S3Error } from '../protocol/errors.js';
+import { CLOCK_SKEW_SECONDS_MAX, PRESIGNED_SECONDS_MAX, SIGNING_KEYS_KEPT } from '../protocol/limits.js';
+import { percentEncode, percentEncodePath } from '../protocol/target.js';
+import {
+  expired,
+  findKey,
+  isoTime,
+  parseCompactTime,
+  requestTime,
+  sameSignature,
+  type Directory,
+  type SignedRequest,
+} from './credentials.js';
+
+export const V4_ALGORITHM = 'AWS4-HMAC-SHA256';
+/** The parameters of a presigned URL's signature. */
+export const V4_PARAMETERS = [
+  'X-Amz-Algorithm',
+  'X-Amz-Credential',
+  'X-Amz-Date',
+  'X-Amz-Expires',
+  'X-Amz-SignedHeaders',
+  'X-Amz-Signature',
+];
+
+const sha256 = (bytes: string): string => hash('sha256', Buffer.from(bytes, 'latin1'));
+const sign = (key: Buffer, text: string): string => createHmac('sha256', key).update(text).digest('hex');
+const EMPTY_SHA256 = 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855';
+
+/** The signatures of a body's chunks. Each covers the one before it, and the first covers the request's. */
+export class ChunkSignatures {
+  constructor(
+    private readonly key: Buffer,
+    private readonly timeAndScope: string,
+    private previous: string,
+  ) {}
+
+  verifyChunk(chunkSha256: string, signature: string): boolean {
+    return this.#verify('PAYLOAD', `${EMPTY_SHA256}\n${chunkSha256}`, signature);
+  }
+
+  /** @param trailer lines of the form "name:value\n" */
+  verifyTrailer(trailer: string, signature: string): boolean {
+    return this.#verify('TRAILER', sha256(trailer), signature);
+  }
+
+  #verify(kind: string, digests: string, signature: string): boolean {
+    this.previous = sign(this.key, `${V4_ALGORITHM}-${kind}\n${this.timeAndScope}\n${this.previous}\n${digests}`);
+    return sameSignature(this.previous, signature);
+  }
+}
+
+export interface Verified {
+  readonly user: User;
+  readonly chunks?: ChunkSignatures;
+}
+
+/** The parts of a signature, wherever they were sent. */
+interface Claim {
+  readonly credential: string;
+  /** Such as 20130524T000000Z. */
+  readonly time: string;
+  readonly signature: string;
+  readonly malformed: (reason: string, region?: string) => S3Error;
+}
+
+function malformedAs(code: S3Error['s3Code'], prefix: string): Claim['malformed'] {
+  return (reason, Region) => new S3Error(code, `${prefix}; ${reason}`, { fields: { Region }, headers: { 'x-amz-bucket-region': Region } });
+}
+
+// Clients find the region by matching these messages, so they have the wording of AWS.
+const malformedHeader = malformedAs('AuthorizationHeaderMalformed', 'The authorization header is malformed');
+const malformedQuery = malformedAs('AuthorizationQueryParametersError', 'Error parsing the X-Amz-Credential parameter');
+const malformedForm = malformedAs('InvalidArgument', 'Error parsing the x-amz-credential field');
+
+function canonicalQuery(query: ReadonlyMap<string, string>): string {
+  if (query.size === 0) return '';
+  return [...query]
+    .filter(([name]) => name !== 'X-Amz-Signature')
+    .map(([name, value]) => [percentEncode(name), percentEncode(value)] as const)
+    .sort(([a], [b]) => (a < b ? -1 : 1))
+    .map(([name, value]) => `${name}=${value}`)
+    .join('&');
+}
+
+function canonicalHeaders(headers: ReadonlyMap<string, string>, signedHeaders: string): string {
+  const names = new Set(signedHeaders.split(';'));
+  const unsigned = names.has('host') ? [] : ['host'];
+  // The payload's hash is a line of the canonical request in any case.
+  for (const name of headers.keys())
+    if (name.startsWith('x-amz-') && name !== 'x-amz-content-sha256' && !names.has(name)) unsigned.push(name);
+  if (unsigned.length > 0) {
+    const fields = { HeadersNotSigned: unsigned.join(', ') };
+    throw new S3Error('AccessDenied', 'There were headers present in the request which were not signed', { fields });
+  }
+  let text = '';
+  for (const name of names) text += `${name}:${(headers.get(name) ?? '').replace(/[ \t]+/g, ' ')}\n`;
+  return text;
+}
+
+/** On AWS these requests may be signed for us-east-1, because a client makes them to find a bucket's region. */
+function findsRegion({ method, target }: SignedRequest): boolean {
+  return method === 'GET' && (target.bucket === '' || (target.key === '' && target.query.has('location')));
+}
+
+export class SignatureV4 {
+  readonly #keys = new LRUCache<string, { readonly secret: string; readonly key: Buffer }>({ max: SIGNING_KEYS_KEPT });
+
+  constructor(
+    private readonly accounts: Directory,
+    private readonly region: string,
+  ) {}
+
+  verifyHeader(request: SignedRequest, authorization: string, now: number): Verified {
+    const parts = new Map<string, string>();
+    for (const part of authorization.slice(V4_ALGORITHM.length).split(',')) {
+      const equals = part.indexOf('=');
+      parts.set(part.slice(0, Math.max(equals, 0)).trim(), part.slice(equals + 1).trim());
+    }
+    const [credential, signedHeaders, signature] = [parts.get('Credential'), parts.get('SignedHeaders'), parts.get('Signature')];
+    if (credential === undefined || signedHeaders === undefined || signature === undefined || parts.size !== 3)
+      throw malformedHeader('it must consist of Credential, SignedHeaders and Signature.');
+    const seconds = requestTime(request.headers, now);
+    const sent = request.headers.get('x-amz-date') ?? '';
+    const time = /^\d{8}T\d{6}Z$/.test(sent) ? sent : isoTime(seconds).replace(/[-:]/g, '');
+    const payload = request.headers.get('x-amz-content-sha256');
+    if (payload === undefined) throw new S3Error('InvalidRequest', 'Missing required header for this request: x-amz-content-sha256');
+    return this.#verify(request, { credential, time, signature, malformed: malformedHeader }, signedHeaders, payload);
+  }
+
+  verifyQuery(request: SignedRequest, now: number): Verified {
+    const { query } = request.target;
+    const [algorithm, credential, time = '', expires = '', signedHeaders, signature] = V4_PARAMETERS.map((name) => query.get(name));
+    const invalid = (message: string): S3Error => new S3Error('AuthorizationQueryParametersError', message);
+    if (algorithm !== V4_ALGORITHM) throw invalid(`X-Amz-Algorithm must be ${V4_ALGORITHM}.`);
+    if (credential === undefined || signedHeaders === undefined || signature === undefined)
+      throw invalid(`A presigned URL needs the parameters ${V4_PARAMETERS.join(', ')}.`);
+    const start = parseCompactTime(time);
+    if (Number.isNaN(start)) throw invalid('X-Amz-Date must have the form 20130524T000000Z.');
+    if (!/^-?\d+$/.test(expires)) throw invalid('X-Amz-Expires must be a number of seconds.');
+    if (Number(expires) > PRESIGNED_SECONDS_MAX)
+      throw new S3Error('AccessDenied', `X-Amz-Expires must be at most a week, which is ${PRESIGNED_SECONDS_MAX} seconds.`);
+    if (start > now + CLOCK_SKEW_SECONDS_MAX) throw new S3Error('AccessDenied', 'Request is not valid yet');
+    if (Number(expires) <= 0 || now >= start + Number(expires)) throw expired(now);
+    const payload = query.get('X-Amz-Content-Sha256') ?? request.headers.get('x-amz-content-sha256') ?? 'UNSIGNED-PAYLOAD';
+    return this.#verify(request, { credential, time, signature, malformed: malformedQuery }, signedHeaders, payload);
+  }
+
+  /** @param fields those of a POST form, with names in lower case */
+  verifyForm(fields: ReadonlyMap<string, string>, policy: string): User {
+    const [algorithm, credential, time, signature] = ['algorithm', 'credential', 'date', 'signature'].map((name) =>
+      fields.get(`x-amz-${name}`),
+    );
+    if (algorithm !== V4_ALGORITHM || credential === undefined || time === undefined || signature === undefined)
+      throw new S3Error(
+        'InvalidArgument',
+        `The form needs x-amz-algorithm (${V4_ALGORITHM}), x-amz-credential, x-amz-date and x-amz-signature.`,
+      );
+    const { user, key } = this.#signingKey({ credential, time, signature, malformed: malformedForm }, false);
+    if (!sameSignature(sign(key, policy), signature)) throw new S3Error('SignatureDoesNotMatch');
+    return user;
+  }
+
+  #verify(request: SignedRequest, claim: Claim, signedHeaders: string, payload: string): Verified {
+    const { method, target, headers } = request;
+    const { user, key, id, scope } = this.#signingKey(claim, findsRegion(request));
+    const rest = `${canonicalQuery(target.query)}\n${canonicalHeaders(headers, signedHeaders)}\n${signedHeaders}\n${payload}`;
+    const timeAndScope = `${claim.time}\n${scope}`;
+    const canonical = (path: string): string => `${method}\n${path}\n${rest}`;
+    const toSign = (path: string): string => `${V4_ALGORITHM}\n${timeAndScope}\n${sha256(canonical(path))}`;
+    const matches = (path: string): boolean => sameSignature(sign(key, toSign(path)), claim.signature);
+    // Some clients sign the path as they send it, and others its standard encoding. Both decode to the same key.
+    if (matches(target.rawPath) || matches(percentEncodePath(target.path)))
+      return { user, chunks: new ChunkSignatures(key, timeAndScope, claim.signature) };
+    const path = percentEncodePath(target.path);
+    const fields = { AWSAccessKeyId: id, StringToSign: toSign(path), CanonicalRequest: canonical(path) };
+    throw new S3Error('SignatureDoesNotMatch', undefined, { fields });
+  }
+
+  #signingKey({ credential, time, malformed }: Claim, anyBucket: boolean): { user: User; key: Buffer; id: string; scope: string } {
+    const parts = credential.split('/');
+    const [id = '', date = '', region = '', service, terminator] = parts;
+    if (parts.length !== 5 || terminator !== 'aws4_request') throw malformed('the credential must be KEY/YYYYMMDD/REGION/s3/aws4_request.');
+    if (date.length !== 8 || !time.startsWith(date)) throw malformed("the credential's date is not the date of the request.");
+    if (service !== 's3') throw malformed("the credential's service must be 's3'.");
+    if (region !== this.region && !(anyBucket && region === 'us-east-1'))
+      throw malformed(`the region '${region}' is wrong; expecting '${this.region}'`, this.region);
+    const { secret, user } = findKey(this.accounts, id);
+    let cached = this.#keys.get(credential);
+    if (cached?.secret !== secret) {
+      let key = Buffer.from(`AWS4${secret}`);
+      for (const part of parts.slice(1)) key = createHmac('sha256', key).update(part).digest();
+      this.#keys.set(credential, (cached = { secret, key }));
+    }
+    return { user, key: cached.key, id, scope: credential.slice(id.length + 1) };
+  }
+}

@@ -1,0 +1,94 @@
+/** Takes one request from its headers to its response: decodes the target, authenticates, runs the operation and reports failures. */
+import { Buffer } from 'node:buffer';
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { Clock } from '../../../base/async/clock.js';
+import { ignoreFailure } from '../../../base/errors.js';
+import type { S3Request, S3Response } from '../api/exchange.js';
+import type { S3ServerOptions } from '../api/server.js';
+import { Authenticator } from '../auth/authenticator.js';
+import type { SignedRequest } from '../auth/credentials.js';
+import { VerifiedBody, type BodyResources } from '../body/verified-body.js';
+import type { Hasher } from '../hashing/hasher.js';
+import { asS3Error, type S3Error } from '../protocol/errors.js';
+import { FAILURE_LOG_MS } from '../protocol/limits.js';
+import { parseTarget, percentEncode } from '../protocol/target.js';
+import type { Connection } from './connections.js';
+import { Incoming } from './incoming.js';
+import { Outgoing, errorDocument } from './outgoing.js';
+
+/** Runs the operation that an authenticated request asks for. */
+export type Handler = (request: S3Request) => Promise<S3Response>;
+
+export class Dispatcher {
+  /** Once this is set, every response closes its connection. */
+  closing = false;
+  readonly clock: Clock;
+  readonly #authenticator: Authenticator;
+  readonly #resources: BodyResources;
+  readonly #domain: string | undefined;
+  readonly #idPrefix: string;
+  #requests = 0;
+  #loggedMs = -Infinity;
+  #unlogged = 0;
+
+  constructor(
+    private readonly options: S3ServerOptions,
+    hasher: Hasher,
+    private readonly handler: Handler,
+  ) {
+    this.clock = options.clock;
+    this.#authenticator = new Authenticator(options.store.accounts, options);
+    this.#resources = { hasher, bufferedBytes: 0 };
+    this.#domain = options.domain?.toLowerCase();
+    this.#idPrefix = Buffer.from(options.random.bytes(4)).toString('hex').toUpperCase();
+  }
+
+  /** It rejects only with a programmer error. */
+  async dispatch(connection: Connection, request: IncomingMessage, response: ServerResponse, awaitsContinue: boolean): Promise<void> {
+    const id = this.#idPrefix + (++this.#requests).toString(16).toUpperCase().padStart(8, '0');
+    const incoming = new Incoming(connection, request, response, awaitsContinue);
+    const outgoing = new Outgoing(connection, incoming, response, this);
+    outgoing.addHeaders({ 'x-amz-request-id': id, Server: 'Ostraka' });
+    const { method = '', url = '' } = request;
+    const { headers } = incoming;
+    let path: string | undefined;
+    let answer: S3Response | undefined;
+    try {
+      const target = parseTarget(url, headers.get('host') ?? '', this.#domain);
+      path = target.path;
+      answer = await this.#answer({ method, target, headers }, incoming);
+      await outgoing.send(answer);
+    } catch (thrown) {
+      const error = asS3Error(thrown);
+      if (error.s3Code === 'InternalError' || outgoing.started) this.#logFailure(error, { id, method, path });
+      if (outgoing.started) connection.socket.destroy();
+      else await outgoing.send({ status: error.status, headers: error.headers, xml: errorDocument(error, path, id) });
+    } finally {
+      await answer?.content?.return().catch(ignoreFailure);
+      await answer?.close?.().catch(ignoreFailure);
+    }
+  }
+
+  #answer(request: SignedRequest, incoming: Incoming): Promise<S3Response> {
+    const { method, target } = request;
+    const { bucket, key } = target;
+    const origin = `${this.options.tls === undefined ? 'http' : 'https'}://${request.headers.get('host') ?? ''}`;
+    const bucketUrl = target.virtualHost || bucket === '' ? origin : `${origin}/${percentEncode(bucket)}`;
+    const { user, query, headers, chunks } = this.#authenticator.authenticate(request);
+    const body = new VerifiedBody(this.#resources, incoming, headers, chunks);
+    return this.handler({ method, bucket, key, query, headers, bucketUrl, user, body });
+  }
+
+  /** The query is never logged, since it may hold a signature. */
+  #logFailure(error: S3Error, detail: Readonly<Record<string, unknown>>): void {
+    const nowMs = this.clock.monotonicMs();
+    if (nowMs - this.#loggedMs < FAILURE_LOG_MS) {
+      this.#unlogged++;
+      return;
+    }
+    const { message } = error.cause instanceof Error ? error.cause : error;
+    this.options.log('warn', `an S3 request failed: ${message}`, { ...detail, unloggedFailures: this.#unlogged });
+    this.#loggedMs = nowMs;
+    this.#unlogged = 0;
+  }
+}

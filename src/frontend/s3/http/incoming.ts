@@ -1,0 +1,103 @@
+/** Reads the headers and the body of an HTTP request. */
+import type { Buffer } from 'node:buffer';
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { Source } from '../body/verified-body.js';
+import { S3Error } from '../protocol/errors.js';
+import { BODY_QUEUE_BYTES, DISCARD_BYTES_MAX, DISCARD_MS, STALL_MS } from '../protocol/limits.js';
+import type { Connection } from './connections.js';
+
+/** Joins repeated headers with commas, as signatures do. Node's own `headers` drops some repetitions and adds spaces to others. */
+function headersOf({ rawHeaders }: IncomingMessage): Map<string, string> {
+  const headers = new Map<string, string>();
+  for (let at = 0; at < rawHeaders.length; at += 2) {
+    const [name, value] = [(rawHeaders[at] ?? '').toLowerCase(), rawHeaders[at + 1] ?? ''];
+    const earlier = headers.get(name);
+    headers.set(name, earlier === undefined ? value : `${earlier},${value}`);
+  }
+  return headers;
+}
+
+export class Incoming implements Source {
+  readonly headers: ReadonlyMap<string, string>;
+  /** The announced length, with any framing, or Infinity. */
+  readonly #length: number;
+  #queue: Buffer[] = [];
+  #queuedBytes = 0;
+  #listening = false;
+  #discarding = false;
+  #ended: boolean;
+  #timedOut = false;
+
+  /** @param awaitsContinue true if the client waits for `100 Continue` before it sends the body */
+  constructor(
+    private readonly connection: Connection,
+    private readonly request: IncomingMessage,
+    private readonly response: ServerResponse,
+    private awaitsContinue: boolean,
+  ) {
+    this.headers = headersOf(request);
+    this.#length = this.headers.has('transfer-encoding') ? Infinity : Number(this.headers.get('content-length') ?? 0);
+    this.#ended = this.#length === 0;
+    // Without it, Node would close the connection after the response.
+    if (this.#ended) this.#sendContinue();
+  }
+
+  /** True if the client may still be sending the body. */
+  get unfinished(): boolean {
+    return !this.#ended && !this.request.complete;
+  }
+
+  /** True if the connection can serve another request after `discard`. */
+  get reusable(): boolean {
+    return !this.unfinished || (!this.awaitsContinue && !this.#timedOut && this.#length <= DISCARD_BYTES_MAX);
+  }
+
+  async next(): Promise<Buffer | undefined> {
+    if (!this.#ended) this.#sendContinue();
+    for (;;) {
+      if (this.connection.closed) throw new S3Error('IncompleteBody', 'The connection was closed.');
+      const data = this.#queue.shift();
+      if (data !== undefined) {
+        this.#queuedBytes -= data.length;
+        return data;
+      }
+      if (this.#ended) return undefined;
+      this.#flow();
+      this.#timedOut = await this.connection.wait(STALL_MS);
+      if (this.#timedOut) throw new S3Error('RequestTimeout');
+    }
+  }
+
+  /** Drops the rest of the body. Returns false if it has not ended in time. */
+  async discard(): Promise<boolean> {
+    this.#discarding = true;
+    this.#queue = [];
+    if (this.#ended) return true;
+    this.#flow();
+    if (this.unfinished && !this.#timedOut) await this.connection.wait(DISCARD_MS);
+    return !this.unfinished;
+  }
+
+  #sendContinue(): void {
+    if (this.awaitsContinue) this.response.writeContinue();
+    this.awaitsContinue = false;
+  }
+
+  #flow(): void {
+    if (!this.#listening) {
+      this.#listening = true;
+      this.request.on('data', (data: Buffer) => {
+        if (this.#discarding) return;
+        this.#queue.push(data);
+        // Each piece counts as at least 1 KiB, since tiny ones cost more memory than their length.
+        if ((this.#queuedBytes += data.length) >= BODY_QUEUE_BYTES || this.#queue.length >= BODY_QUEUE_BYTES / 1024) this.request.pause();
+        this.connection.wake();
+      });
+      this.request.on('end', () => {
+        this.#ended = true;
+        this.connection.wake();
+      });
+    }
+    this.request.resume();
+  }
+}

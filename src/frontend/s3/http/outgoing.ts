@@ -1,0 +1,125 @@
+/** Writes the response to one request. */
+import { Buffer } from 'node:buffer';
+import type { ServerResponse } from 'node:http';
+import type { Clock } from '../../../base/async/clock.js';
+import { OperatingError } from '../../../base/errors.js';
+import type { S3Response } from '../api/exchange.js';
+import type { S3Error } from '../protocol/errors.js';
+import { STALL_MS, WRITE_SLICE_BYTES, WRITE_YIELD_BYTES } from '../protocol/limits.js';
+import { XML_DECLARATION, element, group } from '../protocol/xml.js';
+import type { Connection } from './connections.js';
+import type { Incoming } from './incoming.js';
+
+const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
+const HEADER_VALUE = /^[\t\x20-\x7e\x80-\xff]*$/;
+
+export function errorDocument(error: S3Error, resource?: string, requestId?: string): string {
+  const fields = { Code: error.s3Code, Message: error.message, ...error.fields, Resource: resource, RequestId: requestId };
+  return XML_DECLARATION + group('Error', ...Object.entries(fields).map(([name, value]) => element(name, value)));
+}
+
+export class Outgoing {
+  /** Names and values, alternating, that any response to this request gets. */
+  readonly #common: string[] = [];
+
+  constructor(
+    private readonly connection: Connection,
+    private readonly incoming: Incoming,
+    private readonly response: ServerResponse,
+    private readonly server: { readonly clock: Clock; readonly closing: boolean },
+  ) {}
+
+  get started(): boolean {
+    return this.response.headersSent;
+  }
+
+  addHeaders(headers: S3Response['headers']): void {
+    appendHeaders(this.#common, headers);
+  }
+
+  /** Returns when the response is sent or the connection is closed. @throws what `answer.content` throws */
+  async send(answer: S3Response): Promise<void> {
+    const { content, xml } = answer;
+    if (content !== undefined && this.response.req.method !== 'HEAD') {
+      await this.#sendContent(answer, content);
+      return;
+    }
+    const data = xml === undefined ? undefined : Buffer.from(xml);
+    this.#writeHead(answer, data?.length);
+    await this.#finish(this.response.req.method === 'HEAD' ? undefined : data);
+  }
+
+  async #sendContent(answer: S3Response, content: NonNullable<S3Response['content']>): Promise<void> {
+    let piece = await content.next();
+    let left = this.#writeHead(answer, undefined);
+    let sinceYield = 0;
+    for (; piece.done !== true && piece.value.length < left; piece = await content.next()) {
+      await this.#write(piece.value);
+      if (this.connection.closed) return;
+      left -= piece.value.length;
+      if ((sinceYield += piece.value.length) < WRITE_YIELD_BYTES) continue;
+      sinceYield = 0;
+      await this.server.clock.yield();
+    }
+    const last = piece.done === true ? undefined : piece.value;
+    if ((last?.length ?? 0) !== left) throw new OperatingError('EIO', 'the content does not have the announced length');
+    await this.#finish(last);
+  }
+
+  /** Returns the announced length. */
+  #writeHead({ status = 200, headers }: S3Response, xmlBytes: number | undefined): number {
+    const list = [...this.#common];
+    const announced = appendHeaders(list, headers);
+    const length = xmlBytes ?? announced ?? 0;
+    if (xmlBytes !== undefined) list.push('Content-Type', 'application/xml');
+    if (this.server.closing || !this.incoming.reusable) list.push('Connection', 'close');
+    // This header comes last, because Node re-encodes a Content-Disposition that follows it.
+    if (status !== 204 && status !== 304) list.push('Content-Length', String(length));
+    this.response.writeHead(status, list);
+    return length;
+  }
+
+  async #finish(data: Uint8Array | undefined): Promise<void> {
+    if (this.incoming.unfinished) {
+      // The client gets the complete response now. Ending it could close the connection, so that waits until the client has stopped sending.
+      if (data === undefined) this.response.flushHeaders();
+      else await this.#write(data);
+      if (await this.incoming.discard()) await this.#complete((done) => this.response.end(done));
+      else this.connection.socket.destroy();
+      return;
+    }
+    await this.incoming.discard();
+    const large = data !== undefined && data.length > WRITE_SLICE_BYTES;
+    if (large) await this.#write(data);
+    await this.#complete((done) => (data === undefined || large ? this.response.end(done) : this.response.end(data, done)));
+  }
+
+  async #write(data: Uint8Array): Promise<void> {
+    for (let at = 0; at < data.length; at += WRITE_SLICE_BYTES)
+      await this.#complete((done) => this.response.write(data.subarray(at, at + WRITE_SLICE_BYTES), done));
+  }
+
+  /** Waits until the kernel has the bytes that `write` sends, and closes the connection if the client stalls. */
+  async #complete(write: (done: () => void) => void): Promise<void> {
+    const { connection } = this;
+    if (connection.closed) return;
+    const state = { done: false };
+    write(() => {
+      state.done = true;
+      connection.wake();
+    });
+    while (!state.done && !connection.closed) if (await connection.wait(STALL_MS)) connection.socket.destroy();
+  }
+}
+
+/** Appends the headers that HTTP can carry, except Content-Length, which it returns. Node would throw a TypeError for the others. */
+function appendHeaders(list: string[], headers: S3Response['headers']): number | undefined {
+  let length: number | undefined;
+  for (const name in headers) {
+    const value = headers[name];
+    if (value === undefined) continue;
+    if (name.length === 14 && name.toLowerCase() === 'content-length') length = Number(value);
+    else if (HEADER_NAME.test(name) && HEADER_VALUE.test(String(value))) list.push(name, String(value));
+  }
+  return length;
+}

@@ -1,0 +1,85 @@
+/** Decodes the target of a request, which is its bucket, key and query, and encodes text as signatures need it. */
+import { Buffer, isUtf8 } from 'node:buffer';
+import { S3Error } from './errors.js';
+
+export interface Target {
+  /** The path as it was sent, with one character for each byte. */
+  readonly rawPath: string;
+  /** The decoded path. */
+  readonly path: string;
+  readonly bucket: string;
+  /** True if the bucket is named by the host. */
+  readonly virtualHost: boolean;
+  readonly key: string;
+  readonly query: ReadonlyMap<string, string>;
+}
+
+/** @param raw has one character for each byte */
+function percentDecode(raw: string): string {
+  if (!/[%\x80-\xff]/.test(raw)) return raw;
+  if (/%(?![\da-f]{2})/i.test(raw)) throw new S3Error('InvalidURI', 'The URI contains a "%" that two hexadecimal digits do not follow.');
+  const bytes = Buffer.from(
+    raw.replace(/%(..)/g, (_, hex: string) => String.fromCharCode(parseInt(hex, 16))),
+    'latin1',
+  );
+  if (!isUtf8(bytes)) throw new S3Error('InvalidURI', 'The URI does not encode valid UTF-8.');
+  return bytes.toString();
+}
+
+/** Percent-encodes all but the unreserved characters of RFC 3986. */
+export function percentEncode(text: string): string {
+  if (/^[\w.~-]*$/.test(text)) return text;
+  return asBytes(text).replace(/[^\w.~-]/g, (char) => `%${char.charCodeAt(0).toString(16).toUpperCase().padStart(2, '0')}`);
+}
+
+/** Works like `percentEncode`, but keeps slashes. */
+export function percentEncodePath(path: string): string {
+  return path.split('/').map(percentEncode).join('/');
+}
+
+/** Returns the UTF-8 of a text with one character for each byte, which is the form of a header's value. */
+export function asBytes(text: string): string {
+  return Buffer.from(text).toString('latin1');
+}
+
+function parseQuery(raw: string): Map<string, string> {
+  const query = new Map<string, string>();
+  if (raw === '') return query;
+  for (const pair of raw.replaceAll('+', ' ').split('&')) {
+    if (pair === '') continue;
+    const equals = pair.indexOf('=');
+    const name = percentDecode(equals < 0 ? pair : pair.slice(0, equals));
+    // A signature does not cover the order of parameters, so neither of two values could be trusted.
+    if (query.has(name)) throw new S3Error('InvalidArgument', 'A query parameter is repeated.', { fields: { ArgumentName: name } });
+    query.set(name, equals < 0 ? '' : percentDecode(pair.slice(equals + 1)));
+  }
+  return query;
+}
+
+function bucketOfHost(host: string, domain: string | undefined): string {
+  const name = host.toLowerCase().replace(/\.?(:\d*)?$/, '');
+  if (name === domain) return '';
+  if (domain !== undefined && name.endsWith(`.${domain}`)) return name.slice(0, -domain.length - 1);
+  return name.endsWith('.localhost') ? name.slice(0, -'.localhost'.length) : '';
+}
+
+/**
+ * @param url the target of the request line
+ * @param domain in lower case
+ * @throws S3Error
+ */
+export function parseTarget(url: string, host: string, domain: string | undefined): Target {
+  // A client that takes the server for a proxy sends an absolute URL.
+  const relative = url.startsWith('/') ? url : url.replace(/^https?:\/\/[^/?]*\/?/i, '/');
+  if (!relative.startsWith('/')) throw new S3Error('InvalidURI');
+  const mark = relative.indexOf('?');
+  const rawPath = mark < 0 ? relative : relative.slice(0, mark);
+  const query = parseQuery(mark < 0 ? '' : relative.slice(mark + 1));
+  const path = percentDecode(rawPath);
+  const named = bucketOfHost(host, domain);
+  if (named !== '') return { rawPath, path, bucket: named, virtualHost: true, key: path.slice(1), query };
+  const slash = path.indexOf('/', 1);
+  const [bucket, key] = slash < 0 ? [path.slice(1), ''] : [path.slice(1, slash), path.slice(slash + 1)];
+  if (bucket === '' && key !== '') throw new S3Error('InvalidURI', 'The path has a key but no bucket.');
+  return { rawPath, path, bucket, virtualHost: false, key, query };
+}
