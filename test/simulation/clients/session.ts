@@ -75,7 +75,7 @@ export class Session {
   }
 
   /** Tracks an operation. The session is `busy` until it is answered. */
-  protected begin(operation: Promise<void>): void {
+  protected begin(operation: Promise<unknown>): void {
     const life = this.life;
     const work = operation.then(
       () => {
