@@ -13,6 +13,7 @@ type Add = (program: Command, context: Context) => void;
 const verbs = new Map<string, () => Promise<Add>>([
   ['init', async () => (await import('./pools/init.js')).addInit],
   ['mount', async () => (await import('./mounting/mount.js')).addMount],
+  ['serve', async () => (await import('./mounting/serve.js')).addServe],
   ['unmount', async () => (await import('./mounting/unmount.js')).addUnmount],
   ['restart', async () => (await import('./mounting/restart.js')).addRestart],
   ['status', async () => (await import('./pools/status.js')).addStatus],
@@ -27,6 +28,9 @@ const verbs = new Map<string, () => Promise<Add>>([
   ['scrub', async () => (await import('./maintenance/scrub.js')).addScrub],
   ['rebalance', async () => (await import('./maintenance/rebalance.js')).addRebalance],
   ['quota', async () => (await import('./pools/quota.js')).addQuota],
+  ['s3', async () => (await import('./s3/s3.js')).addS3],
+  ['key', async () => (await import('./s3/key.js')).addKey],
+  ['bucket', async () => (await import('./s3/bucket.js')).addBucket],
   ['settings', async () => (await import('./pools/settings.js')).addSettings],
   ['check', async () => (await import('./maintenance/check.js')).addCheck],
   ['recover', async () => (await import('./maintenance/recover.js')).addRecover],

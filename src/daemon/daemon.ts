@@ -1,14 +1,14 @@
 /**
- * The daemon of one pool: the open pool, its mount (`mount-session.ts`) and the control socket. `start` resolves when the mount is usable.
- * `stop` unmounts, makes everything durable and releases the disks.
+ * The daemon of one pool: the open pool, its mount (`mount-session.ts`), its S3 server (`s3-service.ts`) and the control socket. `start`
+ * resolves when they are usable. `stop` unmounts, makes everything durable and releases the disks.
  *
  *   starting ──▶ serving ──stop()──▶ unmounting ──▶ closing ──▶ stopped
  *                   ▲                    │ EBUSY (not lazy)
  *                   └────────────────────┘
  *   serving ──external unmount──▶ closing
  *
- * Without a mount point the daemon serves only the control socket, for the command that started it, such as `ostraka check`. It then closes
- * when that command has ended and no other is connected.
+ * For `ostraka serve` there is no mount, and all else is the same. For any other command, such as `ostraka check`, the daemon serves only
+ * the control socket, and closes when that command has ended and no other is connected.
  */
 import { rm } from 'node:fs/promises';
 import { must } from '../base/assert.js';
@@ -26,6 +26,7 @@ import { loopDelay, measureLoop } from './process/loop-delay.js';
 import type { Pool } from './pool/pool.js';
 import { followMembership } from './config/pool-definition.js';
 import { reportPool, reportStop } from './requests/pool-report.js';
+import { SERVE } from './client/launch.js';
 import { openWhenFree } from './client/pool-status.js';
 import { stayReachable } from './control/reachable.js';
 import { watchStalls } from './members/stalled-disks.js';
@@ -34,10 +35,13 @@ import { MountSession, warnUnlessWritten, type MountSessionOptions } from './mou
 import { openPool, type PoolOptions } from './pool/open-pool.js';
 import { keepGhosts, removeMountState, type RecoveredState } from './process/takeover.js';
 import { sampleTraffic } from './requests/traffic-request.js';
+import { S3Service } from './s3-service.js';
 
 export interface DaemonOptions extends MountSessionOptions {
   /** Without a mount: the verb of the command for which the pool is opened. */
   readonly work?: string | undefined;
+  /** Whether `start` fails if S3 is enabled and its server cannot start. */
+  readonly needsS3?: boolean;
   /** Called if the working replica fails. The next daemon builds a new one. */
   readonly workingFailed?: () => void;
   readonly progress: (text: string) => void;
@@ -45,7 +49,7 @@ export interface DaemonOptions extends MountSessionOptions {
 
 /** A mount that waits for the next daemon. */
 export interface HandedOver {
-  /** The FUSE connection, with no request in progress. Undefined if the pool was unmounted, for the next daemon to mount it again. */
+  /** The FUSE connection, with no request in progress. Undefined if nothing is mounted; the next daemon then starts as the first did. */
   readonly connection: number | undefined;
   /** The command that starts the next daemon: program, options and main module. */
   readonly command: readonly string[];
@@ -60,6 +64,7 @@ export class Daemon {
   readonly #session: MountSession;
   #pool: Pool | undefined;
   #control: ControlServer | undefined;
+  #s3: S3Service | undefined;
   #stopping: Promise<void> | undefined;
   #closing: Promise<void> | undefined;
   #released = false;
@@ -116,6 +121,7 @@ export class Daemon {
     // `openWhenFree` would refuse a waiting mount, but in a takeover that mount is waiting for this daemon.
     const pool = await (this.#session.takesOver ? open() : openWhenFree(folders, definition, open));
     this.#pool = pool;
+    const s3 = (this.#s3 = new S3Service({ folders, definition, store: pool.namespace.objects, log }));
     await writePid(folders, definition.name);
     // This process has locked the disks, so a stale mount here or at the last mount point is a dead daemon's.
     for (const path of new Set([mountpoint, definition.lastMountpoint]))
@@ -130,6 +136,20 @@ export class Daemon {
       // After any unmount, ours or an external one, nothing is left to serve.
       void mount.closed.then(() => this.#close().catch(ignoreFailure));
     }
+    if (!this.#lasting || this.#closing !== undefined || this.handsOver) return;
+    // S3 starts after the mount, because its changes must reach the kernel's cache (I11).
+    await s3.start();
+    if (s3.failure !== undefined && this.#options.needsS3 === true) throw s3.failure;
+  }
+
+  /** `ostraka serve` started the daemon. */
+  get #served(): boolean {
+    return this.#options.work === SERVE;
+  }
+
+  /** The daemon outlives the command that started it. */
+  get #lasting(): boolean {
+    return this.#options.mountpoint !== undefined || this.#served;
   }
 
   /** Why the pool is read-only, apart from a read-only mount that the operator asked for. */
@@ -149,7 +169,9 @@ export class Daemon {
       pool,
       name: definition.name,
       mountpoint: (await this.#session.mount?.place()) ?? mountpoint,
-      ...(mountpoint === undefined && { work: this.#work }),
+      ...(!this.#lasting && { work: this.#work }),
+      served: this.#served,
+      s3: this.#s3,
       stateFolder: this.#options.folders.state,
       readOnly: mountOptions.readOnly,
       tooManyFiles: this.#session.state?.overfull,
@@ -173,7 +195,7 @@ export class Daemon {
 
   /** Tells a daemon without a mount that the command that started it is finished. It closes when the last connection ends. */
   release(): void {
-    if (this.#released || this.#options.mountpoint !== undefined) return;
+    if (this.#released || this.#lasting) return;
     this.#released = true;
     void this.#control?.idle().then(() => this.#close().catch(ignoreFailure));
   }
@@ -201,14 +223,23 @@ export class Daemon {
    * @throws OperatingError EBUSY or EOPNOTSUPP if the mount cannot be handed over; the daemon then keeps serving
    */
   async handOver(command: readonly string[]): Promise<void> {
-    this.#needMount();
+    if (!this.#served) this.#needMount();
     const mount = this.#session.mount;
-    if (mount === undefined || this.#stopping !== undefined || this.#closing !== undefined)
+    if ((mount === undefined && !this.#served) || this.#stopping !== undefined || this.#closing !== undefined || this.handsOver)
       throw new OperatingError('EBUSY', 'the daemon is starting or stopping');
+    if (mount === undefined) {
+      this.#handedOver = { connection: undefined, command };
+      return this.#close();
+    }
     this.#handingOver = true;
     try {
+      // A suspended mount cannot tell the kernel of changes through S3.
+      await this.#s3?.stop();
       await this.#session.probing;
       this.#handedOver = { connection: await mount.suspend(), command };
+    } catch (error) {
+      if (!this.#isClosing()) await this.#s3?.start();
+      throw error;
     } finally {
       this.#handingOver = false;
     }
@@ -222,7 +253,7 @@ export class Daemon {
   /** Like `handOver`. A mount that cannot be handed over is unmounted, for the next daemon to mount it again. @throws OperatingError EBUSY */
   async reopen(command: readonly string[]): Promise<void> {
     try {
-      if (this.#session.state !== undefined) return await this.handOver(command);
+      if (this.#served || this.#session.state !== undefined) return await this.handOver(command);
     } catch (error) {
       if (!isErrno(error, 'EOPNOTSUPP')) throw error;
     }
@@ -254,6 +285,10 @@ export class Daemon {
     return this.#session.mount?.connectionToKeep();
   }
 
+  #isClosing(): boolean {
+    return this.#closing !== undefined;
+  }
+
   /** Closes the pool and the socket. Later calls return the same promise. */
   #close(): Promise<void> {
     this.#closing ??= this.#closeAll();
@@ -268,6 +303,7 @@ export class Daemon {
     this.#stopReachabilityChecks?.();
     this.#control?.stopListening();
     try {
+      await this.#s3?.stop();
       await this.#pool?.close();
       if (this.#pool?.log.hasUndurable === true) log('warn', 'the disks are released, but the latest changes are not durable');
       else if (this.#pool !== undefined) log('info', 'everything is durable, the disks are released');
@@ -307,19 +343,22 @@ export class Daemon {
         return this.status();
       case 'traffic':
         return sampleTraffic(pool, this.#session.mount);
+      case 's3':
+        return this.#s3?.configure(request.settings);
       case 'writers':
+        if (this.#served) return { mountpoint: null, paths: [] };
         return { mountpoint: await this.#needPlace(), paths: await pathsOf(pool.index, systemClock, this.#writers()) };
       case 'release':
         this.release();
         return { stays: (this.#control?.connections ?? 0) > 1 };
       case 'restart':
         await this.handOver(request.command);
-        return { pid: process.pid };
+        return { pid: process.pid, served: this.#served };
       case 'stop': {
-        this.#needMount();
+        if (!this.#served) this.#needMount();
         const stalled = watchStalls(pool.diskSet);
         await this.stop(request.lazy);
-        return { pid: process.pid, stalled_disks: stalled(), durable: pool.log.hasUndurable !== true };
+        return { pid: process.pid, stalled_disks: stalled(), durable: pool.log.hasUndurable !== true, served: this.#served };
       }
       default:
         return handlePoolRequest(pool, this.#session.mount?.mountpoint, request);

@@ -1,6 +1,6 @@
 /**
  * The entry point of the daemon's process. Its arguments are NAME MOUNTPOINT OPTIONS, or NAME "" OPTIONS VERB to open the pool without a
- * mount for the command VERB. `client/launch.ts` starts it, and learns over the IPC channel when the mount or the control socket is usable.
+ * mount for the command VERB, such as "serve". `client/launch.ts` starts it, and learns over the IPC channel when the pool is usable.
  * As a service it also notifies systemd (`process/service-manager.ts`).
  *
  * The exit code is 0 after a clean stop (a signal, a stop request or an external unmount), 1 if the start failed or something could not be
@@ -17,7 +17,7 @@ import { checkDescriptorLimit } from '../storage/segments/descriptor-budget.js';
 import { errorMessage } from './control/control-protocol.js';
 import { Daemon } from './daemon.js';
 import { ownFolders, poolPaths } from './config/folders.js';
-import { daemonCommand, type LaunchMessage } from './client/launch.js';
+import { daemonCommand, SERVE, type LaunchMessage } from './client/launch.js';
 import { startWatchdog } from './process/liveness.js';
 import { stderrLog } from './process/logger.js';
 import { keepMemory } from './process/memory-keeper.js';
@@ -128,6 +128,7 @@ async function serve(daemon: Daemon, manager: ServiceManager): Promise<void> {
 async function main([name = '', mountpoint = '', options = '', work]: readonly string[]): Promise<number> {
   // Other commands that find the disks locked show this title.
   process.title = `ostraka ${work ?? 'mount'} ${name}`;
+  const lasting = work === undefined || work === SERVE;
   const folders = ownFolders();
   const log = await stderrLog(name, poolPaths(folders, name).log);
   const takeover = takeoverOf(process.env, process.pid);
@@ -157,9 +158,11 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
       definition,
       mountpoint: mountpoint === '' ? undefined : mountpoint,
       work,
+      // A command can report the failure. After a crash or at boot, it is better to keep trying.
+      needsS3: work === SERVE && process.connected,
       mountOptions,
       takeover,
-      ...(mountpoint !== '' && { workingFailed: () => die(log, 'the working replica of the index has failed') }),
+      ...(lasting && { workingFailed: () => die(log, 'the working replica of the index has failed') }),
       mountLost: () => manager?.discard(CONNECTION_NAME),
       log,
       progress,
@@ -172,12 +175,12 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
       path: error.path,
       stack: thrown instanceof Error ? thrown.stack : undefined,
     });
-    manager?.status(`Not mounted: ${error.message}`);
+    manager?.status(`Not ${work === SERVE ? 'served' : 'mounted'}: ${error.message}`);
     await notifyLauncher({ error: errorMessage(error) });
     return EXIT_NOT_DURABLE;
   }
   stops.serves(daemon);
-  const { disks } = await daemon.status();
+  const { disks, problems, s3 } = await daemon.status();
   const offline = disks.filter(({ present }) => !present);
   await notifyLauncher({
     ready: {
@@ -185,13 +188,15 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
       messages: [
         ...offline.map(({ path, reason }) => `disk ${path} is offline${reason === null ? '' : `: ${reason}`}`),
         ...daemon.settingsNotices,
+        ...problems.filter(({ code }) => code === 's3').map(({ message }) => message),
       ],
+      endpoint: s3?.endpoint ?? undefined,
     },
   });
   // The command may have exited before the `disconnect` listener was added.
   if (!process.connected) daemon.release();
   if (manager !== undefined) await serve(daemon, manager);
-  if (work === undefined) void reopenWhenWritable(daemon, daemonCommand(), systemClock, log);
+  if (lasting) void reopenWhenWritable(daemon, daemonCommand(), systemClock, log);
   try {
     await daemon.stopped;
     return EXIT_CLEAN;

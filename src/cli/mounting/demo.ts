@@ -1,14 +1,18 @@
-/** `ostraka demo`, which `npm start` runs: mounts a pool of six directories in the user's data directory until Ctrl-C. */
+/** `ostraka demo`, which `npm start` runs: mounts a pool of six directories in the user's data directory and serves S3, until Ctrl-C. */
 import { lstat, mkdir } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { isAbsolute, join, resolve } from 'node:path';
 import type { Command } from 'commander';
-import { crashOnBug, OperatingError } from '../../base/errors.js';
+import { crashOnBug, OperatingError, asOperatingError, ignoreFailure } from '../../base/errors.js';
 import { shellWord } from '../../base/printable.js';
+import { ControlClient } from '../../daemon/client/control-client.js';
+import { poolPaths } from '../../daemon/config/folders.js';
 import { createPool } from '../../daemon/offline/create-pool.js';
 import { importPool } from '../../daemon/offline/import-pool.js';
 import { findDefinition } from '../../daemon/config/pool-definition.js';
+import { parseListen } from '../../daemon/config/s3-settings.js';
 import type { Context } from '../shared/context.js';
+import { forgetDemoPort, startDemoS3, type DemoS3 } from './demo-s3.js';
 import { mountPool, waitInForeground } from './mount.js';
 
 const POOL = 'demo';
@@ -19,17 +23,24 @@ export function addDemo(program: Command, context: Context): void {
     .command('demo', { hidden: true })
     .description('mount a demo pool of six directories until Ctrl-C; the first run creates it')
     .argument('[MOUNTPOINT]', 'the mount point (default: ~/ostraka)')
+    .option('--port <PORT>', 'the port for S3; another is used if it is taken', '9000')
     .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  ostraka demo /tmp/ostraka\n')
-    .action(async (given: string | undefined) => {
-      const { output } = context;
+    .action(async (given: string | undefined, options: { port: string }) => {
+      const { folders, output } = context;
+      const { port } = parseListen(options.port);
       const disks = await preparePool(context);
+      await forgetDemoPort(folders, POOL, port);
       const mountpoint = given === undefined ? join(homedir(), 'ostraka') : resolve(given);
       await mkdir(mountpoint, { recursive: true }).catch((error: NodeJS.ErrnoException) => {
         // This is the mount of a killed daemon, which mounting cleans up. Mounting also reports anything else that is in the way.
         if (error.code !== 'ENOTCONN' && error.code !== 'EEXIST') throw error;
       });
       const launched = await mountPool(context, POOL, mountpoint, [], 'foreground with log file');
+      // The handlers for Ctrl-C are needed from now on.
+      const ended = waitInForeground(launched);
+      ended.catch(ignoreFailure);
+      const s3 = await prepareS3(context, port);
       const { bold, cyan } = output.colours;
       const [drive, disk, away] = [mountpoint, disks[1] ?? '', `${disks[1] ?? ''}.gone`].map(shellWord) as [string, string, string];
       const command = (text: string): string => `    ${cyan(text)}`;
@@ -46,12 +57,34 @@ export function addDemo(program: Command, context: Context): void {
       output.line(command(`mv ${disk} ${away}`));
       output.line(command(`diff -r /usr/include ${drive}/include && echo identical`));
       output.line(command(`mv ${away} ${disk}`));
+      if (typeof s3?.server.endpoint === 'string') {
+        const { server, key, bucket } = s3;
+        output.line(`  Or store a file through S3, and find it in the mount:`);
+        output.line(
+          command(`export AWS_ACCESS_KEY_ID=${key.access_key} AWS_SECRET_ACCESS_KEY=${key.secret_key} AWS_REGION=${server.region}`),
+        );
+        output.line(command(`aws s3 cp /etc/os-release s3://${bucket.bucket}/ --endpoint-url ${s3.server.endpoint}`));
+        output.line(command(`cat ${shellWord(join(mountpoint, bucket.path ?? '', 'os-release'))}`));
+      }
       output.line();
       output.line(`The daemon logs to ${launched.logPath ?? ''}`);
       output.line('Ctrl-C unmounts the pool. Your files will still be there at the next start.');
-      await waitInForeground(launched);
+      await ended;
       output.line(`Unmounted. The data is in ${parent(disks)}.`);
     });
+}
+
+/** The mount is still of use if this fails, as it does on a read-only pool. */
+async function prepareS3({ folders, output }: Context, port: number): Promise<DemoS3 | undefined> {
+  const client = await ControlClient.connect(poolPaths(folders, POOL).socket);
+  try {
+    return client && (await startDemoS3(client, port));
+  } catch (error) {
+    output.warning(`S3 could not be set up: ${asOperatingError(error).message}`);
+    return undefined;
+  } finally {
+    client?.close();
+  }
 }
 
 function parent(disks: readonly string[]): string {

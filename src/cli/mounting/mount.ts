@@ -39,11 +39,11 @@ export function addMount(program: Command, context: Context): void {
       if (options.foreground === true && serviceManagerOf(process.env, process.pid) !== undefined)
         throw await mountAsService(context, name, mountpoint, lists);
       const launched = await mountPool(context, name, mountpoint, lists, options.foreground === true ? 'foreground' : 'background');
-      if (options.foreground === true) await waitInForeground(launched);
-      else
-        context.output.line(
-          `Pool "${name}" is mounted at ${resolve(mountpoint)}${launched.readOnlyReason === undefined ? '' : ', read-only'}.`,
-        );
+      if (options.foreground === true) return waitInForeground(launched);
+      context.output.line(
+        `Pool "${name}" is mounted at ${resolve(mountpoint)}${launched.readOnlyReason === undefined ? '' : ', read-only'}.`,
+      );
+      if (launched.endpoint !== undefined) context.output.line(`It serves S3 at ${launched.endpoint}`);
     });
 }
 
@@ -107,6 +107,7 @@ export async function mountPool(
   output.result({
     pool: name,
     mountpoint: checked.mountpoint,
+    endpoint: launched.endpoint ?? null,
     read_only: readOnly,
     read_only_reason: launched.readOnlyReason ?? null,
     warnings: [...optionWarnings(optionLists), ...launched.messages],

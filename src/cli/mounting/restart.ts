@@ -1,6 +1,6 @@
 /**
- * `ostraka restart`: replaces the daemon of a mounted pool with the installed version. The mount and its open files normally survive. If
- * the new daemon cannot take the mount over, it mounts the pool again.
+ * `ostraka restart`: replaces the daemon of a mounted or served pool with the installed version. The mount and its open files normally
+ * survive. If the new daemon cannot take the mount over, it mounts the pool again.
  */
 import type { Command } from 'commander';
 import { systemClock } from '../../base/async/clock.js';
@@ -20,12 +20,14 @@ const POLL_MS = 50;
 /** A restart that takes longer than this gets a progress note. */
 const NOTE_AFTER_MS = 5000;
 
-/** Returns whether the daemon at this socket serves a mount. */
+/** Returns whether the daemon at this socket has finished starting. */
 async function serves(socket: string): Promise<boolean> {
   const client = await ControlClient.connect(socket);
   try {
     if (client === undefined) return false;
-    return ((await client.request({ verb: 'status' })) as StatusReport).front_end !== null;
+    const { front_end: frontEnd, mountpoint, work, s3 } = (await client.request({ verb: 'status' })) as StatusReport;
+    const s3Starts = s3?.endpoint === null && s3.error === null;
+    return (frontEnd !== null || (mountpoint === null && work === null)) && !s3Starts;
   } catch (thrown) {
     crashOnBug(thrown);
     return false;
@@ -35,7 +37,7 @@ async function serves(socket: string): Promise<boolean> {
 }
 
 /** Asks the daemon to replace itself, and resolves with its pid once it has closed the connection. */
-async function replace(client: ControlClient): Promise<{ readonly pid: number }> {
+async function replace(client: ControlClient): Promise<{ readonly pid: number; readonly served?: boolean }> {
   try {
     const answer = await client.request({ verb: 'restart', command: daemonCommand() });
     await client.ended();
@@ -53,7 +55,7 @@ async function mountIds(pool: string): Promise<string[]> {
 export function addRestart(program: Command, { folders, output }: Context): void {
   program
     .command('restart')
-    .description('replace the daemon of a mounted pool with the installed version, keeping the mount and open files')
+    .description('replace the daemon of a running pool with the installed version, keeping the mount and open files')
     .argument('<NAME>', 'the pool')
     .option('--json', 'print JSON')
     .addHelpText(
@@ -61,7 +63,7 @@ export function addRestart(program: Command, { folders, output }: Context): void
       `
 Programs that use the pool wait for a second or two. If the new daemon cannot
 take over the mount, it mounts the pool again, and programs must reopen their
-files.
+files. S3 clients lose their connections, and retry.
 
 Example:
   ostraka restart photos
@@ -77,15 +79,20 @@ Example:
         });
       const startMs = systemClock.monotonicMs();
       const mountsBefore = await mountIds(name);
-      const { pid } = await replace(client);
+      const { pid, served } = await replace(client);
+      const again = served === true ? `serve ${name}` : `mount ${name} ${shellWord(definition.lastMountpoint ?? 'MOUNTPOINT')}`;
       let noted = false;
       for (;;) {
         if (await serves(socket)) break;
         if (!(await runs(pid)))
-          throw new OperatingError('EIO', `the new daemon of pool "${name}" exited, and the pool is no longer mounted`, {
-            path: log,
-            hint: `See the log for the cause. All data is durable. Mount the pool again: ostraka mount ${name} ${shellWord(definition.lastMountpoint ?? 'MOUNTPOINT')}`,
-          });
+          throw new OperatingError(
+            'EIO',
+            `the new daemon of pool "${name}" exited, and the pool is no longer ${served === true ? 'served' : 'mounted'}`,
+            {
+              path: log,
+              hint: `See the log for the cause. All data is durable. Start the pool again: ostraka ${again}`,
+            },
+          );
         if (!noted && systemClock.monotonicMs() - startMs > NOTE_AFTER_MS) {
           noted = true;
           output.note('The new daemon is starting…');

@@ -6,12 +6,13 @@
  * ReadOnlyPaths= and others), or no other process would see the mount. test/long/operations/systemd.test.ts checks this.
  */
 import { dirname } from 'node:path';
+import { assert } from '../../base/assert.js';
 import { DAEMON_NICE_STEPS } from '../../base/limits.js';
 
 export interface UnitOptions {
   readonly pool: string;
-  /** An absolute path. */
-  readonly mountpoint: string;
+  /** An absolute path, or undefined to serve the pool without a mount. */
+  readonly mountpoint: string | undefined;
   /** As for `-o`; may be empty. */
   readonly mountOptions: string;
   /** The mount points of the file systems that hold the disks. */
@@ -85,7 +86,7 @@ function lines(...text: (string | readonly string[])[]): string {
 
 function head({ pool, mountpoint }: UnitOptions, what: string): string[] {
   return [
-    `# ${what} of the Ostraka pool "${pool}", mounted at ${JSON.stringify(mountpoint)}.`,
+    `# ${what} of the Ostraka pool "${pool}", ${mountpoint === undefined ? 'served without a mount' : `mounted at ${JSON.stringify(mountpoint)}`}.`,
     '# "ostraka systemd install" overwrites this file. Put your own settings in a drop-in ("systemctl edit").',
   ];
 }
@@ -94,7 +95,7 @@ function head({ pool, mountpoint }: UnitOptions, what: string): string[] {
 function mounts({ diskMounts, folders, mountpoint }: UnitOptions): string[] {
   const units = [...new Set(diskMounts.map(mountUnitName))];
   return [
-    `RequiresMountsFor=${pathList([...folders, dirname(mountpoint)])}`,
+    `RequiresMountsFor=${pathList(mountpoint === undefined ? folders : [...folders, dirname(mountpoint)])}`,
     // Unit names are already escaped, and need no quoting.
     ...units.flatMap((unit) => [`Wants=${unit}`, `After=${unit}`]),
   ];
@@ -104,8 +105,11 @@ function environmentLines({ environment }: UnitOptions): string[] {
   return Object.entries(environment).map(([name, value]) => `Environment=${quoted(`${name}=${value}`)}`);
 }
 
-/** Returns the [Service] settings that remove the privileges the daemon does not need. */
-function hardening(user: boolean): string[] {
+/**
+ * Returns the [Service] settings that remove the privileges the daemon does not need.
+ * @param network the daemon may serve S3, which can be enabled while it runs
+ */
+function hardening(user: boolean, network: boolean): string[] {
   if (user)
     return [
       '# A user mounts through the setuid program fusermount3, so NoNewPrivileges= and the settings that imply it cannot be used.',
@@ -118,9 +122,10 @@ function hardening(user: boolean): string[] {
     'NoNewPrivileges=yes',
     '# Needed to mount, to access disks of any owner, to avoid deadlocks in memory reclaim, and to use the blocks reserved for root.',
     'CapabilityBoundingSet=CAP_SYS_ADMIN CAP_DAC_OVERRIDE CAP_DAC_READ_SEARCH CAP_SYS_RESOURCE',
+    ...(network ? ['# Needed to serve S3 on a port below 1024.', 'CapabilityBoundingSet=CAP_NET_BIND_SERVICE'] : []),
     '# The thread that answers requests runs at a higher priority than the I/O threads.',
     `LimitNICE=-${DAEMON_NICE_STEPS}`,
-    'RestrictAddressFamilies=AF_UNIX',
+    `RestrictAddressFamilies=AF_UNIX${network ? ' AF_INET AF_INET6' : ''}`,
     'RestrictNamespaces=yes',
     'RestrictRealtime=yes',
     'RestrictSUIDSGID=yes',
@@ -139,7 +144,8 @@ function hardening(user: boolean): string[] {
 
 function serviceText(options: UnitOptions): string {
   const { pool, mountpoint, mountOptions, command, user } = options;
-  const start = [...command, 'mount', pool, mountpoint, '--foreground', ...(mountOptions === '' ? [] : ['-o', mountOptions])];
+  const verb = mountpoint === undefined ? ['serve', pool] : ['mount', pool, mountpoint];
+  const start = [...command, ...verb, '--foreground', ...(mountOptions === '' ? [] : ['-o', mountOptions])];
   return lines(
     head(options, 'The service'),
     '[Unit]',
@@ -147,6 +153,7 @@ function serviceText(options: UnitOptions): string {
     '# The disks are wanted, not required. systemd mounts them first if it can, but the pool still starts when one is missing',
     '# and keeps running when one is unplugged. RequiresMountsFor= on a disk would prevent both.',
     mounts(options),
+    '# The pool does not wait for the network. If the address for S3 is not assigned yet, the daemon keeps trying.',
     '# After five starts in ten minutes systemd gives up. Then run "systemctl reset-failed" and "systemctl start".',
     'StartLimitIntervalSec=10min',
     'StartLimitBurst=5',
@@ -180,7 +187,7 @@ function serviceText(options: UnitOptions): string {
     '# Three threads for each disk, plus those that hang on a dead disk.',
     'TasksMax=2048',
     ...(user ? [] : ['# When memory runs out, kill other processes first.', 'OOMScoreAdjust=-900']),
-    hardening(user),
+    hardening(user, true),
     '',
     '[Install]',
     `WantedBy=${user ? 'default.target' : 'multi-user.target'}`,
@@ -210,7 +217,7 @@ function scrubText(options: UnitOptions): string {
     'Nice=19',
     'CPUSchedulingPolicy=idle',
     'IOSchedulingClass=idle',
-    hardening(user),
+    hardening(user, false),
   );
 }
 
@@ -235,6 +242,7 @@ function timerText(options: UnitOptions): string {
 
 /** Returns the fstab(5) line that mounts the pool at boot without a service. */
 export function fstabLine({ pool, mountpoint, mountOptions, diskMounts }: UnitOptions): string {
+  assert(mountpoint !== undefined, 'a line of fstab has a mount point');
   const field = (text: string): string =>
     text.replace(/[\\ \t\n]/g, (character) => `\\${character.charCodeAt(0).toString(8).padStart(3, '0')}`);
   // A comma would end the option.

@@ -19,6 +19,7 @@ import { fstabLine, unitNames, unitsOf, type UnitOptions } from './service-units
 
 interface InstallArguments {
   readonly options: string[];
+  readonly serve?: boolean;
   readonly print?: boolean;
   readonly enable?: boolean;
   readonly unitDir?: string;
@@ -36,7 +37,8 @@ export function addSystemd(program: Command, context: Context): void {
     .command('install')
     .description("write the units for a pool and its scrub; run it again after the pool's disks change")
     .argument('<NAME>', 'the pool')
-    .argument('<MOUNTPOINT>', 'an empty directory')
+    .argument('[MOUNTPOINT]', 'an empty directory; required unless --serve is given')
+    .option('--serve', 'run the pool without a mount, as "ostraka serve" does')
     .option('-o, --options <OPT,...>', 'mount options, as for "ostraka mount"', collect, [])
     .option('--print', 'print the units instead of writing them')
     .option('--enable', 'start the service now and at every boot')
@@ -48,7 +50,7 @@ export function addSystemd(program: Command, context: Context): void {
       '\nRun as root, it also writes /sbin/mount.ostraka, so that "mount -t ostraka" and\nlines in /etc/fstab work.\n' +
         '\nExample:\n  ostraka systemd install photos /srv/photos --enable\n  systemctl status ostraka@photos\n  journalctl -u ostraka@photos\n',
     )
-    .action((name: string, mountpoint: string, options: InstallArguments) => install(context, name, mountpoint, options));
+    .action((name: string, mountpoint: string | undefined, options: InstallArguments) => install(context, name, mountpoint, options));
   systemd
     .command('uninstall')
     .description("stop the service, unmount the pool and remove its units; the pool's data is kept")
@@ -90,7 +92,7 @@ function warnOfOptions({ output }: Context, lists: readonly string[], byMount8: 
 async function unitOptions(
   folders: Folders,
   pool: string,
-  mountpoint: string,
+  mountpoint: string | undefined,
   optionLists: readonly string[],
   scrubCalendar: string,
 ): Promise<UnitOptions> {
@@ -100,10 +102,11 @@ async function unitOptions(
   const disks = await Promise.all(members.map(({ directory }) => physical(directory)));
   const real = async (path: string): Promise<string> => (await physical(path)).path;
   // RequiresMountsFor= does not follow symbolic links.
-  const behindLinks = [await real(folders.config), await real(folders.state), dirname(await real(resolve(mountpoint)))];
+  const behindLinks = [await real(folders.config), await real(folders.state)];
+  if (mountpoint !== undefined) behindLinks.push(dirname(await real(resolve(mountpoint))));
   return {
     pool,
-    mountpoint: resolve(mountpoint),
+    mountpoint: mountpoint === undefined ? undefined : resolve(mountpoint),
     mountOptions: splitMountOptions(optionLists).join(','),
     diskMounts: mountsToWaitFor(disks, await mountpoints(), await fstab(physical)),
     folders: [folders.config, folders.state, ...behindLinks],
@@ -131,15 +134,19 @@ export function unitFolder(given: string | undefined): string {
   return join(xdg !== undefined && isAbsolute(xdg) ? xdg : join(homedir(), '.config'), 'systemd', 'user');
 }
 
-async function install(context: Context, name: string, mountpoint: string, given: InstallArguments): Promise<void> {
+async function install(context: Context, name: string, mountpoint: string | undefined, given: InstallArguments): Promise<void> {
   const { folders, output } = context;
+  if (given.serve !== true && mountpoint === undefined)
+    throw new OperatingError('EINVAL', 'no mount point is given', { hint: 'Give MOUNTPOINT, or --serve to run the pool without a mount.' });
+  if (given.serve === true && (mountpoint !== undefined || given.options.length > 0))
+    throw new OperatingError('EINVAL', '--serve takes no mount point and no mount options', { hint: 'A mounted pool serves S3 too.' });
   warnOfOptions(context, given.options, false);
   const options = await unitOptions(folders, name, mountpoint, given.options, given.scrub);
   const units = unitsOf(options);
   const folder = unitFolder(given.unitDir);
   const result = {
     pool: name,
-    mountpoint: options.mountpoint,
+    mountpoint: options.mountpoint ?? null,
     units: units.map(({ name: file, text }) => ({ path: join(folder, file), text })),
   };
   if (given.print === true) {
@@ -148,7 +155,7 @@ async function install(context: Context, name: string, mountpoint: string, given
     output.result({ ...result, written: [], enabled: false });
     return;
   }
-  await checkDirectory(options.mountpoint);
+  if (options.mountpoint !== undefined) await checkDirectory(options.mountpoint);
   for (const { name: file, text } of units) {
     await replaceFile(join(folder, file), text, 0o644);
     output.line(`wrote ${join(folder, file)}`);
@@ -168,7 +175,9 @@ async function install(context: Context, name: string, mountpoint: string, given
         hint: 'The units were written. Enable them once systemd is running.',
       });
     await systemctl(['enable', '--now', service, timer]);
-    output.line(`Pool "${name}" is mounted at ${options.mountpoint}, now and at every boot.`);
+    output.line(
+      `Pool "${name}" is ${options.mountpoint === undefined ? 'served' : `mounted at ${options.mountpoint}`}, now and at every boot.`,
+    );
   } else
     output.line(
       `Start it now and at every boot: systemctl ${scope().join(' ')}${scope().length > 0 ? ' ' : ''}enable --now ${service} ${timer}`,

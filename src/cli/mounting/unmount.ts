@@ -16,6 +16,8 @@ interface StopAnswer {
   readonly pid: number;
   readonly stalled_disks?: readonly string[];
   readonly durable?: boolean;
+  /** The pool was served without a mount. */
+  readonly served?: boolean;
 }
 
 /** The interval between progress notes. Most unmounts end before the first one. */
@@ -24,8 +26,8 @@ const PROGRESS_INTERVAL_MS = 2000;
 export function addUnmount(program: Command, context: Context): void {
   program
     .command('unmount')
-    .alias('umount')
-    .description('unmount a pool; returns when everything is durable and the daemon has exited')
+    .aliases(['umount', 'stop'])
+    .description('unmount a pool, or stop serving it; returns when everything is durable and the daemon has exited')
     .argument('<NAME|MOUNTPOINT>', 'the pool, or where it is mounted')
     .option('--lazy', 'unmount even if files are open: the mount disappears at once, and files that are still open after ten seconds fail')
     .option('--json', 'print JSON')
@@ -74,8 +76,14 @@ export async function unmountPool({ folders, output }: Context, definition: Pool
       'the latest changes are not durable, because too few voters were left to store them. They are kept in memory, and a reboot may lose them: ' +
         'bring the disks back and mount the pool again first.',
     );
-  output.line(`Pool "${definition.name}" is unmounted.`);
-  output.result({ ...pool, daemon_died: false, durable: answer.durable ?? true, stalled_disks: answer.stalled_disks ?? [] });
+  output.line(`Pool "${definition.name}" is ${answer.served === true ? 'stopped' : 'unmounted'}.`);
+  output.result({
+    ...pool,
+    ...(answer.served === true && { mountpoint: null }),
+    daemon_died: false,
+    durable: answer.durable ?? true,
+    stalled_disks: answer.stalled_disks ?? [],
+  });
 }
 
 /** Prints the progress of a stop every few seconds. Returns the function that ends this. */

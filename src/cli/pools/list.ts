@@ -14,6 +14,8 @@ interface Listed {
   readonly code: string;
   readonly disks: number;
   readonly mountpoint: string | null;
+  /** The URL of the S3 server, if it runs. */
+  readonly endpoint: string | null;
   readonly health: PoolHealth;
 }
 
@@ -33,7 +35,7 @@ export function addList(program: Command, { folders, output }: Context): void {
       for (const { definition, report } of (await allPools({ folders, output })).pools) {
         const { pool, state, work, code, mountpoint, health } = report;
         const disks = definition.members.filter(({ role }) => role === 'data').length;
-        listed.push({ pool, state, work, code, disks, mountpoint, health });
+        listed.push({ pool, state, work, code, disks, mountpoint, endpoint: report.s3?.endpoint ?? null, health });
       }
       if (options.json === true) output.json(listed);
       else if (listed.length === 0)

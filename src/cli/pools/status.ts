@@ -73,6 +73,8 @@ function print(output: Output, report: StatusReport): void {
   ];
   fields.push(['health', report.health === 'unknown' ? 'unknown (the pool is not open)' : healthWord(output, report.health)]);
   fields.push(['code', report.code]);
+  const { s3 = null } = report;
+  if (s3 !== null) fields.push(['s3', s3.endpoint ?? `enabled for ${s3.listen}, not running`]);
   if (report.log !== null) {
     fields.push(
       [
@@ -148,6 +150,8 @@ function printJobs(output: Output, jobs: readonly JobReport[]): void {
 }
 
 function stateText(report: StatusReport): string {
+  if (report.state === 'served') return 'served without a mount';
+  if (report.state === 'read-only' && report.mountpoint === null) return 'read-only, served without a mount';
   if (report.state === 'read-only') return `read-only, mounted at ${report.mountpoint ?? '?'}`;
   if (report.state === 'dead') return `its daemon died; the mount at ${report.mountpoint ?? '?'} is cleaned up by the next "ostraka mount"`;
   return report.work === null ? report.state : `${report.state} (${report.work} running)`;

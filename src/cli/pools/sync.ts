@@ -22,7 +22,7 @@ import { progressView } from '../shared/progress.js';
 const FSYNCS_IN_FLIGHT = 4;
 const PROGRESS_INTERVAL_MS = 1000;
 
-const writersSchema = v.object({ mountpoint: v.string(), paths: v.array(v.string()) });
+const writersSchema = v.object({ mountpoint: v.nullable(v.string()), paths: v.array(v.string()) });
 
 export function addSync(program: Command, { folders, output }: Context): void {
   program
@@ -43,7 +43,7 @@ export function addSync(program: Command, { folders, output }: Context): void {
       }
       try {
         const { mountpoint, paths } = v.parse(writersSchema, await client.request({ verb: 'writers' }));
-        const [first, ...others] = await fsyncAll(mountpoint, paths);
+        const [first, ...others] = mountpoint === null ? [] : await fsyncAll(mountpoint, paths);
         await client.request({ verb: 'sync' });
         for (const { path = '', message } of others) output.warning(`${path}: ${message}`);
         if (first !== undefined) throw first;

@@ -22,7 +22,7 @@ const SILENT_MS = 2000;
 
 /** Tells the caller how the pool was opened. */
 export interface OpenedPool {
-  /** The pool is open for a command, and is not mounted. */
+  /** The pool is open for a command, and is neither mounted nor served. */
   readonly unmounted: boolean;
 }
 
@@ -137,7 +137,7 @@ async function join(folders: Folders, pool: PoolDefinition, quiet: boolean): Pro
   try {
     // A daemon of an earlier version does not report why the pool is open.
     const { step, opened_for: openedFor = 'mount' } = (await client.request({ verb: 'stop-progress' })) as Partial<StopProgress>;
-    if (step !== 'closing' && (quiet || openedFor !== 'reading')) return { client, unmounted: openedFor !== 'mount' };
+    if (step !== 'closing' && (quiet || openedFor !== 'reading')) return { client, unmounted: !['mount', 'serving'].includes(openedFor) };
   } catch (error) {
     if (!isErrno(error, 'ECONNRESET')) throw error;
   }

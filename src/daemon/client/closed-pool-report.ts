@@ -13,6 +13,7 @@ import { deriveHealth, type DiskFacts } from '../health/verdict.js';
 import { inspectDisks, newestMembership, type Inspected } from '../members/inspect.js';
 import { following, type PoolDefinition } from '../config/pool-definition.js';
 import { reasonWithoutPath } from '../control/disk-reason.js';
+import { s3Report } from '../control/s3-report.js';
 import { findForeignDisks } from '../pool/pool-disks.js';
 import { shownState, type DiskReport, type StatusReport, type VoterReport } from '../control/status-report.js';
 import { PlannedOutages, takenOffline, withOutage } from '../members/planned-outages.js';
@@ -79,6 +80,7 @@ export async function reportClosedPool(folders: Folders, known: PoolDefinition, 
     log: null,
     daemon_pid: null,
     front_end: null,
+    s3: s3Report(definition.s3),
   };
 }
 

@@ -1,7 +1,7 @@
 /**
  * Starts the daemon of a pool as a separate process, for the command. Until the mount is usable, the daemon reports progress, readiness or
- * an error over Node's IPC channel. Without a mount the channel stays open, so that each side notices when the other exits. For a mount in
- * the foreground, the keeper process provides that link.
+ * an error over Node's IPC channel. If the pool is opened only for the command, the channel stays open, so that each side notices when the
+ * other exits. For a mount or `ostraka serve` in the foreground, the keeper process provides that link.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { open } from 'node:fs/promises';
@@ -50,10 +50,15 @@ const DAEMON_ENVIRONMENT = {
   MALLOC_TRIM_THRESHOLD_: String(16 * MiB),
 };
 
+/** The verb whose daemon has no mount, but outlives the command as the daemon of a mount does. */
+export const SERVE = 'serve';
+
 export const launchMessageSchema = v.union([
   /** Sent before each step that may be slow. */
   v.object({ progress: v.string() }),
-  v.object({ ready: v.object({ readOnlyReason: v.nullable(v.string()), messages: v.array(v.string()) }) }),
+  v.object({
+    ready: v.object({ readOnlyReason: v.nullable(v.string()), messages: v.array(v.string()), endpoint: v.optional(v.string()) }),
+  }),
   v.object({ error: errorSchema }),
 ]);
 
@@ -62,9 +67,9 @@ export type LaunchMessage = v.InferOutput<typeof launchMessageSchema>;
 export interface LaunchOptions {
   readonly folders: Folders;
   readonly pool: string;
-  /** An absolute path, or undefined to open the pool without a mount for as long as this command needs it. */
+  /** An absolute path, or undefined to open the pool without a mount. */
   readonly mountpoint: string | undefined;
-  /** Without a mount: the verb of this command. */
+  /** Without a mount: the verb of this command. Unless it is `SERVE`, the pool stays open only while the command needs it. */
   readonly work?: string;
   /** As given by `-o`. */
   readonly mountOptions: string;
@@ -78,6 +83,8 @@ export interface LaunchOptions {
 export interface Launched {
   readonly readOnlyReason: string | undefined;
   readonly messages: readonly string[];
+  /** The URL of the S3 server, if it runs. */
+  readonly endpoint: string | undefined;
   /** Undefined if the daemon logs to this process's standard error. */
   readonly logPath: string | undefined;
   /** In the foreground: asks the daemon to unmount and exit, even if files are open. */
@@ -132,7 +139,7 @@ function daemonArguments(options: Pick<LaunchOptions, 'pool' | 'mountpoint' | 'm
  * kept. Returns only on failure, with the error.
  */
 export async function becomeDaemon(
-  options: Pick<LaunchOptions, 'folders' | 'pool' | 'mountOptions'> & { readonly mountpoint: string },
+  options: Pick<LaunchOptions, 'folders' | 'pool' | 'mountOptions' | 'mountpoint' | 'work'>,
 ): Promise<OperatingError> {
   await ensureFolder(options.folders.state, false);
   const io = nativeIo();
@@ -158,7 +165,8 @@ export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
   // Memory reclaim must not wait for the file system that the daemon serves. Set this before the daemon creates its threads. It needs
   // privilege, and is skipped without it.
   nativeIo().setIoFlusher();
-  const [program = '', ...words] = [...(mountpoint === undefined ? daemonCommand() : keeperCommand()), ...daemonArguments(options)];
+  const lasting = mountpoint !== undefined || options.work === SERVE;
+  const [program = '', ...words] = [...(lasting ? keeperCommand() : daemonCommand()), ...daemonArguments(options)];
   const child = spawn(program, words, {
     // In its own session the daemon does not receive Ctrl-C. The command does, and asks the daemon to stop.
     detached: true,
@@ -193,11 +201,12 @@ export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
   const unref = (): void => {
     child.unref();
   };
-  if (mountpoint !== undefined) disconnect();
-  if (mountpoint !== undefined && !foreground) unref();
+  if (lasting) disconnect();
+  if (lasting && !foreground) unref();
   return {
     readOnlyReason: ready.readOnlyReason ?? undefined,
     messages: ready.messages,
+    endpoint: ready.endpoint,
     logPath,
     stop: () => child.kill('SIGTERM'),
     disconnect,

@@ -45,7 +45,7 @@ async function daemonStatus(folders: Folders, definition: PoolDefinition): Promi
 
 /**
  * A command calls this before it changes a whole pool without going through a daemon.
- * @throws OperatingError EBUSY if the pool is mounted, even if the mount is waiting for its next daemon, or is open for another command
+ * @throws OperatingError EBUSY if the pool is mounted, even if the mount waits for its next daemon, or is served or open for a command
  */
 export async function refuseMountedPool(folders: Folders, definition: PoolDefinition): Promise<void> {
   await refuseServedPool(folders, definition);
@@ -60,6 +60,10 @@ async function refuseServedPool(folders: Folders, definition: PoolDefinition): P
   if (pid !== null && work !== null)
     throw new OperatingError('EBUSY', `pool "${definition.name}" is in use by "ostraka ${work}", process ${pid}`, {
       hint: 'Wait until that command ends, or interrupt it with Ctrl-C, which is safe.',
+    });
+  if (pid !== null && mountpoint === null)
+    throw new OperatingError('EBUSY', `pool "${definition.name}" is already served without a mount, by process ${pid}`, {
+      hint: `Stop it first: ostraka stop ${definition.name}`,
     });
   if (pid !== null)
     throw new OperatingError('EBUSY', `pool "${definition.name}" is already mounted at ${mountpoint ?? '?'}, by process ${pid}`, {

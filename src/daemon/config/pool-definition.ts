@@ -1,6 +1,7 @@
 /**
  * Reads and writes pool definitions. NAME.json in the configuration directory lists the directories of a pool on this machine, a copy of
- * its settings, and its last mount point. It only helps to find the disks: their superblocks decide which disks belong to the pool.
+ * its settings, its last mount point, and how it serves S3. The directories only help to find the disks: their superblocks decide which
+ * disks belong to the pool.
  */
 import { link, lstat, open, readdir, rename, rm } from 'node:fs/promises';
 import { basename, isAbsolute, join } from 'node:path';
@@ -14,6 +15,7 @@ import type { Membership } from '../../disk/identity/membership.js';
 import { openNativeDirectory, type NativeDirectory } from '../../disk/device/native-disk.js';
 import { ensureFolder, renameDurably, syncFolder, type Folders } from './folders.js';
 import { readJsonFile, type JsonFile } from './json-file.js';
+import { s3SettingsSchema, type S3Settings } from './s3-settings.js';
 import { settingsSchema } from './settings.js';
 
 const path = v.pipe(v.string(), v.check(isAbsolute, 'not an absolute path'));
@@ -36,6 +38,8 @@ const definitionSchema = v.strictObject({
   /** What the disks held when `settings` was last brought up to date: see pool/pool-settings.ts. */
   synced: v.optional(v.strictObject({ revision: integer(0), settings: settingsSchema })),
   lastMountpoint: v.nullable(path),
+  /** Present while S3 is enabled. */
+  s3: v.optional(s3SettingsSchema),
 });
 
 export type PoolDefinition = v.InferOutput<typeof definitionSchema>;
@@ -202,6 +206,11 @@ export function following(definition: PoolDefinition, membership: Membership): P
 /** Updates the members in a pool's definition file. */
 export async function followMembership(folders: Folders, name: string, membership: Membership): Promise<void> {
   await changeDefinition(folders, name, (definition) => following(definition, membership));
+}
+
+/** Stores how the pool serves S3. Undefined disables it. */
+export async function storeS3Settings(folders: Folders, name: string, s3: S3Settings | undefined): Promise<void> {
+  await changeDefinition(folders, name, (definition) => ({ ...definition, s3 }));
 }
 
 /** A change takes milliseconds. */

@@ -5,6 +5,7 @@
 import * as v from 'valibot';
 import { OperatingError, type ErrnoName } from '../../base/errors.js';
 import { integer } from '../../base/data/schemas.js';
+import { s3SettingsSchema } from '../config/s3-settings.js';
 import { settingsSchema } from '../config/settings.js';
 
 /** A longer request or answer closes the connection. The status of 256 disks takes about 100 KiB. */
@@ -15,13 +16,17 @@ export const CONTROL_CONNECTIONS_MAX = 32;
 /** The most words in a restart command: program, V8 options and main module. */
 const COMMAND_WORDS_MAX = 64;
 
+/** The largest uid or gid. The next value means "unchanged" to chown(2). */
+export const OWNER_ID_MAX = 2 ** 32 - 2;
+
+const ownerFields = { uid: v.optional(integer(0, OWNER_ID_MAX)), gid: v.optional(integer(0, OWNER_ID_MAX)) };
 const inoSchema = integer(1);
 const limitSchema = v.optional(v.nullable(integer(0, Number.MAX_SAFE_INTEGER - 1)));
 
 export const requestSchema = v.variant('verb', [
   /** → StatusReport */
   v.strictObject({ verb: v.literal('status') }),
-  /** Lists the files that are open for writing, which may have dirty pages in the kernel. → { mountpoint, paths } */
+  /** Lists the files that are open for writing, which may have dirty pages in the kernel. → { mountpoint (null if only served), paths } */
   v.strictObject({ verb: v.literal('writers') }),
   /** Locates an inode's data. → WhereAnswer: one page, starting at the offset `from` */
   v.strictObject({ verb: v.literal('where'), ino: inoSchema, from: integer(0) }),
@@ -62,11 +67,31 @@ export const requestSchema = v.variant('verb', [
   v.strictObject({ verb: v.literal('quota-show'), ino: inoSchema }),
   /** Lists all quotas. → QuotaAnswer: one page, starting at `from` */
   v.strictObject({ verb: v.literal('quota-list'), from: integer(0) }),
+  /** Applies and stores the S3 settings. Without them it disables S3. → S3Report or null */
+  v.strictObject({ verb: v.literal('s3'), settings: v.optional(s3SettingsSchema) }),
+  /** Creates an access key. An existing user keeps the omitted values. → NewKeyReport */
+  v.strictObject({ verb: v.literal('key-create'), user: v.string(), admin: v.optional(v.boolean()), ...ownerFields }),
+  /** → a Page of KeyReport */
+  v.strictObject({ verb: v.literal('key-list'), after: v.string() }),
+  /** → KeyReport */
+  v.strictObject({ verb: v.literal('key-delete'), id: v.string() }),
+  /** Creates a bucket. `directory` is an existing one: its inode number, or its path from the root of the pool. → BucketReport */
+  v.strictObject({
+    verb: v.literal('bucket-create'),
+    name: v.string(),
+    directory: v.optional(v.union([inoSchema, v.string()])),
+    owner: v.optional(v.string()),
+    ...ownerFields,
+  }),
+  /** → a Page of BucketReport */
+  v.strictObject({ verb: v.literal('bucket-list'), after: v.string() }),
+  /** → BucketReport */
+  v.strictObject({ verb: v.literal('bucket-delete'), name: v.string(), keepFiles: v.boolean() }),
   /** Reports the progress of a stop. Connect beforehand, because a closing daemon accepts no connections. → StopProgress */
   v.strictObject({ verb: v.literal('stop-progress') }),
-  /** Makes everything durable, then executes `command` with the daemon's arguments to take over the mount. → { pid }, just before that */
+  /** Makes everything durable, then executes `command` with the daemon's arguments to take over the mount. → { pid, served }, before that */
   v.strictObject({ verb: v.literal('restart'), command: v.pipe(v.array(v.string()), v.minLength(2), v.maxLength(COMMAND_WORDS_MAX)) }),
-  /** Unmounts (even when busy, if `lazy`), makes everything durable and exits. → { pid, stalled_disks, durable }, just before the exit */
+  /** Unmounts (even when busy, if `lazy`), makes everything durable and exits. → { pid, stalled_disks, durable, served }, at the end */
   v.strictObject({ verb: v.literal('stop'), lazy: v.boolean() }),
 ]);
 
@@ -82,8 +107,8 @@ export interface StopProgress {
   readonly changes: number;
   /** Disks that have not answered for a while, by path. */
   readonly late_disks: readonly string[];
-  /** Why the pool is open: for a mount, for a command, or for a command that needs it read-only. */
-  readonly opened_for: 'mount' | 'command' | 'reading';
+  /** Why the pool is open: for a mount, for `ostraka serve`, for another command, or for a command that needs it read-only. */
+  readonly opened_for: 'mount' | 'serving' | 'command' | 'reading';
 }
 
 export type ControlRequest = v.InferOutput<typeof requestSchema>;

@@ -8,12 +8,13 @@ import type { MemberState } from '../../disk/identity/membership.js';
 import type { Job, JobState } from '../../durability/jobs/progress.js';
 import type { VoterState } from '../../quorum/api/quorum-log.js';
 import type { FrontEndReport } from './front-end-report.js';
+import type { S3Report } from './s3-report.js';
 
 /**
  * read-only: mounted with `-o ro`, or unable to accept changes, for example without a majority of voters. dead: the daemon died and left
- * its mount behind, which the next mount removes.
+ * its mount behind, which the next mount removes. served: `ostraka serve` runs the pool without a mount.
  */
-export type PoolState = 'mounted' | 'read-only' | 'unmounted' | 'dead';
+export type PoolState = 'mounted' | 'served' | 'read-only' | 'unmounted' | 'dead';
 
 /**
  * good: the pool is open and no problem was found. degraded: redundancy is reduced, or a fault needs attention.
@@ -45,6 +46,7 @@ export type ProblemCode =
   | 'index-damaged'
   | 'scrub-damage'
   | 'check-damage'
+  | 's3'
   | 'service';
 
 /** One reason why a pool is not healthy. */
@@ -226,6 +228,8 @@ export interface StatusReport {
   readonly daemon_pid: number | null;
   /** Null while unmounted. */
   readonly front_end: FrontEndReport | null;
+  /** Null unless S3 is enabled. Older daemons omit this. */
+  readonly s3?: S3Report | null;
 }
 
 /** Returns the state that is shown for a disk. It combines the operator's decision (failed, draining) with the device's condition. */
@@ -238,8 +242,10 @@ export function shownState(device: DiskState, member: MemberState, healing: bool
 }
 
 /** Summarises the status in one line, for a service manager. */
-export function summaryOf({ state, mountpoint, health, disks, messages }: StatusReport): string {
+export function summaryOf({ state, mountpoint, health, disks, messages, s3 }: StatusReport): string {
   const there = disks.filter(({ present }) => present).length;
-  const where = `${state === 'read-only' ? 'Read-only' : 'Mounted'} at ${mountpoint ?? '?'}`;
-  return [`${where}: health ${health}, ${there} of ${plural(disks.length, 'disk')}.`, ...messages].join(' ');
+  const how = state === 'read-only' ? 'Read-only' : state === 'served' ? 'Served' : 'Mounted';
+  const where = `${how} ${mountpoint === null ? 'without a mount' : `at ${mountpoint}`}`;
+  const endpoint = typeof s3?.endpoint === 'string' ? [`S3 is at ${s3.endpoint}.`] : [];
+  return [`${where}: health ${health}, ${there} of ${plural(disks.length, 'disk')}.`, ...endpoint, ...messages].join(' ');
 }

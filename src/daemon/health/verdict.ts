@@ -38,6 +38,8 @@ export interface OpenPoolFacts {
   /** The number of findings of earlier checks that nothing has resolved. */
   readonly checkFindings: number;
   readonly troubles: readonly TroubleReport[];
+  /** Why the S3 server is not running although it is enabled. */
+  readonly s3Failure?: string | undefined;
 }
 
 export interface HealthFacts {
@@ -197,6 +199,7 @@ function* dataProblems(open: OpenPoolFacts): Generator<HealthProblem> {
       `A check found ${faults} not repaired. Run "ostraka check" with the same options, or with --repair`,
     );
   }
+  if (open.s3Failure !== undefined) yield problem('s3', 'degraded', `S3 is not served, and the daemon keeps trying: ${open.s3Failure}`);
   for (const { service, message, code } of troubles)
     yield problem('service', 'degraded', `A background task failed and will be retried: ${service}: ${message} (${code})`);
 }

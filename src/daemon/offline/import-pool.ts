@@ -67,6 +67,7 @@ export async function importPool({ folders, directories, name: chosen }: ImportO
       settings: known?.settings ?? {},
       ...(known?.synced !== undefined && { synced: known.synced }),
       lastMountpoint: known?.lastMountpoint ?? null,
+      ...(known?.s3 !== undefined && { s3: known.s3 }),
     };
   };
   const existing = await findDefinition(folders, name);

@@ -41,6 +41,7 @@ import type { Pool } from '../pool/pool.js';
 import type { PoolDefinition } from '../config/pool-definition.js';
 import { aboutView, writeFileDurably } from '../jobs/backup-job.js';
 import { openPool, type PoolOptions } from '../pool/open-pool.js';
+import { S3Feature, usesS3 } from '../pool/s3-feature.js';
 import { highestEpoch, RecoveryDisks } from './recovery-disks.js';
 
 /**
@@ -326,6 +327,8 @@ export class Recovery {
         { index, clock, progress: (done) => progress('Restoring rows', { done, total: planned }) },
         await this.#reader(),
       );
+      // No release serves the index before `finishRestore`.
+      if (await usesS3(index)) await new S3Feature(diskSet, this.#options.log).require();
       const found = await relocate({
         index,
         storage,

@@ -47,6 +47,7 @@ import { BackupJobs } from '../jobs/backup-job.js';
 import type { RecoveredState } from '../process/takeover.js';
 import { effectiveSettings, LiveSettings, type Settings } from '../config/settings.js';
 import { closeAll, Pool, type Closing } from './pool.js';
+import { S3Feature } from './s3-feature.js';
 
 /** The bytes that an empty journal reports as used. */
 const EMPTY_JOURNAL_BYTES = 64;
@@ -180,7 +181,7 @@ class PoolOpener {
       if (disk !== undefined) void offlineDisks.returned(number);
     });
     const inForce = (): Settings => wiring.pool?.settings ?? settings;
-    const { namespace, damage } = await this.#openNamespace(index, storage, quorum, inForce, readOnly || !quorum.writable);
+    const { namespace, damage } = await this.#openNamespace({ index, storage, quorum, diskSet }, inForce, readOnly || !quorum.writable);
     /** The pool is read-only, for whatever reason. */
     const unwritable = readOnly || !quorum.writable || damage !== undefined;
     wiring.namespace = namespace;
@@ -348,15 +349,16 @@ class PoolOpener {
   }
 
   async #openNamespace(
-    index: IndexStore,
-    storage: Storage,
-    quorum: QuorumLog,
+    { index, storage, quorum, diskSet }: Pick<MembersDependencies, 'index' | 'quorum' | 'diskSet'> & { readonly storage: Storage },
     inForce: () => Settings,
     readOnly: boolean,
   ): Promise<{ namespace: PoolNamespace; damage: string | undefined }> {
     const { log } = this.#options;
     const { clock, owner, random } = this.#options.environment;
     const fresh = (await index.get(inodeKey(ROOT_INO))) === undefined;
+    const s3Feature = new S3Feature(diskSet, log);
+    this.#closing.push(() => s3Feature.close());
+    if (quorum.writable) await s3Feature.follow(index);
     const options: NamespaceOptions = {
       index,
       storage,
@@ -367,6 +369,7 @@ class PoolOpener {
       epoch: quorum.epoch,
       readOnly,
       onInvalidate: this.#options.onInvalidate,
+      beforeObjects: () => s3Feature.require(),
       ...(await this.#options.mountState?.(must(this.#recovered, 'the log is open'))),
     };
     try {

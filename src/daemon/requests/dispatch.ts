@@ -4,9 +4,13 @@ import { handleDiskRequest, probeDisksNow } from './disk-requests.js';
 import type { Pool } from '../pool/pool.js';
 import { handleOutageRequest } from './outage-requests.js';
 import { handleQuotaRequest } from './quota-requests.js';
+import { handleS3Request } from './s3-requests.js';
 import { whereIs } from './where.js';
 
-type PoolRequest = Exclude<ControlRequest, { verb: 'stop-progress' | 'status' | 'traffic' | 'writers' | 'release' | 'restart' | 'stop' }>;
+type PoolRequest = Exclude<
+  ControlRequest,
+  { verb: 'stop-progress' | 'status' | 'traffic' | 'writers' | 'release' | 'restart' | 'stop' | 's3' }
+>;
 
 /** @param mountpoint undefined while the pool is not mounted */
 export async function handlePoolRequest(pool: Pool, mountpoint: string | undefined, request: PoolRequest): Promise<unknown> {
@@ -36,5 +40,12 @@ export async function handlePoolRequest(pool: Pool, mountpoint: string | undefin
     case 'quota-show':
     case 'quota-list':
       return handleQuotaRequest(pool, mountpoint, request);
+    case 'key-create':
+    case 'key-list':
+    case 'key-delete':
+    case 'bucket-create':
+    case 'bucket-list':
+    case 'bucket-delete':
+      return handleS3Request(pool, request);
   }
 }

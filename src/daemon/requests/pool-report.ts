@@ -2,6 +2,7 @@
 import { DecodeError } from '../../base/data/bytes.js';
 import { systemClock } from '../../base/async/clock.js';
 import { EPOCH_MAX, EPOCH_WARNED, type DiskNumber } from '../../base/data/ids.js';
+import type { OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { formatCode } from '../../base/values/code.js';
 import type { SetMember } from '../../disk/disk-set.js';
@@ -11,6 +12,7 @@ import type { HealResult } from '../../durability/repair/heal.js';
 import { keepsUnknown } from '../../durability/space/orphans.js';
 import { diskLevel } from '../../durability/survey/survey.js';
 import { votersOf } from '../../quorum/change-membership.js';
+import { SERVE } from '../client/launch.js';
 import type { StopProgress } from '../control/control-protocol.js';
 import type { CountedContents } from '../jobs/disk-contents.js';
 import type { FrontEndReport } from '../control/front-end-report.js';
@@ -20,6 +22,7 @@ import { fileSystemState, probeDisk, takeOffline, type Probe } from '../health/p
 import { deriveHealth, type DiskFacts } from '../health/verdict.js';
 import type { MountOptions } from '../config/mount-options.js';
 import { reasonWithoutPath } from '../control/disk-reason.js';
+import type { S3Report } from '../control/s3-report.js';
 import type { Pool } from '../pool/pool.js';
 import { jobReport, shownState, type CountReport, type DiskReport, type StatusReport, type VoterReport } from '../control/status-report.js';
 import { withOutage } from '../members/planned-outages.js';
@@ -30,6 +33,9 @@ export interface ReportOptions {
   readonly mountpoint: string | undefined;
   /** Without a mount: the verb of the command for which the pool is open. */
   readonly work?: string | undefined;
+  /** `ostraka serve` has opened the pool. */
+  readonly served?: boolean;
+  readonly s3?: { readonly report: S3Report | null; readonly failure: OperatingError | undefined } | undefined;
   /** The directory on this machine that holds the working replica. */
   readonly stateFolder?: string;
   /** The operator asked for a read-only mount. */
@@ -81,12 +87,14 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
       scrubDamage: scrubDamage(jobs.history('scrub')),
       checkFindings: unresolvedFindings(jobs.history('check'), jobs.history('scrub')),
       troubles,
+      s3Failure: options.s3?.failure && failureText(options.s3.failure),
     },
   });
+  const running = mountpoint !== undefined ? 'mounted' : options.served === true ? 'served' : undefined;
   return {
     pool: name,
     pool_id: membership.poolId,
-    state: mountpoint === undefined ? 'unmounted' : options.readOnly || pool.readOnlyReason !== undefined ? 'read-only' : 'mounted',
+    state: running === undefined ? 'unmounted' : options.readOnly || pool.readOnlyReason !== undefined ? 'read-only' : running,
     health,
     problems,
     warnings: await sharedDeviceWarnings(examined.filter(({ report }) => report.role === 'data')),
@@ -110,7 +118,12 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     log: { epoch: log.epoch, position: log.head.position, durable_position: log.durablePosition },
     daemon_pid: process.pid,
     front_end: options.frontEnd ?? null,
+    s3: options.s3?.report ?? null,
   };
+}
+
+function failureText({ message, path, hint }: OperatingError): string {
+  return `${message}${path === undefined || message.includes(path) ? '' : ` (${path})`}${hint === undefined ? '' : `. ${hint}`}`;
 }
 
 interface ProbedMember extends SetMember {
@@ -288,11 +301,11 @@ function notes(
 export function reportStop(
   pool: Pool | undefined,
   step: StopProgress['step'],
-  { mountpoint, mountOptions }: { readonly mountpoint: string | undefined; readonly mountOptions: MountOptions },
+  { mountpoint, mountOptions, work }: Pick<ReportOptions, 'mountpoint' | 'work'> & { readonly mountOptions: MountOptions },
 ): StopProgress {
   return {
     step,
-    opened_for: mountpoint !== undefined ? 'mount' : mountOptions.readOnly ? 'reading' : 'command',
+    opened_for: mountpoint !== undefined ? 'mount' : work === SERVE ? 'serving' : mountOptions.readOnly ? 'reading' : 'command',
     dirty_bytes: pool?.namespace.status().dirtyBytes ?? 0,
     unsynced_bytes: pool?.storage.unsyncedBytes ?? 0,
     changes: pool === undefined ? 0 : Math.max(0, pool.log.head.position - pool.log.durablePosition),

@@ -7,7 +7,10 @@ import { OperatingError } from '../../base/errors.js';
 /** Every leadership writes these formats, so a pool gains them when it is first opened with a majority of its voters. */
 export const BASE_FEATURES: readonly string[] = ['lineage', 'shard-digests'];
 
-const KNOWN_FEATURES: ReadonlySet<string> = new Set(BASE_FEATURES);
+/** A pool gains this with its first bucket or access key. */
+export const S3_FEATURE = 's3';
+
+const KNOWN_FEATURES: ReadonlySet<string> = new Set([...BASE_FEATURES, S3_FEATURE]);
 
 /** @throws OperatingError ENOTSUP, naming the features that this program does not know. */
 export function checkFeatures(features: readonly string[], directory: string): void {

@@ -15,7 +15,7 @@ hidden_daemons() {
   done
 }
 
-# Prints the printable part of a process's first argument. A daemon sets that to "ostraka mount NAME".
+# Prints the printable part of a process's first argument. A daemon sets that to "ostraka mount NAME" or "ostraka serve NAME".
 title_of() {
   head -z -n 1 "$1/cmdline" 2>/dev/null | LC_ALL=C tr -cd '[:print:]'
 }

@@ -19,7 +19,7 @@ restart_daemon() ( # PROCESS POOL
     export "$name=$(sed -zn "s/^$name=//p" "$1/environ" | tr -d '\0')"
   done
   # A pool that is read-only may have too few disks to be opened again.
-  timeout "$limit" /usr/bin/ostraka status "$2" --json | grep -q '^  "state": "mounted"' || exit
+  timeout "$limit" /usr/bin/ostraka status "$2" --json | grep -Eq '^  "state": "(mounted|served)"' || exit
   timeout "$limit" /usr/bin/ostraka restart "$2"
 )
 
@@ -27,8 +27,10 @@ hand_over_pools() { # PREVIOUS_VERSION
   for process in $(processes_of "$root/copies/*/node"); do
     [ "$(readlink "$process/exe")" != "$copy/node" ] || continue
     title=$(title_of "$process")
-    pool=${title#ostraka mount }
-    [ "$pool" != "$title" ] || continue
+    case $title in
+      'ostraka mount '* | 'ostraka serve '*) pool=${title#ostraka * } ;;
+      *) continue ;;
+    esac
     user=$(sed -n 's/^Uid:\t[0-9]*\t\([0-9]*\).*/\1/p' "$process/status") || continue
     if [ "$user" != 0 ]; then
       say "pool \"$pool\" of user $user keeps running the previous version. That user can switch it with: ostraka restart $pool"

@@ -4,7 +4,7 @@ if [ "$1" = remove ]; then
   if [ -n "$running" ]; then
     say 'the package cannot be removed while these processes use it:'
     for process in $running; do printf '  %s  %s\n' "${process#/proc/}" "$(title_of "$process")" >&2; done
-    say 'unmount each pool with "ostraka unmount NAME", then remove the package again.'
+    say 'unmount or stop each pool with "ostraka unmount NAME", then remove the package again.'
     exit 1
   fi
   rm -rf "$root/current" "$root/current.new" "$root/copies"

@@ -1,0 +1,112 @@
+/** `ostraka bucket`: creates, lists and deletes S3 buckets. */
+import { stat } from 'node:fs/promises';
+import { posix, resolve } from 'node:path';
+import type { Command } from 'commander';
+import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import type { ControlClient } from '../../daemon/client/control-client.js';
+import { requestStatus } from '../../daemon/client/pool-status.js';
+import { readDefinition } from '../../daemon/config/pool-definition.js';
+import type { BucketReport } from '../../daemon/control/s3-report.js';
+import type { Context } from '../shared/context.js';
+import { allPages } from '../shared/pages.js';
+import { withPool } from '../shared/with-pool.js';
+import { formatDay, parseOwner, type OwnerArguments } from './common.js';
+
+const CREATE_HELP = `
+Without --path, the bucket is the new directory /BUCKET in the pool. With it,
+the bucket's users can read and change every file below DIR, whatever its mode.
+DIR is a path in the pool's mount, or else a path from the root of the pool.
+Buckets cannot be nested.
+
+Example:
+  ostraka bucket create photos backups --owner backup
+  ostraka bucket create photos raw --path /srv/photos/raw --uid 1000 --gid 1000
+`;
+
+const DELETE_HELP = `
+No file is deleted. A bucket that was created with --path is only unpublished.
+Any other bucket must be empty unless --keep-files is given. Unfinished
+multipart uploads are aborted.
+
+Example:
+  ostraka bucket delete photos backups
+`;
+
+export function addBucket(program: Command, context: Context): void {
+  const { output } = context;
+  const buckets = program.command('bucket').description('manage the buckets of the S3 API');
+  buckets.addHelpText('after', '\nExample:\n  ostraka bucket create photos backups --owner backup\n');
+  buckets
+    .command('create')
+    .description('create a bucket, or publish an existing directory as one')
+    .argument('<NAME>', 'the pool')
+    .argument('<BUCKET>', 'the name of the bucket')
+    .option('--path <DIR>', 'publish this directory of the pool')
+    .option('--owner <USER>', 'the user who may use the bucket (default: only admins)')
+    .option('--uid <NUMBER>', 'the owner of all files stored in it (default: the uid of the user who stores them)')
+    .option('--gid <NUMBER>', 'the group of those files')
+    .option('--json', 'print JSON')
+    .addHelpText('after', CREATE_HELP)
+    .action(async (pool: string, name: string, options: OwnerArguments & { path?: string; owner?: string }) => {
+      const { path, owner } = options;
+      const ids = parseOwner(options);
+      const made = await withPool(context, pool, 'bucket create', async (client) => {
+        const directory = path === undefined ? undefined : await locate(context, client, pool, path);
+        return (await client.request({ verb: 'bucket-create', name, directory, owner, ...ids })) as BucketReport;
+      });
+      output.line(`Bucket "${name}" is the directory ${made.path ?? '?'} of pool "${pool}".`);
+      if (made.owner === null) output.remark('It was given no --owner, so only admins can use it.');
+      output.result({ pool, ...made });
+    });
+  buckets
+    .command('list')
+    .description('list the buckets and their directories')
+    .argument('<NAME>', 'the pool')
+    .option('--json', 'print JSON')
+    .addHelpText('after', '\nExample:\n  ostraka bucket list photos\n')
+    .action(async (pool: string, options: { json?: boolean }) => {
+      const all = await withPool(context, pool, 'bucket list', (client) => allPages<BucketReport>(client, 'bucket-list'), { quiet: true });
+      if (options.json === true) output.json(all);
+      else if (all.length === 0) output.line('There are no buckets. Create one with "ostraka bucket create".');
+      else output.table(['BUCKET', 'DIRECTORY', 'OWNER', 'UID:GID', 'CREATED'], all.map(rowOf));
+    });
+  buckets
+    .command('delete')
+    .description('remove a bucket; no file is deleted')
+    .argument('<NAME>', 'the pool')
+    .argument('<BUCKET>', 'the name of the bucket')
+    .option('--keep-files', 'keep the directory and everything in it')
+    .option('--json', 'print JSON')
+    .addHelpText('after', DELETE_HELP)
+    .action(async (pool: string, name: string, { keepFiles = false }: { keepFiles?: boolean }) => {
+      const request = { verb: 'bucket-delete', name, keepFiles } as const;
+      const gone = (await withPool(context, pool, 'bucket delete', (client) => client.request(request))) as BucketReport;
+      const kept = keepFiles || gone.published;
+      output.line(`Deleted the bucket "${name}".${kept ? ` Its files remain in ${gone.path ?? '?'} of pool "${pool}".` : ''}`);
+      output.result({ pool, ...gone, files_kept: kept });
+    });
+}
+
+/** Returns the inode number of a directory in the pool's mount, or else a path from the root of the pool. */
+async function locate({ folders }: Context, client: ControlClient, pool: string, path: string): Promise<number | string> {
+  // An unset shell variable must not publish the whole pool.
+  if (path === '') throw new OperatingError('EINVAL', 'the value of --path is empty', { hint: 'Give / to publish the whole pool.' });
+  const { mountpoint } = await requestStatus(client);
+  if (mountpoint !== null) {
+    const [found, root] = await Promise.all([path, mountpoint].map((each) => stat(each).catch(ignoreFailure)));
+    if (found !== undefined && found.dev === root?.dev) return found.ino;
+  }
+  const place = mountpoint ?? (await readDefinition(folders, pool)).lastMountpoint;
+  if (place !== null && `${resolve(path)}/`.startsWith(`${place}/`)) return resolve(path).slice(place.length) || '/';
+  const inside = posix.normalize(path);
+  // Outside the mount, "." and ".." must not be taken for the root of the pool.
+  if (/^\.\.?(\/|$)/.test(inside))
+    throw new OperatingError('EINVAL', `${resolve(path)} is not in a mount of pool "${pool}"`, {
+      hint: "Give a path in the pool's mount, or a path from the root of the pool.",
+    });
+  return inside;
+}
+
+function rowOf({ bucket, path, owner, uid, gid, created_at: created }: BucketReport): string[] {
+  return [bucket, path ?? '?', owner ?? '-', uid === null || gid === null ? '-' : `${uid}:${gid}`, formatDay(created)];
+}

@@ -1,0 +1,109 @@
+/** `ostraka s3`: turns the S3 API of a pool on and off. */
+import { resolve } from 'node:path';
+import type { Command } from 'commander';
+import { OperatingError } from '../../base/errors.js';
+import { reachDaemon } from '../../daemon/client/control-client.js';
+import { refuseOpenPool, refuseWaitingMount } from '../../daemon/client/pool-status.js';
+import type { Folders } from '../../daemon/config/folders.js';
+import { readDefinition, storeS3Settings } from '../../daemon/config/pool-definition.js';
+import {
+  checkCertificate,
+  DEFAULT_LISTEN,
+  DEFAULT_REGION,
+  isExposed,
+  parseDomain,
+  parseListen,
+  parseRegion,
+  type S3Settings,
+} from '../../daemon/config/s3-settings.js';
+import { s3Report, type S3Report } from '../../daemon/control/s3-report.js';
+import type { Context } from '../shared/context.js';
+
+interface EnableArguments {
+  readonly listen: string;
+  readonly cert?: string;
+  readonly key?: string;
+  readonly domain?: string;
+  readonly region: string;
+  readonly signatureV2?: boolean;
+}
+
+const ENABLE_HELP = `
+The pool's daemon serves S3 at once, and at every later "ostraka mount" or
+"ostraka serve". Each call replaces all earlier options. With port 0 the daemon
+picks a free port at each start, and "ostraka status" shows it.
+
+Example:
+  ostraka s3 enable photos
+  ostraka s3 enable photos --listen 0.0.0.0:443 --cert s3.crt --key s3.key
+`;
+
+export function addS3(program: Command, context: Context): void {
+  const { folders, output } = context;
+  const s3 = program.command('s3').description('turn the S3 API of a pool on or off');
+  s3.addHelpText('after', '\nExample:\n  ostraka s3 enable photos\n  ostraka key create photos backup\n');
+  s3.command('enable')
+    .description("serve a pool's buckets over the S3 API, now and at every later start")
+    .argument('<NAME>', 'the pool')
+    .option('--listen <ADDRESS:PORT>', 'where to listen', DEFAULT_LISTEN)
+    .option('--cert <FILE>', 'serve HTTPS with this certificate chain, in PEM; it is reloaded when it changes')
+    .option('--key <FILE>', "the certificate's private key, in PEM")
+    .option('--domain <NAME>', 'also accept requests to the host BUCKET.NAME')
+    .option('--region <NAME>', 'the region', DEFAULT_REGION)
+    .option('--signature-v2', 'also accept the obsolete Signature Version 2')
+    .option('--json', 'print JSON')
+    .addHelpText('after', ENABLE_HELP)
+    .action((name: string, options: EnableArguments) => enable(context, name, settingsOf(options)));
+  s3.command('disable')
+    .description('stop serving S3; buckets, keys and files are kept')
+    .argument('<NAME>', 'the pool')
+    .option('--json', 'print JSON')
+    .addHelpText('after', '\nExample:\n  ostraka s3 disable photos\n')
+    .action(async (name: string) => {
+      await configureS3(folders, name, undefined);
+      output.line(`S3 is disabled for pool "${name}".`);
+      output.result({ pool: name, enabled: false });
+    });
+}
+
+function settingsOf({ listen, cert, key, domain, region, signatureV2 = false }: EnableArguments): S3Settings {
+  if ((cert === undefined) !== (key === undefined))
+    throw new OperatingError('EINVAL', '--cert and --key must be given together', { hint: 'If one file holds both, give it twice.' });
+  return {
+    ...parseListen(listen),
+    ...(cert !== undefined && key !== undefined && { tls: { cert: resolve(cert), key: resolve(key) } }),
+    ...(domain !== undefined && { domain: parseDomain(domain) }),
+    region: parseRegion(region),
+    signatureV2,
+  };
+}
+
+async function enable({ folders, output }: Context, name: string, settings: S3Settings): Promise<void> {
+  await checkCertificate(settings);
+  const report = await configureS3(folders, name, settings);
+  const warnings = isExposed(settings)
+    ? ['this is plain HTTP, so others on the network can read the data and replay requests. Use --cert and --key for HTTPS.']
+    : [];
+  for (const warning of warnings) output.warning(warning);
+  if (typeof report?.endpoint === 'string') output.line(`Pool "${name}" serves S3 at ${report.endpoint}`);
+  else output.paragraph(`S3 is enabled for pool "${name}". It starts with "ostraka mount" or "ostraka serve ${name}".`);
+  output.result({ pool: name, enabled: true, ...report, warnings });
+}
+
+/** Changes the S3 settings through the pool's daemon or, if none runs, in its definition. Undefined disables S3. */
+async function configureS3(folders: Folders, name: string, settings: S3Settings | undefined): Promise<S3Report | null> {
+  const definition = await readDefinition(folders, name);
+  let client = await reachDaemon(folders, definition);
+  if (client === undefined) {
+    await refuseWaitingMount(definition);
+    await refuseOpenPool(definition);
+    await storeS3Settings(folders, name, settings);
+    // A daemon reads the settings after it opens its socket. One that has started meanwhile either sees them or is found here.
+    client = await reachDaemon(folders, definition);
+  }
+  try {
+    return client === undefined ? s3Report(settings) : ((await client.request({ verb: 's3', settings })) as S3Report | null);
+  } finally {
+    client?.close();
+  }
+}

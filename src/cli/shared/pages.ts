@@ -1,0 +1,13 @@
+/** Fetches the lists that a daemon sends in pages. */
+import type { ControlClient } from '../../daemon/client/control-client.js';
+import type { Page } from '../../daemon/control/s3-report.js';
+
+export async function allPages<T>(client: ControlClient, verb: 'key-list' | 'bucket-list'): Promise<T[]> {
+  const found: T[] = [];
+  for (let after: string | null = ''; after !== null;) {
+    const page = (await client.request({ verb, after })) as Page<T>;
+    found.push(...page.items);
+    after = page.next;
+  }
+  return found;
+}

@@ -1,0 +1,149 @@
+/** Handles the requests of `ostraka key` and `ostraka bucket`. */
+import { Buffer } from 'node:buffer';
+import { must } from '../../base/assert.js';
+import { systemClock, systemRandom } from '../../base/async/clock.js';
+import { OperatingError } from '../../base/errors.js';
+import { ROOT_INO } from '../../index/schema/inode-row.js';
+import { isDirectory } from '../../namespace/api/modes.js';
+import { ObjectError, type AccessKey, type Accounts, type Bucket, type Owner } from '../../namespace/api/object-store.js';
+import { ownUid } from '../config/folders.js';
+import type { ControlRequest } from '../control/control-protocol.js';
+import type { BucketReport, KeyReport, NewKeyReport, Page } from '../control/s3-report.js';
+import { directoryPaths } from '../jobs/inode-paths.js';
+import type { Pool } from '../pool/pool.js';
+
+type Request<Verb extends string> = Extract<ControlRequest, { verb: Verb }>;
+
+/** The most keys or buckets in one answer. The path of a bucket may take several KiB. */
+const PAGE_ITEMS = 100;
+/** The uid of "nobody" and the gid of "nogroup". */
+const UNPRIVILEGED_ID = 65_534;
+/** No user has this name, so only admins can use a bucket with this owner. */
+const NO_OWNER = '';
+
+/** The sizes of Amazon's keys, which some clients check. The secret has 200 random bits. */
+const KEY_ID_CHARACTERS = 20;
+const SECRET_CHARACTERS = 40;
+/** These need no quoting in a shell or a URL. Their number divides 256, so each is equally likely. */
+const KEY_ALPHABET = 'ABCDEFGHIJKLMNOPQRSTUVWXYZ234567';
+
+export async function handleS3Request(pool: Pool, request: Request<`key-${string}` | `bucket-${string}`>): Promise<unknown> {
+  const { accounts, buckets } = pool.namespace.objects;
+  switch (request.verb) {
+    case 'key-create':
+      return createKey(accounts, request);
+    case 'key-list': {
+      const { items, next } = pageOf(accounts.accessKeys(), ({ id }) => id, request.after);
+      return { items: items.map((key) => keyReport(accounts, key)), next };
+    }
+    case 'key-delete': {
+      const key = accounts.accessKey(request.id);
+      await accounts.deleteKey(request.id);
+      return keyReport(accounts, must(key, 'a key that was deleted existed'));
+    }
+    case 'bucket-create':
+      return createBucket(pool, request);
+    case 'bucket-list': {
+      const { items, next } = pageOf(buckets.all(), ({ name }) => name, request.after);
+      return { items: await bucketReports(pool, items), next };
+    }
+    case 'bucket-delete':
+      return deleteBucket(pool, request);
+  }
+}
+
+function pageOf<T>(all: readonly T[], nameOf: (item: T) => string, after: string): Page<T> {
+  const rest = all.filter((item) => nameOf(item) > after).sort((a, b) => (nameOf(a) < nameOf(b) ? -1 : 1));
+  const last = rest.length > PAGE_ITEMS ? rest[PAGE_ITEMS - 1] : undefined;
+  return { items: rest.slice(0, PAGE_ITEMS), next: last === undefined ? null : nameOf(last) };
+}
+
+/** A remote client must not create files that belong to root unless the operator asks for that. */
+function defaultOwner(): Owner {
+  return ownUid() === 0 ? { uid: UNPRIVILEGED_ID, gid: UNPRIVILEGED_ID } : { uid: ownUid(), gid: process.getegid?.() ?? UNPRIVILEGED_ID };
+}
+
+function randomText(characters: number): string {
+  return Array.from(systemRandom.bytes(characters), (byte) => KEY_ALPHABET[byte % KEY_ALPHABET.length]).join('');
+}
+
+async function createKey(accounts: Accounts, request: Request<'key-create'>): Promise<NewKeyReport> {
+  const before = accounts.user(request.user) ?? { admin: false, ...defaultOwner() };
+  const { user: name, admin = before.admin, uid = before.uid, gid = before.gid } = request;
+  const key = await accounts.addKey(
+    { name, admin, uid, gid },
+    { id: randomText(KEY_ID_CHARACTERS), secret: randomText(SECRET_CHARACTERS) },
+  );
+  return { ...keyReport(accounts, key), secret_key: key.secret };
+}
+
+/** A key whose user's row is damaged is still listed, so that it can be deleted. */
+function keyReport(accounts: Accounts, { id, user, createdSeconds }: AccessKey): KeyReport {
+  const { admin, uid, gid } = accounts.user(user) ?? { admin: false, ...defaultOwner() };
+  return { access_key: id, user, admin, uid, gid, created_at: createdSeconds };
+}
+
+async function createBucket(pool: Pool, request: Request<'bucket-create'>): Promise<BucketReport> {
+  const { accounts, buckets } = pool.namespace.objects;
+  const { name, owner = NO_OWNER, directory: where } = request;
+  const creator = request.owner === undefined ? defaultOwner() : accounts.user(owner);
+  if (creator === undefined)
+    throw new OperatingError('ENOENT', `there is no user "${owner}"`, { hint: '"ostraka key create" creates a user with its first key.' });
+  const { uid = creator.uid, gid = creator.gid } = request;
+  const files = request.uid === undefined && request.gid === undefined ? undefined : { uid, gid };
+  const directory = typeof where === 'string' ? await directoryAt(pool, where) : where;
+  return bucketReport(pool, await buckets.create({ name, owner, creator, directory, files }));
+}
+
+/** Resolves a path from the root of the pool. It follows no symbolic links, because their targets may be paths of the machine. */
+async function directoryAt({ namespace: { metadataStore } }: Pool, path: string): Promise<number> {
+  let ino = ROOT_INO;
+  for (const name of path.split('/').filter((part) => part !== '' && part !== '.')) {
+    const found = await metadataStore.dirent(ino, Buffer.from(name).toString('latin1'));
+    const row = found && (await metadataStore.inode(found.ino));
+    if (row === undefined)
+      throw new OperatingError('ENOENT', 'the pool has no such directory', {
+        path,
+        hint: "Give a path in the pool's mount, or a path from the root of the pool.",
+      });
+    if (!isDirectory(row.mode)) throw new OperatingError('ENOTDIR', `"${name}" is not a directory`, { path });
+    ino = row.ino;
+  }
+  return ino;
+}
+
+async function deleteBucket(pool: Pool, { name, keepFiles }: Request<'bucket-delete'>): Promise<BucketReport> {
+  const { buckets } = pool.namespace.objects;
+  const bucket = buckets.get(name);
+  if (bucket === undefined)
+    throw new OperatingError('ENOENT', `there is no bucket "${name}"`, { hint: '"ostraka bucket list" shows them.' });
+  const report = await bucketReport(pool, bucket);
+  try {
+    await buckets.delete(bucket, keepFiles || !bucket.madeDirectory);
+  } catch (error) {
+    if (!(error instanceof ObjectError) || error.reason !== 'BucketNotEmpty') throw error;
+    throw new OperatingError(error.code, error.message, { hint: 'Delete its objects first, or keep them as files with --keep-files.' });
+  }
+  return report;
+}
+
+async function bucketReport(pool: Pool, bucket: Bucket): Promise<BucketReport> {
+  return must((await bucketReports(pool, [bucket]))[0], 'each bucket has a report');
+}
+
+async function bucketReports({ index }: Pool, buckets: readonly Bucket[]): Promise<BucketReport[]> {
+  const directories = buckets.map(({ directory }) => directory);
+  const paths = await directoryPaths(index, systemClock, directories);
+  return buckets.map(({ name, directory, owner, madeDirectory, files, createdSeconds }) => {
+    const path = paths.get(directory);
+    return {
+      bucket: name,
+      path: path === undefined ? null : `/${Buffer.from(path, 'latin1').toString('utf8')}`,
+      owner: owner === NO_OWNER ? null : owner,
+      published: !madeDirectory,
+      uid: files?.uid ?? null,
+      gid: files?.gid ?? null,
+      created_at: createdSeconds,
+    };
+  });
+}
