@@ -38,7 +38,7 @@ function faultOf(words: readonly string[]): string | undefined {
   for (const word of words) {
     if (word.startsWith('--')) {
       if (!hasOption(command, word)) return `${nameOf(command)} has no option ${word}`;
-    } else if (command.commands.length > 0 && /^[a-z-]+$/.test(word)) {
+    } else if (command.commands.length > 0 && /^[a-z][a-z\d-]*$/.test(word)) {
       const next = command.commands.find((each) => [each.name(), ...each.aliases()].includes(word));
       if (next === undefined) return `${nameOf(command)} has no command ${word}`;
       command = next;

@@ -35,12 +35,18 @@ export class S3Pool {
     this.client = this.clientFor(() => Promise.resolve({ ...this.credentials }));
   }
 
-  static async create(t: Teardown, options: S3PoolOptions = {}): Promise<S3Pool> {
-    const pool = await TestPool.create(t, options);
-    const s3 = new S3Pool(pool, options.mounted ?? true);
+  /** Wraps a pool that the test sets up itself. */
+  static around(t: Teardown, pool: TestPool, mounted: boolean): S3Pool {
+    const s3 = new S3Pool(pool, mounted);
     t.teardown(() => {
       for (const client of s3.#clients) client.destroy();
     });
+    return s3;
+  }
+
+  static async create(t: Teardown, options: S3PoolOptions = {}): Promise<S3Pool> {
+    const pool = await TestPool.create(t, options);
+    const s3 = S3Pool.around(t, pool, options.mounted ?? true);
     await pool.ostraka(['s3', 'enable', pool.name, '--listen', '127.0.0.1:0', ...(options.s3Arguments ?? [])]);
     await s3.start();
     s3.credentials = await s3.createKey('admin', '--admin');
