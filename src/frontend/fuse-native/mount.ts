@@ -8,7 +8,7 @@ import { systemClock, type Clock } from '../../base/async/clock.js';
 import type { Traffic } from '../../base/data/traffic.js';
 import { crashOnBug, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { fuseUnmount } from '../../base/native/native-fuse.js';
-import type { Outdated } from '../../namespace/api/object-store.js';
+import { ObjectError, type Outdated } from '../../namespace/api/object-store.js';
 import { mountsAt, placeOf, type MountEntry } from '../fuse/mount-table.js';
 import { removeMount, usableMountpoint, usableSource } from '../fuse/mountpoint.js';
 import { mayMount, MOUNT_SUBTYPE } from '../fuse/stale-mount.js';
@@ -60,9 +60,11 @@ async function isConnection(fd: string): Promise<boolean> {
 /** libfuse 2 identifies a file by its path and cannot notify the kernel, which would mix the pages of a replaced file with the new ones. */
 function refuseOtherChanges({ names }: Outdated): void {
   if (names.length > 0)
-    throw new OperatingError('EROFS', 'buckets and objects cannot be changed while the pool is mounted with the fuse-native binding', {
-      hint: 'Mount the pool with the default binding, or unmount it and run "ostraka serve".',
-    });
+    throw new ObjectError(
+      'MountedExclusively',
+      'buckets and objects cannot be changed while the pool is mounted with the fuse-native binding',
+      'Mount the pool with the default binding, or unmount it and run "ostraka serve".',
+    );
 }
 
 /** The parts of a mount that libfuse has made. */

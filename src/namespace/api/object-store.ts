@@ -31,6 +31,8 @@ const ERRNOS = {
   KeyConflict: 'EEXIST',
   /** The file was changed in place, through the mount, after it was opened. The caller may start again. */
   ObjectChanged: 'ESTALE',
+  /** The pool's mount cannot learn of changes that do not pass through it. */
+  MountedExclusively: 'EROFS',
 } as const satisfies Record<string, ErrnoName>;
 
 export class ObjectError extends OperatingError {

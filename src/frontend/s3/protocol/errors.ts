@@ -115,6 +115,7 @@ const BY_REASON: Readonly<Record<ObjectError['reason'], S3ErrorCode>> = {
   MetadataTooLarge: 'MetadataTooLarge',
   InvalidPart: 'InvalidPart',
   KeyConflict: 'KeyConflict',
+  MountedExclusively: 'ServiceUnavailable',
   // Clients retry after a 503, and the next attempt opens the new content.
   ObjectChanged: 'ServiceUnavailable',
 };
