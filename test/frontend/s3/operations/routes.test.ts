@@ -1,0 +1,78 @@
+/** Sends random requests to the routing table. A programmer error would end the daemon, so each must succeed or be refused. */
+import t from 'tap';
+import { seededRandom, systemClock } from '../../../../src/base/async/clock.js';
+import type { Digests, S3Request } from '../../../../src/frontend/s3/api/exchange.js';
+import { route } from '../../../../src/frontend/s3/operations/routes.js';
+import { uploadIdText } from '../../../../src/frontend/s3/operations/uploads.js';
+import { asS3Error } from '../../../../src/frontend/s3/protocol/errors.js';
+import { BucketRig, md5, owner } from '../../../namespace/objects/fixture.js';
+import { byTier } from '../../../support/tier.js';
+
+const CONTENT = Buffer.from('content');
+const digests: Digests = { bytes: CONTENT.length, md5: md5(CONTENT), checksum: undefined };
+
+/** Each line has a method, a path with the parameters that the request needs, and the parameters and headers that it may have. */
+const SHAPES = [
+  'GET / ?prefix ?max-buckets ?continuation-token',
+  'GET /photos ?prefix ?delimiter ?marker ?max-keys ?encoding-type',
+  'GET /photos?list-type=2 ?prefix ?delimiter ?start-after ?continuation-token ?max-keys ?encoding-type',
+  'GET /photos?uploads ?prefix ?delimiter ?key-marker ?upload-id-marker ?max-uploads ?encoding-type',
+  'GET /photos/KEY ?partNumber ?response-expires range if-range if-match if-modified-since x-amz-checksum-mode',
+  'GET /photos/KEY?attributes x-amz-object-attributes x-amz-max-parts x-amz-part-number-marker',
+  'GET /photos/KEY?uploadId=ID ?uploadId ?max-parts ?part-number-marker',
+  'PUT /photos/KEY x-amz-tagging x-amz-meta-a content-encoding if-none-match if-unmodified-since x-amz-copy-source',
+  'PUT /photos/KEY?uploadId=ID&partNumber=1 ?partNumber x-amz-copy-source x-amz-copy-source-range',
+  'PUT /photos/KEY?tagging ?versionId',
+  'POST /photos/KEY?uploadId=ID ?uploadId x-amz-checksum-crc32 x-amz-checksum-type x-amz-mp-object-size',
+  'POST /photos?delete x-amz-expected-bucket-owner',
+  'DELETE /photos/KEY x-amz-if-match-size x-amz-if-match-last-modified-time',
+];
+const VALUES = [
+  ...['', '0', '1', '-1', '1e9', '10000', '4294967296', '9007199254740991', '9'.repeat(400), '001fffffffffffff', 'ffffffffffffffff'],
+  ...['%', '%ff', '%ED%A0%80', '\0', '/', '//', '..', '\xff', '\u{1f600}', 'k'.repeat(3000), '__proto__', '*', 'url', 'null'],
+  ...['photos/a', 'photos/%00', 'photos/', 'bytes=0-0', 'bytes=7-99', 'bytes=-9', 'ObjectParts', 'Sat, 01 Jan 275761 00:00:00 GMT'],
+];
+
+t.test('no request causes a programmer error', async (t) => {
+  const { store, bucket } = await BucketRig.open(t);
+  const context = { store, region: 'us-east-1', clock: systemClock, hashing: { digest: async () => digests } };
+  const random = seededRandom(38);
+  const pick = (list: readonly string[]): string => list[random.below(list.length)] ?? '';
+  const often = (usual: string): string => (random.below(3) > 0 ? usual : pick(VALUES));
+  const newUpload = { key: 'a', initiator: 'main', metadata: new Map(), checksumAlgorithm: '', checksumType: '' };
+  const succeeded = new Set<string>();
+  const statuses = new Set<number>();
+  let id = '';
+  for (let count = 0; count < byTier(4000, 100_000); count++) {
+    if (count % 50 === 0) id = uploadIdText((await store.uploads.create(bucket, newUpload)).id);
+    const shape = pick(SHAPES);
+    const [method = '', target = '', ...optional] = shape.split(' ');
+    const url = new URL(target.replace('ID', id), 'http://127.0.0.1');
+    const [query, headers] = [new Map(url.searchParams), new Map([['x-amz-object-attributes', 'ETag']])];
+    for (const name of optional.filter(() => random.below(3) === 0))
+      if (name.startsWith('?')) query.set(name.slice(1), pick(VALUES));
+      else headers.set(name, Buffer.from(pick(VALUES)).toString('latin1'));
+    const document = query.has('delete')
+      ? `<Delete><Object><Key>${often('b')}</Key><Size>${often('1')}</Size></Object></Delete>`
+      : query.has('tagging')
+        ? `<Tagging><TagSet><Tag><Key>${often('b')}</Key><Value>${often('b')}</Value></Tag></TagSet></Tagging>`
+        : `<CompleteMultipartUpload><Part><PartNumber>${often('1')}</PartNumber><ETag>${often(digests.md5)}</ETag></Part></CompleteMultipartUpload>`;
+    const request: S3Request = {
+      ...{ method, query, headers, bucketUrl: url.origin, user: { name: 'main', admin: false, ...owner } },
+      bucket: target === '/' ? '' : 'photos',
+      key: target.includes('KEY') ? often('a') || 'a' : '',
+      body: {
+        ...{ bytes: CONTENT.length, algorithm: undefined, buffer: async () => Buffer.from(document) },
+        receive: (sink) => sink(CONTENT).then(() => digests),
+      },
+    };
+    try {
+      await (await route(context, request)).close?.();
+      succeeded.add(shape);
+    } catch (error) {
+      statuses.add(asS3Error(error).status);
+    }
+  }
+  t.same([...succeeded].sort(), SHAPES.toSorted(), 'the requests reach every operation');
+  t.ok(Math.max(...statuses) < 500, 'each refusal blames the request');
+});
