@@ -66,6 +66,9 @@ export interface S3Response {
   readonly close?: () => Promise<void>;
 }
 
+/** Runs the operation that an authenticated request asks for. */
+export type Handler = (request: S3Request) => Promise<S3Response>;
+
 /** Computes digests, off the event loop unless the data is small. */
 export interface Hashing {
   digest(content: AsyncIterable<Uint8Array>, algorithm: ChecksumAlgorithm | undefined): Promise<Digests>;

@@ -3,11 +3,13 @@ import { Buffer } from 'node:buffer';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Clock } from '../../../base/async/clock.js';
 import { ignoreFailure } from '../../../base/errors.js';
-import type { S3Request, S3Response } from '../api/exchange.js';
+import type { Handler, S3Response } from '../api/exchange.js';
 import type { S3ServerOptions } from '../api/server.js';
 import { Authenticator } from '../auth/authenticator.js';
 import type { SignedRequest } from '../auth/credentials.js';
 import { VerifiedBody, type BodyResources } from '../body/verified-body.js';
+import { corsHeaders, preflight } from '../cors/rules.js';
+import { isFormUpload, postObject } from '../forms/post-object.js';
 import type { Hasher } from '../hashing/hasher.js';
 import { asS3Error, type S3Error } from '../protocol/errors.js';
 import { FAILURE_LOG_MS } from '../protocol/limits.js';
@@ -15,9 +17,6 @@ import { parseTarget, percentEncode } from '../protocol/target.js';
 import type { Connection } from './connections.js';
 import { Incoming } from './incoming.js';
 import { Outgoing, errorDocument } from './outgoing.js';
-
-/** Runs the operation that an authenticated request asks for. */
-export type Handler = (request: S3Request) => Promise<S3Response>;
 
 export class Dispatcher {
   /** Once this is set, every response closes its connection. */
@@ -56,7 +55,12 @@ export class Dispatcher {
     try {
       const target = parseTarget(url, headers.get('host') ?? '', this.#domain);
       path = target.path;
-      answer = await this.#answer({ method, target, headers }, incoming);
+      const bucket = this.options.store.buckets.get(target.bucket);
+      if (method === 'OPTIONS') answer = preflight(bucket, headers);
+      else {
+        outgoing.addHeaders(corsHeaders(bucket, method, headers));
+        answer = await this.#answer({ method, target, headers }, incoming);
+      }
       await outgoing.send(answer);
     } catch (thrown) {
       const error = asS3Error(thrown);
@@ -74,6 +78,10 @@ export class Dispatcher {
     const { bucket, key } = target;
     const origin = `${this.options.tls === undefined ? 'http' : 'https'}://${request.headers.get('host') ?? ''}`;
     const bucketUrl = target.virtualHost || bucket === '' ? origin : `${origin}/${percentEncode(bucket)}`;
+    if (isFormUpload(request)) {
+      const context = { authenticator: this.#authenticator, resources: this.#resources, handler: this.handler, clock: this.clock };
+      return postObject(context, request, incoming, bucketUrl);
+    }
     const { user, query, headers, chunks } = this.#authenticator.authenticate(request);
     const body = new VerifiedBody(this.#resources, incoming, headers, chunks);
     return this.handler({ method, bucket, key, query, headers, bucketUrl, user, body });

@@ -6,12 +6,13 @@ import { isIPv6, type AddressInfo, type Socket } from 'node:net';
 import { Background } from '../../../base/async/background.js';
 import type { Cancel } from '../../../base/async/clock.js';
 import { OperatingError, asOperatingError } from '../../../base/errors.js';
+import type { Handler } from '../api/exchange.js';
 import type { S3Server, S3ServerOptions } from '../api/server.js';
 import type { Hasher } from '../hashing/hasher.js';
 import { S3Error } from '../protocol/errors.js';
 import { CLOSE_GRACE_MS, CONNECTIONS_MAX, HEADER_BYTES_MAX, STALL_MS } from '../protocol/limits.js';
 import { Connections } from './connections.js';
-import { Dispatcher, type Handler } from './dispatcher.js';
+import { Dispatcher } from './dispatcher.js';
 import { errorDocument } from './outgoing.js';
 
 /** Node's timeouts are off, because `Connections` has its own. Node's limit on a request's duration would end long uploads. */

@@ -4,6 +4,7 @@
  */
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import type { S3Request, S3Response } from '../api/exchange.js';
+import { deleteBucketCors, getBucketCors, putBucketCors } from '../cors/configuration.js';
 import { S3Error } from '../protocol/errors.js';
 import { element, group } from '../protocol/xml.js';
 import { fixed, getAcl, lacking, putAcl, refuseAbsentFeatures } from './absent-features.js';
@@ -73,6 +74,9 @@ const ROUTES = new Map<string, Route>(
     'GET /bucket?tagging': inBucket(getBucketTagging),
     'PUT /bucket?tagging': inBucket(putBucketTagging),
     'DELETE /bucket?tagging': inBucket(deleteBucketTagging),
+    'GET /bucket?cors': inBucket(getBucketCors),
+    'PUT /bucket?cors': inBucket(putBucketCors),
+    'DELETE /bucket?cors': inBucket(deleteBucketCors),
 
     'GET /bucket': inBucket(listObjects, [...LISTING, 'max-keys', 'marker']),
     'GET /bucket?list-type': inBucket(listObjectsV2, [...LISTING, 'max-keys', 'continuation-token', 'start-after', 'fetch-owner']),

@@ -69,3 +69,13 @@ export const HASH_BATCH_BYTES = 256 * KiB;
 export const HASH_STEP_BYTES_MIN = 512;
 /** A hashing thread ends after this long without work. */
 export const HASH_THREAD_IDLE_MS = 30_000;
+
+/** A bucket's CORS configuration, as on AWS. */
+export const CORS_XML_BYTES_MAX = 64 * KiB;
+export const CORS_RULES_MAX = 100;
+/** The header names in a preflight request. Each is compared with every allowed header of the bucket. */
+export const PREFLIGHT_HEADERS_MAX = 128;
+/** The bytes of a POST form before its file, and those after it. The form is not authenticated until its file begins. AWS allows 20 KB. */
+export const FORM_BYTES_MAX = 64 * KiB;
+/** A form's bytes before and after its file are parsed in pieces of this size, which bounds the work on very many small fields. */
+export const FORM_PIECE_BYTES = 16 * KiB;

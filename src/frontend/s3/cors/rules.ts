@@ -1,0 +1,83 @@
+/** Applies a bucket's CORS rules to preflight requests and to the responses to all others. */
+import type { Bucket } from '../../../namespace/api/object-store.js';
+import type { S3Response } from '../api/exchange.js';
+import { S3Error } from '../protocol/errors.js';
+import { PREFLIGHT_HEADERS_MAX } from '../protocol/limits.js';
+
+/** The name of the bucket's setting. It holds the rules as a JSON array. */
+export const CORS_SETTING = 'cors';
+
+export interface CorsRule {
+  readonly id?: string | undefined;
+  /** Each origin and each header may contain one `*`. */
+  readonly origins: readonly string[];
+  readonly headers: readonly string[];
+  readonly methods: readonly string[];
+  readonly exposed: readonly string[];
+  readonly maxAgeSeconds?: number | undefined;
+}
+
+type Headers = ReadonlyMap<string, string>;
+
+const VARY = 'Origin, Access-Control-Request-Headers, Access-Control-Request-Method';
+
+/** The store replaces a bucket's settings when they change. */
+const parsed = new WeakMap<Bucket['settings'], readonly CorsRule[]>();
+
+export function rulesOf({ settings }: Bucket): readonly CorsRule[] | undefined {
+  const stored = settings.get(CORS_SETTING);
+  if (stored === undefined) return undefined;
+  if (!parsed.has(settings)) parsed.set(settings, JSON.parse(stored) as CorsRule[]);
+  return parsed.get(settings);
+}
+
+function matches(pattern: string, text: string): boolean {
+  const star = pattern.indexOf('*');
+  if (star < 0) return pattern === text;
+  return text.length >= pattern.length - 1 && text.startsWith(pattern.slice(0, star)) && text.endsWith(pattern.slice(star + 1));
+}
+
+/** Returns the headers of the first rule that allows the request. */
+function grant(rules: readonly CorsRule[], origin: string, method: string, names: readonly string[]): S3Response['headers'] {
+  const rule = rules.find(
+    ({ origins, methods, headers }) =>
+      methods.includes(method) &&
+      origins.some((pattern) => matches(pattern, origin)) &&
+      names.every((name) => headers.some((pattern) => matches(pattern.toLowerCase(), name))),
+  );
+  if (rule === undefined) return undefined;
+  const anyOrigin = rule.origins.includes('*');
+  return {
+    'Access-Control-Allow-Origin': anyOrigin ? '*' : origin,
+    'Access-Control-Allow-Credentials': anyOrigin ? undefined : 'true',
+    'Access-Control-Allow-Methods': rule.methods.join(', '),
+    'Access-Control-Allow-Headers': names.join(', ') || undefined,
+    'Access-Control-Expose-Headers': rule.exposed.join(', ') || undefined,
+    'Access-Control-Max-Age': rule.maxAgeSeconds,
+    Vary: VARY,
+  };
+}
+
+/** Returns the headers for any response to a request, including an error. */
+export function corsHeaders(bucket: Bucket | undefined, method: string, headers: Headers): S3Response['headers'] {
+  const rules = bucket && rulesOf(bucket);
+  if (rules === undefined) return undefined;
+  const origin = headers.get('origin');
+  const granted = origin === undefined ? undefined : grant(rules, origin, headers.get('access-control-request-method') ?? method, []);
+  // Without Vary, a cache would answer a later cross-origin request with this response.
+  return granted ?? { Vary: VARY };
+}
+
+/** Answers an OPTIONS request, which browsers never sign. @throws S3Error */
+export function preflight(bucket: Bucket | undefined, headers: Headers): S3Response {
+  const [origin, method] = [headers.get('origin'), headers.get('access-control-request-method')];
+  if (origin === undefined || method === undefined)
+    throw new S3Error('BadRequest', 'A preflight request needs the headers Origin and Access-Control-Request-Method.');
+  const listed = (headers.get('access-control-request-headers') ?? '').toLowerCase().split(',');
+  const names = [...new Set(listed.map((name) => name.trim()))].filter((name) => name !== '');
+  if (names.length > PREFLIGHT_HEADERS_MAX)
+    throw new S3Error('BadRequest', `A preflight request may name ${PREFLIGHT_HEADERS_MAX} headers.`);
+  const granted = grant((bucket && rulesOf(bucket)) ?? [], origin, method, names);
+  if (granted === undefined) throw new S3Error('AccessForbidden', undefined, { fields: { Method: method } });
+  return { headers: granted };
+}
