@@ -2,8 +2,9 @@
 # Sets up a checkout: installs Debian and npm packages, then builds the native modules and the TypeScript. The script skips the steps that
 # are already done, and prints what it installs and why. On other systems it names the packages to install.
 #
-# Usage: setup.sh [test|service|long|bench|package]
-# The argument adds the programs needed by "npm test", by the systemd tests, by all long tests, by the benchmarks, or by "npm run package".
+# Usage: setup.sh [test|service|long|bench|s3|package]
+# The argument adds the programs needed by "npm test", by the systemd tests, by all long tests, by the benchmarks, by the S3
+# benchmark, or by "npm run package".
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -74,6 +75,26 @@ if [ -n "$packages" ]; then
   { ${sudo}apt-get update -q && ${sudo}env DEBIAN_FRONTEND=noninteractive $install; } >&2 ||
     fail "apt-get failed. Once it works, run: ${sudo}apt-get update && $sudo$install"
 fi
+
+# Debian lacks most of these, and its S3 clients are too old. Tests skip a program that is missing. See test/support/s3-programs.ts.
+install_s3_programs() { # PACKAGE..
+  prefix=${XDG_CACHE_HOME:-$HOME/.cache}/ostraka/s3-programs
+  wanted=
+  for name in "$@"; do ls "$prefix/conda-meta/$name"-[0-9]*.json >/dev/null 2>&1 || wanted="$wanted $name"; done
+  [ -n "$wanted" ] && [ -z "${OSTRAKA_S3_PROGRAMS:-}" ] || return 0
+  if ! command -v micromamba >/dev/null 2>&1; then
+    say "micromamba is not on the PATH, so these programs for S3 are not installed:$wanted"
+    return
+  fi
+  say "installing from conda-forge into $prefix:$wanted"
+  if [ -d "$prefix/conda-meta" ]; then verb=install; else verb=create; fi
+  # shellcheck disable=SC2086 # the variable must be split into words
+  micromamba "$verb" -y -q -p "$prefix" --override-channels -c conda-forge $wanted >&2 || say 'micromamba failed, so they are skipped.'
+}
+case "${1:-}" in
+  long) install_s3_programs awscli boto3 rclone restic s3cmd s5cmd minio-client duckdb-cli duckdb-extension-httpfs ;;
+  s3) install_s3_programs minio-server seaweedfs ;;
+esac
 
 . native/node-headers.sh
 if ! [ node_modules/.package-lock.json -nt package-lock.json ] ||

@@ -4,9 +4,12 @@
  */
 import t from 'tap';
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdir, mkdtemp, readFile, rm, writeFile, rename } from 'node:fs/promises';
+import { createServer, type AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { PutObjectCommand, S3Client } from '@aws-sdk/client-s3';
 import { packageRoot } from '../../src/base/package-root.js';
 import { exists, until } from '../support/pool.js';
 import { run } from '../support/run.js';
@@ -30,9 +33,14 @@ t.test('npm start, twice', async (t) => {
   });
   await mkdir(mountpoint);
 
+  const taken = createServer().listen(0, '127.0.0.1');
+  await once(taken, 'listening');
+  t.teardown(() => void taken.close());
+  const args = ['start', '--', mountpoint, '--port', String((taken.address() as AddressInfo).port)];
+
   const session = async (work: () => Promise<void>): Promise<string> => {
     // A group of its own, so that Ctrl-C reaches npm and what it started, as a terminal does it.
-    const child = spawn('npm', ['start', '--', mountpoint], { cwd: packageRoot, env, detached: true, stdio: ['ignore', 'pipe', 'pipe'] });
+    const child = spawn('npm', args, { cwd: packageRoot, env, detached: true, stdio: ['ignore', 'pipe', 'pipe'] });
     const group = -(child.pid ?? 0);
     let output = '';
     child.stdout.on('data', (data: Buffer) => (output += data.toString()));
@@ -42,7 +50,16 @@ t.test('npm start, twice', async (t) => {
       await until('mounted', mounted, 240_000).catch((error: unknown) => {
         throw new Error(`${String(error)}\n${output}`);
       });
-      await until('it says what to try', async () => /status/.test(output));
+      await until('it says what to try', async () => /status[^]*Ctrl-C unmounts/.test(output));
+      const [, accessKeyId = '', secretAccessKey = '', endpoint = ''] =
+        /KEY_ID=(\w+) AWS_SECRET_ACCESS_KEY=(\w+).*\n +aws s3 cp \S+ s3:\/\/demo\/ --endpoint-url (http:\/\/127\.0\.0\.1:\d+)/.exec(
+          output,
+        ) ?? [];
+      if (endpoint === '') throw new Error(`no aws command is printed:\n${output}`);
+      const client = new S3Client({ endpoint, region: 'us-east-1', forcePathStyle: true, credentials: { accessKeyId, secretAccessKey } });
+      await client.send(new PutObjectCommand({ Bucket: 'demo', Key: 'key', Body: accessKeyId }));
+      client.destroy();
+      t.equal(await readFile(join(mountpoint, 'demo', 'key'), 'utf8'), accessKeyId, 'the printed key works, on another port');
       await work();
       process.kill(group, 'SIGINT');
       await ended;

@@ -62,11 +62,11 @@ class Machine {
     await this.asOwner(pool, `ostraka init ${pool} --disk /disks/${pool}/?`);
   }
 
-  async daemonPid(pool: Pool): Promise<number> {
+  async daemonPid(pool: Pool | 'served'): Promise<number> {
     return (JSON.parse(await this.asOwner(pool, `ostraka status ${pool} --json`)) as { daemon_pid: number }).daemon_pid;
   }
 
-  async runsNextVersion(pool: Pool): Promise<boolean> {
+  async runsNextVersion(pool: Pool | 'served'): Promise<boolean> {
     return (await this.sh(`ls /tmp/upgraded-${await this.daemonPid(pool)} || true`)).startsWith('/tmp/');
   }
 
@@ -154,9 +154,13 @@ t.test('the Debian package', { skip }, async (t) => {
     await machine.init('readonly');
     await machine.sh('ostraka mount readonly /srv/readonly; cp /usr/bin/perl /srv/readonly; ostraka unmount readonly');
     await machine.sh('ostraka mount readonly /srv/readonly -o ro; mkdir /other; ln -s /bin/false /other/ostraka');
+    await machine.init('served');
+    await machine.sh('ostraka serve served');
     const notices = await machine.sh('PATH=/other:$PATH dpkg --configure ostraka');
     t.match(notices, /pool "alice" of user \d+ keeps running the previous version/);
     t.match(notices, /pool "readonly" was not switched/);
+    t.ok(await machine.runsNextVersion('served'), 'a pool without a mount');
+    await machine.sh('ostraka stop served');
     await machine.sh('cmp /usr/bin/perl /srv/readonly/perl; ostraka unmount readonly');
     for (const pool of POOLS) t.equal(await machine.runsNextVersion(pool), pool !== 'alice', pool);
     t.equal(await container.show('ostraka@service', 'NRestarts'), '0');

@@ -8,6 +8,7 @@ import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { must } from '../../../src/base/assert.js';
+import type { StatusReport } from '../../../src/daemon/control/status-report.js';
 import { Container, cannotBoot, type Bind } from '../../support/container.js';
 import { cannotResend } from '../../support/place.js';
 import { TestPool, mainProgram, until, type Status, type Teardown } from '../../support/pool.js';
@@ -150,7 +151,7 @@ t.test('a pool as a service', { skip }, async (t) => {
   const limits = (await container.run(['cat', `/proc/${first}/status`])).stdout;
   t.match(limits, /^NoNewPrivs:\t1$/m);
   t.match(limits, /^Seccomp:\t2$/m);
-  t.match(limits, /^CapBnd:\t0000000000200006$|^CapBnd:\t0000000001200006$/m);
+  t.match(limits, /^CapBnd:\t0000000000200406$|^CapBnd:\t0000000001200406$/m);
   const namespaces = await container.run(['readlink', `/proc/${first}/ns/mnt`, '/proc/1/ns/mnt']);
   const [daemons, hosts] = namespaces.stdout.trim().split('\n');
   t.equal(daemons, hosts, 'no mount namespace of its own');
@@ -256,6 +257,40 @@ t.test('a pool as a service', { skip }, async (t) => {
   await machine.boot();
   t.equal(await machine.digests(), degraded);
   await until('all is well again', async () => (await machine.status()).health === 'good', 120_000);
+  await machine.powerOff();
+});
+
+t.test('S3 in a service, with and without a mount', { skip }, async (t) => {
+  const machine = await Machine.create(t);
+  const { container } = machine;
+  await machine.boot();
+  await machine.ostraka('init', 'photos', '--disk', ...Array.from({ length: DISKS }, (_, i) => diskPath(i)));
+  const answers = async (what: string): Promise<void> => {
+    const { s3 } = JSON.parse((await machine.ostraka('status', 'photos', '--json')).stdout) as StatusReport;
+    const script = 'fetch(process.argv[1]).then(({ status }) => console.log(status))';
+    const { stdout } = await container.run([process.execPath, '-e', script, must(s3?.endpoint ?? undefined, what)]);
+    t.equal(stdout, '403\n', what);
+  };
+  await machine.ostraka('systemd', 'install', 'photos', MOUNTPOINT, '--enable');
+  await machine.ostraka('s3', 'enable', 'photos', '--listen', 'localhost:0');
+  await answers('enabled in a running service');
+  await machine.ostraka('systemd', 'uninstall', 'photos');
+
+  await machine.ostraka('systemd', 'install', 'photos', '--serve', '--enable');
+  t.equal((await container.run(['systemd-analyze', 'verify', SERVICE])).stderr, '');
+  t.match(await container.show(SERVICE, 'StatusText'), /^Served without a mount: health good.* S3 is at http/);
+  await answers('served');
+  const pid = await machine.mainPid();
+  await machine.systemctl('reload', SERVICE);
+  await answers('after a reload');
+  await container.run(['sh', '-c', `kill -KILL ${pid}`]);
+  await machine.untilRestarted(pid);
+  await answers('after a crash');
+  await machine.powerOff();
+  await machine.boot([1, 4]);
+  await answers('after a boot without two disks');
+  await machine.systemctl('stop', SERVICE);
+  t.equal(await container.show(SERVICE, 'Result'), 'success');
   await machine.powerOff();
 });
 

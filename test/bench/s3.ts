@@ -1,0 +1,112 @@
+/** `npm run bench:s3` compares Ostraka's S3 server with MinIO and SeaweedFS, and measures its listing pages and its memory. */
+import { mkdir, writeFile } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { Command, InvalidArgumentError } from 'commander';
+import { packageRoot } from '../../src/base/package-root.js';
+import type { Teardown } from '../support/pool.js';
+import { S3Pool } from '../support/s3-pool.js';
+import { markdownTable, median } from './reports/report.js';
+import type { BenchClient } from './s3/client.js';
+import { clientOf, servers } from './s3/servers.js';
+import { measureMemory, measurePages, measureRound } from './s3/workloads.js';
+
+const MiB = 1024 ** 2;
+const PARTS = ['rates', 'pages', 'memory'];
+
+const within = (min: number, max: number) => (text: string) => {
+  if (/^\d+$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text);
+  throw new InvalidArgumentError(`Give a number from ${min} to ${max}.`);
+};
+const among = (names: readonly string[]) => (text: string) => {
+  if (text.split(',').every((name) => names.includes(name))) return text.split(',');
+  throw new InvalidArgumentError(`Give some of ${names.join(',')}.`);
+};
+
+const options = new Command('npm run bench:s3 --')
+  .option('--only <PART,...>', 'what to measure', among(PARTS), PARTS)
+  .option('--servers <NAME,...>', 'the servers to compare', among([...servers.keys()]), [...servers.keys()])
+  .option('--rounds <N>', 'rounds of the comparison', within(1, 20), 3)
+  .option('--small <N>', 'objects of 4 KiB in a round', within(1, 100_000), 4000)
+  .option('--large <N>', 'objects of 64 MiB in a round', within(1, 64), 8)
+  .option('--keys <N>', 'keys in the largest bucket whose pages are timed', within(1000, 1_000_000), 100_000)
+  .option('--put-mib <N>', 'the size of the single PUT whose memory is measured', within(1, 5120), 5120)
+  .option('--parallel-mib <N>', 'the size of each of the 64 parallel PUTs', within(1, 1024), 64)
+  .option('--json <FILE>', 'where to write the results', join(packageRoot, 'bench-results', 's3.json'))
+  .parse()
+  .opts<
+    Record<'only' | 'servers', string[]> &
+      Record<'rounds' | 'small' | 'large' | 'keys' | 'putMib' | 'parallelMib', number> & { json: string }
+  >();
+
+const note = (text: string): boolean => process.stderr.write(`${text}\n`);
+const print = (head: readonly string[], rows: readonly (readonly string[])[]): boolean =>
+  process.stdout.write(`\n${markdownTable(head, rows)}\n`);
+const rounded = (value: number | undefined): string => Math.round(value ?? 0).toLocaleString('en');
+
+/** Runs `work`, and then its clean-up actions in reverse order. */
+async function withTeardown<T>(work: (t: Teardown) => Promise<T>): Promise<T> {
+  const actions: (() => Promise<void> | void)[] = [];
+  try {
+    return await work({ teardown: (action) => actions.unshift(action) });
+  } finally {
+    for (const action of actions) await action();
+  }
+}
+
+/** Returns the rates of all rounds, by row and server. The servers alternate, so that other load affects them equally. */
+async function compare(t: Teardown): Promise<Record<string, Record<string, number[]>>> {
+  const clients = new Map<string, BenchClient>();
+  for (const [name, server] of [...servers].filter(([each]) => options.servers.includes(each))) {
+    const lacking = server.lacking();
+    if (lacking === false) clients.set(name, await server.start(t));
+    else note(`${name} is skipped: ${lacking}`);
+  }
+  const rates: Record<string, Record<string, number[]>> = {};
+  for (let round = 1; round <= options.rounds; round++)
+    for (const [name, client] of clients) {
+      note(`round ${round}: ${name}`);
+      for (const [row, value] of await measureRound(client, round, options)) ((rates[row] ??= {})[name] ??= []).push(value);
+      // A server may close idle connections just when its next round begins.
+      client.close();
+    }
+  const [first = '', ...others] = clients.keys();
+  const rows = Object.entries(rates).map(([row, by]) => {
+    const ratio = (other: string): number | undefined => median((by[first] ?? []).map((value, i) => value / (by[other]?.[i] ?? NaN)));
+    return [
+      row,
+      ...[first, ...others].map((name) => rounded(median(by[name] ?? []))),
+      ...others.map((name) => ratio(name)?.toFixed(2) ?? ''),
+    ];
+  });
+  print(['', first, ...others, ...others.map((name) => `${first} / ${name}`)], rows);
+  return rates;
+}
+
+async function pages(t: Teardown): Promise<unknown> {
+  note(`filling a bucket with ${rounded(options.keys)} keys`);
+  const results = await measurePages(clientOf(await S3Pool.create(t, { mounted: false })), options.keys);
+  print(
+    ['Keys in the bucket', 'A page of 1,000 keys, ms'],
+    results.map(({ keys, pageMs }) => [rounded(keys), pageMs.toFixed(1)]),
+  );
+  return results;
+}
+
+async function memory(t: Teardown): Promise<unknown> {
+  note('measuring memory');
+  const s3 = await S3Pool.create(t, { mounted: false });
+  const results: { uploads: number; mib: number; peakBytes: number }[] = [];
+  for (const [uploads, mib] of [[1, options.putMib] as const, [64, options.parallelMib] as const])
+    results.push({ uploads, mib, peakBytes: await measureMemory(s3, uploads, mib * MiB) });
+  print(
+    ['PUT, then GET', "The daemon's peak memory, MiB"],
+    results.map(({ uploads, mib, peakBytes }) => [`${uploads} × ${rounded(mib)} MiB`, rounded(peakBytes / MiB)]),
+  );
+  return results;
+}
+
+const report: Record<string, unknown> = { options };
+for (const [part, measure] of Object.entries({ rates: compare, pages, memory }))
+  if (options.only.includes(part)) report[part] = await withTeardown<unknown>(measure);
+await mkdir(dirname(options.json), { recursive: true });
+await writeFile(options.json, `${JSON.stringify(report, undefined, 2)}\n`);

@@ -1,0 +1,138 @@
+/** A lean S3 client for the benchmark. An SDK would use more processor time than the servers do. It verifies all content that it reads. */
+import { createCipheriv, createHash, createHmac } from 'node:crypto';
+import { once } from 'node:events';
+import { Agent, request, type IncomingMessage } from 'node:http';
+import type { Credentials } from '../../support/s3-pool.js';
+
+const MiB = 1024 ** 2;
+const REQUEST_LIMIT_MS = 600_000;
+const SIGNED_HEADERS = 'host;x-amz-content-sha256;x-amz-date';
+const UNSIGNED = 'UNSIGNED-PAYLOAD';
+
+/** Incompressible bytes. Their number is odd, so that no two blocks of a larger object are alike. */
+const NOISE = createCipheriv('aes-128-ctr', Buffer.alloc(16, 1), Buffer.alloc(16)).update(Buffer.alloc(64 * MiB + 1));
+
+/** An object's number decides where its content begins in the noise. */
+export interface Sample {
+  readonly key: string;
+  readonly number: number;
+  readonly bytes: number;
+}
+
+function* content({ number }: Sample, start: number, end: number): Generator<Buffer> {
+  for (let at = start; at < end;) {
+    const from = (number * 4099 + at) % NOISE.length;
+    const piece = NOISE.subarray(from, from + Math.min(end - at, 4 * MiB));
+    at += piece.length;
+    yield piece;
+  }
+}
+
+const hmac = (key: Buffer, text: string): Buffer => createHmac('sha256', key).update(text).digest();
+const escape = (text: string): string =>
+  encodeURIComponent(text).replace(/[!'()*]/g, (c) => `%${c.charCodeAt(0).toString(16).toUpperCase()}`);
+
+async function textOf(response: IncomingMessage): Promise<string> {
+  let text = '';
+  response.setEncoding('utf8').on('data', (piece: string) => (text += piece));
+  await once(response, 'end');
+  return text;
+}
+
+export class BenchClient {
+  readonly #agent = new Agent({ keepAlive: true });
+  #signing = { scope: '', key: Buffer.alloc(0) as Buffer };
+
+  constructor(
+    /** The server's port on 127.0.0.1. */
+    private readonly port: number,
+    private readonly credentials: Credentials,
+  ) {}
+
+  close(): void {
+    this.#agent.destroy();
+  }
+
+  async createBucket(bucket: string): Promise<void> {
+    await textOf(await this.#send('PUT', `/${bucket}`));
+  }
+
+  async put(bucket: string, sample: Sample): Promise<void> {
+    await textOf(await this.#send('PUT', `/${bucket}/${sample.key}`, '', sample));
+  }
+
+  async get(bucket: string, sample: Sample): Promise<void> {
+    const response = await this.#send('GET', `/${bucket}/${sample.key}`);
+    const seen = { bytes: 0, same: true };
+    response.on('data', (chunk: Buffer) => {
+      let at = 0;
+      for (const piece of content(sample, seen.bytes, seen.bytes + chunk.length))
+        seen.same &&= piece.equals(chunk.subarray(at, (at += piece.length)));
+      seen.bytes += chunk.length;
+    });
+    await once(response, 'end');
+    if (!seen.same || seen.bytes !== sample.bytes) throw new Error(`${sample.key} has the wrong content`);
+  }
+
+  async head(bucket: string, { key, bytes }: Sample): Promise<void> {
+    const response = await this.#send('HEAD', `/${bucket}/${key}`);
+    await textOf(response);
+    if (Number(response.headers['content-length']) !== bytes) throw new Error(`${key} has the wrong size`);
+  }
+
+  async delete(bucket: string, { key }: Sample): Promise<void> {
+    await textOf(await this.#send('DELETE', `/${bucket}/${key}`));
+  }
+
+  async page(bucket: string, from: { token?: string | undefined; after?: string }): Promise<{ keys: string[]; token: string | undefined }> {
+    const { token, after } = from;
+    const query = `${token === undefined ? '' : `continuation-token=${escape(token)}&`}list-type=2${after ? `&start-after=${escape(after)}` : ''}`;
+    const text = await textOf(await this.#send('GET', `/${bucket}`, query));
+    return {
+      keys: Array.from(text.matchAll(/<Key>([^<]*)</g), ([, key = '']) => key),
+      token: text.includes('<IsTruncated>true<') ? /<NextContinuationToken>([^<]*)/.exec(text)?.[1]?.replaceAll('&amp;', '&') : undefined,
+    };
+  }
+
+  /** @param samples all objects of the bucket, in order */
+  async list(bucket: string, samples: readonly Sample[]): Promise<void> {
+    let [count, token] = [0, undefined as string | undefined];
+    do {
+      const page = await this.page(bucket, { token });
+      if (page.keys.some((key) => key !== samples[count++]?.key)) throw new Error(`the listing is wrong at key ${count}`);
+      token = page.keys.length === 0 ? undefined : page.token;
+    } while (token !== undefined);
+    if (count !== samples.length) throw new Error(`the listing has ${count} of ${samples.length} keys`);
+  }
+
+  /** @param query in canonical order */
+  #sign(method: string, path: string, query: string): Record<string, string> {
+    const { accessKeyId, secretAccessKey } = this.credentials;
+    const [host, date] = [`127.0.0.1:${this.port}`, new Date().toISOString().replace(/[-:]|\.\d+/g, '')];
+    const scope = `${date.slice(0, 8)}/us-east-1/s3/aws4_request`;
+    if (scope !== this.#signing.scope) this.#signing = { scope, key: scope.split('/').reduce(hmac, Buffer.from(`AWS4${secretAccessKey}`)) };
+    const headers = `host:${host}\nx-amz-content-sha256:${UNSIGNED}\nx-amz-date:${date}\n`;
+    const digest = createHash('sha256').update([method, path, query, headers, SIGNED_HEADERS, UNSIGNED].join('\n')).digest('hex');
+    const signature = hmac(this.#signing.key, ['AWS4-HMAC-SHA256', date, scope, digest].join('\n')).toString('hex');
+    const authorization = `AWS4-HMAC-SHA256 Credential=${accessKeyId}/${scope}, SignedHeaders=${SIGNED_HEADERS}, Signature=${signature}`;
+    return { host, 'x-amz-date': date, 'x-amz-content-sha256': UNSIGNED, authorization };
+  }
+
+  async #send(method: string, path: string, query = '', body?: Sample): Promise<IncomingMessage> {
+    const headers = { ...this.#sign(method, path, query), ...(method === 'PUT' && { 'content-length': body?.bytes ?? 0 }) };
+    const target = { host: '127.0.0.1', port: this.port, path: query === '' ? path : `${path}?${query}` };
+    const response = await new Promise<IncomingMessage>((resolve, reject) => {
+      const sent = request({ ...target, method, headers, agent: this.#agent, timeout: REQUEST_LIMIT_MS }, resolve);
+      sent.on('error', reject).on('timeout', () => sent.destroy(new Error(`${method} ${path} timed out`)));
+      const pieces = body === undefined ? undefined : content(body, 0, body.bytes);
+      const write = (): void => {
+        for (let piece = pieces?.next(); piece?.done === false; piece = pieces?.next())
+          if (!sent.write(piece.value)) return void sent.once('drain', write);
+        sent.end();
+      };
+      write();
+    });
+    if ((response.statusCode ?? 500) < 300) return response;
+    throw new Error(`${method} ${path}: ${response.statusCode ?? ''} ${(await textOf(response)).slice(0, 300)}`);
+  }
+}
