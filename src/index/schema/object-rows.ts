@@ -31,7 +31,7 @@ export interface ObjectRow {
 export interface ObjectPart {
   readonly number: number;
   readonly size: number;
-  /** In the upload's algorithm, or empty. */
+  /** In the upload's algorithm. If the upload has none, this is the checksum that the client sent with the part, or empty. */
   readonly checksum: string;
 }
 
