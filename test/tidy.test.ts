@@ -91,7 +91,7 @@ function banned({ path, text }: Source): string[] {
 /** Node's global Buffer is a getter that V8 cannot inline through. It cost a twentieth of the processor time of an unlink. */
 function usesGlobalBuffer({ text }: Source): boolean {
   const code = text.replace(/\/\*.*?\*\/|\/\/[^\n]*|'[^'\n]*'/gs, '');
-  return /(?<![\w.])Buffer\.\w/.test(code) && !/^import \{ Buffer \}/m.test(code);
+  return /(?<![\w.])Buffer\.\w/.test(code) && !/^import \{ Buffer[ ,]/m.test(code);
 }
 
 t.test('src/', async (t) => {
