@@ -1,18 +1,21 @@
 /** A request's body, which is compared with everything that the client claims about it while it passes to an operation. */
 import { Buffer } from 'node:buffer';
 import { assert } from '../../../base/assert.js';
+import type { Clock } from '../../../base/async/clock.js';
 import type { Body, ChecksumAlgorithm, Digests } from '../api/exchange.js';
 import type { ChunkSignatures } from '../auth/signature-v4.js';
 import { hexToBase64, type Algorithm, type DigestValues } from '../hashing/digest-set.js';
 import type { HashStream } from '../hashing/hash-thread.js';
 import { digestsOf, type Hasher } from '../hashing/hasher.js';
 import { S3Error } from '../protocol/errors.js';
-import { BUFFERED_BYTES_MAX } from '../protocol/limits.js';
+import { BODY_YIELD_PIECES, BUFFERED_BYTES_MAX } from '../protocol/limits.js';
 import { ChunkDecoder } from './chunk-decoder.js';
 import { checksumOf, framingOf, lengthOf, md5Of, type ChecksumClaim, type Framing } from './claims.js';
 
 /** The bytes of a body as they arrive. */
 export interface Source {
+  /** True if the request has neither Content-Length nor Transfer-Encoding. */
+  readonly unframed?: boolean;
   /** Returns the next bytes, which stay valid, or undefined at the end. @throws S3Error */
   next(): Promise<Buffer | undefined>;
 }
@@ -20,6 +23,7 @@ export interface Source {
 /** What all bodies of a server share. */
 export interface BodyResources {
   readonly hasher: Hasher;
+  readonly clock: Pick<Clock, 'yield'>;
   /** The bytes that calls of `buffer` hold. */
   bufferedBytes: number;
 }
@@ -55,7 +59,9 @@ export class VerifiedBody implements Body {
     return this.#checksum?.algorithm;
   }
 
-  receive(sink: Sink, algorithm?: ChecksumAlgorithm): Promise<Digests> {
+  async receive(sink: Sink, algorithm?: ChecksumAlgorithm): Promise<Digests> {
+    // Such a request would replace an object with an empty one.
+    if (this.source.unframed === true) throw new S3Error('MissingContentLength');
     return this.#receive(sink, true, algorithm);
   }
 
@@ -114,8 +120,10 @@ export class VerifiedBody implements Body {
   async #transfer(stream: HashStream, sink: Sink): Promise<Map<string, string> | undefined> {
     const decoder = this.#framing.chunked ? new ChunkDecoder(this.#framing.signed) : undefined;
     const signatures = this.#signatures;
+    let pieces = 0;
     for (let input = await this.source.next(); input !== undefined; input = await this.source.next()) {
       for (const item of decoder?.decode(input) ?? [input]) {
+        if (++pieces % BODY_YIELD_PIECES === 0) await this.resources.clock.yield();
         if (this.#forged) throw forged();
         if (item instanceof Uint8Array) {
           if ((this.#received += item.length) > (this.bytes ?? Infinity)) throw new S3Error('IncompleteBody');

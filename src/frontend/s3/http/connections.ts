@@ -4,9 +4,11 @@
  */
 import type { Socket } from 'node:net';
 import type { Cancel, Clock } from '../../../base/async/clock.js';
-import { CONNECTIONS_MAX, IDLE_MS, PIPELINED_MAX, TIMEOUT_CHECK_MS } from '../protocol/limits.js';
+import { IDLE_MS, PIPELINED_MAX, TIMEOUT_CHECK_MS } from '../protocol/limits.js';
 
 export class Connection {
+  /** True once the client has sent bytes that are not HTTP. The connection then ends with the current response. */
+  unparsable = false;
   /** The requests that are being served or are queued. */
   #requests = 0;
   #last: Promise<void> | undefined;
@@ -74,7 +76,7 @@ export class Connections {
 
   constructor(
     private readonly clock: Clock,
-    private readonly countMax = CONNECTIONS_MAX,
+    private readonly countMax: number,
   ) {
     this.#cancelCheck = clock.after(TIMEOUT_CHECK_MS, () => this.#check());
   }

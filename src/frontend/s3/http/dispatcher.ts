@@ -37,7 +37,7 @@ export class Dispatcher {
   ) {
     this.clock = options.clock;
     this.#authenticator = new Authenticator(options.store.accounts, options);
-    this.#resources = { hasher, bufferedBytes: 0 };
+    this.#resources = { hasher, clock: this.clock, bufferedBytes: 0 };
     this.#domain = options.domain?.toLowerCase();
     this.#idPrefix = Buffer.from(options.random.bytes(4)).toString('hex').toUpperCase();
   }

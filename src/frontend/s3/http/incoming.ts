@@ -42,6 +42,10 @@ export class Incoming implements Source {
     if (this.#ended) this.#sendContinue();
   }
 
+  get unframed(): boolean {
+    return this.#length === 0 && !this.headers.has('content-length');
+  }
+
   /** True if the client may still be sending the body. */
   get unfinished(): boolean {
     return !this.#ended && !this.request.complete;
@@ -49,6 +53,7 @@ export class Incoming implements Source {
 
   /** True if the connection can serve another request after `discard`. */
   get reusable(): boolean {
+    if (this.connection.unparsable) return false;
     return !this.unfinished || (!this.awaitsContinue && !this.#timedOut && this.#length <= DISCARD_BYTES_MAX);
   }
 
@@ -62,6 +67,7 @@ export class Incoming implements Source {
         return data;
       }
       if (this.#ended) return undefined;
+      if (this.connection.unparsable && this.unfinished) throw new S3Error('IncompleteBody', 'The body is cut short or is not valid HTTP.');
       this.#flow();
       this.#timedOut = await this.connection.wait(STALL_MS);
       if (this.#timedOut) throw new S3Error('RequestTimeout');
@@ -74,7 +80,7 @@ export class Incoming implements Source {
     this.#queue = [];
     if (this.#ended) return true;
     this.#flow();
-    if (this.unfinished && !this.#timedOut) await this.connection.wait(DISCARD_MS);
+    if (this.unfinished && !this.#timedOut && !this.connection.unparsable) await this.connection.wait(DISCARD_MS);
     return !this.unfinished;
   }
 

@@ -5,12 +5,13 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import { isIPv6, type AddressInfo, type Socket } from 'node:net';
 import { Background } from '../../../base/async/background.js';
 import type { Cancel } from '../../../base/async/clock.js';
+import { descriptorLimit } from '../../../base/async/descriptors.js';
 import { OperatingError, asOperatingError } from '../../../base/errors.js';
 import type { Handler } from '../api/exchange.js';
 import type { S3Server, S3ServerOptions } from '../api/server.js';
 import type { Hasher } from '../hashing/hasher.js';
 import { S3Error } from '../protocol/errors.js';
-import { CLOSE_GRACE_MS, CONNECTIONS_MAX, HEADER_BYTES_MAX, STALL_MS } from '../protocol/limits.js';
+import { CLOSE_GRACE_MS, CONNECTIONS_DESCRIPTOR_SHARE, CONNECTIONS_MAX, HANDSHAKE_MS, HEADER_BYTES_MAX } from '../protocol/limits.js';
 import { Connections } from './connections.js';
 import { Dispatcher } from './dispatcher.js';
 import { errorDocument } from './outgoing.js';
@@ -23,7 +24,7 @@ async function createHttpServer(options: S3ServerOptions): Promise<[Server, Canc
   if (options.tls === undefined) return [createServer(HTTP_OPTIONS)];
   const [https, { loadKeyPair, watchKeyPair }] = await Promise.all([import('node:https'), import('./certificates.js')]);
   const pair = await loadKeyPair(options.tls);
-  const server = https.createServer({ ...HTTP_OPTIONS, ...pair, handshakeTimeout: STALL_MS });
+  const server = https.createServer({ ...HTTP_OPTIONS, ...pair, handshakeTimeout: HANDSHAKE_MS });
   return [server, watchKeyPair(options.tls, pair, options, (next) => server.setSecureContext(next))];
 }
 
@@ -50,12 +51,13 @@ class Listener implements S3Server {
     private readonly dispatcher: Dispatcher,
     private readonly release: () => Promise<void>,
   ) {
-    this.#connections = new Connections(options.clock);
+    const connectionsMax = Math.min(CONNECTIONS_MAX, Math.floor(descriptorLimit() * CONNECTIONS_DESCRIPTOR_SHARE));
+    this.#connections = new Connections(options.clock, connectionsMax);
     this.#requests = new Background(options.log);
     // Node would drop further headers silently. Their size is limited instead.
     server.maxHeadersCount = 0;
     // This leaves room for the handshakes of connections that will replace idle ones.
-    server.maxConnections = CONNECTIONS_MAX + CONNECTIONS_MAX / 4;
+    server.maxConnections = Math.ceil(connectionsMax * 1.25);
     server.on('connection', (socket: Socket) => {
       this.#sockets.add(socket);
       socket.once('close', () => this.#sockets.delete(socket));
@@ -65,12 +67,7 @@ class Listener implements S3Server {
     server.on('checkContinue', (request, response) => this.#accept(request, response, true));
     // AWS ignores other expectations.
     server.on('checkExpectation', (request, response) => this.#accept(request, response, false));
-    server.on('clientError', (error: NodeJS.ErrnoException, socket: Socket) => {
-      const idle = (this.#connections.get(socket)?.idleLeftMs ?? Infinity) !== Infinity;
-      if (!idle || error.code?.startsWith('HPE_') !== true) socket.destroy();
-      // The connection stays until the client closes it or the idle timeout does, so that the client can read the response.
-      else if (socket.writable) socket.end(unparsableResponse(error.code));
-    });
+    server.on('clientError', (error: NodeJS.ErrnoException, socket: Socket) => this.#refuse(socket, error.code));
   }
 
   async listen(): Promise<void> {
@@ -96,6 +93,18 @@ class Listener implements S3Server {
     const connection = this.#connections.get(request.socket);
     if (connection === undefined) request.socket.destroy();
     else this.#requests.track(connection.serve(() => this.dispatcher.dispatch(connection, request, response, awaitsContinue)));
+  }
+
+  /** Handles a failed connection, or bytes that Node's parser refuses. */
+  #refuse(socket: Socket, code: string | undefined): void {
+    const connection = this.#connections.get(socket);
+    if (connection === undefined || code?.startsWith('HPE_') !== true) socket.destroy();
+    else if (connection.idleLeftMs === Infinity) {
+      connection.unparsable = true;
+      connection.wake();
+    }
+    // The connection stays until the client closes it or the idle timeout does, so that the client can read the response.
+    else if (socket.writable) socket.end(unparsableResponse(code));
   }
 
   async #close(): Promise<void> {

@@ -18,10 +18,14 @@ export const BUFFERED_BYTES_MAX = 32 * MiB;
 export const HEADER_BYTES_MAX = 32 * KiB;
 /** The most open connections. At this limit a new one replaces the one that has been idle longest. Each costs a file descriptor. */
 export const CONNECTIONS_MAX = 1024;
+/** Connections take at most this share of the process's file descriptors, so that the disks keep theirs. */
+export const CONNECTIONS_DESCRIPTOR_SHARE = 1 / 4;
 /** The most requests that a client may pipeline on one connection. They are served one at a time. */
 export const PIPELINED_MAX = 16;
 /** The server stops reading a connection when this much of a body waits for its operation. */
 export const BODY_QUEUE_BYTES = 128 * KiB;
+/** A body lets other work run after this many pieces, since one read from a socket can hold thousands of tiny chunks. */
+export const BODY_YIELD_PIECES = 256;
 /** A response is written in slices of this size, and each slice counts as progress. */
 export const WRITE_SLICE_BYTES = 256 * KiB;
 /** A response lets other work run after this many bytes, since neither a hole in a file nor a fast client makes it wait. */
@@ -33,6 +37,8 @@ export const DISCARD_BYTES_MAX = 1 * MiB;
 export const TIMEOUT_CHECK_MS = 5000;
 /** The time for the next request's headers to arrive. It exceeds the 90 s after which common clients drop an idle connection. */
 export const IDLE_MS = 120_000;
+/** The time for a TLS handshake. */
+export const HANDSHAKE_MS = 20_000;
 /** The time for which a client may send nothing of a body, or accept no slice of a response. */
 export const STALL_MS = 120_000;
 /** The time for which the server discards a refused body. Closing at once would reset the connection before the client reads the error. */
