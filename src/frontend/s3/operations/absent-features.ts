@@ -18,6 +18,8 @@ const ACCEPTED_VALUES: ReadonlyMap<string, readonly string[]> = new Map([
   ['x-amz-object-lock-legal-hold', ['off']],
 ]);
 
+const CANNED_ACL = /^(private|public-read(-write)?|(authenticated|aws-exec)-read|bucket-owner-(read|full-control)|log-delivery-write)$/i;
+
 /** The beginnings of the headers that always ask for one. */
 const REFUSED = new RegExp(
   `^content-range$|^x-amz-(${[
@@ -39,6 +41,7 @@ const REFUSED = new RegExp(
 export function refuseAbsentFeatures(headers: ReadonlyMap<string, string>): void {
   for (const [name, value] of headers) {
     const accepted = ACCEPTED_VALUES.get(name);
+    if (name === 'x-amz-acl' && value !== '' && !CANNED_ACL.test(value)) throw invalidArgument(name, value, 'is not a canned ACL');
     // The value of another header may be a secret key, so the message does not repeat it.
     if (accepted === undefined && REFUSED.test(name)) throw notImplemented(`The feature that the header ${name} asks for`);
     if (accepted !== undefined && value !== '' && !accepted.includes(value.toLowerCase())) throw notImplemented(`"${name}: ${value}"`);
