@@ -11,7 +11,7 @@ import type { S3Server } from '../frontend/s3/api/server.js';
 import type { ObjectStore } from '../namespace/api/object-store.js';
 import type { Folders } from './config/folders.js';
 import { readDefinition, storeS3Settings, type PoolDefinition } from './config/pool-definition.js';
-import { checkCertificate, formatListen, type S3Settings } from './config/s3-settings.js';
+import { checkCertificate, type S3Settings } from './config/s3-settings.js';
 import { s3Report, type S3Report } from './control/s3-report.js';
 
 /** At boot, the address may not be assigned yet, or the certificate's file system may not be mounted. */
@@ -122,9 +122,10 @@ export class S3Service {
     try {
       return await startS3Server({ ...settings, store, clock: systemClock, random: systemRandom, log });
     } catch (thrown) {
-      const { code, message, path, hint } = asOperatingError(thrown);
-      const cause = message.includes(`:${settings.port}`) ? message : `${formatListen(settings)}: ${message}`;
-      throw new OperatingError(code, cause, { path, hint: LISTEN_HINTS[code] ?? hint });
+      const { code: errno, message, path, hint } = asOperatingError(thrown);
+      // A name that does not resolve has no errno, and EIO would point to the disks.
+      const code = errno === 'EIO' && path === undefined ? 'EADDRNOTAVAIL' : errno;
+      throw new OperatingError(code, message, { path, hint: LISTEN_HINTS[code] ?? hint });
     }
   }
 

@@ -155,11 +155,12 @@ t.test('the Debian package', { skip }, async (t) => {
     await machine.sh('ostraka mount readonly /srv/readonly; cp /usr/bin/perl /srv/readonly; ostraka unmount readonly');
     await machine.sh('ostraka mount readonly /srv/readonly -o ro; mkdir /other; ln -s /bin/false /other/ostraka');
     await machine.init('served');
-    await machine.sh('ostraka serve served');
+    await machine.sh('ostraka s3 enable served --listen 0; ostraka serve served');
     const notices = await machine.sh('PATH=/other:$PATH dpkg --configure ostraka');
     t.match(notices, /pool "alice" of user \d+ keeps running the previous version/);
     t.match(notices, /pool "readonly" was not switched/);
     t.ok(await machine.runsNextVersion('served'), 'a pool without a mount');
+    t.match(await machine.sh('ostraka status served'), /s3 +http:/);
     await machine.sh('ostraka stop served');
     await machine.sh('cmp /usr/bin/perl /srv/readonly/perl; ostraka unmount readonly');
     for (const pool of POOLS) t.equal(await machine.runsNextVersion(pool), pool !== 'alice', pool);

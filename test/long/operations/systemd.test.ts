@@ -272,7 +272,7 @@ t.test('S3 in a service, with and without a mount', { skip }, async (t) => {
     t.equal(stdout, '403\n', what);
   };
   await machine.ostraka('systemd', 'install', 'photos', MOUNTPOINT, '--enable');
-  await machine.ostraka('s3', 'enable', 'photos', '--listen', 'localhost:0');
+  await machine.ostraka('s3', 'enable', 'photos', '--listen', '127.0.0.1:0');
   await answers('enabled in a running service');
   await machine.ostraka('systemd', 'uninstall', 'photos');
 

@@ -23,8 +23,9 @@ export const COPY_SOURCE = 'x-amz-copy-source';
 function sourceOf({ store, request: { headers, user } }: BucketCall): { bucket: Bucket; key: string } {
   const header = headers.get(COPY_SOURCE) ?? '';
   const [, path = '', versionId] = /^(.*?)(?:\?versionId=(.*))?$/s.exec(header) ?? [];
+  // AWS takes a plus sign for a space here, and s5cmd relies on that.
   const bytes = Buffer.from(
-    path.replace(/%([\da-f]{2})/gi, (_, hex: string) => String.fromCharCode(parseInt(hex, 16))),
+    path.replaceAll('+', ' ').replace(/%([\da-f]{2})/gi, (_, hex: string) => String.fromCharCode(parseInt(hex, 16))),
     'latin1',
   );
   const [, name, key] = /^\/?([^/]+)\/(.+)$/s.exec(bytes.toString()) ?? [];

@@ -178,7 +178,7 @@ t.test('tags', async (t) => {
 t.test('a copy shares its data, and follows its directives and conditions', async (t) => {
   const Body = bytesOf(MiB + 9999);
   const { ETag, ChecksumCRC32 } = await s3.putObject({ Bucket, Key: 'a b+é?', Body, Metadata: { a: '1' }, Tagging: 'a=1' });
-  const copy = { Bucket, Key: 'copy', CopySource: `photos/${encodeURIComponent('a b+é?')}` };
+  const copy = { Bucket, Key: 'copy', CopySource: 'photos/a+b%2B%C3%A9%3F' };
   const { storage } = objects.pool;
   const { reads, stores } = storage;
   t.has((await s3.copyObject({ ...copy, Metadata: { b: '2' } })).CopyObjectResult, { ETag, ChecksumCRC32 });
