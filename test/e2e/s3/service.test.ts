@@ -2,12 +2,11 @@
 import { once } from 'node:events';
 import { chown, mkdir, open, readdir, readFile, stat, symlink, writeFile } from 'node:fs/promises';
 import { createServer, type AddressInfo } from 'node:net';
-import { join } from 'node:path';
 import { GetObjectCommand, PutObjectCommand, type S3Client } from '@aws-sdk/client-s3';
 import t from 'tap';
 import type { KeyReport, NewKeyReport } from '../../../src/daemon/control/s3-report.js';
 import type { StatusReport } from '../../../src/daemon/control/status-report.js';
-import { exists, mainProgram, TestPool, until, type Teardown } from '../../support/pool.js';
+import { mainProgram, TestPool, until, type Teardown } from '../../support/pool.js';
 import { run, type RunResult } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';
 import { longOnly } from '../../support/tier.js';
@@ -159,21 +158,17 @@ t.test('serve needs neither root nor FUSE', { skip: longOnly }, async (t) => {
   const s3 = S3Pool.around(t, await TestPool.create(t, { raw: true }), false);
   const { pool } = s3;
   for (const path of [pool.root, ...pool.disks]) await chown(path, uid, uid);
-  // The command runs with a /dev of its own, which has no FUSE device.
-  const script = 'mount -t tmpfs none /dev && mknod -m 666 /dev/null c 1 3 && exec setpriv "$@"';
+  // Without new privileges, fusermount3 cannot mount for the user either.
+  const drop = [`--reuid=${uid}`, `--regid=${uid}`, '--clear-groups', '--no-new-privs'];
+  const options = { env: { ...pool.env, HOME: pool.root, NODE_OPTIONS: '' }, cwd: pool.root };
   const asUser = (...args: readonly string[]): Promise<RunResult> =>
-    run(
-      'unshare',
-      ['-m', 'sh', '-c', script, 'sh', `--reuid=${uid}`, `--regid=${uid}`, '--clear-groups', process.execPath, mainProgram, ...args],
-      {
-        env: { ...pool.env, HOME: pool.root, NODE_OPTIONS: '' },
-        cwd: pool.root,
-      },
-    );
+    run('setpriv', [...drop, process.execPath, mainProgram, ...args], options);
   await asUser('init', pool.name, '--disk', ...pool.disks);
   await asUser('s3', 'enable', pool.name, '--listen', '0');
   s3.endpoint = (JSON.parse((await asUser('serve', pool.name, '--json')).stdout) as { endpoint: string }).endpoint;
-  t.notOk(await exists(join('/proc', String(await pool.pid()), 'root/dev/fuse')));
+  const { stdout: files } = await run('setpriv', [...drop, 'ls', '-l', `/proc/${await pool.pid()}/fd`], { mayFail: true });
+  t.match(files, /ostraka\.lock/);
+  t.notMatch(files, '/dev/fuse');
   const key = JSON.parse((await asUser('key', 'create', pool.name, 'me', '--json')).stdout) as NewKeyReport;
   t.equal(key.uid, uid);
   await asUser('bucket', 'create', pool.name, 'mine', '--owner', 'me');
