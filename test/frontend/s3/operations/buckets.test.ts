@@ -156,6 +156,7 @@ t.test('what is not implemented is refused, and changes nothing', async (t) => {
   requests.push({ method: 'PUT', path: '/locked', headers: { 'x-amz-bucket-object-lock-enabled': 'true' } });
   for (const request of requests) t.equal(await rig.raw(request), 'NotImplemented', JSON.stringify(request));
   t.equal(await rig.raw({ method: 'PUT', path: '/photos/safe', headers: { 'content-length': String(5 * GiB + 1) } }), 'EntityTooLarge');
+  t.equal(await rig.raw({ method: 'PUT', path: '/photos/safe', headers: { 'x-amz-acl': 'public-ready' } }), 'InvalidArgument');
   t.equal(await rig.text('safe'), 'safe');
 });
 
