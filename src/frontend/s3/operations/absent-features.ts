@@ -20,10 +20,6 @@ const ACCEPTED_VALUES: ReadonlyMap<string, readonly string[]> = new Map([
 
 const CANNED_ACL = /^(private|public-read(-write)?|(authenticated|aws-exec)-read|bucket-owner-(read|full-control)|log-delivery-write)$/i;
 
-/** The canned ACLs of Amazon S3. Any other name is a mistake of the client, not a missing feature. */
-const CANNED_ACL =
-  /^(|private|public-read(-write)?|(authenticated|aws-exec|bucket-owner)-read|bucket-owner-full-control|log-delivery-write)$/i;
-
 /** The beginnings of the headers that always ask for one. */
 const REFUSED = new RegExp(
   `^content-range$|^x-amz-(${[
@@ -40,11 +36,9 @@ const REFUSED = new RegExp(
 
 /**
  * @param headers those of a request, or the fields of a form
- * @throws S3Error NotImplemented, InvalidArgument
+ * @throws S3Error NotImplemented
  */
 export function refuseAbsentFeatures(headers: ReadonlyMap<string, string>): void {
-  const acl = headers.get('x-amz-acl');
-  if (acl !== undefined && !CANNED_ACL.test(acl)) throw invalidArgument('x-amz-acl', acl, 'must be the name of a canned ACL');
   for (const [name, value] of headers) {
     const accepted = ACCEPTED_VALUES.get(name);
     if (name === 'x-amz-acl' && value !== '' && !CANNED_ACL.test(value)) throw invalidArgument(name, value, 'is not a canned ACL');
