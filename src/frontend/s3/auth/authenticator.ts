@@ -82,7 +82,10 @@ export class Authenticator {
     const queryV2 = query.has('AWSAccessKeyId') || query.has('Signature');
     if (Number(authorization !== '') + Number(queryV4) + Number(queryV2) > 1)
       throw new S3Error('InvalidArgument', 'A request may be signed in only one way.');
-    if (authorization.startsWith(`${V4_ALGORITHM} `)) return { ...this.#v4.verifyHeader(request, authorization, now), query, headers };
+    if (authorization.startsWith(`${V4_ALGORITHM} `)) {
+      const { user, chunks } = this.#v4.verifyHeader(request, authorization, now);
+      return { user, chunks, query, headers };
+    }
     if (queryV4) return { ...this.#v4.verifyQuery(request, now), ...moveParameters(request, V4_PARAMETERS) };
     if (authorization.startsWith('AWS ')) return { user: this.#allowedV2().verifyHeader(request, authorization, now), query, headers };
     if (queryV2) {
