@@ -1,5 +1,5 @@
 /** Creates the components of a namespace and connects them. It starts nothing and reads nothing. */
-import { Activity } from './activity.js';
+import { Activity } from './api/activity.js';
 import { PoolObjects } from './objects/pool-objects.js';
 import { AttributeChanges } from './files/attributes.js';
 import { Background } from '../base/async/background.js';

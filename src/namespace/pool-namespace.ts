@@ -11,7 +11,7 @@ import { type InodeRow, ROOT_INO } from '../index/schema/inode-row.js';
 import type { QuotaRow } from '../index/schema/quota-row.js';
 import type { Counters } from '../index/schema/work-rows.js';
 import type { StoredBlob } from '../storage/api/storage.js';
-import type { Activity } from './activity.js';
+import type { Activity } from './api/activity.js';
 import { type Pins } from '../base/data/pins.js';
 import { isBlobDeleted } from './content/deleted-blobs.js';
 import { type NamespaceTakeover } from './files/takeover.js';

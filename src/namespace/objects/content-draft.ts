@@ -14,7 +14,7 @@ import { changedInode, type InodeRow } from '../../index/schema/inode-row.js';
 import { orphanKey, packableKey } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
 import type { Storage } from '../../storage/api/storage.js';
-import type { Activity } from '../activity.js';
+import type { Activity } from '../api/activity.js';
 import { S_IFREG } from '../api/modes.js';
 import type { Draft, ObjectReader } from '../api/object-store.js';
 import type { BlobWriter } from '../content/blob-writer.js';

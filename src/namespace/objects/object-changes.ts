@@ -3,7 +3,7 @@ import type { Time } from '../../base/async/clock.js';
 import { allSettled } from '../../base/errors.js';
 import { objectsUsedKey } from '../../index/schema/bucket-rows.js';
 import { encodeSetting } from '../../index/schema/pool-rows.js';
-import type { Activity } from '../activity.js';
+import type { Activity } from '../api/activity.js';
 import { isDirectory, S_IFDIR } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import { ObjectError, type Bucket, type ObjectChangeFeed, type Outdated } from '../api/object-store.js';

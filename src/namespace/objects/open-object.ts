@@ -14,7 +14,7 @@ import { decodeObjectParts, objectPartsKey } from '../../index/schema/object-row
 import { extentRange, freeKey } from '../../index/schema/tables.js';
 import type { Storage } from '../../storage/api/storage.js';
 import { decodeLocation } from '../../storage/format/location-codec.js';
-import type { Activity } from '../activity.js';
+import type { Activity } from '../api/activity.js';
 import { ObjectError, type ObjectInfo, type ObjectPart, type ObjectReader } from '../api/object-store.js';
 import { extentOfRow } from '../content/content.js';
 import type { ActiveInode } from '../inodes/active-inode.js';

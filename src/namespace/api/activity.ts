@@ -1,6 +1,6 @@
 /** Counts the requests that may reach a disk, so that background services can give way to users. */
-import { withFinally, type Awaitable } from '../base/async/awaitable.js';
-import type { Clock } from '../base/async/clock.js';
+import { withFinally, type Awaitable } from '../../base/async/awaitable.js';
+import type { Clock } from '../../base/async/clock.js';
 
 export class Activity {
   /** The requests in progress. */
