@@ -82,7 +82,8 @@ export class S3Pool {
       region: 'us-east-1',
       forcePathStyle: true,
       maxAttempts: 1,
-      defaultsMode: 'standard',
+      // The other modes give up on a connection after a few seconds, which a loaded machine can exceed.
+      defaultsMode: 'legacy',
       credentials,
       ...config,
     });

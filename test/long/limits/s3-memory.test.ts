@@ -11,7 +11,8 @@ const Bucket = 'memory';
 const PIECE = randomBytes(MiB);
 
 const served = await S3Pool.create(t);
-const { client, pool } = served;
+const { pool } = served;
+const client = served.clientFor(served.credentials, { requestHandler: { httpAgent: { maxSockets: 64 } } });
 await client.send(new s3.CreateBucketCommand({ Bucket }));
 
 function streamOf(mebibytes: number): { Body: Readable; ContentLength: number } {
@@ -42,9 +43,8 @@ t.test('one large object', async (t) => {
 });
 
 t.test('many objects at once', async (t) => {
-  const wide = served.clientFor(served.credentials, { requestHandler: { httpAgent: { maxSockets: 64 } } });
   const keys = Array.from({ length: 64 }, (_, i) => `parallel/${i}`);
-  const stored = await Promise.all(keys.map((Key) => wide.send(new s3.PutObjectCommand({ Bucket, Key, ...streamOf(40) }))));
+  const stored = await Promise.all(keys.map((Key) => client.send(new s3.PutObjectCommand({ Bucket, Key, ...streamOf(40) }))));
   await staysSmall(t, '64 parallel uploads');
   const expected = await md5Of(streamOf(40).Body);
   t.same(new Set([...stored.map((each) => each.ETag), ...(await Promise.all(keys.map(download)))]), new Set([expected]));
