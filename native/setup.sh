@@ -20,6 +20,7 @@ command -v fusermount3 >/dev/null 2>&1 || need fuse3 'lets users other than root
 case "${1:-}" in
   test | service | long | bench)
     command -v git >/dev/null 2>&1 || need git 'a program that the tests run on a mount'
+    command -v openssl >/dev/null 2>&1 || need openssl 'makes certificates for the tests of the S3 server'
     command -v rsync >/dev/null 2>&1 || need rsync 'a program that the tests run on a mount'
     command -v setfacl >/dev/null 2>&1 || need acl 'a program that the tests run on a mount'
     command -v setfattr >/dev/null 2>&1 || need attr 'a program that the tests run on a mount'
