@@ -125,6 +125,23 @@ async function serve(daemon: Daemon, manager: ServiceManager): Promise<void> {
   });
 }
 
+/** Tells the command that started the daemon that it is ready, and what the user should know. */
+async function reportReady(daemon: Daemon): Promise<void> {
+  const { disks, problems, s3 } = await daemon.status();
+  const offline = disks.filter(({ present }) => !present);
+  await notifyLauncher({
+    ready: {
+      readOnlyReason: daemon.readOnlyReason ?? null,
+      messages: [
+        ...offline.map(({ path, reason }) => `disk ${path} is offline${reason === null ? '' : `: ${reason}`}`),
+        ...daemon.settingsNotices,
+        ...problems.filter(({ code }) => code === 's3').map(({ message }) => message),
+      ],
+      endpoint: s3?.endpoint ?? undefined,
+    },
+  });
+}
+
 async function main([name = '', mountpoint = '', options = '', work]: readonly string[]): Promise<number> {
   // Other commands that find the disks locked show this title.
   process.title = `ostraka ${work ?? 'mount'} ${name}`;
@@ -180,19 +197,7 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
     return EXIT_NOT_DURABLE;
   }
   stops.serves(daemon);
-  const { disks, problems, s3 } = await daemon.status();
-  const offline = disks.filter(({ present }) => !present);
-  await notifyLauncher({
-    ready: {
-      readOnlyReason: daemon.readOnlyReason ?? null,
-      messages: [
-        ...offline.map(({ path, reason }) => `disk ${path} is offline${reason === null ? '' : `: ${reason}`}`),
-        ...daemon.settingsNotices,
-        ...problems.filter(({ code }) => code === 's3').map(({ message }) => message),
-      ],
-      endpoint: s3?.endpoint ?? undefined,
-    },
-  });
+  await reportReady(daemon);
   // The command may have exited before the `disconnect` listener was added.
   if (!process.connected) daemon.release();
   if (manager !== undefined) await serve(daemon, manager);
