@@ -1,4 +1,12 @@
 // See codec.h. ISA-L and xxHash do the bulk arithmetic.
+//
+// ISA-L's tables are opaque. `ec_init_tables` expands coefficients into tables whose layout depends on the version and the processor: 32
+// bytes per coefficient in most routines, 8 in the GFNI routines of version 2.31. This file never slices or joins tables. For a subset of
+// the parity rows it makes new tables from those rows' coefficients.
+//
+// One of ISA-L's symbols clashes with Node's. Node exports OpenSSL's `gf_mul`, and ISA-L crashes if its calls to its own `gf_mul` reach
+// that one. The module is therefore loaded with `RTLD_DEEPBIND`. This file also avoids the callers: it inverts matrices itself, and pads
+// columns of fewer than 64 bytes, which ISA-L would pass to its `_base` functions.
 #include "codec/codec.h"
 
 #include <isa-l/crc.h>
@@ -94,7 +102,7 @@ bool framesMatch(const uint8_t* header, const uint8_t* bytes, size_t at, size_t 
 }
 
 // Arithmetic on single elements of the field is our own. ISA-L has it too, but node exports OpenSSL's `gf_mul`, which crashes ISA-L's gf_invert_matrix
-// and `_base` functions unless the module is loaded with RTLD_DEEPBIND (see native/io/README.md).
+// and `_base` functions unless the module is loaded with RTLD_DEEPBIND (see the top of this file).
 static uint8_t multiply(unsigned a, unsigned b) {
   unsigned product = 0;
   for (; b != 0; b >>= 1) {

@@ -1,4 +1,4 @@
-// The constants of a shard record. They must match src/base/limits.ts and src/disk/device/stripe.ts. native/io/README.md gives the layout.
+// The constants of a shard record. They must match src/base/limits.ts and src/disk/device/stripe.ts. src/storage/README.md has the layout.
 #ifndef OSTRAKA_IO_FORMAT_H
 #define OSTRAKA_IO_FORMAT_H
 

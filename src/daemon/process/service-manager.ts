@@ -1,6 +1,14 @@
 /**
  * Sends sd_notify(3) messages to the service manager that started the daemon. Each message is one datagram. Losing most of them only leaves
  * `systemctl status` out of date, but READY and FDSTORE are retried while the queue is full.
+ *
+ * The daemon sends these messages:
+ * - `STATUS=` for each step of the start, with `EXTEND_TIMEOUT_USEC=` for ten minutes. Later it carries the health, which is checked every
+ *   10 seconds.
+ * - `READY=1` when the mount is usable, then `FDSTORE=1` with the FUSE connection.
+ * - `WATCHDOG=1` four times in each `WatchdogSec=` period, each after a statfs(2) through the mount.
+ * - `RELOADING=1` for a restart. The next daemon sends `READY=1`.
+ * - `STOPPING=1` and `FDSTOREREMOVE=1` when the mount is gone.
  */
 import { readFileSync } from 'node:fs';
 import type { Clock } from '../../base/async/clock.js';

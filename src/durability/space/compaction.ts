@@ -7,6 +7,11 @@
  *
  * It moves records in the same way as heal and drain (I5), and frees nothing itself. Records that no row names are left to orphans.ts. Each
  * round is bounded, runs more slowly while the pool is in use, and never blocks the mount. The daemon runs it in the background.
+ *
+ * Every ten seconds, compaction searches for segments larger than 1 MiB of which less than a quarter is live, and for disks with more than
+ * 64 segments that hold less than 16 MiB each. It moves their records as a drain does, at most 64 MiB in a round, and the file is deleted
+ * with its last record. The live size of a segment from an earlier epoch is known only after a scan, so each round scans up to 16 small or
+ * partly freed segments on each disk.
  */
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, crashOnBug, type OperatingError } from '../../base/errors.js';

@@ -2,6 +2,11 @@
  * Mounts a namespace through our own channel. `mountFuse` makes a new mount and waits until the protocol is negotiated; `takeOverFuse`
  * continues an existing one. The calling process serves the mount on its event loop, so it must never do blocking I/O below the mount
  * point.
+ *
+ * Root's mounts change two settings in /sys/class/bdi. Read-ahead is raised to 4 MiB, which keeps the disks busy during sequential reads.
+ * Dirty data is limited to 16 MiB (Linux 6.2 and later), because the kernel has one first-come queue for write-back and uncached reads.
+ * With this limit the queue forms in the daemon, where small requests can overtake large writes. That cuts their 99th-percentile latency
+ * about fivefold, and can slow a large write by 5 to 20%.
  */
 import { writeFile } from 'node:fs/promises';
 import { systemClock, type Clock } from '../../base/async/clock.js';

@@ -1,6 +1,6 @@
 /**
  * Tests that the simulation finds bugs. Each mutation removes one rule, and targeted histories must then break the guarantee that the rule
- * protects and no other. The same histories pass with all rules in place; README.md lists the mutations.
+ * protects and no other. The same histories pass with all rules in place.
  */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';

@@ -1,9 +1,26 @@
 /**
- * Makes the kernel drop what changes through the object store have outdated (I11). ../README.md explains the races with the kernel.
+ * Makes the kernel drop what changes through the object store have outdated (I11).
  *
  * Changes are collected into rounds, which merges the notifications for a busy directory. One round is sent while the next one fills. A
  * round sends its names first and its inodes afterwards: the kernel takes a name only under its directory's lock, so every reply that it
  * was still applying there is in its caches by the time those are dropped.
+ *
+ * A notification about a name needs its directory's lock, so it waits for the requests that hold that lock. The namespace is not locked
+ * meanwhile. The remaining races are these (`fs/fuse/dir.c`, `inode.c` and `readdir.c`):
+ *
+ * - LOOKUP, CREATE and READDIR hold the directory's lock until the kernel has applied the reply. An outdated reply is therefore cached
+ *   before the notification drops it.
+ * - Revalidation of a name takes no lock, and its reply would renew a name that was only marked as expired. We therefore drop the name.
+ *   Only a new directory is marked as expired, because dropping it would detach the working directory of a process that has already entered
+ *   it.
+ * - GETATTR replies that a notification has overtaken are ignored by the kernel (`attr_version`). Replies to SETATTR, LINK and MKDIR are
+ *   not, so their attributes are uncacheable while the pool has buckets.
+ * - A reply that introduces an inode may be applied after the notification, which then fails with ENOENT. We repeat the notification for up
+ *   to four seconds while the inode has outstanding lookups.
+ * - RENAME moves an outdated name away from its notification. Both names are notified again.
+ * - CREATE may find a name that the kernel has cached as missing. Without `O_EXCL` the answer is ESTALE, and the kernel looks the name up
+ *   again and checks the file's permissions.
+ * - OPEN of a replaced inode is answered with ESTALE too (`../session/retries.ts`).
  */
 import type { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
