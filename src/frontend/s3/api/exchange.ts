@@ -20,8 +20,8 @@ export interface Body {
   /** The algorithm of the checksum that the client sends in a header or a trailer, if it sends one. */
   readonly algorithm: ChecksumAlgorithm | undefined;
   /**
-   * Passes the body to `sink`, one call at a time. It resolves only if the length, the signatures and all digests that the client sent
-   * are right, so the caller must publish nothing before that.
+   * Passes the body to `sink`, one call at a time. The sink must copy what it keeps. The result resolves only if the length, the
+   * signatures and all digests that the client sent are right, so the caller must publish nothing before that.
    * @param algorithm the checksum to compute if the client sends none
    * @throws S3Error
    */

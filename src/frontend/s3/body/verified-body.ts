@@ -18,6 +18,8 @@ export interface Source {
   readonly unframed?: boolean;
   /** Returns the next bytes, which stay valid, or undefined at the end. @throws S3Error */
   next(): Promise<Buffer | undefined>;
+  /** Frees bytes that `next` returned, of which the caller has kept no view. */
+  free?(data: Buffer): void;
 }
 
 /** What all bodies of a server share. */
@@ -135,6 +137,7 @@ export class VerifiedBody implements Body {
           });
         }
       }
+      this.source.free?.(input);
     }
     return decoder?.end();
   }
