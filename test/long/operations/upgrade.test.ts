@@ -1,6 +1,7 @@
 /**
  * Tests an upgrade from the released version, using that version's own program. The test builds it from the repository's history, unless
- * OSTRAKA_RELEASE names a directory with an existing build.
+ * OSTRAKA_RELEASE names a directory with an existing build. The release uses this checkout's packages, which is why cli-table3 and
+ * picocolors are development dependencies.
  */
 import { mkdtemp, open, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
