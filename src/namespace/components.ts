@@ -98,10 +98,10 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const directories = new Directories(metadataStore, activeInodes, fileClock);
   const xattrs = new Xattrs(metadataStore, activeInodes, fileClock);
   const activity = new Activity(clock);
-  const { beforeObjects = (): Promise<void> => Promise.resolve() } = options;
+  const { beforeFeature = (): Promise<void> => Promise.resolve() } = options;
   const parts = { activeInodes, activity, writeBack, packer, fetcher, pins, directories, xattrs };
   return {
-    objects: new PoolObjects({ ...common, ...parts, stopped, checkWritable, beforeObjects }),
+    objects: new PoolObjects({ ...common, ...parts, stopped, checkWritable, beforeFeature }),
     activity,
     metadataStore,
     pins,

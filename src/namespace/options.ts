@@ -2,6 +2,7 @@
 import type { Clock, Random } from '../base/async/clock.js';
 import type { SlotTable } from '../base/data/slot-table.js';
 import type { Log } from '../base/log.js';
+import type { OptionalFeature } from '../disk/identity/features.js';
 import type { IndexStore } from '../index/api/index-store.js';
 import type { Storage } from '../storage/api/storage.js';
 import type { Ino } from './api/namespace.js';
@@ -21,8 +22,8 @@ export interface NamespaceOptions {
   readonly readOnly: boolean;
   /** Called when the kernel's cached content and attributes of an inode are no longer valid. */
   readonly onInvalidate?: (ino: Ino) => void;
-  /** Is awaited before the first row of the object store is written. It adds the required feature to the pool's disks. */
-  readonly beforeObjects?: () => Promise<void>;
+  /** Is awaited before the first row of an optional feature is written. It records the feature on the pool's disks. */
+  readonly beforeFeature?: (feature: OptionalFeature) => Promise<void>;
   /** The table in which the namespace records the files with unsaved changes, for a takeover. */
   readonly unsaved?: SlotTable;
   /** The table of their written ranges, if the kernel can be asked for the pages again (`NamespaceTakeover`). */

@@ -43,6 +43,9 @@ export function newRoot(now: Time): InodeRow {
     quota: 0,
     changes: 0,
     etag: '',
+    cookie: 0,
+    version: 0,
+    lockedUntilMs: 0,
   };
 }
 

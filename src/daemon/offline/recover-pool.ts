@@ -33,6 +33,7 @@ import {
 } from '../../durability/recover/index-backups.js';
 import { ExportReader, exportRows } from '../../index/export.js';
 import type { ExportAbout } from '../../index/export-format.js';
+import { featuresOf } from '../../index/schema/pool-rows.js';
 import { nativeEnvironment, type PoolEnvironment } from '../pool/environment.js';
 import { ensureFolder, exists, renameDurably, type Folders } from '../config/folders.js';
 import { pathsByInode } from '../jobs/inode-paths.js';
@@ -41,7 +42,7 @@ import type { Pool } from '../pool/pool.js';
 import type { PoolDefinition } from '../config/pool-definition.js';
 import { aboutView, writeFileDurably } from '../jobs/backup-job.js';
 import { openPool, type PoolOptions } from '../pool/open-pool.js';
-import { S3Feature, usesS3 } from '../pool/s3-feature.js';
+import { OptionalFeatures } from '../pool/optional-features.js';
 import { highestEpoch, RecoveryDisks } from './recovery-disks.js';
 
 /**
@@ -328,7 +329,7 @@ export class Recovery {
         await this.#reader(),
       );
       // No release serves the index before `finishRestore`.
-      if (await usesS3(index)) await new S3Feature(diskSet, this.#options.log).require();
+      await new OptionalFeatures(diskSet, this.#options.log).require(await featuresOf(index));
       const found = await relocate({
         index,
         storage,

@@ -47,7 +47,7 @@ import { BackupJobs } from '../jobs/backup-job.js';
 import type { RecoveredState } from '../process/takeover.js';
 import { effectiveSettings, LiveSettings, type Settings } from '../config/settings.js';
 import { closeAll, Pool, type Closing } from './pool.js';
-import { S3Feature } from './s3-feature.js';
+import { OptionalFeatures } from './optional-features.js';
 
 /** The bytes that an empty journal reports as used. */
 const EMPTY_JOURNAL_BYTES = 64;
@@ -356,9 +356,9 @@ class PoolOpener {
     const { log } = this.#options;
     const { clock, owner, random } = this.#options.environment;
     const fresh = (await index.get(inodeKey(ROOT_INO))) === undefined;
-    const s3Feature = new S3Feature(diskSet, log);
-    this.#closing.push(() => s3Feature.close());
-    if (quorum.writable) await s3Feature.follow(index);
+    const features = new OptionalFeatures(diskSet, log);
+    this.#closing.push(() => features.close());
+    if (quorum.writable) await features.follow(index);
     const options: NamespaceOptions = {
       index,
       storage,
@@ -369,7 +369,7 @@ class PoolOpener {
       epoch: quorum.epoch,
       readOnly,
       onInvalidate: this.#options.onInvalidate,
-      beforeObjects: () => s3Feature.require(),
+      beforeFeature: (feature) => features.require([feature]),
       ...(await this.#options.mountState?.(must(this.#recovered, 'the log is open'))),
     };
     try {

@@ -7,10 +7,11 @@ import { OperatingError } from '../../base/errors.js';
 /** Every leadership writes these formats, so a pool gains them when it is first opened with a majority of its voters. */
 export const BASE_FEATURES: readonly string[] = ['lineage', 'shard-digests'];
 
-/** A pool gains this with its first bucket or access key. */
-export const S3_FEATURE = 's3';
+/** A pool gains each of these when it is first used. */
+export const OPTIONAL_FEATURES = ['s3', 'snapshots', 'versions', 'locks'] as const;
+export type OptionalFeature = (typeof OPTIONAL_FEATURES)[number];
 
-const KNOWN_FEATURES: ReadonlySet<string> = new Set([...BASE_FEATURES, S3_FEATURE]);
+const KNOWN_FEATURES: ReadonlySet<string> = new Set([...BASE_FEATURES, ...OPTIONAL_FEATURES]);
 
 /** @throws OperatingError ENOTSUP, naming the features that this program does not know. */
 export function checkFeatures(features: readonly string[], directory: string): void {

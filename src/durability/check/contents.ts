@@ -120,6 +120,9 @@ function unowned(findings: Findings, row: InodeRow | undefined, { ino, generatio
         nextCookie: 0,
         changes: 0,
         etag: '',
+        cookie: 0,
+        version: 0,
+        lockedUntilMs: 0,
         btime: undefined,
       };
       return adopt(ino, made)(change);

@@ -136,6 +136,9 @@ async function lostAndFound(change: MetadataTransaction): Promise<InodeRow | und
     parent: ROOT_INO,
     nextCookie: FIRST_COOKIE,
     etag: '',
+    cookie: 0,
+    version: 0,
+    lockedUntilMs: 0,
     btime: undefined,
   };
   change.putInode(made);

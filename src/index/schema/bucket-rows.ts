@@ -3,7 +3,6 @@ import { ByteReader, ByteWriter } from '../../base/data/bytes.js';
 import type { Row } from '../api/index-store.js';
 import { KeyReader, keyOf } from '../kv/keys.js';
 import { checkVersion } from './inode-row.js';
-import { settingKey } from './pool-rows.js';
 import { TABLES } from './tables.js';
 
 const VERSION = 1;
@@ -37,9 +36,6 @@ export interface AccessKeyRow {
   readonly user: string;
   readonly createdSeconds: number;
 }
-
-/** This marker exists once the pool has had a bucket or an access key. From then on, inodes count the changes of their content. */
-export const objectsUsedKey = (): Buffer => settingKey('.s3');
 
 export const bucketKey = (name: string): Buffer => keyOf(TABLES.bucket).restText(name).end();
 export const userKey = (name: string): Buffer => keyOf(TABLES.user).restText(name).end();

@@ -5,14 +5,20 @@ import type { Time } from '../../base/async/clock.js';
 /** The inode number of the root directory. FUSE uses the same number for the root of a mount. */
 export const ROOT_INO = 1;
 
-/** The optional fields at the end of a row, by version. A row uses the shortest encoding that holds it. */
-const VERSIONS: ReadonlyMap<number, { readonly birth: boolean; readonly quota: boolean; readonly object: boolean }> = new Map([
-  [1, { birth: false, quota: false, object: false }],
-  [2, { birth: true, quota: false, object: false }],
-  [3, { birth: true, quota: true, object: false }],
-  [4, { birth: false, quota: true, object: false }],
-  [5, { birth: true, quota: true, object: true }],
-  [6, { birth: false, quota: true, object: true }],
+/** The groups of optional fields at the end of a row, in order. A row that has one group has the earlier ones too. */
+const QUOTA = 1;
+const OBJECT = 2;
+const HISTORY = 3;
+/** The last group in each version, and whether a creation time precedes them. A row uses the shortest encoding that holds it. */
+const VERSIONS: ReadonlyMap<number, { readonly birth: boolean; readonly groups: number }> = new Map([
+  [1, { birth: false, groups: 0 }],
+  [2, { birth: true, groups: 0 }],
+  [3, { birth: true, groups: QUOTA }],
+  [4, { birth: false, groups: QUOTA }],
+  [5, { birth: true, groups: OBJECT }],
+  [6, { birth: false, groups: OBJECT }],
+  [7, { birth: true, groups: HISTORY }],
+  [8, { birth: false, groups: HISTORY }],
 ]);
 const writer = new ByteWriter(128);
 
@@ -24,6 +30,16 @@ export const INODE_HAS_XATTRS = 1;
 export const INODE_HAD_NAMES = 2;
 /** Flag: a directory that was made for an S3 key, and is removed with the last key below it. */
 export const INODE_IMPLICIT = 4;
+/** Flag: the inode's link is not a name. It is a part of an upload or an older version, and no snapshot shows it. */
+export const INODE_HIDDEN = 8;
+/** Flag: the retention period is in compliance mode, so it cannot be shortened. */
+export const INODE_COMPLIANCE = 16;
+/** Flag: the file is under a legal hold. */
+export const INODE_LEGAL_HOLD = 32;
+/** Flags: the attributes `i` and `a` of chattr(1). */
+export const INODE_IMMUTABLE = 64;
+export const INODE_APPEND_ONLY = 128;
+export const INODE_LOCK_FLAGS = INODE_COMPLIANCE | INODE_LEGAL_HOLD | INODE_IMMUTABLE | INODE_APPEND_ONLY;
 
 export interface InodeRow {
   readonly ino: number;
@@ -40,7 +56,7 @@ export interface InodeRow {
   readonly generation: number;
   /** INODE_… bits. */
   readonly flags: number;
-  /** For a directory, its parent (the root is its own parent). Otherwise 0. */
+  /** For a directory, its parent (the root is its own parent). For other inodes, see `cookie`. */
   readonly parent: number;
   /** For a directory, the cookie of its next entry. Otherwise 0. */
   readonly nextCookie: number;
@@ -55,6 +71,15 @@ export interface InodeRow {
   readonly changes: number;
   /** The ETag that S3 gave the content, or empty if the mount wrote it. A directory has one if it is an object. */
   readonly etag: string;
+  /**
+   * With `parent`, the order row that holds a name of this inode. This is only a hint, which `nameOf` verifies: it is 0 for inodes of
+   * format version 1, and outdated if a file has lost that one of its names.
+   */
+  readonly cookie: number;
+  /** The number of the file's version in a versioned bucket, or 0. */
+  readonly version: number;
+  /** The end of the retention period, in milliseconds since 1970, or 0. */
+  readonly lockedUntilMs: number;
 }
 
 /** A mutable row that has not been shared yet. */
@@ -85,6 +110,9 @@ export function draftOf(row: InodeRow): InodeDraft {
     quota: row.quota,
     changes: row.changes,
     etag: row.etag,
+    cookie: row.cookie,
+    version: row.version,
+    lockedUntilMs: row.lockedUntilMs,
   };
 }
 
@@ -112,22 +140,25 @@ function getTime(reader: ByteReader): Time {
   return { seconds: zigzag % 2 === 0 ? zigzag / 2 : -(zigzag + 1) / 2, nanoseconds };
 }
 
-function versionOf({ btime, quota }: InodeRow, isObject: boolean): number {
-  if (isObject) return btime === undefined ? 6 : 5;
-  return btime === undefined ? (quota === 0 ? 1 : 4) : quota === 0 ? 2 : 3;
+function groupsOf({ quota, changes, etag, cookie, version, lockedUntilMs }: InodeRow): number {
+  if (cookie !== 0 || version !== 0 || lockedUntilMs !== 0) return HISTORY;
+  if (changes !== 0 || etag !== '') return OBJECT;
+  return quota === 0 ? 0 : QUOTA;
 }
 
 export function encodeInode(row: InodeRow): Buffer {
-  const { btime, quota, changes, etag } = row;
-  const isObject = changes !== 0 || etag !== '';
-  writer.reset().u8(versionOf(row, isObject)).varint(row.mode).varint(row.links).varint(row.uid).varint(row.gid).varint(row.rdev);
+  const { btime } = row;
+  const groups = groupsOf(row);
+  const version = groups === 0 ? (btime === undefined ? 1 : 2) : 2 * groups + (btime === undefined ? 2 : 1);
+  writer.reset().u8(version).varint(row.mode).varint(row.links).varint(row.uid).varint(row.gid).varint(row.rdev);
   writer.varint(row.size).varint(row.allocatedBytes).varint(row.generation).varint(row.flags).varint(row.parent).varint(row.nextCookie);
   putTime(row.atime);
   putTime(row.mtime);
   putTime(row.ctime);
   if (btime !== undefined) putTime(btime);
-  if (quota !== 0 || isObject) writer.varint(quota);
-  if (isObject) writer.varint(changes).text(etag);
+  if (groups >= QUOTA) writer.varint(row.quota);
+  if (groups >= OBJECT) writer.varint(row.changes).text(row.etag);
+  if (groups >= HISTORY) writer.varint(row.cookie).varint(row.version).varint(row.lockedUntilMs);
   return writer.copy();
 }
 
@@ -154,9 +185,12 @@ export function decodeInode(ino: number, value: Uint8Array): InodeRow {
     mtime: getTime(reader),
     ctime: getTime(reader),
     btime: parts.birth ? getTime(reader) : undefined,
-    quota: parts.quota ? reader.varint() : 0,
-    changes: parts.object ? reader.varint() : 0,
-    etag: parts.object ? reader.text() : '',
+    quota: parts.groups >= QUOTA ? reader.varint() : 0,
+    changes: parts.groups >= OBJECT ? reader.varint() : 0,
+    etag: parts.groups >= OBJECT ? reader.text() : '',
+    cookie: parts.groups >= HISTORY ? reader.varint() : 0,
+    version: parts.groups >= HISTORY ? reader.varint() : 0,
+    lockedUntilMs: parts.groups >= HISTORY ? reader.varint() : 0,
   };
   reader.end();
   return row;

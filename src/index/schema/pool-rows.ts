@@ -1,7 +1,8 @@
 /** Rows about the pool itself: its settings, and the disks that are recorded as offline. */
 import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
 import type { DiskNumber } from '../../base/data/ids.js';
-import type { Range, Row } from '../api/index-store.js';
+import { OPTIONAL_FEATURES, type OptionalFeature } from '../../disk/identity/features.js';
+import type { Range, Row, IndexStore } from '../api/index-store.js';
 import { KeyReader, keyOf } from '../kv/keys.js';
 import { checkVersion } from './inode-row.js';
 import { TABLES, parseNumberKey, tableRange } from './tables.js';
@@ -59,6 +60,16 @@ function settingText(value: Uint8Array): string | undefined {
  * value. The next start removes it durably before it writes anything else. Markers begin with a dot, which no setting does.
  */
 export const cleanStopKey = (): Buffer => settingKey('.clean-stop');
+
+/** This marker exists once the index may have rows of an optional feature. */
+export const featureKey = (feature: OptionalFeature): Buffer => settingKey(`.${feature}`);
+
+/** Returns the optional features that an index uses. */
+export async function featuresOf(index: Pick<IndexStore, 'get'>): Promise<OptionalFeature[]> {
+  const used: OptionalFeature[] = [];
+  for (const feature of OPTIONAL_FEATURES) if ((await index.get(featureKey(feature))) !== undefined) used.push(feature);
+  return used;
+}
 
 /** This marker exists while an export is being imported. A pool that has it is not served. */
 export const restoringKey = (): Buffer => settingKey('.restoring');

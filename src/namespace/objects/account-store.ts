@@ -44,7 +44,7 @@ export class AccountStore implements Accounts {
   async addKey(user: User, { id, secret }: Pick<AccessKey, 'id' | 'secret'>): Promise<AccessKey> {
     if (!USER_NAME.test(user.name)) refuse('EINVAL', 'a user name has 1 to 64 letters, digits and characters of "+=,.@_-"');
     if (!KEY_ID.test(id)) refuse('EINVAL', 'an access key has 3 to 128 letters and digits');
-    return this.changes.first(async (change, now) => {
+    return this.changes.first('s3', async (change, now) => {
       if (this.#keys.has(id)) refuse('EEXIST', `the access key ${id} exists`);
       if (this.#keys.size >= ACCESS_KEYS_MAX || (this.#users.size >= ACCESS_KEYS_MAX && !this.#users.has(user.name)))
         refuse('ENOSPC', `a pool has at most ${ACCESS_KEYS_MAX} access keys, and as many users`);

@@ -60,7 +60,7 @@ export class BucketStore implements Buckets {
     const { name, owner, files, settings = new Map<string, string>() } = wanted;
     checkBucketName(name);
     await this.#options.writeBack.room();
-    return this.#options.changes.first(async (change, now) => {
+    return this.#options.changes.first('s3', async (change, now) => {
       // The row is read too, because a damaged one is not in memory.
       if ((await change.get(bucketKey(name))) !== undefined) throw new ObjectError('BucketExists', `the bucket "${name}" exists`);
       if (this.#byName.size >= BUCKETS_MAX) throw new ObjectError('TooManyBuckets', `a pool has at most ${BUCKETS_MAX} buckets`);

@@ -188,8 +188,8 @@ export class ContentDraft implements Draft {
   #newInode(change: MetadataTransaction): InodeRow {
     const now = this.#options.clock.now();
     const times = { atime: now, mtime: now, ctime: now, btime: now };
-    const empty = { size: 0, allocatedBytes: 0, generation: 0, changes: 0, etag: '' };
-    const unnamed = { links: 0, uid: 0, gid: 0, rdev: 0, flags: 0, parent: 0, nextCookie: 0, quota: 0 };
+    const empty = { size: 0, allocatedBytes: 0, generation: 0, changes: 0, etag: '', version: 0, lockedUntilMs: 0 };
+    const unnamed = { links: 0, uid: 0, gid: 0, rdev: 0, flags: 0, parent: 0, cookie: 0, nextCookie: 0, quota: 0 };
     change.count(1, 0);
     return { ino: change.newIno(), mode: S_IFREG | 0o600, ...unnamed, ...empty, ...times };
   }

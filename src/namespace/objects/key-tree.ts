@@ -34,13 +34,25 @@ async function newRow(change: MetadataTransaction, parent: Ino, mode: number, ow
   return fresh(change, above, await defaultAclOf(change, above, mode), mode, caller, now, ino);
 }
 
-/** @param cookie the place of a replaced entry in the directory's listing */
-async function addEntry(change: MetadataTransaction, parent: Ino, name: string, row: InodeRow, now: Time, cookie?: number): Promise<void> {
+/**
+ * Writes an inode and its name, and returns the inode's row.
+ * @param cookie the place of a replaced entry in the directory's listing
+ */
+async function addEntry(
+  change: MetadataTransaction,
+  parent: Ino,
+  name: string,
+  row: InodeRow,
+  now: Time,
+  cookie?: number,
+): Promise<InodeRow> {
   const above = await directory(change, parent);
   const added = cookie === undefined ? 1 : 0;
-  change.putInode(row);
-  change.putDirent(parent, name, { ino: row.ino, type: fileType(row.mode), cookie: cookie ?? above.nextCookie });
+  const named = changedInode(row, { parent, cookie: cookie ?? above.nextCookie });
+  change.putInode(named);
+  change.putDirent(parent, name, { ino: row.ino, type: fileType(row.mode), cookie: named.cookie });
   change.putInode(grown(above, added, isDirectory(row.mode) ? 1 : 0, now, above.nextCookie + added));
+  return named;
 }
 
 export async function makeDirectory(
@@ -51,10 +63,8 @@ export async function makeDirectory(
   flags = 0,
 ): Promise<InodeRow> {
   const made = await newRow(change, parent, S_IFDIR | 0o777, owner, now);
-  const row = changedInode(made, { parent, flags: made.flags | flags });
   change.count(1, 0);
-  await addEntry(change, parent, name, row, now);
-  return row;
+  return addEntry(change, parent, name, changedInode(made, { flags: made.flags | flags }), now);
 }
 
 /** Makes the missing directories for the first `count` names of a path, and returns the last directory. */
@@ -129,8 +139,7 @@ export class KeyTree {
     const { ino, size, allocatedBytes, generation } = content;
     const made = changedInode(await newRow(change, parent, S_IFREG | 0o666, owner, now, ino), { size, allocatedBytes, generation, etag });
     const row = await writeMetadata(change, made, metadata);
-    await addEntry(change, parent, must(names.at(-1), 'a path has a name'), row, now, entry?.cookie);
-    return row;
+    return addEntry(change, parent, must(names.at(-1), 'a path has a name'), row, now, entry?.cookie);
   }
 
   async #putDirectory(at: KeyChange, path: Walk, owner: Owner, { etag, metadata }: PutOptions): Promise<InodeRow> {

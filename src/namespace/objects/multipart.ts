@@ -9,7 +9,7 @@ import { ignoreFailure } from '../../base/errors.js';
 import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
-import { changedInode } from '../../index/schema/inode-row.js';
+import { changedInode, INODE_HIDDEN } from '../../index/schema/inode-row.js';
 import {
   decodePart,
   decodeUpload,
@@ -127,7 +127,7 @@ export class Multipart implements api.MultipartUploads {
       const value = await change.get(key);
       if (value !== undefined) await this.#dropPart(change, decodePart({ key, value }).ino, modified);
       const quota = change.quotas.effective(await quotaOfKey(change, bucket.directory, upload.key));
-      const row = changedInode(await content.take(change), { links: 1, quota });
+      const row = changedInode(await content.take(change), { links: 1, quota, flags: INODE_HIDDEN });
       const part = { upload: upload.id, number, ino: row.ino, size: row.size, etag, checksum, modified };
       change.putInode(row);
       change.put(key, encodePart(part));

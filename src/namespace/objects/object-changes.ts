@@ -1,8 +1,8 @@
 /** Runs the transactions of the object store. Each is durable, and known to the mount (I11), before the caller gets its result. */
 import type { Time } from '../../base/async/clock.js';
 import { allSettled } from '../../base/errors.js';
-import { objectsUsedKey } from '../../index/schema/bucket-rows.js';
-import { encodeSetting } from '../../index/schema/pool-rows.js';
+import type { OptionalFeature } from '../../disk/identity/features.js';
+import { encodeSetting, featureKey } from '../../index/schema/pool-rows.js';
 import type { Activity } from '../api/activity.js';
 import { isDirectory, S_IFDIR } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
@@ -19,7 +19,7 @@ export interface ObjectChangesOptions {
   /** @throws OperatingError EROFS */
   readonly checkWritable: () => void;
   /** See `NamespaceOptions`. */
-  readonly beforeObjects: () => Promise<void>;
+  readonly beforeFeature: (feature: OptionalFeature) => Promise<void>;
 }
 
 type Body<T> = (change: MetadataTransaction, now: Time) => Promise<T>;
@@ -50,16 +50,16 @@ export class ObjectChanges implements ObjectChangeFeed {
     return now;
   }
 
-  /** Runs a transaction that may be the first to write a row of the object store. */
-  async first<T>(body: Body<T>): Promise<T> {
-    const { metadataStore, checkWritable, beforeObjects } = this.#options;
+  /** Runs a transaction that may be the first to write a row of an optional feature. */
+  async first<T>(feature: OptionalFeature, body: Body<T>): Promise<T> {
+    const { metadataStore, checkWritable, beforeFeature } = this.#options;
     checkWritable();
-    if (metadataStore.countsChanges) return this.run(body);
-    await beforeObjects();
+    if (metadataStore.features.has(feature)) return this.run(body);
+    await beforeFeature(feature);
     return this.run((change, now) => {
-      change.put(objectsUsedKey(), encodeSetting('yes'));
+      change.put(featureKey(feature), encodeSetting('yes'));
       change.onCommit(() => {
-        metadataStore.countsChanges = true;
+        metadataStore.features.add(feature);
       });
       return body(change, now);
     });

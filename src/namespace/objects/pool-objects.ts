@@ -4,7 +4,7 @@ import type { Clock } from '../../base/async/clock.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Row } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
-import { decodeAccessKey, decodeBucket, decodeUser, objectsUsedKey } from '../../index/schema/bucket-rows.js';
+import { decodeAccessKey, decodeBucket, decodeUser } from '../../index/schema/bucket-rows.js';
 import { changedInode, type InodeRow } from '../../index/schema/inode-row.js';
 import { decodeObject, objectKey } from '../../index/schema/object-rows.js';
 import { tableRange, TABLES } from '../../index/schema/tables.js';
@@ -60,7 +60,6 @@ export class PoolObjects implements api.ObjectStore {
   /** Reads the buckets, users and access keys. It must be called before any change of the namespace. */
   async load(): Promise<void> {
     const { metadataStore, clock } = this.#options;
-    metadataStore.countsChanges = (await metadataStore.index.get(objectsUsedKey())) !== undefined;
     const load = async (table: 'bucket' | 'user' | 'accessKey', remember: (row: Row) => void): Promise<void> => {
       for await (const rows of pages(metadataStore.index, tableRange(TABLES[table], CHANGE_STEP_ROWS), clock))
         for (const row of rows)
@@ -73,7 +72,7 @@ export class PoolObjects implements api.ObjectStore {
     await load('bucket', (row) => this.buckets.remember(decodeBucket(row)));
     await load('user', (row) => this.accounts.rememberUser(decodeUser(row)));
     await load('accessKey', (row) => this.accounts.rememberKey(decodeAccessKey(row)));
-    metadataStore.countsChanges ||= metadataStore.buckets.size > 0;
+    if (metadataStore.buckets.size > 0) metadataStore.features.add('s3');
   }
 
   close(): void {

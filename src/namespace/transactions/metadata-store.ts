@@ -25,6 +25,8 @@ import { decodeCounters } from '../../index/schema/work-rows.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { INDEX_WAITERS_MAX } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
+import type { OptionalFeature } from '../../disk/identity/features.js';
+import { featuresOf } from '../../index/schema/pool-rows.js';
 import type { Storage } from '../../storage/api/storage.js';
 import { MetadataTransaction, ABSENT, direntName } from './metadata-transaction.js';
 import { KnownNames } from './known-names.js';
@@ -39,10 +41,10 @@ export class MetadataStore {
   readonly index: IndexStore;
   readonly locations: Locations;
   readonly quotas = new Quotas();
-  /** The committed buckets, by their directories. The object store maintains this and the next field. */
+  /** The committed buckets, by their directories. The object store maintains them. */
   readonly buckets = new Map<number, BucketRow>();
-  /** True if the pool uses the S3 API. See `InodeRow.changes`. */
-  countsChanges = false;
+  /** The optional features that the pool has used. */
+  readonly features = new Set<OptionalFeature>();
   /** Called for each inode row that a commit wrote or deleted (undefined), before the commit is visible to other callers. */
   onInode: (ino: number, row: InodeRow | undefined) => void = () => undefined;
   /** Called for each inode whose extents a commit changed, before the `onCommit` effects run. */
@@ -72,6 +74,7 @@ export class MetadataStore {
    * @returns why they cannot be trusted, if so; the caller must then allow no change, or inode numbers could repeat and quotas miscount
    */
   async load(): Promise<string | undefined> {
+    for (const feature of await featuresOf(this.index)) this.features.add(feature);
     const row = await this.index.get(countersKey());
     try {
       if (row !== undefined) this.#counters = decodeCounters(row);
@@ -93,6 +96,11 @@ export class MetadataStore {
         damage = `a quota cannot be read: ${error.message}`;
       }
     return damage;
+  }
+
+  /** True if the pool uses the S3 API. See `InodeRow.changes`. */
+  get countsChanges(): boolean {
+    return this.features.has('s3');
   }
 
   get counters(): Counters {

@@ -162,7 +162,8 @@ export class Directories {
     const isDir = isDirectory(mode);
     const make = (change: MetadataTransaction, above: InodeRow, defaultAcl: Acl | undefined, now: Time): InodeRow => {
       const row = fresh(change, above, defaultAcl, mode, caller, now);
-      row.parent = isDir ? parent : 0;
+      row.parent = parent;
+      row.cookie = above.nextCookie;
       row.rdev = options.rdev ?? 0;
       row.size = options.size ?? 0;
       change.putInode(row);
@@ -243,7 +244,8 @@ export class Directories {
     // A file counts in only one quota, and EXDEV makes programs such as mv copy it. An unnamed file joins the quota of its first name.
     if (row.links > 0 && change.quotas.effective(row.quota) !== quota) refuse('EXDEV', 'all names of a file must be in the same quota');
     const flags = row.links > 0 ? row.flags | INODE_HAD_NAMES : row.flags;
-    const linked = changedInode(row, { links: row.links + 1, ctime: now, quota, flags });
+    const first = row.links === 0 ? { parent: above.ino, cookie: above.nextCookie } : {};
+    const linked = changedInode(row, { links: row.links + 1, ctime: now, quota, flags, ...first });
     change.putInode(linked);
     if (row.links === 0) change.delete(orphanKey(ino));
     change.putDirent(above.ino, name, { ino, type: fileType(row.mode), cookie: above.nextCookie });
@@ -405,6 +407,9 @@ export function fresh(
     quota: change.quotas.effective(above.quota),
     changes: 0,
     etag: '',
+    cookie: 0,
+    version: 0,
+    lockedUntilMs: 0,
   };
 }
 

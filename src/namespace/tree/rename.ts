@@ -119,7 +119,7 @@ export class Renames {
         const nextCookie = Math.max(above.nextCookie, cookie + 1);
         change.putInode(grown(above, entries, directories - replacedDirectories, now, nextCookie));
         change.putDirent(to.parent, to.name, { ino: source.ino, type: source.type, cookie });
-        return this.#arrived(change, moved.ino, from.parent, to.parent, now);
+        return this.#arrived(change, moved.ino, from.parent, { parent: to.parent, cookie }, now);
       });
     });
   }
@@ -156,18 +156,24 @@ export class Renames {
     const directories = (isDirectory(moved.mode) ? 1 : 0) - (isDirectory(back.mode) ? 1 : 0);
     change.putInode(grown(await directory(change, from.parent), 0, -directories, now));
     change.putInode(grown(await directory(change, to.parent), 0, directories, now));
-    await this.#arrived(change, moved.ino, from.parent, to.parent, now);
-    await this.#arrived(change, back.ino, to.parent, from.parent, now);
+    await this.#arrived(change, moved.ino, from.parent, { parent: to.parent, cookie: other.cookie }, now);
+    await this.#arrived(change, back.ino, to.parent, { parent: from.parent, cookie: source.cookie }, now);
   }
 
   /**
    * Updates a moved inode, which may itself be one of the directories involved.
    * @throws OperatingError EXDEV
    */
-  #arrived(change: MetadataTransaction, ino: Ino, before: Ino, parent: Ino, now: Time): Awaitable<void> {
+  #arrived(
+    change: MetadataTransaction,
+    ino: Ino,
+    before: Ino,
+    { parent, cookie }: Pick<InodeRow, 'parent' | 'cookie'>,
+    now: Time,
+  ): Awaitable<void> {
     return when(change.inode(ino), (row) => {
       if (row === undefined) return;
-      change.putInode(changedInode(row, { parent: isDirectory(row.mode) ? parent : 0, ctime: now }));
+      change.putInode(changedInode(row, { parent, cookie, ctime: now }));
       if (!change.quotas.any) return;
       return when(quotaOf(change, parent), (quota) =>
         // A file with several names counts in the quota of one of them, which may be another name.

@@ -37,6 +37,9 @@ const file: InodeRow = {
   quota: 0,
   changes: 0,
   etag: '',
+  cookie: 0,
+  version: 0,
+  lockedUntilMs: 0,
 };
 const directory: InodeRow = {
   ...file,

@@ -1,22 +1,22 @@
 /**
- * Keeps the required feature "s3" on the superblocks of a pool whose index has rows of the object store. A release that does not know those
- * rows would free the parts of multipart uploads, and leave stale ETags. It refuses a pool if any disk that it finds lists the feature, and
- * it needs a majority of the voters to change anything. The feature is therefore on such a majority before the first row is written.
+ * Keeps the optional features that a pool's index uses on its superblocks. A release that does not know their rows would free the data of
+ * snapshots and uploads, or ignore locks. It refuses a pool if any disk that it finds lists such a feature, and it needs a majority of the
+ * voters to change anything. A feature is therefore on such a majority before its first row is written.
  */
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { DiskSet } from '../../disk/disk-set.js';
-import { S3_FEATURE } from '../../disk/identity/features.js';
+import type { OptionalFeature } from '../../disk/identity/features.js';
 import { addFeatures, readSuperblock, type SuperblockDirectory } from '../../disk/identity/superblock-file.js';
 import type { IndexStore } from '../../index/api/index-store.js';
-import { objectsUsedKey } from '../../index/schema/bucket-rows.js';
+import { featuresOf } from '../../index/schema/pool-rows.js';
 import { votersOf } from '../../quorum/change-membership.js';
 
-export class S3Feature {
+export class OptionalFeatures {
   readonly #diskSet: DiskSet;
   readonly #log: Log;
-  /** Whether a disk that returns or joins gets the feature. */
-  #required = false;
+  /** The features that a disk gets when it returns or joins. */
+  readonly #required = new Set<OptionalFeature>();
   /** The writes to such disks that are in progress. */
   readonly #writing = new Set<Promise<unknown>>();
   /** The directories whose last write failed. */
@@ -26,31 +26,33 @@ export class S3Feature {
     this.#diskSet = diskSet;
     this.#log = log;
     diskSet.onChange((_number, disk) => {
-      if (disk === undefined || !this.#required) return;
+      if (disk === undefined || this.#required.size === 0) return;
       const written = this.#addTo(disk).finally(() => this.#writing.delete(written));
       this.#writing.add(written);
     });
   }
 
-  /** Adds the feature to all disks that are online, durably. @throws OperatingError unless a majority of the voters has it */
-  async require(): Promise<void> {
-    const { voters, failure } = await this.#addToAll();
+  /** Adds features to all disks that are online, durably. @throws OperatingError unless a majority of the voters has them */
+  async require(features: readonly OptionalFeature[]): Promise<void> {
+    if (features.length === 0) return;
+    const { voters, failure } = await this.#addToAll(features);
     if (voters < votersOf(this.#diskSet.membership).acknowledgements)
-      throw failure ?? new OperatingError('EROFS', 'too few voters are online to record that the pool uses S3');
+      throw failure ?? new OperatingError('EROFS', `too few voters are online to record that the pool uses ${features.join(' and ')}`);
   }
 
   /** Brings the disks up to date with an index that already has such rows. A disk that cannot be written is tried at the next start. */
   async follow(index: IndexStore): Promise<void> {
-    if (await usesS3(index)) await this.#addToAll();
+    const features = await featuresOf(index);
+    if (features.length > 0) await this.#addToAll(features);
   }
 
   async close(): Promise<void> {
-    this.#required = false;
+    this.#required.clear();
     await Promise.all(this.#writing);
   }
 
-  async #addToAll(): Promise<{ voters: number; failure: OperatingError | undefined }> {
-    this.#required = true;
+  async #addToAll(features: readonly OptionalFeature[]): Promise<{ voters: number; failure: OperatingError | undefined }> {
+    for (const feature of features) this.#required.add(feature);
     const outcomes = await Promise.all(
       this.#diskSet.members().map(async ({ member, disk }) => {
         const failure = disk && (await this.#addTo(disk));
@@ -62,22 +64,18 @@ export class S3Feature {
 
   /** Resolves with the error, if there is one. */
   async #addTo(disk: SuperblockDirectory): Promise<OperatingError | undefined> {
+    const required = [...this.#required];
     try {
       const { features = [] } = await readSuperblock(disk);
       // After a failed sync, the page cache may show a feature that is not on the disk.
-      if (!features.includes(S3_FEATURE) || this.#failed.has(disk.directory)) await addFeatures(disk, [S3_FEATURE]);
+      if (required.some((feature) => !features.includes(feature)) || this.#failed.has(disk.directory)) await addFeatures(disk, required);
       this.#failed.delete(disk.directory);
       return undefined;
     } catch (thrown) {
       const error = asOperatingError(thrown);
       this.#failed.add(disk.directory);
-      this.#log('warn', `the feature "${S3_FEATURE}" could not be recorded on ${disk.directory}: ${error.message}`);
+      this.#log('warn', `the feature "${required.join('", "')}" could not be recorded on ${disk.directory}: ${error.message}`);
       return error;
     }
   }
-}
-
-/** Returns whether the index has had a row of the object store. */
-export async function usesS3(index: IndexStore): Promise<boolean> {
-  return (await index.get(objectsUsedKey())) !== undefined;
 }
