@@ -1,0 +1,109 @@
+/**
+ * Locks on files (I12): the retention periods and legal holds of S3's Object Lock, and the attributes `i` and `a` of chattr(1). This file
+ * has the rules. `transactions/lock-guard.ts` applies them to every transaction.
+ */
+import type { Time } from '../../base/async/clock.js';
+import { OperatingError } from '../../base/errors.js';
+import type { InodeRow } from '../../index/schema/inode-row.js';
+import {
+  changedInode,
+  INODE_APPEND_ONLY,
+  INODE_COMPLIANCE,
+  INODE_IMMUTABLE,
+  INODE_LEGAL_HOLD,
+  INODE_LOCK_FLAGS,
+} from '../../index/schema/inode-row.js';
+
+export interface Retention {
+  /** A caller with the bypass can shorten or lift a retention in governance mode. No caller can do that in compliance mode. */
+  readonly mode: 'governance' | 'compliance';
+  /** In milliseconds since 1970. */
+  readonly untilMs: number;
+}
+
+export interface Lock {
+  /** It stays after its end, as in S3, but has no effect then. */
+  readonly retention: Retention | undefined;
+  readonly legalHold: boolean;
+  readonly immutable: boolean;
+  readonly appendOnly: boolean;
+}
+
+/** The parts of a lock to change. A part that is undefined stays as it is. */
+export interface LockChange {
+  /** Null removes the retention. */
+  readonly retention?: Retention | null | undefined;
+  readonly legalHold?: boolean | undefined;
+  readonly immutable?: boolean | undefined;
+  readonly appendOnly?: boolean | undefined;
+  /** Allows a retention in governance mode to be shortened, removed or changed to compliance mode. The caller checks the permission. */
+  readonly bypassGovernance?: boolean | undefined;
+}
+
+/** The refusal of a change by a lock. Its errno is EPERM, which S3 calls AccessDenied. */
+export class LockError extends OperatingError {
+  constructor(message: string, hint?: string) {
+    super('EPERM', message, { hint });
+  }
+}
+
+export const toMs = ({ seconds, nanoseconds }: Time): number => seconds * 1000 + Math.floor(nanoseconds / 1e6);
+
+/** Returns false if the row has no part of a lock, not even a retention that has ended. */
+export const hasLock = (row: InodeRow): boolean => row.lockedUntilMs !== 0 || (row.flags & INODE_LOCK_FLAGS) !== 0;
+
+export function lockOf({ flags, lockedUntilMs: untilMs }: InodeRow): Lock {
+  return {
+    retention: untilMs === 0 ? undefined : { mode: (flags & INODE_COMPLIANCE) === 0 ? 'governance' : 'compliance', untilMs },
+    legalHold: (flags & INODE_LEGAL_HOLD) !== 0,
+    immutable: (flags & INODE_IMMUTABLE) !== 0,
+    appendOnly: (flags & INODE_APPEND_ONLY) !== 0,
+  };
+}
+
+function retained({ mode, untilMs }: Retention): string {
+  return `is retained in ${mode} mode until ${new Date(untilMs).toISOString()}`;
+}
+
+/** Returns what keeps the inode from being removed, such as "is under a legal hold", or undefined if nothing does. */
+export function protectionOf(row: InodeRow, nowMs: number, bypassGovernance = false): string | undefined {
+  if (!hasLock(row)) return undefined;
+  const { retention, legalHold, immutable, appendOnly } = lockOf(row);
+  if (retention !== undefined && retention.untilMs > nowMs && !(bypassGovernance && retention.mode === 'governance'))
+    return retained(retention);
+  if (legalHold) return 'is under a legal hold';
+  if (immutable) return 'is immutable';
+  return appendOnly ? 'is append-only' : undefined;
+}
+
+/** @throws LockError unless the inode may be removed or replaced */
+export function checkRemovable(row: InodeRow, nowMs: number, bypassGovernance = false): void {
+  const protection = protectionOf(row, nowMs, bypassGovernance);
+  if (protection !== undefined) throw new LockError(`the file ${protection}`);
+}
+
+/** @throws LockError unless S3's rules allow `next` to replace `old` */
+export function checkRetention(old: Retention | undefined, next: Retention | undefined, nowMs: number, bypassGovernance: boolean): void {
+  if (old === undefined || old.untilMs <= nowMs) return;
+  if (next?.mode === old.mode && next.untilMs >= old.untilMs) return;
+  if (old.mode === 'compliance') throw new LockError(`the file ${retained(old)}, which can only be extended`);
+  if (!bypassGovernance) throw new LockError(`the file ${retained(old)}, which can only be extended without the governance bypass`);
+}
+
+/**
+ * Returns the row with the changed lock, or the same row if nothing changes.
+ * @throws LockError
+ */
+export function withLock(row: InodeRow, change: LockChange, nowMs: number): InodeRow {
+  const old = lockOf(row);
+  const retention = change.retention === undefined ? old.retention : (change.retention ?? undefined);
+  checkRetention(old.retention, retention, nowMs, change.bypassGovernance === true);
+  const flags =
+    (row.flags & ~INODE_LOCK_FLAGS) |
+    (retention?.mode === 'compliance' ? INODE_COMPLIANCE : 0) |
+    ((change.legalHold ?? old.legalHold) ? INODE_LEGAL_HOLD : 0) |
+    ((change.immutable ?? old.immutable) ? INODE_IMMUTABLE : 0) |
+    ((change.appendOnly ?? old.appendOnly) ? INODE_APPEND_ONLY : 0);
+  const lockedUntilMs = retention?.untilMs ?? 0;
+  return flags === row.flags && lockedUntilMs === row.lockedUntilMs ? row : changedInode(row, { flags, lockedUntilMs });
+}

@@ -1,0 +1,39 @@
+/** Changes locks inside a transaction, and records the exceptions that `lock-guard.ts` grants to that transaction. */
+import type { Time } from '../../base/async/clock.js';
+import { changedInode, type InodeRow } from '../../index/schema/inode-row.js';
+import { toMs, withLock, type LockChange } from '../api/locks.js';
+import type { MetadataTransaction } from './metadata-transaction.js';
+
+/**
+ * - `governance`: a retention in governance mode does not count, so the transaction may shorten it or remove the file.
+ * - `tags`: the S3 tags of a file under retention or a legal hold may change.
+ * - `versioning`: a file under retention or a legal hold may lose its name by becoming an older version (INODE_HIDDEN), and get it back.
+ * - `layout`: extents are rewritten with the same content.
+ */
+export type LockException = 'governance' | 'tags' | 'versioning' | 'layout';
+
+const exceptions = new WeakMap<MetadataTransaction, Set<string>>();
+
+/** Lets this transaction do one thing that the inode's lock forbids. */
+export function allowDespiteLock(change: MetadataTransaction, ino: number, exception: LockException): void {
+  exceptions.set(change, (exceptions.get(change) ?? new Set<string>()).add(`${exception} ${ino}`));
+}
+
+export function isAllowed(change: MetadataTransaction, ino: number, exception: LockException): boolean {
+  return exceptions.get(change)?.has(`${exception} ${ino}`) === true;
+}
+
+/**
+ * Writes the inode with its changed lock, and returns the new row. The pool must have the feature `locks` or gain it in this transaction
+ * (`ObjectChanges.first`). The lock applies from the next transaction on, so this one may still give the inode its name and content.
+ * @param row the inode as this transaction sees it
+ * @throws LockError if the rules for retention forbid the change
+ */
+export function changeLock(change: MetadataTransaction, row: InodeRow, lock: LockChange, now: Time): InodeRow {
+  const locked = withLock(row, lock, toMs(now));
+  if (locked === row) return row;
+  if (lock.bypassGovernance === true) allowDespiteLock(change, row.ino, 'governance');
+  const changed = changedInode(locked, { ctime: now });
+  change.putInode(changed);
+  return changed;
+}
