@@ -8,6 +8,13 @@ import { TABLES } from './tables.js';
 const VERSION = 1;
 const writer = new ByteWriter(256);
 
+/** The retention of a new version that is given none. */
+export interface DefaultRetention {
+  readonly mode: 'governance' | 'compliance';
+  readonly count: number;
+  readonly unit: 'days' | 'years';
+}
+
 export interface BucketRow {
   readonly name: string;
   readonly directory: number;
@@ -20,6 +27,10 @@ export interface BucketRow {
   /** The owner of files made through S3. If it is undefined, they belong to the uid and gid of the user who makes them. */
   readonly files: { readonly uid: number; readonly gid: number } | undefined;
   readonly settings: ReadonlyMap<string, string>;
+  /** It is undefined until versioning is first enabled or suspended. */
+  readonly versioning?: 'enabled' | 'suspended';
+  readonly objectLock?: true;
+  readonly defaultRetention?: DefaultRetention;
 }
 
 export interface UserRow {
@@ -64,11 +75,42 @@ export function getMap(reader: ByteReader): Map<string, string> {
 
 const MADE_DIRECTORY = 1;
 const HAS_FILE_OWNER = 2;
+const VERSIONED = 4;
+const SUSPENDED = 8;
+const OBJECT_LOCK = 16;
+const HAS_RETENTION = 32;
+const COMPLIANCE = 64;
+const YEARS = 128;
 
-export function encodeBucket({ directory, owner, createdSeconds, madeDirectory, files, settings }: BucketRow): Buffer {
+function versioningFlags({ versioning, objectLock, defaultRetention }: BucketRow): number {
+  const state = (versioning === undefined ? 0 : VERSIONED) | (versioning === 'suspended' ? SUSPENDED : 0) | (objectLock ? OBJECT_LOCK : 0);
+  if (defaultRetention === undefined) return state;
+  return (
+    state | HAS_RETENTION | (defaultRetention.mode === 'compliance' ? COMPLIANCE : 0) | (defaultRetention.unit === 'years' ? YEARS : 0)
+  );
+}
+
+function getVersioning(reader: ByteReader, flags: number): Pick<BucketRow, 'versioning' | 'objectLock' | 'defaultRetention'> {
+  const has = (flag: number): boolean => (flags & flag) !== 0;
+  return {
+    ...(has(VERSIONED) && { versioning: has(SUSPENDED) ? 'suspended' : 'enabled' }),
+    ...(has(OBJECT_LOCK) && { objectLock: true }),
+    ...(has(HAS_RETENTION) && {
+      defaultRetention: {
+        mode: has(COMPLIANCE) ? 'compliance' : 'governance',
+        count: reader.varint(),
+        unit: has(YEARS) ? 'years' : 'days',
+      },
+    }),
+  };
+}
+
+export function encodeBucket(bucket: BucketRow): Buffer {
+  const { directory, owner, createdSeconds, madeDirectory, files, settings, defaultRetention } = bucket;
   writer.reset().u8(VERSION).varint(directory).text(owner).varint(createdSeconds);
-  writer.u8((madeDirectory ? MADE_DIRECTORY : 0) | (files === undefined ? 0 : HAS_FILE_OWNER));
+  writer.u8((madeDirectory ? MADE_DIRECTORY : 0) | (files === undefined ? 0 : HAS_FILE_OWNER) | versioningFlags(bucket));
   if (files !== undefined) writer.varint(files.uid).varint(files.gid);
+  if (defaultRetention !== undefined) writer.varint(defaultRetention.count);
   return putMap(writer, settings).copy();
 }
 
@@ -78,7 +120,7 @@ export function decodeBucket({ key, value }: Row): BucketRow {
     const head = { name: new KeyReader(key).restText(), directory: reader.varint(), owner: reader.text(), createdSeconds: reader.varint() };
     const flags = reader.u8();
     const files = (flags & HAS_FILE_OWNER) === 0 ? undefined : { uid: reader.varint(), gid: reader.varint() };
-    return { ...head, madeDirectory: (flags & MADE_DIRECTORY) !== 0, files, settings: getMap(reader) };
+    return { ...head, madeDirectory: (flags & MADE_DIRECTORY) !== 0, files, ...getVersioning(reader, flags), settings: getMap(reader) };
   });
 }
 

@@ -3,18 +3,29 @@
  * the mount, when its promise resolves (I11). The store checks no permissions.
  *
  * Keys are well-formed strings of 1 to KEY_BYTES_MAX bytes in UTF-8, and are ordered by those bytes. A method fails with an `ObjectError`,
- * or with another `OperatingError`: EDQUOT, ENOSPC, EROFS, EIO, or EAGAIN if too many requests are in progress.
+ * or with another `OperatingError`: EDQUOT, ENOSPC, EROFS, EIO, or EAGAIN if too many requests are in progress. A `LockError` (EPERM) means
+ * that a lock forbids the change.
  */
 import type { Time } from '../../base/async/clock.js';
 import { OperatingError, type ErrnoName } from '../../base/errors.js';
-import type { AccessKeyRow, BucketRow, UserRow } from '../../index/schema/bucket-rows.js';
+import type { AccessKeyRow, BucketRow, DefaultRetention, UserRow } from '../../index/schema/bucket-rows.js';
 import type { Checksum, Metadata, ObjectPart } from '../../index/schema/object-rows.js';
+import type { Lock, LockChange } from './locks.js';
 import type { Ino } from './namespace.js';
 
-export type { Checksum, Metadata, ObjectPart };
+export type { Checksum, DefaultRetention, Metadata, ObjectPart };
 export type Bucket = BucketRow;
 export type User = UserRow;
 export type AccessKey = AccessKeyRow;
+
+/**
+ * Identifies a version or a delete marker of a key. 0 is the null version, which is all that a bucket without versioning has. Other ids are
+ * safe integers that increase with time, and never denote two contents (I12).
+ */
+export type VersionId = number;
+
+/** The parts of a lock that S3 knows. */
+export type ObjectLock = Pick<Lock, 'retention' | 'legalHold'>;
 
 const ERRNOS = {
   NoSuchBucket: 'ENOENT',
@@ -31,6 +42,10 @@ const ERRNOS = {
   KeyConflict: 'EEXIST',
   /** The file was changed in place, through the mount, after it was opened. The caller may start again. */
   ObjectChanged: 'ESTALE',
+  /** The bucket cannot get the wanted versioning or Object Lock, or cannot lose it. The message gives the reason. */
+  InvalidBucketState: 'EINVAL',
+  /** A lock was given for a bucket without Object Lock. */
+  NoObjectLock: 'EINVAL',
   /** The pool's mount cannot learn of changes that do not pass through it. */
   MountedExclusively: 'EROFS',
 } as const satisfies Record<string, ErrnoName>;
@@ -55,6 +70,7 @@ export interface ObjectSummary {
   /** Without quotes: an MD5 in hexadecimal, `md5-N` after a multipart upload, or a value ending in `-1` after a write through the mount. */
   readonly etag: string;
   readonly modified: Time;
+  readonly version: VersionId;
 }
 
 export interface ObjectInfo extends ObjectSummary {
@@ -63,7 +79,18 @@ export interface ObjectInfo extends ObjectSummary {
   readonly checksum: Checksum | undefined;
   /** The multipart upload that made the content, or 0. */
   readonly upload: number;
+  readonly lock: ObjectLock;
 }
+
+export interface DeleteMarker {
+  readonly isMarker: true;
+  readonly key: string;
+  readonly version: VersionId;
+  readonly modified: Time;
+}
+
+/** An item of a listing of versions. */
+export type ListedVersion = (DeleteMarker | (ObjectSummary & { readonly isMarker: false })) & { readonly isLatest: boolean };
 
 /**
  * Runs inside the transaction that replaces or deletes an object, and throws to prevent that. It may run more than once, and must have no
@@ -101,6 +128,24 @@ export interface PutOptions {
   readonly checksum?: Checksum | undefined;
   readonly metadata: Metadata;
   readonly precondition?: Precondition | undefined;
+  /** It needs a bucket with Object Lock. Without a retention, the bucket's default applies. */
+  readonly lock?: ObjectLock | undefined;
+}
+
+export interface DeleteOptions {
+  /** Removes this version or delete marker permanently. By default, a versioned bucket gains a delete marker. */
+  readonly version?: VersionId | undefined;
+  /** With `version`, it is given that version, or undefined for a delete marker. */
+  readonly precondition?: Precondition | undefined;
+  /** The caller checks the permission. */
+  readonly bypassGovernance?: boolean | undefined;
+}
+
+export interface Deleted {
+  /** False if the key, or the given version, did not exist. */
+  readonly existed: boolean;
+  /** The delete marker that was added or removed, if any. */
+  readonly marker: VersionId | undefined;
 }
 
 export interface ListOptions {
@@ -120,6 +165,38 @@ export interface Listing {
   readonly next: string | undefined;
 }
 
+export interface VersionListing {
+  /** By key, and for each key from the newest to the oldest. */
+  readonly versions: readonly ListedVersion[];
+  readonly prefixes: readonly string[];
+  /** The `after` and `afterVersion` of the next page, or undefined if nothing follows. */
+  readonly next: { readonly key: string; readonly version: VersionId | undefined } | undefined;
+}
+
+export interface Versions {
+  /** With `afterVersion`, the older versions of the key `after` are listed too, even if that version has been removed. */
+  list(bucket: Bucket, options: ListOptions & { readonly afterVersion?: VersionId | undefined }): Promise<VersionListing>;
+  /** Returns at most `limit` versions of one key, from the newest or from the one that follows `after`. The key may be a deleted one. */
+  of(bucket: Bucket, key: string, limit: number, after?: VersionId): Promise<ListedVersion[]>;
+  /** Returns the given version, or by default the latest, if it is a delete marker. It explains why `head` or `open` found nothing. */
+  marker(bucket: Bucket, key: string, version?: VersionId): Promise<DeleteMarker | undefined>;
+  /**
+   * Makes a copy of a version the key's current one. It shares the blobs, and has the version's mode, owner, times and extended attributes,
+   * but not its lock. The result is undefined if there is no such version, or if it is a delete marker.
+   */
+  restore(bucket: Bucket, key: string, version: VersionId): Promise<ObjectSummary | undefined>;
+  /**
+   * Changes the lock of a version, by default the current one. Returns false if there is no such version, or if it is a delete marker.
+   * @throws ObjectError NoObjectLock; LockError
+   */
+  lock(
+    bucket: Bucket,
+    key: string,
+    change: Pick<LockChange, 'retention' | 'legalHold' | 'bypassGovernance'>,
+    version?: VersionId,
+  ): Promise<boolean>;
+}
+
 /** Identifies a multipart upload. Ids are never reused, and increase with time. */
 export interface UploadName {
   readonly key: string;
@@ -133,6 +210,8 @@ export interface Upload extends UploadName {
   /** The checksum that the parts must have. Both are empty if none was asked for. */
   readonly checksumAlgorithm: string;
   readonly checksumType: string;
+  /** The lock of the completed object; see `PutOptions`. */
+  readonly lock?: ObjectLock | undefined;
 }
 
 export interface Part extends ObjectPart {
@@ -160,10 +239,15 @@ export interface MultipartUploads {
   /** Returns at most `limit` parts whose numbers are greater than `after`, in order. */
   parts(bucket: Bucket, name: UploadName, after: number, limit: number): Promise<Part[]>;
   /**
-   * Joins parts without moving data, and publishes the object with the upload's metadata. The upload stays if that fails.
+   * Joins parts without moving data, and publishes the object with the upload's metadata and lock. The upload stays if that fails.
    * @param parts as `parts` returned them; the caller has checked their order and sizes
    */
-  complete(bucket: Bucket, name: UploadName, parts: readonly Part[], options: Omit<PutOptions, 'metadata'>): Promise<ObjectSummary>;
+  complete(
+    bucket: Bucket,
+    name: UploadName,
+    parts: readonly Part[],
+    options: Omit<PutOptions, 'metadata' | 'lock'>,
+  ): Promise<ObjectSummary>;
   abort(bucket: Bucket, name: UploadName): Promise<void>;
 }
 
@@ -178,6 +262,17 @@ export interface NewBucket {
   /** The owner of all files made in the bucket. */
   readonly files?: Owner | undefined;
   readonly settings?: Bucket['settings'] | undefined;
+  readonly versioning?: VersioningChange | undefined;
+}
+
+/** A part that is undefined stays as it is. */
+export interface VersioningChange {
+  /** A bucket with Object Lock cannot be suspended. */
+  readonly state?: 'enabled' | 'suspended' | undefined;
+  /** It needs enabled versioning, and cannot be switched off. */
+  readonly objectLock?: true | undefined;
+  /** It needs Object Lock, and applies to versions that are written later. Null removes it. */
+  readonly defaultRetention?: DefaultRetention | null | undefined;
 }
 
 export interface Buckets {
@@ -188,11 +283,16 @@ export interface Buckets {
   create(bucket: NewBucket): Promise<Bucket>;
   /**
    * Removes a bucket and aborts its uploads. Its directory is removed if `create` made it and it is empty.
-   * @param keepFiles remove the bucket although it has keys, and leave its directory
+   * @param keepFiles remove the bucket although it has keys, and leave its directory; older versions and delete markers still prevent it
    */
   delete(bucket: Bucket, keepFiles?: boolean): Promise<void>;
   /** Stores a setting such as the CORS rules, or removes it. The front end defines the names and their contents. */
   configure(bucket: Bucket, name: string, value: string | undefined): Promise<void>;
+  /**
+   * Returns the changed bucket. The first call for a bucket visits all of its files.
+   * @throws ObjectError InvalidBucketState, also if a file of the bucket has several hard links
+   */
+  setVersioning(bucket: Bucket, change: VersioningChange): Promise<Bucket>;
 }
 
 export interface Accounts {
@@ -229,8 +329,10 @@ export interface ObjectStore {
   readonly accounts: Accounts;
   readonly buckets: Buckets;
   readonly uploads: MultipartUploads;
-  head(bucket: Bucket, key: string): Promise<ObjectInfo | undefined>;
-  open(bucket: Bucket, key: string): Promise<ObjectReader | undefined>;
+  readonly versions: Versions;
+  /** Returns a version, by default the current one. The result is undefined for a delete marker too; see `Versions.marker`. */
+  head(bucket: Bucket, key: string, version?: VersionId): Promise<ObjectInfo | undefined>;
+  open(bucket: Bucket, key: string, version?: VersionId): Promise<ObjectReader | undefined>;
   list(bucket: Bucket, options: ListOptions): Promise<Listing>;
   /** @param bytes the final size if it is known; a lack of space or quota is then reported at once */
   draft(bucket: Bucket, key: string, bytes: number | undefined): Promise<Draft>;
@@ -238,9 +340,9 @@ export interface ObjectStore {
   put(bucket: Bucket, key: string, draft: Draft, options: PutOptions): Promise<ObjectSummary>;
   /**
    * Sets entries of an object's metadata in place, or removes those that are undefined. The ETag and the modification time stay.
-   * @returns false if the key does not exist
+   * @returns false if the key or the version does not exist, or is a delete marker
    */
-  updateMetadata(bucket: Bucket, key: string, changes: ReadonlyMap<string, string | undefined>): Promise<boolean>;
-  /** Returns false if the key did not exist. Concurrent calls share the wait for the disks. */
-  delete(bucket: Bucket, key: string, precondition?: Precondition): Promise<boolean>;
+  updateMetadata(bucket: Bucket, key: string, changes: ReadonlyMap<string, string | undefined>, version?: VersionId): Promise<boolean>;
+  /** Concurrent calls share the wait for the disks. */
+  delete(bucket: Bucket, key: string, options?: DeleteOptions): Promise<Deleted>;
 }

@@ -94,6 +94,10 @@ export class BucketStore implements Buckets {
     return bucket;
   }
 
+  setVersioning(): Promise<Bucket> {
+    throw new OperatingError('ENOTSUP', 'versions are not supported');
+  }
+
   async configure(bucket: Bucket, name: string, value: string | undefined): Promise<void> {
     const { changes } = this.#options;
     await changes.run(async (change) => {

@@ -70,10 +70,10 @@ const hex = (value: number, digits: number): string => value.toString(16).padSta
 
 export function summaryOf(key: string, row: InodeRow): ObjectSummary {
   // A directory's modification time changes with its entries, which are other objects.
-  if (isDirectory(row.mode)) return { key: toText(key), size: 0, etag: row.etag, modified: row.btime ?? row.mtime };
+  if (isDirectory(row.mode)) return { key: toText(key), size: 0, etag: row.etag, modified: row.btime ?? row.mtime, version: row.version };
   // The suffix keeps clients from taking this for an MD5. The creation time distinguishes the files of different pools.
   const etag = row.etag === '' ? `${hex(row.btime?.nanoseconds ?? 0, 8)}${hex(row.ino, 12)}${hex(row.changes, 12)}-1` : row.etag;
-  return { key: toText(key), size: row.size, etag, modified: row.mtime };
+  return { key: toText(key), size: row.size, etag, modified: row.mtime, version: row.version };
 }
 
 /** Returns the quota in which a new file with this key would count, or 0. */

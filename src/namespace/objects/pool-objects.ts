@@ -1,6 +1,7 @@
 /** The object store of one pool. It implements the operations on single keys, and connects the other parts of this folder. */
 import type { Background } from '../../base/async/background.js';
 import type { Clock } from '../../base/async/clock.js';
+import { refuse } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Row } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
@@ -9,6 +10,7 @@ import { changedInode, type InodeRow } from '../../index/schema/inode-row.js';
 import { decodeObject, objectKey } from '../../index/schema/object-rows.js';
 import { tableRange, TABLES } from '../../index/schema/tables.js';
 import type { Storage } from '../../storage/api/storage.js';
+import { lockOf } from '../api/locks.js';
 import type * as api from '../api/object-store.js';
 import { overQuota } from '../transactions/quotas.js';
 import type { Directories } from '../tree/directories.js';
@@ -38,11 +40,14 @@ export type PoolObjectsOptions = Omit<DraftOptions, 'buffers'> &
     readonly stopped: () => boolean;
   };
 
+const missing = (): never => refuse('ENOTSUP', 'versions are not supported');
+
 export class PoolObjects implements api.ObjectStore {
   readonly changes: ObjectChanges;
   readonly accounts: AccountStore;
   readonly buckets: BucketStore;
   readonly uploads: Multipart;
+  readonly versions: api.Versions = { list: missing, of: missing, marker: missing, restore: missing, lock: missing };
   readonly #options: PoolObjectsOptions & DraftOptions;
   readonly #tree: KeyTree;
 
@@ -97,7 +102,13 @@ export class PoolObjects implements api.ObjectStore {
       if (row === undefined) return undefined;
       const value = row.etag === '' ? undefined : await metadataStore.index.get(objectKey(row.ino));
       const { checksum, upload } = value === undefined ? { checksum: undefined, upload: 0 } : decodeObject(value);
-      return use(row, { ...summaryOf(key, row), checksum, upload, metadata: await readMetadata(metadataStore.index, row) });
+      return use(row, {
+        ...summaryOf(key, row),
+        checksum,
+        upload,
+        lock: lockOf(row),
+        metadata: await readMetadata(metadataStore.index, row),
+      });
     });
   }
 
@@ -143,10 +154,11 @@ export class PoolObjects implements api.ObjectStore {
     });
   }
 
-  async delete(bucket: api.Bucket, text: string, precondition?: api.Precondition): Promise<boolean> {
+  async delete(bucket: api.Bucket, text: string, { precondition }: api.DeleteOptions = {}): Promise<api.Deleted> {
     const key = keyBytes(text);
-    return this.changes.run((change, now) =>
+    const existed = await this.changes.run((change, now) =>
       this.#tree.delete({ change, now, bucket: this.changes.checkBucket(bucket), key }, precondition),
     );
+    return { existed, marker: undefined };
   }
 }

@@ -56,7 +56,7 @@ for (let seed = 1; seed <= 6; seed++)
         model.set(key, content);
       } else {
         const gone = pick([...model.keys(), key]);
-        if ((await rig.store.delete(rig.bucket, gone)) !== model.delete(gone)) wrong.push({ gone });
+        if ((await rig.store.delete(rig.bucket, gone)).existed !== model.delete(gone)) wrong.push({ gone });
       }
       if (step % 3 !== 0) continue;
       const options = { prefix: pick(['', near()]), delimiter: pick(['', '/', '/', 'a', '.', 'é', '/a']), after: pick(['', near()]) };

@@ -8,7 +8,7 @@ import { deleteCondition } from './conditions.js';
 import { DELETES_AT_A_TIME, PAGE_ITEMS_MAX } from './limits.js';
 
 export async function deleteObject({ store, bucket, request }: BucketCall): Promise<S3Response> {
-  await store.delete(bucket, request.key, deleteCondition(request.headers, request.key));
+  await store.delete(bucket, request.key, { precondition: deleteCondition(request.headers, request.key) });
   return { status: 204 };
 }
 
@@ -45,7 +45,7 @@ export async function deleteObjects(call: BucketCall): Promise<S3Response> {
     try {
       if (key === '') throw invalidArgument('Key', key, 'must not be empty');
       checkVersionId(versionId);
-      await call.store.delete(call.bucket, key, deleteCondition(conditions, key));
+      await call.store.delete(call.bucket, key, { precondition: deleteCondition(conditions, key) });
       return quiet ? '' : group('Deleted', name);
     } catch (error) {
       const { s3Code, message } = asS3Error(error);

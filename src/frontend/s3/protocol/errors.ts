@@ -25,6 +25,7 @@ const CODES = {
   InvalidAccessKeyId: [403, 'The access key does not exist.'],
   InvalidArgument: [400, 'An argument is not valid.'],
   InvalidBucketName: [400, 'The bucket name is not valid.'],
+  InvalidBucketState: [409, 'The request is not valid in the current state of the bucket.'],
   InvalidDigest: [400, 'The Content-MD5 header is not valid.'],
   InvalidLocationConstraint: [400, 'The location constraint is not valid.'],
   InvalidPart: [400, 'A part was not found, or its ETag does not match.'],
@@ -115,6 +116,8 @@ const BY_REASON: Readonly<Record<ObjectError['reason'], S3ErrorCode>> = {
   MetadataTooLarge: 'MetadataTooLarge',
   InvalidPart: 'InvalidPart',
   KeyConflict: 'KeyConflict',
+  InvalidBucketState: 'InvalidBucketState',
+  NoObjectLock: 'InvalidRequest',
   MountedExclusively: 'ServiceUnavailable',
   // Clients retry after a 503, and the next attempt opens the new content.
   ObjectChanged: 'ServiceUnavailable',
