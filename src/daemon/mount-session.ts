@@ -138,7 +138,7 @@ export class MountSession {
       ...(allowOther !== undefined && { allowOther }),
       busyWord: nativeIo().busyWord,
       describe: (ino: number, attribute: string) => describeInode(pool, ino, attribute),
-      controlFiles: controlFiles({ status, settings: () => pool.settings }),
+      control: { files: controlFiles({ status, settings: () => pool.settings }) },
       clock: systemClock,
       log,
       ...(this.#state !== undefined && { state: this.#state }),

@@ -77,7 +77,7 @@ t.test('programs read it', async (t) => {
   t.equal(await output('dd', 'if=' + `${control}/config`, 'bs=7', 'status=none'), config);
   await run('cp', [`${control}/config`, pool.at('copied')]);
   t.equal(await readFile(pool.at('copied'), 'utf8'), config, 'cp, within the mount');
-  t.match(await output('ls', '-la', control), /dr-x------ .* \.\n(.|\n)*-r-------- .* stats\n/);
+  t.match(await output('ls', '-la', control), /dr-xr-xr-x .* \.\n(.|\n)*-r-------- .* stats\n/);
   const handle = await open(`${control}/stats`, 'r');
   const first = await handle.readFile('utf8');
   await writeFile(pool.at('another'), 'y');

@@ -15,7 +15,8 @@ import { crashOnBug, errnoNumber, ignoreFailure, OperatingError } from '../../ba
 import { FUSE_IO_BYTES_MAX, KiB } from '../../base/limits.js';
 import { FuseChannel, fuseMount, fuseUnmount, type FuseChannelCounters } from '../../base/native/native-fuse.js';
 import type { CachedContent } from '../../namespace/files/takeover.js';
-import type { Ino } from '../../namespace/api/namespace.js';
+import type { Ino, Namespace } from '../../namespace/api/namespace.js';
+import type { SnapshotStore } from '../../namespace/api/snapshots.js';
 import type { Connection, Mount, MountRequest, MountStats, OperationStats } from '../api/mount.js';
 import {
   FUSE_BATCH_BYTES,
@@ -41,14 +42,15 @@ import { Notifications } from './cache/notifications.js';
 import { OutdatedCaches } from './cache/outdated-caches.js';
 import { Retrieval } from './cache/retrieval.js';
 import { OutdatedRecords } from './session/outdated-records.js';
+import { CONTROL_INO, entryName, SnapshotDirectory, SNAPSHOTS_INO, SNAPSHOTS_NAME } from './session/snapshot-directory.js';
 import { FUSE_MINOR_PRUNE, IN_HEADER_BYTES, WRITE_IN_BYTES } from './wire/protocol.js';
 import { MOUNT_SUBTYPE, MOUNT_TYPE, mayMount } from './stale-mount.js';
 
 export interface MountOptions extends MountRequest {
   /** Word 0 is non-zero while native I/O is in flight. The channel does not spin during that time. */
   readonly busyWord?: Int32Array;
-  /** The files of `/.ostraka`. Without this option the directory does not exist. */
-  readonly controlFiles?: readonly ControlFile[];
+  /** The contents of `/.ostraka`. Without this option the directory does not exist. */
+  readonly control?: { readonly files: readonly ControlFile[]; readonly snapshots?: SnapshotStore; readonly isRestoring?: () => boolean };
   /** How long to poll for the next request before sleeping. Used for measurements. */
   readonly spinMicroseconds?: number;
   /** Where the mount records what another process needs to take it over. Without it, no takeover is possible. */
@@ -84,6 +86,13 @@ const RESEND_RETRY_MS = 100;
 const RESENDS_MAX = 50;
 const EAGAIN = errnoNumber('EAGAIN');
 
+function withControl({ namespace, control, setId = false, devices = false }: MountOptions, clock: Clock): Namespace {
+  if (control === undefined) return namespace;
+  const since = clock.now();
+  const snapshots = new SnapshotDirectory({ store: control.snapshots, since, setId, devices });
+  return new ControlNamespace(namespace, new ControlDirectory(control.files, since), snapshots);
+}
+
 /** A namespace mounted by our own channel. */
 export class FuseMount implements Mount {
   readonly binding = 'channel';
@@ -109,6 +118,8 @@ export class FuseMount implements Mount {
   readonly #outdated: OutdatedCaches | undefined;
   readonly #gone: () => void;
   #isClosed = false;
+  /** Another process is about to take over. A notification could wait for a request that only that process will answer. */
+  #handedOver = false;
   #counters: FuseChannelCounters | undefined;
   readonly #notifications = new Notifications((message) => this.#channel.notify(message));
 
@@ -142,19 +153,22 @@ export class FuseMount implements Mount {
       onGone: gone,
     });
     const clock = (this.#clock = options.clock ?? systemClock);
-    const { namespace, controlFiles, objectChanges, log = () => undefined } = options;
+    const { control, objectChanges, log = () => undefined } = options;
     this.#outdated =
       objectChanges &&
       new OutdatedCaches({
         changes: objectChanges,
+        isRestoring: control?.isRestoring,
         records: options.state?.outdated ?? new OutdatedRecords(),
         send: (message) => this.#notifications.send(message),
         negotiated: () => this.negotiated,
         clock,
         log,
       });
+    if (control?.snapshots !== undefined)
+      control.snapshots.onChange = (snapshot) => this.dropSnapshots([SNAPSHOTS_INO, entryName(snapshot)]);
     this.#frontEnd = new FuseFrontEnd({
-      namespace: controlFiles === undefined ? namespace : new ControlNamespace(namespace, new ControlDirectory(controlFiles, clock.now())),
+      namespace: withControl(options, clock),
       channel: this.#channel,
       validity: { entrySeconds: FUSE_VALIDITY_SECONDS, attributeSeconds: FUSE_VALIDITY_SECONDS },
       clock,
@@ -224,6 +238,13 @@ export class FuseMount implements Mount {
     await this.#notifications.send(encodeInvalidateEntry(parent, name, this.negotiated?.expiresNames ?? false));
   }
 
+  /** Makes the kernel drop its list of snapshots, and a name with all that it has cached below it. Never rejects. */
+  async dropSnapshots(name?: readonly [parent: Ino, name: string]): Promise<void> {
+    const messages = [SNAPSHOTS_INO, CONTROL_INO].map((ino) => encodeInvalidateInode(ino, 0, 0));
+    for (const message of name === undefined ? messages : [encodeInvalidateEntry(...name, false), ...messages])
+      if (!this.#handedOver && !this.#isClosed) await this.#notifications.send(message).catch(ignoreFailure);
+  }
+
   #hold(retrieval: Retrieval, i: number): void {
     const start = this.#channel.start(i);
     retrieval.take(this.#channel.memory.subarray(start, start + this.#channel.length(i)));
@@ -271,7 +292,8 @@ export class FuseMount implements Mount {
       const quiet = Promise.all([this.forgotten(), this.#outdated?.idle()]).then(() => this.#notifications.idle());
       if ((await Promise.race([quiet, late])) === 'late') break;
       const notified = this.#notifications.next().then(() => 'again' as const);
-      if ((await Promise.race([this.#frontEnd.suspend(), notified, late])) === undefined) return this.#fd;
+      this.#handedOver = (await Promise.race([this.#frontEnd.suspend(), notified, late])) === undefined;
+      if (this.#handedOver) return this.#fd;
       this.#frontEnd.resume();
     }
     throw new OperatingError('EBUSY', `requests on the mount did not finish within ${SUSPEND_LIMIT_MS / 1000} seconds`, {
@@ -336,6 +358,9 @@ export async function takeOverFuse(fd: number, options: MountOptions & { readonl
   const mount = new FuseMount(mountpoint, own.findLast((entry) => entry.mountpoint === mountpoint) ?? renamed, fd, options);
   // A kernel without RESEND keeps a mount only across a planned restart, which leaves no request unanswered.
   if (state.negotiated?.left.includes('HAS_RESEND') === true) await mount.requestResend(options.restore);
+  // The last process may have died before a notification. If it was of a release without snapshots, their directory may be cached as missing.
+  const snapshots = options.control?.snapshots?.all();
+  if (snapshots !== undefined) void mount.dropSnapshots(snapshots.length === 0 ? [CONTROL_INO, SNAPSHOTS_NAME] : undefined);
   return mount;
 }
 

@@ -56,6 +56,8 @@ export interface Attributes {
   readonly btime: Time | undefined;
   /** If true, the caller must not cache these attributes: a writer's next `getattr` has to arrive here to receive a write error. */
   readonly fleeting?: boolean;
+  /** Tells apart the inodes that have had this number. Only the files of snapshots in a mount need it; the default is 0. */
+  readonly generation?: number;
 }
 
 /** The attributes that `setattr` can change. 'now' stands for the time of the call. */

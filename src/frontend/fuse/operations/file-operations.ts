@@ -10,6 +10,7 @@ import type { Attributes, Handle } from '../../../namespace/api/namespace.js';
 import { clearPrivileges } from './attribute-operations.js';
 import type { Context, Operation } from './context.js';
 import { isControlInode } from '../session/control-directory.js';
+import { isSnapshotInode } from '../session/snapshot-directory.js';
 import {
   decodeClose,
   decodeCreate,
@@ -51,10 +52,15 @@ export function openOperations(context: Context): Map<number, Operation> {
     const cleared = (openFlags & OPEN_KILL_SUIDGID) === 0 ? undefined : clearPrivileges(context, request);
     return when(cleared, () =>
       when(namespace.open(request.ino, flags, request), (handle) => {
-        state.opened(handle, request.ino, flags, false, request.number());
-        priming.opened(request.ino, handle, flags);
+        const inSnapshot = isSnapshotInode(request.ino);
+        // A snapshot's files share one handle, which needs neither a release nor a record for the next daemon.
+        if (!inSnapshot) {
+          state.opened(handle, request.ino, flags, false, request.number());
+          priming.opened(request.ino, handle, flags);
+        }
         // All writes pass through the kernel, so its cache stays valid.
-        const caching = isControlInode(request.ino) ? OpenReplyFlag.DIRECT_IO : OpenReplyFlag.KEEP_CACHE | failsAtOnce(flags);
+        const caching =
+          isControlInode(request.ino) && !inSnapshot ? OpenReplyFlag.DIRECT_IO : OpenReplyFlag.KEEP_CACHE | failsAtOnce(flags);
         encodeOpen(outbox.memory, outbox.reserve(request, OPEN_OUT_BYTES), handle, caching);
       }),
     );

@@ -3,6 +3,7 @@ import { when, type Awaitable } from '../../../base/async/awaitable.js';
 import { isErrno, OperatingError, orElse } from '../../../base/errors.js';
 import { NAME_BYTES_MAX, SYMLINK_BYTES_MAX } from '../../../base/limits.js';
 import type { Attributes, Ino, RenameFlags } from '../../../namespace/api/namespace.js';
+import { SNAPSHOTS_INO } from '../session/snapshot-directory.js';
 import { unorderedValidity, type Context, type Operation } from './context.js';
 import {
   decodeLink,
@@ -17,6 +18,9 @@ import {
 import { encodeEntry, encodeNoEntry } from '../wire/encode.js';
 import { ENTRY_OUT_BYTES, Opcode, RenameBit } from '../wire/protocol.js';
 import type { Request } from '../wire/request.js';
+
+/** How long the kernel may cache a snapshot's name. It is notified of each change, but a crash of the daemon can lose a notification. */
+const SNAPSHOT_NAME_SECONDS = 1;
 
 /** Checks a name's length, because the kernel passes names of up to 1024 bytes. @throws OperatingError ENAMETOOLONG */
 export function checked(name: string): string {
@@ -105,11 +109,12 @@ export function nameOperations(context: Context): Map<number, Operation> {
   }
 
   function lookedUp(request: Request, found: Attributes | undefined): void {
+    const valid = request.ino === SNAPSHOTS_INO ? { ...validity, entrySeconds: SNAPSHOT_NAME_SECONDS } : validity;
     if (request.abandoned) {
       // The request was already answered with EINTR, so the kernel never learns of this lookup.
       if (found !== undefined) namespace.forget(found.ino, 1, false);
-    } else if (found !== undefined) encodeEntry(outbox.memory, outbox.reserve(request, ENTRY_OUT_BYTES), found, validity);
-    else encodeNoEntry(outbox.memory, outbox.reserve(request, ENTRY_OUT_BYTES), validity);
+    } else if (found !== undefined) encodeEntry(outbox.memory, outbox.reserve(request, ENTRY_OUT_BYTES), found, valid);
+    else encodeNoEntry(outbox.memory, outbox.reserve(request, ENTRY_OUT_BYTES), valid);
   }
 
   /** Answers with the new entry. */

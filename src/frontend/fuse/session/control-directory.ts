@@ -3,6 +3,8 @@
  * fixed for that handle. As in /proc, the size is reported as 0 and the kernel caches nothing (direct I/O). Only root and the user who
  * mounted the pool may read the files. The inode numbers and handles start at 2^52, which no pool reaches. `ControlNamespace` places the
  * directory at the root of a mount.
+ *
+ * Every user may enter the directory, to reach `snapshots` (snapshot-directory.ts). That name is listed only while the pool has snapshots.
  */
 import { Buffer } from 'node:buffer';
 import type { Time } from '../../../base/async/clock.js';
@@ -10,6 +12,7 @@ import { refuse } from '../../../base/errors.js';
 import { ROOT_INO } from '../../../index/schema/inode-row.js';
 import type { Attributes, DirectoryEntry, Handle, Ino } from '../../../namespace/api/namespace.js';
 import { CONTROL_HANDLES_MAX } from '../../limits.js';
+import { CONTROL_INO, isSnapshotInode, SNAPSHOTS_INO, SNAPSHOTS_NAME } from './snapshot-directory.js';
 
 /** A file of the directory. */
 export interface ControlFile {
@@ -18,14 +21,12 @@ export interface ControlFile {
   content(): Promise<string>;
 }
 
-/** The directory's inode number. Its files have the following numbers. */
-export const CONTROL_INO = 2 ** 52;
 const S_IFDIR = 0o040000;
 const S_IFREG = 0o100000;
 const ACCESS_MODE = 3;
 const O_TRUNC = 0o1000;
 
-/** True for the directory and its files. */
+/** True for the directory and everything below it. */
 export function isControlInode(ino: Ino): boolean {
   return ino >= CONTROL_INO;
 }
@@ -35,8 +36,9 @@ function checkDirectory(ino: Ino): void {
   if (ino !== CONTROL_INO) refuse('ENOTDIR', `inode ${ino} is not a directory`);
 }
 
-/** Refuses a change to the directory or its files. @throws OperatingError EPERM */
-export function refuseChange(): never {
+/** Refuses a change to the directory or to an inode below it. @throws OperatingError EPERM, EROFS */
+export function refuseChange(ino: Ino): never {
+  if (isSnapshotInode(ino)) refuse('EROFS', 'snapshots are read-only');
   refuse('EPERM', '/.ostraka is reserved and cannot be changed');
 }
 
@@ -67,8 +69,9 @@ export class ControlDirectory {
     const since = this.#since;
     return {
       ino,
-      mode: isDirectory ? S_IFDIR | 0o500 : S_IFREG | 0o400,
-      links: isDirectory ? 2 : 1,
+      mode: isDirectory ? S_IFDIR | 0o555 : S_IFREG | 0o400,
+      // For a directory, 1 means that the number of sub-directories is unknown.
+      links: 1,
       uid: this.#owner,
       gid: 0,
       rdev: 0,
@@ -116,16 +119,17 @@ export class ControlDirectory {
   }
 
   /** Passes the entries from `offset` on to `room` until it returns false. @throws OperatingError ENOTDIR */
-  list(ino: Ino, offset: number, plus: boolean, room: (entry: DirectoryEntry) => boolean): void {
+  list(ino: Ino, offset: number, plus: boolean, room: (entry: DirectoryEntry) => boolean, withSnapshots: boolean): void {
     checkDirectory(ino);
     const named: readonly (readonly [string, Ino])[] = [
       ['.', CONTROL_INO],
       ['..', ROOT_INO],
       ...this.#files.map(({ name }, at) => [name, CONTROL_INO + 1 + at] as const),
+      ...(withSnapshots ? [[SNAPSHOTS_NAME, SNAPSHOTS_INO] as const] : []),
     ];
     for (const [at, [name, listed]] of named.entries()) {
       if (at < offset) continue;
-      const isFile = listed > CONTROL_INO;
+      const isFile = listed > CONTROL_INO && listed !== SNAPSHOTS_INO;
       const attributes = plus && isFile ? this.attributes(listed) : undefined;
       if (!room({ ino: listed, name, type: isFile ? S_IFREG : S_IFDIR, nextOffset: at + 1, attributes })) return;
     }

@@ -21,7 +21,8 @@ import type {
   RenameFlags,
 } from '../../../namespace/api/namespace.js';
 import { CONTROL_NAME } from '../../../namespace/api/namespace.js';
-import { CONTROL_INO, isControlInode, refuseChange, type ControlDirectory } from './control-directory.js';
+import { isControlInode, refuseChange, type ControlDirectory } from './control-directory.js';
+import { isSnapshotInode, SNAPSHOTS_INO, SNAPSHOTS_NAME, type SnapshotDirectory, CONTROL_INO } from './snapshot-directory.js';
 
 function isControlName(parent: Ino, name: string): boolean {
   return parent === ROOT_INO && name === CONTROL_NAME;
@@ -30,22 +31,24 @@ function isControlName(parent: Ino, name: string): boolean {
 export class ControlNamespace implements Namespace {
   readonly #below: Namespace;
   readonly #control: ControlDirectory;
+  readonly #snapshots: SnapshotDirectory;
 
-  constructor(below: Namespace, control: ControlDirectory) {
+  constructor(below: Namespace, control: ControlDirectory, snapshots: SnapshotDirectory) {
+    this.#snapshots = snapshots;
     this.#below = below;
     this.#control = control;
   }
 
   /**
    * Runs a change to a name. Unless the name is reserved, the change starts synchronously, while the request's memory is still valid.
-   * @throws OperatingError EPERM
+   * @throws OperatingError EPERM, EROFS
    */
   #guarded<T>(parent: Ino, name: string, caller: Caller, change: () => Awaitable<T>): Awaitable<T> {
     return isControlInode(parent) || isControlName(parent, name) ? this.#ifTaken(parent, caller, change) : change();
   }
 
   async #ifTaken<T>(parent: Ino, caller: Caller, change: () => Awaitable<T>): Promise<T> {
-    if (isControlInode(parent) || !(await this.#isTaken(caller))) refuseChange();
+    if (isControlInode(parent) || !(await this.#isTaken(caller))) refuseChange(parent);
     return await change();
   }
 
@@ -62,6 +65,9 @@ export class ControlNamespace implements Namespace {
   }
 
   async #lookupInside(parent: Ino, name: string, caller: Caller): Promise<Attributes | undefined> {
+    if (parent === SNAPSHOTS_INO && name === '..') return this.#control.attributes(CONTROL_INO);
+    if (isSnapshotInode(parent)) return this.#snapshots.lookup(parent, name);
+    if (parent === CONTROL_INO && name === SNAPSHOTS_NAME) return this.#snapshots.getattr(SNAPSHOTS_INO);
     return name === '..' ? this.#below.lookup(ROOT_INO, '.', caller) : this.#control.lookup(parent, name);
   }
 
@@ -74,11 +80,12 @@ export class ControlNamespace implements Namespace {
   }
 
   getattr(ino: Ino, handle?: Handle): Awaitable<Attributes> {
-    return isControlInode(ino) ? this.#control.attributes(ino) : this.#below.getattr(ino, handle);
+    if (!isControlInode(ino)) return this.#below.getattr(ino, handle);
+    return isSnapshotInode(ino) ? this.#snapshots.getattr(ino) : this.#control.attributes(ino);
   }
 
   setattr(ino: Ino, change: AttributeChange, caller: Caller, handle?: Handle): Awaitable<Attributes> {
-    if (isControlInode(ino)) refuseChange();
+    if (isControlInode(ino)) refuseChange(ino);
     return this.#below.setattr(ino, change, caller, handle);
   }
 
@@ -87,6 +94,7 @@ export class ControlNamespace implements Namespace {
   }
 
   readlink(ino: Ino): Awaitable<Buffer> {
+    if (isSnapshotInode(ino)) return this.#snapshots.readlink(ino);
     if (isControlInode(ino)) throw new OperatingError('EINVAL', 'not a symbolic link');
     return this.#below.readlink(ino);
   }
@@ -119,12 +127,13 @@ export class ControlNamespace implements Namespace {
   }
 
   link(ino: Ino, newParent: Ino, newName: string, caller: Caller): Awaitable<Attributes> {
-    if (isControlInode(ino)) refuseChange();
+    if (isControlInode(ino)) refuseChange(ino);
     return this.#guarded(newParent, newName, caller, () => this.#below.link(ino, newParent, newName, caller));
   }
 
   open(ino: Ino, flags: number, caller: Caller): Awaitable<Handle> {
-    return isControlInode(ino) ? this.#control.open(ino, flags) : this.#below.open(ino, flags, caller);
+    if (!isControlInode(ino)) return this.#below.open(ino, flags, caller);
+    return isSnapshotInode(ino) ? this.#snapshots.open(ino, flags, caller) : this.#control.open(ino, flags);
   }
 
   create(parent: Ino, name: string, mode: number, flags: number, caller: Caller): Awaitable<{ attributes: Attributes; handle: Handle }> {
@@ -132,12 +141,13 @@ export class ControlNamespace implements Namespace {
   }
 
   async createUnnamed(parent: Ino, mode: number, flags: number, caller: Caller): Promise<{ attributes: Attributes; handle: Handle }> {
-    if (isControlInode(parent)) refuseChange();
+    if (isControlInode(parent)) refuseChange(parent);
     return this.#below.createUnnamed(parent, mode, flags, caller);
   }
 
   read(ino: Ino, handle: Handle, offset: number, bytes: number): Awaitable<{ pieces: readonly Uint8Array[]; release(): void }> {
-    return isControlInode(ino) ? this.#read(handle, offset, bytes) : this.#below.read(ino, handle, offset, bytes);
+    if (!isControlInode(ino)) return this.#below.read(ino, handle, offset, bytes);
+    return isSnapshotInode(ino) ? this.#snapshots.read(ino, handle, offset, bytes) : this.#read(handle, offset, bytes);
   }
 
   contentAtHand(ino: Ino, handle: Handle, bytesMax: number): readonly Uint8Array[] | undefined {
@@ -150,7 +160,7 @@ export class ControlNamespace implements Namespace {
   }
 
   write(ino: Ino, handle: Handle, offset: number, data: Uint8Array, caller: Caller): Awaitable<number> {
-    return isControlInode(ino) ? refuseChange() : this.#below.write(ino, handle, offset, data, caller);
+    return isControlInode(ino) ? refuseChange(ino) : this.#below.write(ino, handle, offset, data, caller);
   }
 
   flush(ino: Ino, handle: Handle): Awaitable<void> {
@@ -174,11 +184,12 @@ export class ControlNamespace implements Namespace {
   }
 
   async seek(ino: Ino, handle: Handle, offset: number, whence: 'data' | 'hole'): Promise<number> {
+    if (isSnapshotInode(ino)) return this.#snapshots.seek(ino, handle, offset, whence);
     return isControlInode(ino) ? this.#control.seek(handle, offset, whence) : this.#below.seek(ino, handle, offset, whence);
   }
 
   async allocate(ino: Ino, handle: Handle, offset: number, bytes: number, mode: AllocateMode, caller: Caller): Promise<void> {
-    if (isControlInode(ino)) refuseChange();
+    if (isControlInode(ino)) refuseChange(ino);
     return this.#below.allocate(ino, handle, offset, bytes, mode, caller);
   }
 
@@ -190,7 +201,9 @@ export class ControlNamespace implements Namespace {
   }
 
   readdir(ino: Ino, offset: number, plus: boolean, room: (entry: DirectoryEntry) => boolean): Awaitable<void> {
-    return isControlInode(ino) ? this.#control.list(ino, offset, plus, room) : this.#below.readdir(ino, offset, plus, room);
+    if (!isControlInode(ino)) return this.#below.readdir(ino, offset, plus, room);
+    if (isSnapshotInode(ino)) return this.#snapshots.readdir(ino, offset, plus, room);
+    return this.#control.list(ino, offset, plus, room, !this.#snapshots.isEmpty);
   }
 
   fsyncdir(ino: Ino): Awaitable<void> {
@@ -198,20 +211,22 @@ export class ControlNamespace implements Namespace {
   }
 
   setxattr(ino: Ino, name: string, value: Uint8Array, flags: number, caller: Caller): Awaitable<void> {
-    if (isControlInode(ino)) refuseChange();
+    if (isControlInode(ino)) refuseChange(ino);
     return this.#below.setxattr(ino, name, value, flags, caller);
   }
 
   getxattr(ino: Ino, name: string): Awaitable<Buffer | undefined> {
-    return isControlInode(ino) ? undefined : this.#below.getxattr(ino, name);
+    if (!isControlInode(ino)) return this.#below.getxattr(ino, name);
+    return isSnapshotInode(ino) ? this.#snapshots.getxattr(ino, name) : undefined;
   }
 
   listxattr(ino: Ino): Awaitable<string[]> {
-    return isControlInode(ino) ? [] : this.#below.listxattr(ino);
+    if (!isControlInode(ino)) return this.#below.listxattr(ino);
+    return isSnapshotInode(ino) ? this.#snapshots.listxattr(ino) : [];
   }
 
   removexattr(ino: Ino, name: string, caller: Caller): Awaitable<void> {
-    if (isControlInode(ino)) refuseChange();
+    if (isControlInode(ino)) refuseChange(ino);
     return this.#below.removexattr(ino, name, caller);
   }
 

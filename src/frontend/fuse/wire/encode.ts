@@ -72,10 +72,10 @@ function attributeSeconds({ fleeting }: Attributes, validity: Validity): number 
   return fleeting === true ? 0 : validity.attributeSeconds;
 }
 
-/** Writes an inode's fuse_entry_out. Inode numbers are never reused, so the generation is always 0. */
+/** Writes an inode's fuse_entry_out. */
 export function encodeEntry(out: Buffer, at: number, a: Attributes, validity: Validity): number {
   putU64(out, at, a.ino);
-  putU64(out, at + 8, 0);
+  putU64(out, at + 8, a.generation ?? 0);
   putU64(out, at + 16, validity.entrySeconds);
   putU64(out, at + 24, attributeSeconds(a, validity));
   putU64(out, at + 32, 0);

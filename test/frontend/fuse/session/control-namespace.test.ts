@@ -4,17 +4,25 @@
  */
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
-import { ControlDirectory, CONTROL_INO } from '../../../../src/frontend/fuse/session/control-directory.js';
+import { ControlDirectory, type ControlFile } from '../../../../src/frontend/fuse/session/control-directory.js';
 import { ControlNamespace } from '../../../../src/frontend/fuse/session/control-namespace.js';
+import { CONTROL_INO, SnapshotDirectory } from '../../../../src/frontend/fuse/session/snapshot-directory.js';
 import { CONTROL_NAME } from '../../../../src/namespace/api/namespace.js';
+import type { PoolNamespace } from '../../../../src/namespace/pool-namespace.js';
 import { codeOf, O_WRONLY, openPool, ROOT, root, writeFile } from '../../../namespace/fixture.js';
+
+function withControl(namespace: PoolNamespace, file: ControlFile): ControlNamespace {
+  const since = { seconds: 1, nanoseconds: 0 };
+  const snapshots = new SnapshotDirectory({ store: undefined, since, setId: false, devices: false });
+  return new ControlNamespace(namespace, new ControlDirectory([file], since), snapshots);
+}
 
 const plain = { noReplace: false, exchange: false };
 
 t.test('what a pool has by that name comes first', async (test) => {
   const { namespace } = await openPool(test);
   const file = { name: 'health', content: async () => 'good\n' };
-  const shown = new ControlNamespace(namespace, new ControlDirectory([file], { seconds: 1, nanoseconds: 0 }));
+  const shown = withControl(namespace, file);
   const own = await writeFile(namespace, ROOT, CONTROL_NAME, Buffer.from('mine'));
   test.equal(must(await shown.lookup(ROOT, CONTROL_NAME, root), 'the name is there').ino, own);
   test.equal(await codeOf(() => shown.create(ROOT, CONTROL_NAME, 0o644, O_WRONLY, root)), 'EEXIST');
@@ -52,7 +60,7 @@ t.test('a content is made once for each handle', async (test) => {
   const { namespace } = await openPool(test);
   let made = 0;
   const file = { name: 'count', content: async () => `${++made}\n` };
-  const shown = new ControlNamespace(namespace, new ControlDirectory([file], { seconds: 1, nanoseconds: 0 }));
+  const shown = withControl(namespace, file);
   const { ino } = must(await shown.lookup(CONTROL_INO, 'count', root), 'the name is there');
   const read = async (handle: number, offset: number): Promise<string> =>
     Buffer.concat((await shown.read(ino, handle, offset, 10)).pieces).toString();

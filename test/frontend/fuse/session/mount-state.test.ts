@@ -6,8 +6,8 @@ import t, { type Test } from 'tap';
 import { readFile, writeFile } from 'node:fs/promises';
 import { OPEN_FILES_MAX } from '../../../../src/base/limits.js';
 import { NO_PLACE } from '../../../../src/base/data/slot-table.js';
-import { CONTROL_INO } from '../../../../src/frontend/fuse/session/control-directory.js';
 import { MOUNT_STATE_BYTES, MOUNT_STATE_BYTES_MIN, MountState, WRITTEN_BYTES } from '../../../../src/frontend/fuse/session/mount-state.js';
+import { CONTROL_INO } from '../../../../src/frontend/fuse/session/snapshot-directory.js';
 import type { Negotiated } from '../../../../src/frontend/fuse/wire/negotiate.js';
 import { Unsaved } from '../../../../src/namespace/inodes/unsaved.js';
 
