@@ -26,6 +26,7 @@ import { Renames } from './tree/rename.js';
 import { CommitScheduler } from './write/scheduler.js';
 import { Space } from './content/space.js';
 import { Unsaved } from './inodes/unsaved.js';
+import { PoolSnapshots } from './snapshots/pool-snapshots.js';
 import { WriteBack } from './write/write-back.js';
 import { Xattrs } from './tree/xattrs.js';
 
@@ -54,6 +55,7 @@ export interface Components {
   readonly takeover: NamespaceTakeover;
   readonly activity: Activity;
   readonly objects: PoolObjects;
+  readonly snapshots: PoolSnapshots;
 }
 
 /** The state of the namespace that its components ask for. */
@@ -100,8 +102,11 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const activity = new Activity(clock);
   const { beforeFeature = (): Promise<void> => Promise.resolve() } = options;
   const parts = { activeInodes, activity, writeBack, packer, fetcher, pins, directories, xattrs };
+  const objects = new PoolObjects({ ...common, ...parts, stopped, checkWritable, beforeFeature });
+  const scheduler = new CommitScheduler(writeBack, committer, budget, background, clock, settings);
   return {
-    objects: new PoolObjects({ ...common, ...parts, stopped, checkWritable, beforeFeature }),
+    objects,
+    snapshots: new PoolSnapshots({ ...common, ...parts, changes: objects.changes, scheduler, stopped }),
     activity,
     metadataStore,
     pins,
@@ -116,7 +121,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     files,
     directories,
     quotas: new QuotaKeeper({ metadataStore, clock, background, stopped }),
-    scheduler: new CommitScheduler(writeBack, committer, budget, background, clock, settings),
+    scheduler,
     ranges: new Ranges({ ...common, writeBack, committer, onPackable: (ino, bytes) => packer.noteCopied(ino, bytes) }),
     renames: new Renames(metadataStore, activeInodes, directories, fileClock),
     attributes: new AttributeChanges(metadataStore, activeInodes, files, writeBack, fileClock),

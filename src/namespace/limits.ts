@@ -126,3 +126,18 @@ export const OBJECT_EXTENTS_MAX = 8192;
 export const OBJECT_INLINE_BYTES_MAX = 1 * MiB;
 /** The parts that one transaction removes. Each may drop CHANGE_STEP_ROWS extents. */
 export const PARTS_REMOVED_AT_A_TIME = 32;
+
+/** The snapshots of a pool. All rows stay in memory, and a read of the oldest may have to look at the saved ranges of each. */
+export const SNAPSHOTS_MAX = 4096;
+/** If the data of a deleted snapshot cannot be released, that is tried again after this time. */
+export const SNAPSHOT_RETRY_MS = 60_000;
+/** The contents for which it is remembered which snapshots show them. */
+export const VIEWED_CONTENTS_MAX = 4096;
+/** The blobs that are counted at one time for the space that a snapshot holds. The files of one pack are close together. */
+export const FREED_BLOBS_MAX = 65_536;
+/** The directories whose names a diff remembers. */
+export const PATH_DIRECTORIES_MAX = 16_384;
+/** The changed files whose names one search of all entries finds, at about 40 bytes each. */
+export const DIFF_SEARCHED_FILES_MAX = 262_144;
+/** The files with several names that a restore remembers, at about 100 bytes each. Further ones become separate copies that share blobs. */
+export const RESTORED_LINKS_MAX = 1_048_576;

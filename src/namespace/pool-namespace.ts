@@ -30,6 +30,7 @@ import type {
   OpenPlace,
   RenameFlags,
 } from './api/namespace.js';
+import type { SnapshotStore } from './api/snapshots.js';
 import { createComponents, type Components } from './components.js';
 import { attributesOf, type ActiveInode } from './inodes/active-inode.js';
 import type { NamespaceOptions } from './options.js';
@@ -66,6 +67,7 @@ export class PoolNamespace implements Namespace {
   readonly space: Space;
   /** The same files, addressed by bucket and key. */
   readonly objects: PoolObjects;
+  readonly snapshots: SnapshotStore;
   readonly #options: NamespaceOptions;
   readonly #components: Components;
   #closing = false;
@@ -77,6 +79,7 @@ export class PoolNamespace implements Namespace {
       metadataStore: this.metadataStore,
       activity: this.activity,
       objects: this.objects,
+      snapshots: this.snapshots,
       pins: this.pins,
       packer: this.packer,
       quotas: this.quotas,
@@ -113,6 +116,7 @@ export class PoolNamespace implements Namespace {
     });
     this.#components.background.run('cleanup after the previous daemon', cleared);
     if (this.metadataStore.countsChanges) this.#components.background.run('removal of ended uploads', this.objects.uploads.resume());
+    this.#components.snapshots.resume();
     this.packer.start();
     if (this.metadataStore.quotas.size > 0) this.quotas.resume();
   }
@@ -428,6 +432,7 @@ export class PoolNamespace implements Namespace {
     this.#closing = true;
     this.#components.scheduler.stop();
     this.packer.stop();
+    this.#components.snapshots.close();
     try {
       if (this.#options.index.writable) await this.syncAll();
     } finally {

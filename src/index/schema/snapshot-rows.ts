@@ -165,3 +165,6 @@ export function decodeSavedRange({ key, value }: Row): SavedRange {
 /** Marks saved extents, in this generation of the inode, that are inline and worth packing. */
 export const savedPackableKey = (ino: number, generation: number): Buffer =>
   keyOf(TABLES.savedPackable).number(ino).number(generation).end();
+
+/** @throws DecodeError */
+export const parseSavedPackableKey = parseSavedRangesPrefix;

@@ -2,16 +2,21 @@
  * Bounded steps that change a file's content inside a transaction. A content is the set of extents of one generation of an inode. In every
  * committed state the extents do not overlap and none extends past the inode's size, except during a truncation in several steps, which a
  * garbage row records.
+ *
+ * Every byte that leaves a content passes through this file, which saves it first if a snapshot shows it (I12).
  */
 import { when, type Awaitable } from '../../base/async/awaitable.js';
-import { CHANGE_STEP_ROWS, KiB } from '../../base/limits.js';
+import { CHANGE_STEP_ROWS, KiB, CHANGE_STEP_BYTES } from '../../base/limits.js';
 import type { Extent } from '../../index/schema/extent-row.js';
 import { decodeExtent, encodeExtent, sliceExtent } from '../../index/schema/extent-row.js';
 import { type InodeRow, changedInode } from '../../index/schema/inode-row.js';
-import { extentKey, extentRange, garbageKey, parseExtentKey } from '../../index/schema/tables.js';
-import { encodeNumber } from '../../index/schema/work-rows.js';
+import { extentKey, extentRange, garbageKey, parseExtentKey, xattrRange } from '../../index/schema/tables.js';
+import { encodeNumber, decodeNumber } from '../../index/schema/work-rows.js';
 import type { IndexStore, Row } from '../../index/api/index-store.js';
+import { pages } from '../../index/kv/pages.js';
+import { XATTRS_GENERATION } from '../../index/schema/snapshot-rows.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import { clipped, saveRanges, unsavedIn } from './saved-ranges.js';
 
 /** Identifies a content. */
 export interface ContentId {
@@ -121,9 +126,36 @@ function manyOverlapping(change: MetadataTransaction, content: ContentId, start:
  * @param inPlace an extent probably begins at `start`, as when a database overwrites a page; a point read is then cheaper than a scan
  */
 export function clearRange(change: MetadataTransaction, content: ContentId, start: number, end: number, inPlace = false): Awaitable<Step> {
+  if (change.isInSnapshot(content.ino)) return clearSaving(change, content, start, end, inPlace);
+  return when(extentsToClear(change, content, start, end, inPlace), (old) => dropOverlapping(change, content, start, end, old));
+}
+
+function extentsToClear(
+  change: MetadataTransaction,
+  content: ContentId,
+  start: number,
+  end: number,
+  inPlace: boolean,
+): Awaitable<Overlapping> {
   const one = inPlace ? beginningAt(change, content, start, end) : undefined;
-  const found = when(one, (extent) => (extent === undefined ? overlapping(change, content, start, end) : { extents: [extent], all: true }));
-  return when(found, (old) => dropOverlapping(change, content, start, end, old));
+  return when(one, (extent) => (extent === undefined ? overlapping(change, content, start, end) : { extents: [extent], all: true }));
+}
+
+/** Works like `clearRange`, and saves the bytes and holes that snapshots show. That may end the step earlier. */
+async function clearSaving(change: MetadataTransaction, content: ContentId, start: number, end: number, inPlace: boolean): Promise<Step> {
+  const { spans, reached } = await unsavedIn(change, change.snapshots, content, { start, end });
+  const found = await extentsToClear(change, content, start, reached, inPlace);
+  const old = spans.length === 0 ? found : withinBudget(change, found);
+  const step = dropOverlapping(change, content, start, reached, old);
+  saveRanges(change, content, clipped(spans, start, step.reached), old.extents);
+  return step;
+}
+
+/** Shortens a list to the extents whose inline data the transaction can still write, but keeps at least one. */
+export function withinBudget(change: MetadataTransaction, found: Overlapping): Overlapping {
+  let left = CHANGE_STEP_BYTES - change.entryBytes;
+  const count = found.extents.findIndex(({ kind, bytes }, at) => kind === 'inline' && (left -= bytes) < 0 && at > 0);
+  return count < 0 ? found : { extents: found.extents.slice(0, count), all: false };
 }
 
 function dropOverlapping(change: MetadataTransaction, content: ContentId, start: number, end: number, { extents, all }: Overlapping): Step {
@@ -143,7 +175,7 @@ function dropOverlapping(change: MetadataTransaction, content: ContentId, start:
 }
 
 /** Drops up to CHANGE_STEP_ROWS extents from offset `from` on. `reached` is Infinity when none is left. */
-export function cutContent(change: MetadataTransaction, content: ContentId, from: number): Awaitable<Step> {
+function cutContent(change: MetadataTransaction, content: ContentId, from: number): Awaitable<Step> {
   return clearRange(change, content, from, Infinity);
 }
 
@@ -163,10 +195,39 @@ export function dropContent(change: MetadataTransaction, row: InodeRow): Awaitab
   if (row.allocatedBytes === 0) return;
   change.touch(row.ino);
   change.count(0, -row.allocatedBytes);
+  if (change.isInSnapshot(row.ino)) return dropSaving(change, row);
   return when(onlyExtent(change, row), (only) => {
     if (only === undefined) return dropExtents(change, row);
     dropExtent(change, row, only);
   });
+}
+
+async function dropSaving(change: MetadataTransaction, row: InodeRow): Promise<void> {
+  const { reached } = await dropFirstExtents(change, row);
+  if (reached < Infinity) change.put(garbageKey(row.ino, row.generation), encodeNumber(0));
+}
+
+/** Nothing writes to a dropped content again, so its holes need not be saved. */
+async function dropFirstExtents(change: MetadataTransaction, content: ContentId): Promise<Step> {
+  const [first] = await change.scan(extentRange(content.ino, content.generation, 0, undefined, 1));
+  if (first === undefined) return { droppedBytes: 0, reached: Infinity, inPlace: false };
+  return cutContent(change, content, parseExtentKey(first.key).offset);
+}
+
+/** Deletes the extended attributes of a removed inode. If a snapshot needs more than one step can save, a garbage row stands for the rest. */
+export async function dropXattrs(change: MetadataTransaction, ino: number): Promise<boolean> {
+  const garbage = garbageKey(ino, XATTRS_GENERATION);
+  let savedBytes = 0;
+  for await (const rows of pages(change, xattrRange(ino)))
+    for (const { key, value } of rows) {
+      if (savedBytes > 0 && savedBytes + change.entryBytes > CHANGE_STEP_BYTES) {
+        change.put(garbage, encodeNumber(0));
+        return false;
+      }
+      change.delete(key);
+      if (change.isInSnapshot(ino)) savedBytes += value.length;
+    }
+  return true;
 }
 
 function dropExtents(change: MetadataTransaction, row: InodeRow): Awaitable<void> {
@@ -177,25 +238,26 @@ function dropExtents(change: MetadataTransaction, row: InodeRow): Awaitable<void
 }
 
 /** Drops one batch of a content that has a garbage row. Returns true when the content and the row are gone. */
-export function dropGarbage(change: MetadataTransaction, content: ContentId): Awaitable<boolean> {
-  return when(cutContent(change, content, 0), ({ reached }) => {
-    const done = reached === Infinity;
-    if (done) change.delete(garbageKey(content.ino, content.generation));
-    return done;
-  });
+export async function dropGarbage(change: MetadataTransaction, content: ContentId): Promise<boolean> {
+  const { ino, generation } = content;
+  const done =
+    generation === XATTRS_GENERATION ? await dropXattrs(change, ino) : (await dropFirstExtents(change, content)).reached === Infinity;
+  if (done) change.delete(garbageKey(ino, generation));
+  return done;
 }
 
 /**
- * Runs one step of truncating a content at `offset`. The first step shortens the inode. A garbage row records that extents remain past its
- * end; they must be dropped before the file may grow again. Returns true when none is left.
+ * Runs one step of truncating a content at `offset`. The first step shortens the inode. A garbage row records the offset from which extents
+ * remain past its end; they must be dropped before the file may grow again. Returns true when none is left.
  */
 export async function cutStep(change: MetadataTransaction, ino: number, offset: number): Promise<boolean> {
   const row = await change.inode(ino);
   if (row === undefined) return true;
-  const { droppedBytes, reached } = await cutContent(change, row, offset);
+  const begun = row.size > offset ? undefined : await change.get(garbageKey(ino, row.generation));
+  const { droppedBytes, reached } = await cutContent(change, row, Math.max(offset, begun === undefined ? 0 : decodeNumber(begun)));
   const done = reached === Infinity;
   if (done) change.delete(garbageKey(ino, row.generation));
-  else change.put(garbageKey(ino, row.generation), encodeNumber(offset));
+  else change.put(garbageKey(ino, row.generation), encodeNumber(reached));
   change.count(0, -droppedBytes);
   const cut = changedInode(row, { size: Math.min(row.size, offset), allocatedBytes: row.allocatedBytes - droppedBytes });
   change.putInode(change.withChangedContent(cut));

@@ -9,13 +9,12 @@
 import { when, type Awaitable } from '../../base/async/awaitable.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { NumberMap } from '../../base/data/number-map.js';
-import { pages } from '../../index/kv/pages.js';
 import { changedInode, INODE_HAS_XATTRS, type InodeRow, ROOT_INO } from '../../index/schema/inode-row.js';
-import { orphanKey, packableKey, symlinkKey, xattrRange } from '../../index/schema/tables.js';
+import { orphanKey, packableKey, symlinkKey } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
 import type { Background } from '../../base/async/background.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
-import { dropContent } from '../content/content.js';
+import { dropContent, dropXattrs } from '../content/content.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import { LookupCounts } from './lookup-counts.js';
 import { fileType, S_IFLNK } from '../api/modes.js';
@@ -203,7 +202,9 @@ export class ActiveInodes {
       if (ino < this.#inheritedEnd || this.#lookups.has(ino)) this.#ghosts.set(ino, changedInode(row, { links: 0 }));
       if (this.#left.size > 0) this.#removeNextLeft();
     });
-    return when(dropContent(change, row), () => ((row.flags & INODE_HAS_XATTRS) === 0 ? undefined : removeXattrs(change, ino)));
+    return when(dropContent(change, row), () =>
+      (row.flags & INODE_HAS_XATTRS) === 0 ? undefined : dropXattrs(change, ino).then(() => undefined),
+    );
   }
 
   /** Drops an `ActiveInode` if it is unused. An unlinked file is then removed from the index. */
@@ -244,8 +245,4 @@ export class ActiveInodes {
     this.#left.delete(active);
     this.settleLater(active);
   }
-}
-
-async function removeXattrs(change: MetadataTransaction, ino: Ino): Promise<void> {
-  for await (const rows of pages(change, xattrRange(ino))) for (const { key } of rows) change.delete(key);
 }

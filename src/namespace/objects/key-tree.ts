@@ -38,7 +38,7 @@ async function newRow(change: MetadataTransaction, parent: Ino, mode: number, ow
  * Writes an inode and its name, and returns the inode's row.
  * @param cookie the place of a replaced entry in the directory's listing
  */
-async function addEntry(
+export async function addEntry(
   change: MetadataTransaction,
   parent: Ino,
   name: string,

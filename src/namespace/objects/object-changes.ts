@@ -66,22 +66,33 @@ export class ObjectChanges implements ObjectChangeFeed {
   }
 
   async run<T>(body: Body<T>): Promise<T> {
-    const { metadataStore, activity, checkWritable, now } = this.#options;
-    checkWritable();
-    return activity.during(async () => {
-      const { value } = await metadataStore.change(async (change) => {
-        change.onCommit(() => {
-          this.#notify(change);
-        });
-        const result = await body(change, now());
-        this.beforeCommit?.(outdatedBy(change, () => true));
-        return result;
-      });
+    return this.#options.activity.during(async () => {
+      const value = await this.commit(body);
       // A result may rest on earlier changes, as when a key is already deleted. The wait therefore covers those too.
-      for (const result of await allSettled([metadataStore.index.durable(), ...this.#notifying]))
-        if (result.status === 'rejected') throw result.reason;
+      await this.settled();
       return value;
     });
+  }
+
+  /** Works like `run`, without the wait. A caller with many transactions must call `settled` now and then, and at its end. */
+  async commit<T>(body: Body<T>): Promise<T> {
+    const { metadataStore, checkWritable, now } = this.#options;
+    checkWritable();
+    const { value } = await metadataStore.change(async (change) => {
+      change.onCommit(() => {
+        this.#notify(change);
+      });
+      const result = await body(change, now());
+      this.beforeCommit?.(outdatedBy(change, () => true));
+      return result;
+    });
+    return value;
+  }
+
+  /** Waits until all commits so far are durable, and known to the mount. */
+  async settled(): Promise<void> {
+    for (const result of await allSettled([this.#options.metadataStore.index.durable(), ...this.#notifying]))
+      if (result.status === 'rejected') throw result.reason;
   }
 
   #notify(change: MetadataTransaction): void {

@@ -38,6 +38,7 @@ import {
   REPACK_INTERVAL_MS,
 } from '../limits.js';
 import { PackQueue, type Pack } from './pack-queue.js';
+import { SavedQueue } from './saved-queue.js';
 
 /** A failed round is retried after this time. A full pool refuses packs until data is deleted. */
 const RETRY_MS = 60_000;
@@ -59,6 +60,7 @@ export class Packer {
   readonly #options: PackerOptions;
   readonly #packs: PackStore;
   readonly #queue: PackQueue;
+  readonly #savedQueue: SavedQueue;
   readonly #repacker: Repacker;
   readonly #packBytesMax: number;
   readonly #fresh = new FreshFiles();
@@ -82,6 +84,12 @@ export class Packer {
     // A file that was packed through the queue must not be packed from memory too.
     this.#packs = new PackStore({ ...options, onPacked: (ino) => this.#fresh.forget(ino) });
     this.#queue = new PackQueue({ ...options, onSkipped: () => (this.#waitingBytes ||= 1) }, this.#small);
+    const packBytesMin = options.storage.smallBytesMax;
+    this.#savedQueue = new SavedQueue({ ...options, stopped: () => this.#stopped, packBytesMin, packBytesMax: this.#packBytesMax });
+    options.metadataStore.snapshots.onPackable = (key, bytes) => {
+      this.#savedQueue.note(key);
+      this.#waitingBytes += bytes;
+    };
     this.#repacker = new Repacker({
       ...options,
       packs: this.#packs,
@@ -232,6 +240,13 @@ export class Packer {
     const mayLack = !storage.storesInFull;
     this.#waitingBytes = 0;
     await this.#packWaiting(storage.smallBytesMax);
+    await this.#packFiles(mayLack);
+    if (!this.#options.metadataStore.features.has('snapshots')) return;
+    if (!(await this.#savedQueue.packAll((extents) => this.#packs.store(extents, { mayLack })))) this.#waitingBytes ||= 1;
+  }
+
+  async #packFiles(mayLack: boolean): Promise<void> {
+    const { storage } = this.#options;
     let from: Buffer | undefined;
     for (let packs = 0; !this.#stopped; packs++) {
       // Data that is rewritten during packing would keep this loop running forever.

@@ -34,6 +34,7 @@ import { Locations } from './locations.js';
 import { isDirectory } from '../api/modes.js';
 import { INODE_CACHE_MAX, QUOTAS_MAX } from '../limits.js';
 import { Quotas } from './quotas.js';
+import { SnapshotSet } from './snapshot-set.js';
 
 const NO_COUNTERS: Counters = { inodes: 0, usedBytes: 0, nextIno: 1 };
 
@@ -41,6 +42,7 @@ export class MetadataStore {
   readonly index: IndexStore;
   readonly locations: Locations;
   readonly quotas = new Quotas();
+  readonly snapshots: SnapshotSet;
   /** The committed buckets, by their directories. The object store maintains them. */
   readonly buckets = new Map<number, BucketRow>();
   /** The optional features that the pool has used. */
@@ -64,17 +66,19 @@ export class MetadataStore {
 
   constructor(index: IndexStore, storage: Storage, log: Log) {
     this.index = index;
+    this.snapshots = new SnapshotSet(index);
     this.#storage = storage;
     this.#log = log;
     this.locations = new Locations(index, (location) => storage.current(location));
   }
 
   /**
-   * Reads the counters and quotas. It must be called first.
+   * Reads the counters, quotas and snapshots. It must be called first.
    * @returns why they cannot be trusted, if so; the caller must then allow no change, or inode numbers could repeat and quotas miscount
    */
   async load(): Promise<string | undefined> {
     for (const feature of await featuresOf(this.index)) this.features.add(feature);
+    const snapshotDamage = await this.snapshots.load();
     const row = await this.index.get(countersKey());
     try {
       if (row !== undefined) this.#counters = decodeCounters(row);
@@ -83,7 +87,7 @@ export class MetadataStore {
       if (!(error instanceof DecodeError)) throw error;
       return `the counters cannot be read: ${error.message}`;
     }
-    return this.#loadQuotas();
+    return (await this.#loadQuotas()) ?? snapshotDamage;
   }
 
   async #loadQuotas(): Promise<string | undefined> {
@@ -158,6 +162,7 @@ export class MetadataStore {
     }
     for (const [quota, row] of change.quotas.rows) this.quotas.set(quota, row);
     this.#counters = change.counters;
+    this.snapshots.totals = change.snapshotTotals;
     for (const ino of change.contents) this.onContent(ino);
     change.runEffects();
   }

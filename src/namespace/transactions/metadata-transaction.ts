@@ -3,6 +3,7 @@
  * collected as objects and written as rows at the end. Reads see the transaction's own writes.
  *
  * Every row that the transaction writes passes through `put` or `delete`. The index's transaction is private, so there is no other way.
+ * Those two methods save the old row if a snapshot shows it.
  *
  * Blob references are summed over the whole transaction, so a blob whose extents are split or moved costs at most one row. When the count
  * reaches zero, the location goes to the collector's queue; the transaction itself frees nothing (I5).
@@ -13,7 +14,7 @@ import { OperatingError } from '../../base/errors.js';
 import type { BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import { KiB } from '../../base/limits.js';
-import type { Transaction, Range, Row } from '../../index/api/index-store.js';
+import type { Transaction, Range, Row, IndexStore } from '../../index/api/index-store.js';
 import { encodeEndangered, encodeLocationRow, encodeReferences, referencesOf } from '../../index/schema/blob-rows.js';
 import type { DirentRow } from '../../index/schema/dirent-row.js';
 import { decodeDirent, encodeDirent, encodeOrder } from '../../index/schema/dirent-row.js';
@@ -21,6 +22,7 @@ import type { InodeRow } from '../../index/schema/inode-row.js';
 import { decodeInode, draftOf, encodeInode } from '../../index/schema/inode-row.js';
 import { objectKey, objectPartsKey } from '../../index/schema/object-rows.js';
 import { encodeQuota } from '../../index/schema/quota-row.js';
+import { encodeSnapshotTotals, snapshotTotalsKey, type SnapshotTotals } from '../../index/schema/snapshot-rows.js';
 import {
   blobKey,
   countersKey,
@@ -37,6 +39,8 @@ import { encodeCounters } from '../../index/schema/work-rows.js';
 import { encodeLocation } from '../../storage/format/location-codec.js';
 import type { PendingBlob, Locations } from './locations.js';
 import { QuotaChange, type Quotas } from './quotas.js';
+import { mayShow, RowSaver } from './row-saver.js';
+import type { SnapshotSet } from './snapshot-set.js';
 
 /** Upper estimates of the bytes that one collected inode and one collected blob add to the log entry. */
 const INODE_ENTRY_BYTES = 96;
@@ -66,6 +70,8 @@ export interface CommittedState {
   readonly counters: Counters;
   readonly locations: Locations;
   readonly quotas: Quotas;
+  readonly snapshots: SnapshotSet;
+  readonly index: Pick<IndexStore, 'get' | 'scan'>;
   readonly countsChanges: boolean;
   partialDrops: number;
   cachedInode(ino: number): InodeRow | undefined;
@@ -79,6 +85,8 @@ export class MetadataTransaction implements Transaction {
   /** The inodes whose extents were written or dropped. */
   readonly contents: number[] = [];
   counters: Counters;
+  readonly snapshots: SnapshotSet;
+  snapshotTotals: SnapshotTotals;
   /** Inodes that the transaction creates, moves, grows or removes are charged to these quotas at its end. */
   readonly quotas: QuotaChange;
   readonly #tx: Transaction;
@@ -87,18 +95,22 @@ export class MetadataTransaction implements Transaction {
   #references: Map<BlobId, number> | undefined;
   #names: Map<string, NameChange> | undefined;
   #registered: Map<BlobId, PendingBlob> | undefined;
+  #saver: RowSaver | undefined;
   readonly #effects: (() => void)[] = [];
 
   constructor(metadataStore: CommittedState, tx: Transaction) {
     this.#metadataStore = metadataStore;
     this.#tx = tx;
     this.counters = metadataStore.counters;
+    this.snapshots = metadataStore.snapshots;
+    this.snapshotTotals = this.snapshots.totals;
     this.quotas = new QuotaChange(metadataStore.quotas);
   }
 
   /** The estimated size of the log entry. */
   get entryBytes(): number {
-    return this.#tx.entryBytes + this.inodes.size * INODE_ENTRY_BYTES + (this.#references?.size ?? 0) * BLOB_ENTRY_BYTES;
+    const collected = this.inodes.size * INODE_ENTRY_BYTES + (this.#references?.size ?? 0) * BLOB_ENTRY_BYTES;
+    return this.#tx.entryBytes + collected + (this.#saver?.entryBytes ?? 0);
   }
 
   get(key: Uint8Array): Awaitable<Buffer | undefined> {
@@ -111,12 +123,29 @@ export class MetadataTransaction implements Transaction {
 
   /** Writes one row. Inodes, names, quotas and references are cached or counted, so callers change them with the methods below. */
   put(key: Uint8Array, value: Uint8Array): void {
+    this.#save(key);
     this.#tx.put(key, value);
   }
 
   /** Deletes one row; see `put`. */
   delete(key: Uint8Array): void {
+    this.#save(key);
     this.#tx.delete(key);
+  }
+
+  #save(key: Uint8Array): void {
+    const { newestId } = this.snapshots;
+    if (newestId > 0 && mayShow(newestId, key)) (this.#saver ??= new RowSaver(newestId)).add(key);
+  }
+
+  /** Returns true if a snapshot may show this inode, so that its bytes must be saved before they are dropped (I12). */
+  isInSnapshot(ino: number): boolean {
+    return ino < this.snapshots.newestId;
+  }
+
+  /** Adjusts the bytes of saved extents. A wrong total is for `check` to repair. */
+  countSaved(bytes: number): void {
+    this.snapshotTotals = { ...this.snapshotTotals, savedBytes: Math.max(0, this.snapshotTotals.savedBytes + bytes) };
   }
 
   inode(ino: number): Awaitable<InodeRow | undefined> {
@@ -247,6 +276,7 @@ export class MetadataTransaction implements Transaction {
     return when(isCharged ? this.#chargeQuotas() : undefined, () =>
       when(this.#references && each(this.#references, ([blob, count]) => this.#settle(blob, count)), () => {
         this.#putRows();
+        return this.#saver?.save(this.#metadataStore.index, this.#tx);
       }),
     );
   }
@@ -257,6 +287,7 @@ export class MetadataTransaction implements Transaction {
       else this.put(inodeKey(ino), encodeInode(row));
     }
     if (this.counters !== this.#metadataStore.counters) this.put(countersKey(), encodeCounters(this.counters));
+    if (this.snapshotTotals !== this.snapshots.totals) this.put(snapshotTotalsKey(), encodeSnapshotTotals(this.snapshotTotals));
   }
 
   #chargeQuotas(): Awaitable<void> {

@@ -16,12 +16,12 @@ import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Extent } from '../../index/schema/extent-row.js';
 import { sliceExtent } from '../../index/schema/extent-row.js';
 import { changedInode, type InodeRow } from '../../index/schema/inode-row.js';
-import { extentRange, packableKey } from '../../index/schema/tables.js';
+import { packableKey } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
 import type { Storage } from '../../storage/api/storage.js';
 import type { BlobWriter } from '../content/blob-writer.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
-import { clearRange, cutContent, dropContent, putExtent, type Step as Cleared, cutStep } from '../content/content.js';
+import { clearRange, dropContent, putExtent, type Step as Cleared, cutStep } from '../content/content.js';
 import type { FreshExtent, FreshFile } from '../packing/fresh-files.js';
 import type { WriteBuffer } from '../inodes/write-buffer.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
@@ -91,7 +91,7 @@ export interface CommitterOptions {
 export class Committer {
   readonly #options: CommitterOptions;
   readonly #planner: CommitPlanner;
-  /** Truncations that an error interrupted. Their remaining extents must be dropped before the file grows again. */
+  /** Truncations that are in progress, or that an error interrupted. Their remaining extents must be dropped before the file grows again. */
   readonly #unfinishedCuts = new Map<number, number>();
 
   constructor(options: CommitterOptions) {
@@ -187,13 +187,11 @@ export class Committer {
 
   /** Writes the prepared extents to the index. */
   #apply(active: ActiveInode, writeBuffer: WriteBuffer, prepared: Prepared): Awaitable<void> {
-    const { cutOffset } = writeBuffer;
-    const cuts = cutOffset > 0 && cutOffset < active.row.size;
-    const cut = cuts || this.#unfinishedCuts.has(active.ino) ? this.#cutLong(active, cuts ? cutOffset : undefined) : undefined;
-    return when(cut, () =>
-      when(this.#applyStep(active, writeBuffer, prepared, undefined), (stepped) =>
-        stepped.next === undefined && !stepped.stagedLeft ? undefined : this.#applyRest(active, writeBuffer, prepared, stepped),
-      ),
+    return when(this.#unfinishedCuts.has(active.ino) ? this.#finishCut(active) : undefined, () =>
+      when(this.#applyStep(active, writeBuffer, prepared, undefined), (stepped) => {
+        if (this.#unfinishedCuts.has(active.ino)) return this.#apply(active, writeBuffer, prepared);
+        return stepped.next === undefined && !stepped.stagedLeft ? undefined : this.#applyRest(active, writeBuffer, prepared, stepped);
+      }),
     );
   }
 
@@ -212,8 +210,13 @@ export class Committer {
     const changed = this.#options.metadataStore.change((change) =>
       when(change.inode(active.ino), (row) => {
         if (row === undefined || writeBuffer.dead) return { next: undefined, stagedLeft: true, gone: true };
-        const shortened = from === undefined && writeBuffer.cutOffset < row.size ? this.#shortened(change, writeBuffer, row) : row;
-        return when(shortened, (now) => this.#step(change, active, writeBuffer, prepared, from, now));
+        const shortened =
+          from === undefined && writeBuffer.cutOffset < row.size ? this.#shortened(change, active, writeBuffer.cutOffset, row) : row;
+        return when(shortened, (now) =>
+          now === undefined
+            ? { next: undefined, stagedLeft: true, gone: false }
+            : this.#step(change, active, writeBuffer, prepared, from, now),
+        );
       }),
     );
     return when(changed, ({ value, position }) => {
@@ -223,19 +226,25 @@ export class Committer {
     });
   }
 
-  /** Returns the row after the buffer's truncation. A content truncated to zero is replaced by a new, empty generation. */
-  #shortened(change: MetadataTransaction, writeBuffer: WriteBuffer, before: InodeRow): Awaitable<InodeRow> {
+  /**
+   * Returns the row after the buffer's truncation, or undefined if that needs further steps. A content truncated to zero is replaced by a
+   * new, empty generation.
+   */
+  #shortened(change: MetadataTransaction, active: ActiveInode, cutOffset: number, before: InodeRow): Awaitable<InodeRow | undefined> {
+    if (cutOffset > 0) return this.#cut(change, active, cutOffset);
     const row = change.withChangedContent(before);
-    const { cutOffset } = writeBuffer;
-    if (cutOffset === 0)
-      return when(dropContent(change, row), () =>
-        changedInode(row, { size: 0, allocatedBytes: 0, generation: row.allocatedBytes === 0 ? row.generation : row.generation + 1 }),
-      );
-    return when(cutContent(change, row, cutOffset), ({ droppedBytes, reached }) => {
-      assert(reached === Infinity, 'a long cut was not made before');
-      change.count(0, -droppedBytes);
-      return changedInode(row, { size: cutOffset, allocatedBytes: row.allocatedBytes - droppedBytes });
+    return when(dropContent(change, row), () => changedInode(row, { size: 0, allocatedBytes: 0, generation: row.generation + 1 }));
+  }
+
+  /** Runs one step of a truncation, and returns the row if that was the last. */
+  async #cut(change: MetadataTransaction, active: ActiveInode, offset: number): Promise<InodeRow | undefined> {
+    const done = await cutStep(change, active.ino, offset);
+    change.onCommit(() => {
+      active.contentVersion++;
+      if (done) this.#unfinishedCuts.delete(active.ino);
+      else this.#unfinishedCuts.set(active.ino, offset);
     });
+    return done ? change.inode(active.ino) : undefined;
   }
 
   /** Writes as many extents from `from` on as one step allows. In the result, `next` is undefined after the last step. */
@@ -331,30 +340,14 @@ export class Committer {
     });
   }
 
-  /** A truncation that drops too many extents for one transaction runs first, in steps. After a crash, `finishCuts` completes it. */
-  async #cutLong(active: ActiveInode, cutOffset: number | undefined): Promise<void> {
+  /** A truncation that is too large for one transaction ends before the writes that follow it. After a crash, `finishCuts` completes it. */
+  async #finishCut(active: ActiveInode): Promise<void> {
     const { metadataStore, clock } = this.#options;
-    const { ino } = active;
-    const { generation } = active.row;
-    let offset = this.#unfinishedCuts.get(ino);
-    if (cutOffset !== undefined) {
-      const rows = await metadataStore.index.scan(extentRange(ino, generation, cutOffset, undefined, CHANGE_STEP_ROWS));
-      if (rows.length === CHANGE_STEP_ROWS) offset = Math.min(offset ?? Infinity, cutOffset);
+    const offset = must(this.#unfinishedCuts.get(active.ino), 'the caller has found it');
+    while (this.#unfinishedCuts.has(active.ino)) {
+      await clock.yield();
+      const { position } = await metadataStore.change((change) => this.#cut(change, active, offset));
+      if (position > 0) active.position = position;
     }
-    if (offset === undefined) return;
-    const from = offset;
-    this.#unfinishedCuts.set(ino, from);
-    for (let done = false; !done;) {
-      const step = await metadataStore.change((change) => {
-        change.onCommit(() => {
-          active.contentVersion++;
-        });
-        return cutStep(change, ino, from);
-      });
-      if (step.position > 0) active.position = step.position;
-      done = step.value;
-      if (!done) await clock.yield();
-    }
-    this.#unfinishedCuts.delete(ino);
   }
 }

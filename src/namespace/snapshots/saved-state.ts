@@ -1,0 +1,154 @@
+/** Reads the rows and contents of the tree as they were at a snapshot, by merging what was saved since then over the live rows. */
+import type { Clock } from '../../base/async/clock.js';
+import { CHANGE_STEP_BYTES } from '../../base/limits.js';
+import type { IndexStore, Range, Row } from '../../index/api/index-store.js';
+import { compareKeys, keyAfter, prefixEnd } from '../../index/kv/keys.js';
+import { decodeDirent, type DirentRow } from '../../index/schema/dirent-row.js';
+import type { Extent } from '../../index/schema/extent-row.js';
+import { decodeInode, type InodeRow } from '../../index/schema/inode-row.js';
+import {
+  decodeSavedRange,
+  decodeSavedRow,
+  savedRangeKey,
+  savedRangesPrefix,
+  savedRowKey,
+  savedRowRange,
+} from '../../index/schema/snapshot-rows.js';
+import { direntKey, extentRange, inodeKey } from '../../index/schema/tables.js';
+import { extentOfRow, type ContentId } from '../content/content.js';
+import { clipped, savedContent, savedIn, slices, without, type Span } from '../content/saved-ranges.js';
+import { isNamed } from '../transactions/snapshot-set.js';
+
+export type Source = Pick<IndexStore, 'get' | 'scan'>;
+
+/** The least number of saved rows that a scan reads at a time. */
+const SAVED_ROWS_MIN = 32;
+/** The extents that are read at a time. Inline ones have up to 128 KiB each. */
+const EXTENT_ROWS = 32;
+/** The ranges of a content that one call pieces together. */
+const PIECES_MAX = 256;
+
+/** Extents in order, cut to the range that was asked for. The list is complete up to `end`, which is past the start of that range. */
+export interface Extents {
+  readonly extents: readonly Extent[];
+  readonly end: number;
+}
+
+/** Returns the first extents in a range of a content. */
+export async function extentsIn(from: Source, { ino, generation }: ContentId, { start, end }: Span): Promise<Extents> {
+  const before = start === 0 ? [] : await from.scan(extentRange(ino, generation, 0, start, 1, true));
+  const rows = await from.scan(extentRange(ino, generation, start, end, EXTENT_ROWS));
+  return limited(slices([...before, ...rows].map(extentOfRow), [{ start, end }]), rows.length < EXTENT_ROWS ? end : undefined);
+}
+
+/** Shortens a list to what one transaction can write. Without `end`, the list is complete up to its last extent. */
+function limited(all: readonly Extent[], end: number | undefined): Extents {
+  let inlineBytes = 0;
+  const count = all.findIndex(({ kind, bytes }, at) => {
+    if (kind === 'inline') inlineBytes += bytes;
+    return at >= PIECES_MAX || (at > 0 && inlineBytes > CHANGE_STEP_BYTES);
+  });
+  const extents = count < 0 ? all : all.slice(0, count);
+  const last = extents.at(-1);
+  return { extents, end: (count < 0 ? end : undefined) ?? (last?.offset ?? 0) + (last?.bytes ?? 0) };
+}
+
+export class SavedState {
+  /**
+   * @param id that of the snapshot, or Infinity for the live rows
+   * @param clock is used to yield during a long scan
+   */
+  constructor(
+    private readonly source: Source,
+    readonly id: number,
+    private readonly clock: Pick<Clock, 'yield'>,
+  ) {}
+
+  /** The live row is read first. If a commit replaces it between the two reads, it saves the row, so no lock is needed. */
+  async get(key: Uint8Array): Promise<Buffer | undefined> {
+    const live = await this.source.get(key);
+    const [saved] = this.id === Infinity ? [] : await this.source.scan(savedRowRange(key, this.id, 1));
+    return saved === undefined ? live : decodeSavedRow(saved).value;
+  }
+
+  /** Scans forward, in a range of one of the saved tables. */
+  async scan({ start, end, limit }: Range): Promise<Row[]> {
+    if (this.id === Infinity) return this.source.scan({ start, end, limit });
+    const found: Row[] = [];
+    for (let from = start; ; await this.clock.yield()) {
+      const { rows, next } = await this.#page({ start: from, end, limit });
+      found.push(...rows);
+      if (next === undefined || found.length >= limit) return found.slice(0, limit);
+      from = next;
+    }
+  }
+
+  /** Returns the rows up to `next`, or to the end of the range. */
+  async #page(range: Range): Promise<{ rows: Row[]; next: Buffer | undefined }> {
+    const live = await this.source.scan(range);
+    const lastLive = live.length < range.limit ? undefined : live.at(-1);
+    const liveEnd = lastLive && keyAfter(lastLive.key);
+    const limit = Math.max(SAVED_ROWS_MIN, 2 * range.limit);
+    const savedRange = { start: savedRowKey(range.start, 0), end: savedRowKey(liveEnd ?? range.end, 0), limit };
+    const saved = (await this.source.scan(savedRange)).map(decodeSavedRow);
+    const merged = new Map<string, { key: Buffer; value: Buffer | undefined }>(live.map((row) => [row.key.toString('latin1'), row]));
+    for (const row of saved.toReversed()) if (row.id >= this.id) merged.set(row.key.toString('latin1'), row);
+    // The page may end among the saved rows of one key.
+    const cut = saved.length < limit ? undefined : saved.at(-1)?.key;
+    if (cut !== undefined) merged.set(cut.toString('latin1'), { key: cut, value: await this.get(cut) });
+    const rows = [...merged.values()].flatMap(({ key, value }) =>
+      value === undefined || (cut !== undefined && compareKeys(key, cut) > 0) ? [] : { key, value },
+    );
+    return { rows: rows.sort((a, b) => compareKeys(a.key, b.key)), next: cut === undefined ? liveEnd : keyAfter(cut) };
+  }
+
+  /** Returns the row of an inode that has a name. */
+  async inode(ino: number): Promise<InodeRow | undefined> {
+    const value = ino < this.id ? await this.get(inodeKey(ino)) : undefined;
+    const row = value && decodeInode(ino, value);
+    return isNamed(row) ? row : undefined;
+  }
+
+  async dirent(parent: number, name: string): Promise<DirentRow | undefined> {
+    const value = parent < this.id ? await this.get(direntKey(parent, name)) : undefined;
+    return value && decodeDirent(value);
+  }
+
+  /** Returns the first snapshot from `id` on for which ranges of a content are saved, or Infinity. */
+  async firstSaving({ ino, generation }: ContentId, id = this.id): Promise<number> {
+    const end = prefixEnd(savedRangesPrefix(ino, generation));
+    const [row] = await this.source.scan({ start: savedRangeKey({ ino, generation, id, start: 0 }), end, limit: 1 });
+    return row === undefined ? Infinity : decodeSavedRange(row).id;
+  }
+
+  /**
+   * Returns the first extents in a range of a file. Each byte comes from the first snapshot that has saved it, or else from the live
+   * content. The source must not change meanwhile: it is a view, or the caller holds the lock of the `MetadataStore`.
+   */
+  async extents(content: ContentId, range: Span): Promise<Extents> {
+    const { source } = this;
+    let { end } = range;
+    let left: Span[] = [range];
+    const found: Extent[] = [];
+    for (let id = this.id; ; id++) {
+      const [first, last] = [left[0], left.at(-1)];
+      if (first === undefined || last === undefined) break;
+      const wanted = { start: first.start, end: last.end };
+      if (id < Infinity) id = await this.firstSaving(content, id);
+      const saved = id === Infinity ? { spans: [wanted], reached: wanted.end } : await savedIn(source, content, id, wanted);
+      if (saved.reached < wanted.end) end = saved.reached;
+      const rest = without(left, saved.spans);
+      const taken = clipped(without(left, rest), range.start, end);
+      const span = { start: taken[0]?.start ?? 0, end: taken.at(-1)?.end ?? 0 };
+      if (taken.length > 0) {
+        const run = await extentsIn(source, id === Infinity ? content : savedContent(content.ino, id), span);
+        if (run.end < span.end) end = run.end;
+        found.push(...slices(run.extents, taken));
+      }
+      end = Math.min(end, rest[PIECES_MAX]?.start ?? end);
+      left = clipped(rest, range.start, end);
+    }
+    found.sort((a, b) => a.offset - b.offset);
+    return limited(slices(found, [{ start: range.start, end }]), end);
+  }
+}

@@ -1,0 +1,132 @@
+/** The committed snapshots of a pool, in memory. Transactions ask it whether, and for which snapshot, they must save what they replace. */
+import { LRUCache } from 'lru-cache';
+import { DecodeError } from '../../base/data/bytes.js';
+import type { IndexStore } from '../../index/api/index-store.js';
+import { pages } from '../../index/kv/pages.js';
+import { decodeInode, INODE_HIDDEN, type InodeRow } from '../../index/schema/inode-row.js';
+import {
+  decodeSavedRow,
+  decodeSnapshot,
+  decodeSnapshotTotals,
+  savedRowRange,
+  snapshotTotalsKey,
+  type SnapshotRow,
+  type SnapshotTotals,
+} from '../../index/schema/snapshot-rows.js';
+import { inodeKey, parseNumberKey, tableRange, TABLES } from '../../index/schema/tables.js';
+import { CHANGE_STEP_ROWS } from '../../base/limits.js';
+import { VIEWED_CONTENTS_MAX } from '../limits.js';
+
+/** A snapshot that shows a content, and the size that the file has in it. */
+export interface Viewer {
+  readonly id: number;
+  readonly size: number;
+}
+
+/** Returns true if the inode has a name. */
+export function isNamed(row: InodeRow | undefined): row is InodeRow {
+  return row !== undefined && row.links > 0 && (row.flags & INODE_HIDDEN) === 0;
+}
+
+export class SnapshotSet {
+  /** In order of their ids. */
+  live: readonly SnapshotRow[] = [];
+  /** The snapshots whose saved rows and ranges are still being released, in the same order. */
+  deleted: readonly SnapshotRow[] = [];
+  /** The id of the last live snapshot, or 0. No snapshot has an inode with this number or a higher one. */
+  newestId = 0;
+  totals: SnapshotTotals = { lastSlot: 0, savedBytes: 0 };
+  /** Is called when a commit has saved inline data that is worth packing, with its key in the packer's queue. */
+  onPackable: (key: Buffer, bytes: number) => void = () => undefined;
+  /** These stay true until the set of snapshots changes. */
+  readonly #viewers = new LRUCache<string, readonly Viewer[]>({ max: VIEWED_CONTENTS_MAX });
+
+  constructor(private readonly index: Pick<IndexStore, 'get' | 'scan'>) {}
+
+  /** Reads the rows, and returns a description of the damage if one cannot be read. */
+  async load(): Promise<string | undefined> {
+    let damage: string | undefined;
+    const decoded = <T>(decode: () => T): T | undefined => {
+      try {
+        return decode();
+      } catch (error) {
+        if (!(error instanceof DecodeError)) throw error;
+        damage = `a row of the snapshots cannot be read: ${error.message}`;
+        return undefined;
+      }
+    };
+    const all: SnapshotRow[] = [];
+    for await (const rows of pages(this.index, tableRange(TABLES.snapshot, CHANGE_STEP_ROWS)))
+      for (const row of rows) {
+        // Repairs must go on saving rows for a snapshot whose own row is damaged.
+        const snapshot = decoded(() => decodeSnapshot(row)) ?? decoded(() => unknownSnapshot(parseNumberKey(row.key)));
+        if (snapshot !== undefined) all.push(snapshot);
+      }
+    this.#replaceAll(all);
+    const value = await this.index.get(snapshotTotalsKey());
+    if (value !== undefined) this.totals = decoded(() => decodeSnapshotTotals(value)) ?? this.totals;
+    return damage;
+  }
+
+  /** Records a committed row; undefined removes it. */
+  set(id: number, row: SnapshotRow | undefined): void {
+    const others = [...this.live, ...this.deleted].filter((each) => each.id !== id);
+    this.#replaceAll(row === undefined ? others : [...others, row]);
+  }
+
+  #replaceAll(all: SnapshotRow[]): void {
+    all.sort((a, b) => a.id - b.id);
+    this.live = all.filter(({ deleted }) => !deleted);
+    this.deleted = all.filter(({ deleted }) => deleted);
+    this.newestId = this.live.at(-1)?.id ?? 0;
+    this.#viewers.clear();
+  }
+
+  /** Returns the id of the last live snapshot up to `id`, or 0. */
+  upTo(id: number): number {
+    return this.live.findLast((each) => each.id <= id)?.id ?? 0;
+  }
+
+  /** Returns the id of the first live snapshot after `id`, or Infinity. */
+  after(id: number): number {
+    return this.live.find((each) => each.id > id)?.id ?? Infinity;
+  }
+
+  /**
+   * Returns the snapshots for which bytes of a content are saved, newest first. A byte belongs to the newest snapshot that shows it, so each
+   * snapshot in the list has a larger size than the one before it. The caller holds the lock of the `MetadataStore`.
+   * @param below only snapshots with lower ids count
+   */
+  async viewersOf({ ino, generation }: Pick<InodeRow, 'ino' | 'generation'>, below = Infinity): Promise<readonly Viewer[]> {
+    const name = `${ino}/${generation}/${below}`;
+    const known = this.#viewers.get(name);
+    if (known !== undefined) return known;
+    const key = inodeKey(ino);
+    const states: { id: number; value: Buffer | undefined }[] = [];
+    for await (const rows of pages(this.index, savedRowRange(key, 0, CHANGE_STEP_ROWS))) states.push(...rows.map(decodeSavedRow));
+    states.push({ id: Infinity, value: await this.index.get(key) });
+    const viewers: Viewer[] = [];
+    for (const [at, { id: last, value }] of [...states.entries()].reverse()) {
+      // Each state is that of the snapshots after the previous state's id, up to its own.
+      const id = this.upTo(Math.min(last, below - 1));
+      if (value === undefined || id <= Math.max(ino, states[at - 1]?.id ?? 0)) continue;
+      const row = decodeInode(ino, value);
+      if (isNamed(row) && row.generation === generation && row.size > (viewers.at(-1)?.size ?? 0)) viewers.push({ id, size: row.size });
+    }
+    this.#viewers.set(name, viewers);
+    return viewers;
+  }
+}
+
+/** Stands for a snapshot whose row is damaged or lost. */
+export function unknownSnapshot(id: number): SnapshotRow {
+  return {
+    id,
+    slot: 0,
+    name: `recovered-${id}`,
+    created: { seconds: 0, nanoseconds: 0 },
+    heldUntilSeconds: 0,
+    scheduled: false,
+    deleted: false,
+  };
+}
