@@ -31,6 +31,7 @@ const verbs = new Map<string, () => Promise<Add>>([
   ['s3', async () => (await import('./s3/s3.js')).addS3],
   ['key', async () => (await import('./s3/key.js')).addKey],
   ['bucket', async () => (await import('./s3/bucket.js')).addBucket],
+  ['versions', async () => (await import('./s3/versions.js')).addVersions],
   ['settings', async () => (await import('./pools/settings.js')).addSettings],
   ['check', async () => (await import('./maintenance/check.js')).addCheck],
   ['recover', async () => (await import('./maintenance/recover.js')).addRecover],

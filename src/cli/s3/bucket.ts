@@ -1,7 +1,7 @@
-/** `ostraka bucket`: creates, lists and deletes S3 buckets. */
+/** `ostraka bucket`: creates, configures, lists and deletes S3 buckets. */
 import { stat } from 'node:fs/promises';
 import { posix, resolve } from 'node:path';
-import type { Command } from 'commander';
+import { Option, type Command } from 'commander';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import type { ControlClient } from '../../daemon/client/control-client.js';
 import { requestStatus } from '../../daemon/client/pool-status.js';
@@ -10,6 +10,7 @@ import type { BucketReport } from '../../daemon/control/s3-report.js';
 import type { Context } from '../shared/context.js';
 import { allPages } from '../shared/pages.js';
 import { withPool } from '../shared/with-pool.js';
+import { addVersioningOptions, parseVersioning, printVersioning, versioningCells, type VersioningArguments } from './bucket-versioning.js';
 import { formatDay, parseOwner, type OwnerArguments } from './common.js';
 
 const CREATE_HELP = `
@@ -21,6 +22,17 @@ Buckets cannot be nested.
 Example:
   ostraka bucket create photos backups --owner backup
   ostraka bucket create photos raw --path /srv/photos/raw --uid 1000 --gid 1000
+  ostraka bucket create photos vault --object-lock --retention 30d
+`;
+
+const SET_HELP = `
+Options that are not given keep their values. Versioning can be suspended but
+not removed, and a bucket with Object Lock cannot be suspended. A change of
+--retention applies only to versions that are written later.
+
+Example:
+  ostraka bucket set photos backups --versioning
+  ostraka bucket set photos backups --object-lock --retention 90d --compliance
 `;
 
 const DELETE_HELP = `
@@ -36,7 +48,7 @@ export function addBucket(program: Command, context: Context): void {
   const { output } = context;
   const buckets = program.command('bucket').description('manage the buckets of the S3 API');
   buckets.addHelpText('after', '\nExample:\n  ostraka bucket create photos backups --owner backup\n');
-  buckets
+  const create = buckets
     .command('create')
     .description('create a bucket, or publish an existing directory as one')
     .argument('<NAME>', 'the pool')
@@ -47,20 +59,24 @@ export function addBucket(program: Command, context: Context): void {
     .option('--gid <NUMBER>', 'the group of those files')
     .option('--json', 'print JSON')
     .addHelpText('after', CREATE_HELP)
-    .action(async (pool: string, name: string, options: OwnerArguments & { path?: string; owner?: string }) => {
+    .action(async (pool: string, name: string, options: OwnerArguments & VersioningArguments & { path?: string; owner?: string }) => {
       const { path, owner } = options;
       const ids = parseOwner(options);
+      const versioning = parseVersioning(options);
       const made = await withPool(context, pool, 'bucket create', async (client) => {
         const directory = path === undefined ? undefined : await locate(context, client, pool, path);
-        return (await client.request({ verb: 'bucket-create', name, directory, owner, ...ids })) as BucketReport;
+        return (await client.request({ verb: 'bucket-create', name, directory, owner, ...ids, versioning })) as BucketReport;
       });
       output.line(`Bucket "${name}" is the directory ${made.path ?? '?'} of pool "${pool}".`);
       if (made.owner === null) output.remark('It was given no --owner, so only admins can use it.');
+      printVersioning(output, made);
       output.result({ pool, ...made });
     });
+  addVersioningOptions(create);
+  addSet(buckets, context);
   buckets
     .command('list')
-    .description('list the buckets and their directories')
+    .description('list the buckets with their directories, versioning and Object Lock')
     .argument('<NAME>', 'the pool')
     .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  ostraka bucket list photos\n')
@@ -68,7 +84,7 @@ export function addBucket(program: Command, context: Context): void {
       const all = await withPool(context, pool, 'bucket list', (client) => allPages<BucketReport>(client, 'bucket-list'), { quiet: true });
       if (options.json === true) output.json(all);
       else if (all.length === 0) output.line('There are no buckets. Create one with "ostraka bucket create".');
-      else output.table(['BUCKET', 'DIRECTORY', 'OWNER', 'UID:GID', 'CREATED'], all.map(rowOf));
+      else output.table(['BUCKET', 'DIRECTORY', 'OWNER', 'UID:GID', 'CREATED', 'VERSIONING', 'LOCK'], all.map(rowOf));
     });
   buckets
     .command('delete')
@@ -84,6 +100,28 @@ export function addBucket(program: Command, context: Context): void {
       const kept = keepFiles || gone.published;
       output.line(`Deleted the bucket "${name}".${kept ? ` Its files remain in ${gone.path ?? '?'} of pool "${pool}".` : ''}`);
       output.result({ pool, ...gone, files_kept: kept });
+    });
+}
+
+function addSet(buckets: Command, context: Context): void {
+  const set = buckets
+    .command('set')
+    .description("change a bucket's versioning and Object Lock")
+    .argument('<NAME>', 'the pool')
+    .argument('<BUCKET>', 'the name of the bucket');
+  addVersioningOptions(set);
+  set
+    .addOption(
+      new Option('--suspend-versioning', 'make no further versions; the existing ones stay').conflicts(['versioning', 'objectLock']),
+    )
+    .option('--json', 'print JSON')
+    .addHelpText('after', SET_HELP)
+    .action(async (pool: string, name: string, options: VersioningArguments) => {
+      const versioning = parseVersioning(options) ?? set.error('error: give an option to change, such as --versioning');
+      const request = { verb: 'bucket-set', name, versioning } as const;
+      const bucket = (await withPool(context, pool, 'bucket set', (client) => client.request(request))) as BucketReport;
+      printVersioning(context.output, bucket);
+      context.output.result({ pool, ...bucket });
     });
 }
 
@@ -107,6 +145,14 @@ async function locate({ folders }: Context, client: ControlClient, pool: string,
   return inside;
 }
 
-function rowOf({ bucket, path, owner, uid, gid, created_at: created }: BucketReport): string[] {
-  return [bucket, path ?? '?', owner ?? '-', uid === null || gid === null ? '-' : `${uid}:${gid}`, formatDay(created)];
+function rowOf(report: BucketReport): string[] {
+  const { bucket, path, owner, uid, gid, created_at: created } = report;
+  return [
+    bucket,
+    path ?? '?',
+    owner ?? '-',
+    uid === null || gid === null ? '-' : `${uid}:${gid}`,
+    formatDay(created),
+    ...versioningCells(report),
+  ];
 }

@@ -5,6 +5,7 @@
 import * as v from 'valibot';
 import { OperatingError, type ErrnoName } from '../../base/errors.js';
 import { integer } from '../../base/data/schemas.js';
+import { BYPASS_CHOICES, DEFAULT_RETENTION_MAX } from '../../frontend/s3/api/object-lock.js';
 import { s3SettingsSchema } from '../config/s3-settings.js';
 import { settingsSchema } from '../config/settings.js';
 
@@ -22,6 +23,20 @@ export const OWNER_ID_MAX = 2 ** 32 - 2;
 const ownerFields = { uid: v.optional(integer(0, OWNER_ID_MAX)), gid: v.optional(integer(0, OWNER_ID_MAX)) };
 const inoSchema = integer(1);
 const limitSchema = v.optional(v.nullable(integer(0, Number.MAX_SAFE_INTEGER - 1)));
+const objectFields = { bucket: v.string(), key: v.string() };
+const retentionSchema = v.strictObject({
+  mode: v.picklist(['governance', 'compliance']),
+  count: integer(1, DEFAULT_RETENTION_MAX.days),
+  unit: v.picklist(['days', 'years']),
+});
+/** An omitted value is unchanged. */
+const versioningSchema = v.strictObject({
+  state: v.optional(v.picklist(['enabled', 'suspended'])),
+  objectLock: v.optional(v.literal(true)),
+  defaultRetention: v.optional(v.nullable(retentionSchema)),
+  bypass: v.optional(v.picklist(BYPASS_CHOICES)),
+});
+export type VersioningRequest = v.InferOutput<typeof versioningSchema>;
 
 export const requestSchema = v.variant('verb', [
   /** → StatusReport */
@@ -82,11 +97,30 @@ export const requestSchema = v.variant('verb', [
     directory: v.optional(v.union([inoSchema, v.string()])),
     owner: v.optional(v.string()),
     ...ownerFields,
+    versioning: v.optional(versioningSchema),
   }),
+  /** → BucketReport */
+  v.strictObject({ verb: v.literal('bucket-set'), name: v.string(), versioning: versioningSchema }),
   /** → a Page of BucketReport */
   v.strictObject({ verb: v.literal('bucket-list'), after: v.string() }),
   /** → BucketReport */
   v.strictObject({ verb: v.literal('bucket-delete'), name: v.string(), keepFiles: v.boolean() }),
+  /** Finds the bucket and key of the path `rest` below the directory `ino`. The path need not exist. → ObjectPlace */
+  v.strictObject({ verb: v.literal('version-locate'), ino: inoSchema, rest: v.string() }),
+  /** Lists the versions of a key or, with `below`, of all keys that begin with it. → VersionPage */
+  v.strictObject({
+    verb: v.literal('version-list'),
+    ...objectFields,
+    below: v.boolean(),
+    /** This key is in base64, because it may contain a NUL. */
+    after: v.optional(v.strictObject({ key: v.string(), id: v.string() })),
+  }),
+  /** → VersionPiece, starting at the offset `from` */
+  v.strictObject({ verb: v.literal('version-read'), ...objectFields, id: v.string(), from: integer(0) }),
+  /** Makes a copy of a version the current one. → VersionReport of the copy */
+  v.strictObject({ verb: v.literal('version-restore'), ...objectFields, id: v.string() }),
+  /** → {} */
+  v.strictObject({ verb: v.literal('version-delete'), ...objectFields, id: v.string() }),
   /** Reports the progress of a stop. Connect beforehand, because a closing daemon accepts no connections. → StopProgress */
   v.strictObject({ verb: v.literal('stop-progress') }),
   /** Makes everything durable, then executes `command` with the daemon's arguments to take over the mount. → { pid, served }, before that */

@@ -1,4 +1,7 @@
-/** The S3 server, its keys and its buckets, as `--json` prints them. The field names are stable. Times are seconds since 1970. */
+/** The S3 server, its keys, its buckets and their versions, as `--json` prints them. The field names are stable. Times are seconds since 1970. */
+import type { Time } from '../../base/async/clock.js';
+import type { Bypass } from '../../frontend/s3/api/object-lock.js';
+import type { Retention } from '../../namespace/api/locks.js';
 import { formatListen, type S3Settings } from '../config/s3-settings.js';
 
 export interface S3Report {
@@ -56,6 +59,47 @@ export interface BucketReport {
   readonly uid: number | null;
   readonly gid: number | null;
   readonly created_at: number;
+  /** Null if versioning was never enabled. */
+  readonly versioning: 'enabled' | 'suspended' | null;
+  /** Null without Object Lock. */
+  readonly object_lock: {
+    /** One of `days` and `years` is null. */
+    readonly default_retention: { readonly mode: Retention['mode']; readonly days: number | null; readonly years: number | null } | null;
+    readonly bypass: Bypass;
+  } | null;
+}
+
+export interface ObjectPlace {
+  readonly bucket: string;
+  /** It is empty for the bucket's own directory. */
+  readonly key: string;
+}
+
+export interface VersionReport {
+  readonly key: string;
+  readonly id: string;
+  readonly latest: boolean;
+  readonly delete_marker: boolean;
+  readonly modified_at: number;
+  /** Both are null for a delete marker. */
+  readonly size: number | null;
+  readonly etag: string | null;
+  readonly retention: { readonly mode: Retention['mode']; readonly until: number } | null;
+  readonly legal_hold: boolean;
+}
+
+/** The next page begins after the last item. An empty page is the last. */
+export interface VersionPage {
+  readonly items: readonly VersionReport[];
+}
+
+/** A range of a version's content, and the attributes of the entire version. */
+export interface VersionPiece {
+  readonly size: number;
+  readonly etag: string;
+  readonly modified: Time;
+  /** In base64. */
+  readonly data: string;
 }
 
 export interface Page<T> {

@@ -5,6 +5,7 @@ import type { Pool } from '../pool/pool.js';
 import { handleOutageRequest } from './outage-requests.js';
 import { handleQuotaRequest } from './quota-requests.js';
 import { handleS3Request } from './s3-requests.js';
+import { handleVersionRequest } from './version-requests.js';
 import { whereIs } from './where.js';
 
 type PoolRequest = Exclude<
@@ -45,7 +46,14 @@ export async function handlePoolRequest(pool: Pool, mountpoint: string | undefin
     case 'key-delete':
     case 'bucket-create':
     case 'bucket-list':
+    case 'bucket-set':
     case 'bucket-delete':
       return handleS3Request(pool, request);
+    case 'version-locate':
+    case 'version-list':
+    case 'version-read':
+    case 'version-restore':
+    case 'version-delete':
+      return handleVersionRequest(pool, request);
   }
 }

@@ -3,14 +3,16 @@ import { Buffer } from 'node:buffer';
 import { must } from '../../base/assert.js';
 import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
+import { BYPASS_SETTING, bypassOf, type Bypass } from '../../frontend/s3/api/object-lock.js';
 import { ROOT_INO } from '../../index/schema/inode-row.js';
 import { isDirectory } from '../../namespace/api/modes.js';
-import { ObjectError, type AccessKey, type Accounts, type Bucket, type Owner } from '../../namespace/api/object-store.js';
+import { ObjectError, type AccessKey, type Accounts, type Bucket, type Owner, type ObjectStore } from '../../namespace/api/object-store.js';
 import { ownUid } from '../config/folders.js';
-import type { ControlRequest } from '../control/control-protocol.js';
+import type { ControlRequest, VersioningRequest } from '../control/control-protocol.js';
 import type { BucketReport, KeyReport, NewKeyReport, Page } from '../control/s3-report.js';
 import { directoryPaths } from '../jobs/inode-paths.js';
 import type { Pool } from '../pool/pool.js';
+import { bucketNamed } from './version-requests.js';
 
 type Request<Verb extends string> = Extract<ControlRequest, { verb: Verb }>;
 
@@ -47,6 +49,8 @@ export async function handleS3Request(pool: Pool, request: Request<`key-${string
       const { items, next } = pageOf(buckets.all(), ({ name }) => name, request.after);
       return { items: await bucketReports(pool, items), next };
     }
+    case 'bucket-set':
+      return setBucket(pool, request);
     case 'bucket-delete':
       return deleteBucket(pool, request);
   }
@@ -92,7 +96,33 @@ async function createBucket(pool: Pool, request: Request<'bucket-create'>): Prom
   const { uid = creator.uid, gid = creator.gid } = request;
   const files = request.uid === undefined && request.gid === undefined ? undefined : { uid, gid };
   const directory = typeof where === 'string' ? await directoryAt(pool, where) : where;
-  return bucketReport(pool, await buckets.create({ name, owner, creator, directory, files }));
+  const bypass = newBypass(request.versioning ?? {}, false);
+  const settings = new Map(bypass === undefined ? [] : [[BYPASS_SETTING, bypass]]);
+  return bucketReport(pool, await buckets.create({ name, owner, creator, directory, files, settings, versioning: request.versioning }));
+}
+
+/**
+ * Returns the value to store in BYPASS_SETTING, if any. An operator enables Object Lock to guard against a stolen key, so by default the
+ * owner's key cannot weaken the locks.
+ * @throws OperatingError EINVAL if the request needs Object Lock and the bucket would not have it
+ */
+function newBypass({ objectLock, defaultRetention, bypass }: VersioningRequest, hasObjectLock: boolean): Bypass | undefined {
+  if (hasObjectLock) return bypass;
+  if (objectLock === true) return bypass ?? 'admins';
+  if (!defaultRetention && bypass === undefined) return undefined;
+  throw new OperatingError('EINVAL', `${defaultRetention ? '--retention' : '--bypass'} needs a bucket with Object Lock`, {
+    hint: 'Add --object-lock to enable it. That cannot be undone.',
+  });
+}
+
+async function setBucket(pool: Pool, { name, versioning }: Request<'bucket-set'>): Promise<BucketReport> {
+  const store: ObjectStore = pool.namespace.objects;
+  const { buckets } = store;
+  const bucket = bucketNamed(store, name);
+  const bypass = newBypass(versioning, bucket.objectLock === true);
+  // The setting comes first, so that a crash cannot leave Object Lock without it. It has no effect until then.
+  if (bypass !== undefined) await buckets.configure(bucket, BYPASS_SETTING, bypass);
+  return bucketReport(pool, await buckets.setVersioning(bucket, versioning));
 }
 
 /** Resolves a path from the root of the pool. It follows no symbolic links, because their targets may be paths of the machine. */
@@ -114,17 +144,24 @@ async function directoryAt({ namespace: { metadataStore } }: Pool, path: string)
 
 async function deleteBucket(pool: Pool, { name, keepFiles }: Request<'bucket-delete'>): Promise<BucketReport> {
   const { buckets } = pool.namespace.objects;
-  const bucket = buckets.get(name);
-  if (bucket === undefined)
-    throw new OperatingError('ENOENT', `there is no bucket "${name}"`, { hint: '"ostraka bucket list" shows them.' });
+  const bucket = bucketNamed(pool.namespace.objects, name);
   const report = await bucketReport(pool, bucket);
   try {
     await buckets.delete(bucket, keepFiles || !bucket.madeDirectory);
   } catch (error) {
     if (!(error instanceof ObjectError) || error.reason !== 'BucketNotEmpty') throw error;
-    throw new OperatingError(error.code, error.message, { hint: 'Delete its objects first, or keep them as files with --keep-files.' });
+    const versions = bucket.versioning === undefined ? '' : ' Old versions and delete markers must be deleted in either case.';
+    const hint = `Delete its objects first, or keep them as files with --keep-files.${versions}`;
+    throw new OperatingError(error.code, error.message, { hint });
   }
   return report;
+}
+
+function lockReport(bucket: Bucket): BucketReport['object_lock'] {
+  const { objectLock, defaultRetention: rule } = bucket;
+  if (objectLock !== true) return null;
+  const retention = rule === undefined ? null : { mode: rule.mode, days: null, years: null, [rule.unit]: rule.count };
+  return { default_retention: retention, bypass: bypassOf(bucket) };
 }
 
 async function bucketReport(pool: Pool, bucket: Bucket): Promise<BucketReport> {
@@ -134,7 +171,8 @@ async function bucketReport(pool: Pool, bucket: Bucket): Promise<BucketReport> {
 async function bucketReports({ index }: Pool, buckets: readonly Bucket[]): Promise<BucketReport[]> {
   const directories = buckets.map(({ directory }) => directory);
   const paths = await directoryPaths(index, systemClock, directories);
-  return buckets.map(({ name, directory, owner, madeDirectory, files, createdSeconds }) => {
+  return buckets.map((bucket) => {
+    const { name, directory, owner, madeDirectory, files, createdSeconds, versioning = null } = bucket;
     const path = paths.get(directory);
     return {
       bucket: name,
@@ -144,6 +182,8 @@ async function bucketReports({ index }: Pool, buckets: readonly Bucket[]): Promi
       uid: files?.uid ?? null,
       gid: files?.gid ?? null,
       created_at: createdSeconds,
+      versioning,
+      object_lock: lockReport(bucket),
     };
   });
 }
