@@ -25,8 +25,11 @@ import { QuotaKeeper } from './tree/quota-keeper.js';
 import { Renames } from './tree/rename.js';
 import { CommitScheduler } from './write/scheduler.js';
 import { Space } from './content/space.js';
+import { LockedFiles } from './files/locked-files.js';
 import { Unsaved } from './inodes/unsaved.js';
+import { Locker } from './locks/locker.js';
 import { PoolSnapshots } from './snapshots/pool-snapshots.js';
+import { lockGuard } from './transactions/lock-guard.js';
 import { WriteBack } from './write/write-back.js';
 import { Xattrs } from './tree/xattrs.js';
 
@@ -55,6 +58,8 @@ export interface Components {
   readonly takeover: NamespaceTakeover;
   readonly activity: Activity;
   readonly objects: PoolObjects;
+  readonly lockedFiles: LockedFiles;
+  readonly locker: Locker;
   readonly snapshots: PoolSnapshots;
 }
 
@@ -96,7 +101,9 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   });
   const fetcher = new Fetcher(storage, metadataStore.locations, pins, () => settings.readCacheBytesMax, clock);
   const reader = new Reader(metadataStore, new Manifests(index), fetcher, pins);
-  const files = new Files({ index, activeInodes, writeBack, committer, reader, now: () => fileClock.now(), settings });
+  metadataStore.guardLocks = lockGuard(metadataStore, clock);
+  const lockedFiles = new LockedFiles({ metadataStore, activeInodes, writeBack, committer, reader, clock, onInvalidate });
+  const files = new Files({ index, activeInodes, writeBack, committer, reader, lockedFiles, now: () => fileClock.now(), settings });
   const directories = new Directories(metadataStore, activeInodes, fileClock);
   const xattrs = new Xattrs(metadataStore, activeInodes, fileClock);
   const activity = new Activity(clock);
@@ -107,6 +114,8 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   return {
     objects,
     snapshots: new PoolSnapshots({ ...common, ...parts, changes: objects.changes, scheduler, stopped }),
+    lockedFiles,
+    locker: new Locker({ ...common, lockedFiles, changes: objects.changes, writeBack, beforeFeature }),
     activity,
     metadataStore,
     pins,
@@ -122,7 +131,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     directories,
     quotas: new QuotaKeeper({ metadataStore, clock, background, stopped }),
     scheduler,
-    ranges: new Ranges({ ...common, writeBack, committer, onPackable: (ino, bytes) => packer.noteCopied(ino, bytes) }),
+    ranges: new Ranges({ ...common, writeBack, committer, lockedFiles, onPackable: (ino, bytes) => packer.noteCopied(ino, bytes) }),
     renames: new Renames(metadataStore, activeInodes, directories, fileClock),
     attributes: new AttributeChanges(metadataStore, activeInodes, files, writeBack, fileClock),
     xattrs,

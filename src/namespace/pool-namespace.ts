@@ -41,6 +41,7 @@ import type { ReadResult } from './read/reader.js';
 import { type QuotaKeeper, type QuotaLimits } from './tree/quota-keeper.js';
 import { clearDeadSessions, finishCuts, initialiseNamespace, newRoot } from './recovery.js';
 import { type Space, statusOf } from './content/space.js';
+import type { Locker } from './locks/locker.js';
 
 /** The pauses before each request to the kernel to forget a file whose size it has wrong. */
 const FORGET_AFTER_MS = [5, 50, 500];
@@ -68,6 +69,7 @@ export class PoolNamespace implements Namespace {
   /** The same files, addressed by bucket and key. */
   readonly objects: PoolObjects;
   readonly snapshots: SnapshotStore;
+  readonly locker: Locker;
   readonly #options: NamespaceOptions;
   readonly #components: Components;
   #closing = false;
@@ -80,6 +82,7 @@ export class PoolNamespace implements Namespace {
       activity: this.activity,
       objects: this.objects,
       snapshots: this.snapshots,
+      locker: this.locker,
       pins: this.pins,
       packer: this.packer,
       quotas: this.quotas,
@@ -217,7 +220,16 @@ export class PoolNamespace implements Namespace {
 
   setattr(ino: Ino, change: AttributeChange, caller: Caller, handle?: Handle): Awaitable<Attributes> {
     this.#checkWritable();
-    return this.#components.attributes.set(ino, change, caller, handle);
+    const { attributes, lockedFiles } = this.#components;
+    const { chattr } = change;
+    if (chattr !== undefined)
+      return when(
+        this.#settled(() => this.locker.setForKernel(ino, chattr, caller.flushKernel)),
+        () => this.getattr(ino),
+      );
+    return when(lockedFiles.admits(ino, change, handle), (admitted) =>
+      admitted ? attributes.set(ino, change, caller, handle) : this.getattr(ino),
+    );
   }
 
   forget(ino: Ino, count: number, delivered = true): void {
@@ -257,8 +269,9 @@ export class PoolNamespace implements Namespace {
   rename(parent: Ino, name: string, newParent: Ino, newName: string, flags: RenameFlags): Awaitable<readonly Ino[]> {
     this.#checkWritable();
     // A reader of the new name must find everything that was written before the rename.
-    const committed = when(this.metadataStore.dirent(parent, name), (source) =>
-      source === undefined ? undefined : this.#components.files.commitInode(source.ino),
+    const committed = when(
+      this.metadataStore.dirent(parent, name),
+      (source) => source && when(this.#components.lockedFiles.checkMove(source.ino), () => this.#components.files.commitInode(source.ino)),
     );
     return when(committed, () =>
       this.#settled(() => this.#components.renames.rename({ parent, name }, { parent: newParent, name: newName }, flags)),
@@ -356,6 +369,10 @@ export class PoolNamespace implements Namespace {
 
   openForWriting(ino: Ino): boolean {
     return this.#components.activeInodes.get(ino)?.openForWriting ?? false;
+  }
+
+  distrustsCache(ino: Ino): boolean {
+    return this.#components.lockedFiles.distrustsCache(ino);
   }
 
   get full(): boolean {

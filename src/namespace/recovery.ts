@@ -20,6 +20,7 @@ import { S_IFDIR } from './api/modes.js';
 import type { Ino } from './api/namespace.js';
 import type { ActiveInodes } from './inodes/active-inodes.js';
 import { abortWriteBack } from './content/staged-blobs.js';
+import { exemptFromLocks } from './transactions/lock-changes.js';
 
 /** Returns the row of the root directory of a new pool. */
 export function newRoot(now: Time): InodeRow {
@@ -78,6 +79,8 @@ export async function finishCuts(metadataStore: MetadataStore, clock: Pick<Clock
     count++;
     const step = async (change: MetadataTransaction): Promise<boolean> => {
       const row = await change.inode(content.ino);
+      // The extents lie past the end of the file.
+      exemptFromLocks(change, 'layout');
       if (row?.generation === content.generation) return cutStep(change, content.ino, offset);
       return dropGarbage(change, content);
     };

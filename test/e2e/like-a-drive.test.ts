@@ -158,7 +158,7 @@ t.test('tools of local file systems get answers', async (t) => {
   t.match((await run('lsattr', ['-d', pool.mountpoint])).stdout, /^-+ /);
   t.match((await run('lsattr', ['-v', pool.at('f')])).stdout, /^0 +-+ /, 'generation 0, no flags');
   t.equal(await failure('chattr', '-i', pool.at('f')), 'done', 'taking away what is not there');
-  t.match(await failure('chattr', '+i', pool.at('f')), /Operation not supported while setting flags/);
+  t.match(await failure('chattr', '+d', pool.at('f')), /Operation not supported while setting flags/);
   t.match(await failure('fstrim', pool.mountpoint), /not supported/);
   const ioctl = `
 import errno, fcntl, os, struct, sys

@@ -11,6 +11,7 @@
 import type { Clock } from '../../base/async/clock.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { blobKey, TABLES } from '../../index/schema/tables.js';
+import { exemptFromLocks } from '../../namespace/transactions/lock-changes.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import type { Storage } from '../../storage/api/storage.js';
 import { CHECK_FINDINGS_MAX, CHECK_ROUNDS_MAX } from '../limits.js';
@@ -23,6 +24,7 @@ import { checkObjects } from './objects.js';
 import { checkQuotas } from './quotas.js';
 import { checkRecords, type RecordDepth, type RecordsReport } from './records.js';
 import type { Reading } from '../survey/rows.js';
+import { checkLocks } from './locks.js';
 
 export interface CheckOptions {
   readonly index: IndexStore;
@@ -85,6 +87,7 @@ async function checkOnce(options: CheckOptions): Promise<Checked> {
     begin('names', census.rows);
     await checkNames(reading, findings, census.highestIno);
     await checkObjects(reading, findings, census);
+    await checkLocks(reading, findings, census);
     begin('contents', census.rows);
     await checkContents(reading, findings);
     begin('blobs', census.rows);
@@ -164,6 +167,7 @@ export async function repair(
       await options.checkpoint?.();
       const { value } = await metadataStore.change((change) => {
         change.quotas.enforced = false;
+        exemptFromLocks(change, 'repair');
         return apply(change);
       });
       if (!value) continue;

@@ -24,6 +24,7 @@ const DERIVED: ReadonlySet<number> = new Set([
   TABLES.packable,
   TABLES.orphan,
   TABLES.diskOut,
+  TABLES.lockedEntry,
   TABLES.endedUpload,
 ]);
 

@@ -57,6 +57,7 @@ const SCHEMA_NAMES: Partial<Record<number, string>> = {
   [TABLES.quotaWalk]: 'quota walk',
   [TABLES.writeBack]: 'write-back',
   [TABLES.diskOut]: 'offline disk',
+  [TABLES.lockedEntry]: 'locked entry',
   [TABLES.accessKey]: 'access key',
   [TABLES.objectParts]: 'object parts',
   [TABLES.endedUpload]: 'ended upload',

@@ -60,6 +60,8 @@ export const RULES = {
   'quota-mark': rule('warning', 2),
   'quota-parent': rule('warning', 2),
   'quota-count': rule('warning', 3),
+  'lock-missing': rule('error', 2),
+  'lock-stray': rule('warning', 2),
   'bucket-stray': rule('error', 1),
   'key-stray': rule('warning', 1),
   'object-stray': rule('warning', 1),

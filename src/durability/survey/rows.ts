@@ -13,6 +13,7 @@ import { decodeBytes, decodeDirent, decodeOrder, type DirentRow, type OrderRow }
 import { decodeExtent, type Extent } from '../../index/schema/extent-row.js';
 import { decodeInode, type InodeRow } from '../../index/schema/inode-row.js';
 import { decodeAccessKey, decodeBucket, decodeUser } from '../../index/schema/bucket-rows.js';
+import { parseLockedEntryKey } from '../../index/schema/lock-rows.js';
 import { decodeObject, decodeObjectParts, decodePart, decodeUpload } from '../../index/schema/object-rows.js';
 import { decodeQuota } from '../../index/schema/quota-row.js';
 import { decodeDiskOut, decodeSetting } from '../../index/schema/pool-rows.js';
@@ -191,6 +192,7 @@ export const DECODERS: ReadonlyMap<number, Decode> = new Map<number, Decode>([
   [TABLES.upload, decodeUpload],
   [TABLES.part, decodePart],
   [TABLES.endedUpload, ({ key, value }) => [parseNumberKey(key), decodeNumber(value)]],
+  [TABLES.lockedEntry, ({ key, value }) => [parseLockedEntryKey(key), decodeNumber(value)]],
   [TABLES.counters, ({ value }) => decodeCounters(value)],
   [TABLES.dirent, parseDirent],
   [TABLES.extent, ({ key, value }) => decodeExtent(parseExtentKey(key).offset, value)],

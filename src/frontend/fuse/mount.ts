@@ -167,6 +167,7 @@ export class FuseMount implements Mount {
       });
     if (control?.snapshots !== undefined)
       control.snapshots.onChange = (snapshot) => this.dropSnapshots([SNAPSHOTS_INO, entryName(snapshot)]);
+    if (objectChanges !== undefined) objectChanges.flushKernel = (ino) => this.invalidateInode(ino, true).catch(ignoreFailure);
     this.#frontEnd = new FuseFrontEnd({
       namespace: withControl(options, clock),
       channel: this.#channel,

@@ -25,6 +25,7 @@ export const TABLES = {
   savedRow: tag('S'),
   change: tag('T'),
   user: tag('U'),
+  lockedEntry: tag('W'),
   blob: tag('b'),
   counters: tag('c'),
   dirent: tag('d'),

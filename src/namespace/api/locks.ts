@@ -13,6 +13,7 @@ import {
   INODE_LEGAL_HOLD,
   INODE_LOCK_FLAGS,
 } from '../../index/schema/inode-row.js';
+import { S_ISGID, S_ISUID } from './modes.js';
 
 export interface Retention {
   /** A caller with the bypass can shorten or lift a retention in governance mode. No caller can do that in compliance mode. */
@@ -67,7 +68,7 @@ function retained({ mode, untilMs }: Retention): string {
 
 /** Returns what keeps the inode from being removed, such as "is under a legal hold", or undefined if nothing does. */
 export function protectionOf(row: InodeRow, nowMs: number, bypassGovernance = false): string | undefined {
-  if (!hasLock(row)) return undefined;
+  if (!hasLock(row) || row.links === 0) return undefined;
   const { retention, legalHold, immutable, appendOnly } = lockOf(row);
   if (retention !== undefined && retention.untilMs > nowMs && !(bypassGovernance && retention.mode === 'governance'))
     return retained(retention);
@@ -75,6 +76,14 @@ export function protectionOf(row: InodeRow, nowMs: number, bypassGovernance = fa
   if (immutable) return 'is immutable';
   return appendOnly ? 'is append-only' : undefined;
 }
+
+/** Returns true if a lock forbids even appending to the file. */
+export function isSealed(row: InodeRow, nowMs: number): boolean {
+  return row.links > 0 && (row.lockedUntilMs > nowMs || (row.flags & (INODE_LEGAL_HOLD | INODE_IMMUTABLE)) !== 0);
+}
+
+/** Returns true if the new mode is the old one, perhaps without set-id bits. */
+export const onlyLosesSetIds = (old: number, mode: number): boolean => (mode & ~old) === 0 && ((old ^ mode) & ~(S_ISUID | S_ISGID)) === 0;
 
 /** @throws LockError unless the inode may be removed or replaced */
 export function checkRemovable(row: InodeRow, nowMs: number, bypassGovernance = false): void {

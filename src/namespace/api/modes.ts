@@ -16,6 +16,7 @@ const O_RDONLY = 0;
 const O_WRONLY = 1;
 const O_TRUNC = 0o1000;
 const O_EXCL = 0o200;
+const O_APPEND = 0o2000;
 
 export const XATTR_CREATE = 1;
 export const XATTR_REPLACE = 2;
@@ -31,6 +32,8 @@ export const opensWriteOnly = (flags: number): boolean => (flags & O_ACCMODE) ==
 export const staysUnnamed = (flags: number): boolean => (flags & O_EXCL) !== 0;
 
 export const createsExclusively = (flags: number): boolean => (flags & O_EXCL) !== 0;
+
+export const appends = (flags: number): boolean => (flags & O_APPEND) !== 0;
 
 export const truncatesOnOpen = (flags: number): boolean => (flags & O_TRUNC) !== 0;
 

@@ -27,6 +27,10 @@ export interface Caller {
    * write-back cache. `write`, `allocate` and `copyRange` then leave the times alone.
    */
   readonly datesContent?: boolean;
+  /** True if a write carries pages that the kernel has already accepted from a program. Only fsync or close can then report an error. */
+  readonly writesFromCache?: boolean;
+  /** Makes the kernel send an inode's dirty pages and drop its cache of the inode. `setattr` calls it before it locks an open file. */
+  readonly flushKernel?: (ino: Ino) => Promise<void>;
   /** Labels of security modules for a new inode. They are stored in the transaction that creates it. */
   readonly contexts?: readonly SecurityContext[];
 }
@@ -56,6 +60,8 @@ export interface Attributes {
   readonly btime: Time | undefined;
   /** If true, the caller must not cache these attributes: a writer's next `getattr` has to arrive here to receive a write error. */
   readonly fleeting?: boolean;
+  /** The bits INODE_IMMUTABLE and INODE_APPEND_ONLY. */
+  readonly chattrFlags?: number;
   /** Tells apart the inodes that have had this number. Only the files of snapshots in a mount need it; the default is 0. */
   readonly generation?: number;
 }
@@ -69,6 +75,8 @@ export interface AttributeChange {
   readonly atime?: Time | 'now';
   readonly mtime?: Time | 'now';
   readonly ctime?: Time;
+  /** The attributes of chattr(1). They cannot be combined with other changes, and the caller checks the permission. */
+  readonly chattr?: { readonly immutable: boolean; readonly appendOnly: boolean };
 }
 
 export interface DirectoryEntry {
@@ -173,6 +181,8 @@ export interface Namespace {
 
   /** Returns true if the file is open for writing, so that the kernel may hold content that it has not sent yet. */
   openForWriting(ino: Ino): boolean;
+  /** Returns true if the handle that was just opened must not use the kernel's cached pages, which may hold changes that a lock refuses. */
+  distrustsCache?(ino: Ino): boolean;
   /** True if a write would probably be refused now for lack of space. */
   readonly full: boolean;
   /** Implements lseek(2) with SEEK_DATA or SEEK_HOLE. */

@@ -320,6 +320,8 @@ export interface ObjectChangeFeed {
   beforeCommit: ((outdated: Outdated) => void) | undefined;
   /** Is called at the moment of a commit, and resolves when the kernel has dropped what this and earlier commits have outdated. */
   onOutdated: ((outdated: Outdated) => Promise<void>) | undefined;
+  /** Makes the kernel send a file's dirty pages and drop its cache of the file, before the file is locked. */
+  flushKernel?: ((ino: Ino) => Promise<void>) | undefined;
   readonly hasBuckets: boolean;
   /** Returns true if this process has given the inode to the kernel, and the kernel has not reported that it forgot it. */
   hasLookups(ino: Ino): boolean;

@@ -10,13 +10,14 @@ import { NumberMap } from '../../base/data/number-map.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
 import type { Committer } from '../write/commits.js';
-import { isDirectory, isRegular, opensForWrite, staysUnnamed, truncatesOnOpen, privilegesLost } from '../api/modes.js';
+import { isDirectory, isRegular, opensForWrite, staysUnnamed, truncatesOnOpen, privilegesLost, appends } from '../api/modes.js';
 import type { Attributes, Caller, Handle, Ino } from '../api/namespace.js';
 import type { NamespaceSettings } from '../api/settings.js';
 import { attributesOf, type GivenTimes, type ActiveInode, type OpenFile } from '../inodes/active-inode.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
 import type { Reader, ReadResult } from '../read/reader.js';
 import type { WriteBack } from '../write/write-back.js';
+import type { LockedFiles } from './locked-files.js';
 
 /** A file that the kernel has open. */
 export interface TakenOverFile {
@@ -33,6 +34,7 @@ export interface FilesOptions {
   readonly writeBack: WriteBack;
   readonly committer: Committer;
   readonly reader: Reader;
+  readonly lockedFiles: LockedFiles;
   readonly now: () => { readonly seconds: number; readonly nanoseconds: number };
   readonly settings: Pick<NamespaceSettings, 'durability'>;
 }
@@ -75,15 +77,16 @@ export class Files {
 
   #add(active: ActiveInode, flags: number): OpenFile {
     // O_TRUNC counts as a write in any access mode, because the kernel has checked write permission for it.
-    return this.#put(active, ++this.#lastHandle, opensForWrite(flags) || truncatesOnOpen(flags));
+    return this.#put(active, ++this.#lastHandle, opensForWrite(flags) || truncatesOnOpen(flags), appends(flags));
   }
 
-  #put(active: ActiveInode, handle: Handle, writes: boolean): OpenFile {
+  #put(active: ActiveInode, handle: Handle, writes: boolean, isAppending: boolean): OpenFile {
     const file: OpenFile = {
       handle,
       active,
       at: 0,
       writes,
+      appends: isAppending,
       openerPid: undefined,
       error: undefined,
       reportedTo: 'none',
@@ -112,6 +115,7 @@ export class Files {
     return this.#options.activeInodes.attach(ino, (active) => {
       if (isDirectory(active.row.mode)) refuse('EISDIR', `inode ${ino} is a directory`);
       if (!isRegular(active.row.mode)) refuse('EINVAL', `inode ${ino} is not a regular file`);
+      this.#options.lockedFiles.checkOpen(active, flags);
       const file = this.#add(active, flags);
       file.openerPid = caller.pid;
       // The truncation belongs to the write-back that begins here. Until that commits, the index keeps the whole old file.
@@ -137,7 +141,7 @@ export class Files {
       try {
         await this.#options.activeInodes.attach(ino, (active) => {
           active.linkable ||= linkable && active.row.links === 0;
-          this.#put(active, handle, writes);
+          this.#put(active, handle, writes, true);
         });
       } catch (error) {
         if (!isErrno(error, 'ESTALE')) throw error;
@@ -168,7 +172,7 @@ export class Files {
   }
 
   write(ino: Ino, handle: Handle, offset: number, data: Uint8Array, caller: Caller): Awaitable<number> {
-    return this.#options.writeBack.write(this.#file(ino, handle).active, offset, data, caller);
+    return this.#options.lockedFiles.write(this.#file(ino, handle), offset, data, caller);
   }
 
   #truncate(active: ActiveInode, size: number, caller: Caller, times: GivenTimes | 'now' | undefined): void {
@@ -190,6 +194,7 @@ export class Files {
     const attached = this.#options.activeInodes.attach(ino, (found) => {
       if (isDirectory(found.row.mode)) refuse('EISDIR', `inode ${ino} is a directory`);
       if (!isRegular(found.row.mode)) refuse('EINVAL', `inode ${ino} is not a regular file`);
+      this.#options.lockedFiles.checkChange(found);
       refused = this.#options.writeBack.staleSizes.asking(found);
       // The kernel sends O_TRUNC without a handle, from the thread that has just opened the file.
       const byWriter = handle !== undefined || found.handles.some(({ writes, openerPid }) => writes && openerPid === caller.pid);
@@ -213,7 +218,9 @@ export class Files {
   /** Reports a write error to a writer before it closes the file. fsync reports it again, because earlier writes were lost too. */
   #reportToWriter(ino: Ino, handle: Handle): void {
     const file = this.#files.get(handle);
-    if (file?.error === undefined || file.active.ino !== ino || !file.writes || file.reportedTo !== 'none') return;
+    if (file?.active.ino !== ino) return;
+    this.#options.lockedFiles.checkWriter(file);
+    if (file.error === undefined || !file.writes || file.reportedTo !== 'none') return;
     file.reportedTo = 'writer';
     this.#options.writeBack.reported(file);
     throw file.error;

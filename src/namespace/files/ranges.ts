@@ -24,11 +24,13 @@ import type { AllocateMode, Caller } from '../api/namespace.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
 import { FILE_BYTES_MAX, PACK_EXTENT_BYTES_MIN, SEEK_ROWS } from '../limits.js';
 import type { WriteBack } from '../write/write-back.js';
+import type { LockedFiles } from './locked-files.js';
 
 export interface RangesOptions {
   readonly metadataStore: MetadataStore;
   readonly writeBack: WriteBack;
   readonly committer: Committer;
+  readonly lockedFiles: LockedFiles;
   readonly clock: Clock;
   /** Called after a commit of inline bytes that could be packed. */
   readonly onPackable: (ino: number, bytes: number) => void;
@@ -97,7 +99,8 @@ export class Ranges {
   async allocate(active: ActiveInode, offset: number, bytes: number, mode: AllocateMode, caller: Caller): Promise<void> {
     const end = offset + bytes;
     if (end > FILE_BYTES_MAX) refuse('EFBIG', `a file has at most ${FILE_BYTES_MAX} bytes`);
-    const { writeBack } = this.#options;
+    const { writeBack, lockedFiles } = this.#options;
+    lockedFiles.checkChange(active, !mode.punch && !mode.zero);
     if (!mode.punch && !mode.zero) {
       const more = end - Math.max(offset, active.size);
       await writeBack.room(Math.max(more, 1));
@@ -146,6 +149,7 @@ export class Ranges {
   async copy(source: FilePlace, target: FilePlace, bytes: number, caller: Caller): Promise<number> {
     if (target.offset + bytes > FILE_BYTES_MAX) refuse('EFBIG', `a file has at most ${FILE_BYTES_MAX} bytes`);
     await this.#settle(source.active);
+    this.#options.lockedFiles.checkChange(target.active);
     this.#changed(target.active, caller);
     await this.#settle(target.active);
     const { metadataStore, onPackable, writeBack } = this.#options;

@@ -6,8 +6,9 @@ import { must } from '../../base/assert.js';
 import type { Time } from '../../base/async/clock.js';
 import type { OperatingError } from '../../base/errors.js';
 import { NO_PLACE } from '../../base/data/slot-table.js';
-import { draftOf, type InodeRow } from '../../index/schema/inode-row.js';
+import { draftOf, type InodeRow, INODE_APPEND_ONLY, INODE_IMMUTABLE } from '../../index/schema/inode-row.js';
 import { later, sameTime } from '../api/file-clock.js';
+import { hasLock, isSealed } from '../api/locks.js';
 import type { WriteBuffer } from './write-buffer.js';
 import { isRegular } from '../api/modes.js';
 import type { Attributes, Handle } from '../api/namespace.js';
@@ -22,6 +23,8 @@ export interface OpenFile {
   /** Its index in `ActiveInode.handles`. */
   at: number;
   readonly writes: boolean;
+  /** True if it was opened with O_APPEND, or by an earlier daemon. */
+  readonly appends: boolean;
   /** The thread that opened an existing file, if that is known. */
   openerPid: number | undefined;
   /** The error of a write-back that failed while this handle was open. The next fsync reports it, even if another call already has. */
@@ -79,10 +82,15 @@ export class ActiveInode {
   dateNote = NO_PLACE;
   /** The place of the record that fsync still has to report an error. */
   fsyncErrorNote = NO_PLACE;
+  /** The row with the lock that is about to be committed. `isFlushed` is true once the kernel has sent the earlier writes. */
+  lockToCome: { readonly row: InodeRow; readonly isFlushed: boolean } | undefined;
+  /** In an append-only file, only holes from this offset on may still be filled. */
+  appendsFrom: number;
 
   constructor(row: InodeRow) {
     this.ino = row.ino;
     this.row = row;
+    this.appendsFrom = row.size;
   }
 
   opened(file: OpenFile): void {
@@ -118,6 +126,12 @@ export class ActiveInode {
   /** True if a handle that may write has not yet been given a write error. */
   get hasUninformedWriter(): boolean {
     return this.poisons > 0 && this.handles.some(hasUnreportedError);
+  }
+
+  /** True if a lock may forbid a write through one of the handles. */
+  get hasLockedWriter(): boolean {
+    const row = this.lockToCome?.row ?? this.row;
+    return hasLock(row) && this.handles.some(({ writes, appends }) => writes && (!appends || isSealed(row, 0)));
   }
 
   get idle(): boolean {
@@ -201,6 +215,7 @@ export function attributesOf(row: InodeRow, active?: ActiveInode): Attributes {
     mtime: seen.mtime,
     ctime: seen.ctime,
     btime: row.btime,
-    fleeting: active?.hasUninformedWriter === true,
+    fleeting: active !== undefined && (active.hasUninformedWriter || active.hasLockedWriter),
+    chattrFlags: row.flags & (INODE_IMMUTABLE | INODE_APPEND_ONLY),
   };
 }

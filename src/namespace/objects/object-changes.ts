@@ -27,6 +27,7 @@ type Body<T> = (change: MetadataTransaction, now: Time) => Promise<T>;
 export class ObjectChanges implements ObjectChangeFeed {
   beforeCommit: ObjectChangeFeed['beforeCommit'];
   onOutdated: ObjectChangeFeed['onOutdated'];
+  flushKernel: ObjectChangeFeed['flushKernel'];
   readonly #options: ObjectChangesOptions;
   /** The calls of `onOutdated` in progress. The requests in progress bound them. */
   readonly #notifying = new Set<Promise<void>>();

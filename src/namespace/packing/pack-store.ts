@@ -18,6 +18,7 @@ import type { MetadataTransaction } from '../transactions/metadata-transaction.j
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { dropStagedBlobs, stageBlob } from '../content/staged-blobs.js';
+import { exemptFromLocks } from '../transactions/lock-changes.js';
 
 /** One extent that goes into the pack. */
 export interface Packed {
@@ -112,6 +113,7 @@ export class PackStore {
     step: readonly Packed[],
     before: Piece | undefined,
   ): Promise<Piece | undefined> {
+    exemptFromLocks(change, 'layout');
     let piece: Piece | undefined;
     // A write may have replaced part of that piece since the previous step.
     if (before !== undefined && continues(before, step[0]) && (await change.get(keyOf(before)))?.equals(valueOf(before, blob)) === true)

@@ -8,15 +8,29 @@ import type { MetadataTransaction } from './metadata-transaction.js';
  * - `governance`: a retention in governance mode does not count, so the transaction may shorten it or remove the file.
  * - `tags`: the S3 tags of a file under retention or a legal hold may change.
  * - `versioning`: a file under retention or a legal hold may lose its name by becoming an older version (INODE_HIDDEN), and get it back.
- * - `layout`: extents are rewritten with the same content.
  */
-export type LockException = 'governance' | 'tags' | 'versioning' | 'layout';
+export type LockException = 'governance' | 'tags' | 'versioning';
+
+/**
+ * - `layout`: the transaction rewrites extents without changing any content, as the packer does.
+ * - `repair`: `check --repair` corrects rows that contradict each other. It discards no data, and has its own rules for locked entries.
+ */
+type LockExemption = 'layout' | 'repair';
 
 const exceptions = new WeakMap<MetadataTransaction, Set<string>>();
 
 /** Lets this transaction do one thing that the inode's lock forbids. */
 export function allowDespiteLock(change: MetadataTransaction, ino: number, exception: LockException): void {
   exceptions.set(change, (exceptions.get(change) ?? new Set<string>()).add(`${exception} ${ino}`));
+}
+
+/** Grants this transaction an exception for all inodes. */
+export function exemptFromLocks(change: MetadataTransaction, exemption: LockExemption): void {
+  exceptions.set(change, (exceptions.get(change) ?? new Set<string>()).add(exemption));
+}
+
+export function isExempt(change: MetadataTransaction, exemption: LockExemption): boolean {
+  return exceptions.get(change)?.has(exemption) === true;
 }
 
 export function isAllowed(change: MetadataTransaction, ino: number, exception: LockException): boolean {

@@ -51,6 +51,8 @@ export class MetadataStore {
   onInode: (ino: number, row: InodeRow | undefined) => void = () => undefined;
   /** Called for each inode whose extents a commit changed, before the `onCommit` effects run. */
   onContent: (ino: number) => void = () => undefined;
+  /** Called at the end of each transaction in a pool with locks. It throws to refuse the transaction (I12). */
+  guardLocks: (change: MetadataTransaction) => Awaitable<void> = () => undefined;
   /** Estimates the references dropped from blobs that are still in use, and so how sparse packs may be. The repacker resets it. */
   partialDrops = 0;
   readonly #inodes = new LRUCache<number, InodeRow>({ max: INODE_CACHE_MAX });
@@ -107,6 +109,10 @@ export class MetadataStore {
     return this.features.has('s3');
   }
 
+  get hasLocks(): boolean {
+    return this.features.has('locks');
+  }
+
   get counters(): Counters {
     return this.#counters;
   }
@@ -137,13 +143,17 @@ export class MetadataStore {
         if (this.#storage.syncBlocked && !cleansUp) throw readOnlyError('EROFS');
         const change = new MetadataTransaction(this, tx);
         last = change;
-        return when(body(change), (value) => when(change.finish(), () => value));
+        return when(body(change), (value) => when(this.#finish(change), () => value));
       },
       // The caches are updated at commit, not when the promise resolves. Otherwise a reader could see new rows under the old version.
       () => {
         this.#apply(must(last, 'the body ran'));
       },
     );
+  }
+
+  #finish(change: MetadataTransaction): Awaitable<void> {
+    return change.writtenKeys === undefined ? change.finish() : when(this.guardLocks(change), () => change.finish());
   }
 
   #apply(change: MetadataTransaction): void {

@@ -33,10 +33,12 @@ import {
   orderKey,
   quotaKey,
   referencesKey,
+  TABLES,
 } from '../../index/schema/tables.js';
 import type { Counters } from '../../index/schema/work-rows.js';
 import { encodeCounters } from '../../index/schema/work-rows.js';
 import { encodeLocation } from '../../storage/format/location-codec.js';
+import { hasLock } from '../api/locks.js';
 import type { PendingBlob, Locations } from './locations.js';
 import { QuotaChange, type Quotas } from './quotas.js';
 import { mayShow, RowSaver } from './row-saver.js';
@@ -54,6 +56,14 @@ interface NameChange {
   readonly name: string;
   readonly row: DirentRow | undefined;
 }
+
+/** A row of a file's content, link target or extended attributes that the transaction puts or deletes. */
+export interface WrittenKey {
+  readonly key: Uint8Array;
+  readonly isDeleted: boolean;
+}
+
+const LOCKED_TABLES: ReadonlySet<number | undefined> = new Set([TABLES.extent, TABLES.symlink, TABLES.xattr]);
 
 const NO_NAMES: ReadonlyMap<string, NameChange> = new Map();
 
@@ -73,6 +83,7 @@ export interface CommittedState {
   readonly snapshots: SnapshotSet;
   readonly index: Pick<IndexStore, 'get' | 'scan'>;
   readonly countsChanges: boolean;
+  readonly hasLocks: boolean;
   partialDrops: number;
   cachedInode(ino: number): InodeRow | undefined;
   cachedDirent(parent: number, name: string): DirentRow | typeof ABSENT | undefined;
@@ -89,6 +100,8 @@ export class MetadataTransaction implements Transaction {
   snapshotTotals: SnapshotTotals;
   /** Inodes that the transaction creates, moves, grows or removes are charged to these quotas at its end. */
   readonly quotas: QuotaChange;
+  /** The input of `lock-guard.ts`. It is undefined, and the guard does not run, unless the pool has locks or gets its first one now. */
+  writtenKeys: WrittenKey[] | undefined;
   readonly #tx: Transaction;
   readonly #metadataStore: CommittedState;
   /** These maps are created on first use, because most transactions need few of them. */
@@ -105,6 +118,7 @@ export class MetadataTransaction implements Transaction {
     this.snapshots = metadataStore.snapshots;
     this.snapshotTotals = this.snapshots.totals;
     this.quotas = new QuotaChange(metadataStore.quotas);
+    this.writtenKeys = metadataStore.hasLocks ? [] : undefined;
   }
 
   /** The estimated size of the log entry. */
@@ -124,12 +138,14 @@ export class MetadataTransaction implements Transaction {
   /** Writes one row. Inodes, names, quotas and references are cached or counted, so callers change them with the methods below. */
   put(key: Uint8Array, value: Uint8Array): void {
     this.#save(key);
+    if (this.writtenKeys !== undefined && LOCKED_TABLES.has(key[0])) this.writtenKeys.push({ key, isDeleted: false });
     this.#tx.put(key, value);
   }
 
   /** Deletes one row; see `put`. */
   delete(key: Uint8Array): void {
     this.#save(key);
+    if (this.writtenKeys !== undefined && LOCKED_TABLES.has(key[0])) this.writtenKeys.push({ key, isDeleted: true });
     this.#tx.delete(key);
   }
 
@@ -162,6 +178,7 @@ export class MetadataTransaction implements Transaction {
 
   putInode(row: InodeRow): void {
     assert(row.size >= 0 && row.allocatedBytes >= 0 && row.links >= 0, () => `inode ${row.ino} out of range`);
+    if (hasLock(row)) this.writtenKeys ??= [];
     this.inodes.set(row.ino, row);
   }
 

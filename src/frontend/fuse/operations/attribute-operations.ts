@@ -7,10 +7,11 @@
  */
 import { Buffer } from 'node:buffer';
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
-import { errnoNumber, OperatingError } from '../../../base/errors.js';
+import { errnoNumber, OperatingError, isErrno } from '../../../base/errors.js';
 import { ACCESS_ACL } from '../../../namespace/api/acl.js';
 import { privilegesLost, S_ISGID, XATTR_CREATE } from '../../../namespace/api/modes.js';
-import type { Attributes, Caller, Ino, Namespace } from '../../../namespace/api/namespace.js';
+import type { Attributes, Caller, Ino, Namespace, Handle } from '../../../namespace/api/namespace.js';
+import { isReading } from '../session/readers.js';
 import { unorderedValidity, type Context, type Operation } from './context.js';
 import {
   decodeGetattr,
@@ -54,9 +55,22 @@ export function attributeOperations(context: Context): Map<number, Operation> {
 
   function getattr(request: Request): Awaitable<void> {
     const { flags, handle } = decodeGetattr(request);
-    return when(namespace.getattr(request.ino, (flags & GetattrFlag.HANDLE) === 0 ? undefined : handle), (attributes) => {
+    return when((flags & GetattrFlag.HANDLE) === 0 ? namespace.getattr(request.ino) : attributesByHandle(request, handle), (attributes) => {
       encodeAttrOut(outbox.memory, outbox.reserve(request, ATTR_OUT_BYTES), attributes, validity);
     });
+  }
+
+  /** A descriptor that was opened for reading and writing before its file was locked can still read. */
+  function attributesByHandle({ ino, pid }: Request, handle: Handle): Awaitable<Attributes> {
+    try {
+      return namespace.getattr(ino, handle);
+    } catch (thrown) {
+      if (!isErrno(thrown, 'EPERM')) throw thrown;
+      return isReading(pid).then((reads) => {
+        if (!reads) throw thrown;
+        return namespace.getattr(ino);
+      });
+    }
   }
 
   function statx(request: Request): Awaitable<void> {

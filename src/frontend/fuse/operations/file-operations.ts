@@ -6,7 +6,7 @@ import { lengthOf } from '../../../base/data/bytes.js';
 import { isErrno, OperatingError } from '../../../base/errors.js';
 import { FUSE_IO_BYTES_MAX, READ_ALONE_BYTES_MAX } from '../../../base/limits.js';
 import { createsExclusively, opensWriteOnly } from '../../../namespace/api/modes.js';
-import type { Attributes, Handle } from '../../../namespace/api/namespace.js';
+import type { Attributes, Handle, Ino } from '../../../namespace/api/namespace.js';
 import { clearPrivileges } from './attribute-operations.js';
 import type { Context, Operation } from './context.js';
 import { isControlInode } from '../session/control-directory.js';
@@ -47,6 +47,10 @@ export function openOperations(context: Context): Map<number, Operation> {
     return opensWriteOnly(flags) && namespace.full ? OpenReplyFlag.DIRECT_IO : 0;
   }
 
+  function keepsCache(ino: Ino): number {
+    return namespace.distrustsCache?.(ino) === true ? 0 : OpenReplyFlag.KEEP_CACHE;
+  }
+
   function open(request: Request): Awaitable<void> {
     const { flags, openFlags } = decodeOpen(request);
     const cleared = (openFlags & OPEN_KILL_SUIDGID) === 0 ? undefined : clearPrivileges(context, request);
@@ -59,8 +63,7 @@ export function openOperations(context: Context): Map<number, Operation> {
           priming.opened(request.ino, handle, flags);
         }
         // All writes pass through the kernel, so its cache stays valid.
-        const caching =
-          isControlInode(request.ino) && !inSnapshot ? OpenReplyFlag.DIRECT_IO : OpenReplyFlag.KEEP_CACHE | failsAtOnce(flags);
+        const caching = isControlInode(request.ino) && !inSnapshot ? OpenReplyFlag.DIRECT_IO : keepsCache(request.ino) | failsAtOnce(flags);
         encodeOpen(outbox.memory, outbox.reserve(request, OPEN_OUT_BYTES), handle, caching);
       }),
     );
@@ -159,6 +162,7 @@ export function fileOperations(context: Context): Map<number, Operation> {
 
   function writeNow(request: Request, { handle, offset, flags, data }: WriteIn): Awaitable<void> {
     let written: Awaitable<number>;
+    request.writesFromCache = (flags & WriteFlag.CACHE) !== 0;
     try {
       written = namespace.write(request.ino, handle, offset, data, request);
     } catch (thrown) {
@@ -187,8 +191,8 @@ export function fileOperations(context: Context): Map<number, Operation> {
   function refused(request: Request, flags: number, length: number, thrown: unknown): void {
     const cached = (flags & WriteFlag.CACHE) !== 0;
     if (cached) context.writebackFailed(request.ino);
-    // The kernel turns every write-back error except ENOSPC into EIO. So we report success, and GETATTR, FSYNC or FLUSH returns EDQUOT.
-    if (!cached || !isErrno(thrown, 'EDQUOT')) throw thrown;
+    // The kernel turns every write-back error except ENOSPC into EIO. So we report success, and GETATTR, FSYNC or FLUSH returns the error.
+    if (!cached || !(isErrno(thrown, 'EDQUOT') || isErrno(thrown, 'EPERM'))) throw thrown;
     encodeSize(outbox.memory, outbox.reserve(request, WRITE_OUT_BYTES), length);
   }
 

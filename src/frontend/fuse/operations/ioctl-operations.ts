@@ -1,9 +1,13 @@
 /**
- * The ioctls that tools for local file systems send. Inodes here have no flags (immutable, append-only, no-dump …), extent sizes or project
- * ids. These all read as zero and may be set to zero. Any other value is refused with an error that tools such as chattr(1) can explain.
+ * The ioctls that tools for local file systems send. Inodes here have the flags immutable and append-only. All other flags, extent sizes and
+ * project ids read as zero and may be set to zero. Any other value is refused with an error that tools such as chattr(1) can explain.
+ *
+ * Since Linux 5.13 the kernel checks that the caller owns the inode and has CAP_LINUX_IMMUTABLE (`fileattr_set_prepare`). Earlier kernels
+ * pass the ioctl on unchecked, so we require root. No kernel enforces the flags for FUSE, or shows them in statx(2).
  */
 import { Buffer } from 'node:buffer';
 import { OperatingError } from '../../../base/errors.js';
+import { INODE_APPEND_ONLY, INODE_IMMUTABLE } from '../../../index/schema/inode-row.js';
 import type { Context, Operation } from './context.js';
 import { decodeIoctl } from '../wire/decode.js';
 import { encodeIoctl } from '../wire/encode.js';
@@ -14,34 +18,66 @@ import type { Request } from '../wire/request.js';
 const INT_BYTES = 4;
 const NOTHING = Buffer.alloc(0);
 
-/** Accepts only zeros, which change nothing. */
-function unchanged(data: Buffer): Buffer {
-  if (data.some((byte) => byte !== 0)) throw new OperatingError('ENOTSUP', 'inode flags are not supported');
-  return NOTHING;
+/** A structure that has the two flags in its first byte. */
+interface Layout {
+  readonly bytes: number;
+  readonly immutable: number;
+  readonly appendOnly: number;
 }
 
-function answer(command: number, data: Buffer): Buffer {
-  switch (command) {
-    case Ioctl.GETFLAGS:
-    case Ioctl.GETVERSION: // always 0, because inode numbers are never reused
-      return Buffer.alloc(INT_BYTES);
-    case Ioctl.FSGETXATTR:
-      return Buffer.alloc(FSXATTR_BYTES);
-    case Ioctl.SETFLAGS:
-      return unchanged(data.subarray(0, INT_BYTES));
-    case Ioctl.FSSETXATTR:
-      return unchanged(data.subarray(0, FSXATTR_BYTES));
-    case Ioctl.FITRIM:
-      throw new OperatingError('ENOTSUP', 'trimming is not supported: space is freed automatically');
-    default:
-      throw new OperatingError('ENOTTY', `unknown ioctl ${command}`);
+/** FS_IMMUTABLE_FL and FS_APPEND_FL. */
+const FLAGS: Layout = { bytes: INT_BYTES, immutable: 0x10, appendOnly: 0x20 };
+/** FS_XFLAG_IMMUTABLE and FS_XFLAG_APPEND in struct fsxattr. */
+const FSXATTR: Layout = { bytes: FSXATTR_BYTES, immutable: 0x08, appendOnly: 0x10 };
+
+export function ioctlOperations(context: Context): Map<number, Operation> {
+  const { namespace, outbox } = context;
+
+  async function getFlags({ ino }: Request, layout: Layout): Promise<Buffer> {
+    const { chattrFlags = 0 } = await namespace.getattr(ino);
+    const bytes = Buffer.alloc(layout.bytes);
+    bytes[0] =
+      ((chattrFlags & INODE_IMMUTABLE) === 0 ? 0 : layout.immutable) | ((chattrFlags & INODE_APPEND_ONLY) === 0 ? 0 : layout.appendOnly);
+    return bytes;
   }
-}
 
-export function ioctlOperations({ outbox }: Context): Map<number, Operation> {
+  async function setFlags(request: Request, layout: Layout, data: Buffer): Promise<Buffer> {
+    const { ino, uid, gid, pid } = request;
+    const [wanted = 0, ...rest] = data.subarray(0, layout.bytes);
+    if ((wanted & ~(layout.immutable | layout.appendOnly)) !== 0 || rest.some((byte) => byte !== 0))
+      throw new OperatingError('ENOTSUP', 'only the inode flags immutable and append-only are supported');
+    const [old = 0] = await getFlags(request, layout);
+    if (old === wanted) return NOTHING;
+    if (uid !== 0) throw new OperatingError('EPERM', 'only root may change the flags immutable and append-only');
+    if ((old & wanted & layout.immutable) !== 0) throw new OperatingError('EPERM', 'the other flags of an immutable inode cannot change');
+    const chattr = { immutable: (wanted & layout.immutable) !== 0, appendOnly: (wanted & layout.appendOnly) !== 0 };
+    await namespace.setattr(ino, { chattr }, { uid, gid, pid, flushKernel: (file) => context.dropPages(file) });
+    await context.dropAttributes(ino);
+    return NOTHING;
+  }
+
+  function answer(request: Request, command: number, data: Buffer): Buffer | Promise<Buffer> {
+    switch (command) {
+      case Ioctl.GETVERSION: // always 0, because inode numbers are never reused
+        return Buffer.alloc(INT_BYTES);
+      case Ioctl.GETFLAGS:
+        return getFlags(request, FLAGS);
+      case Ioctl.FSGETXATTR:
+        return getFlags(request, FSXATTR);
+      case Ioctl.SETFLAGS:
+        return setFlags(request, FLAGS, data);
+      case Ioctl.FSSETXATTR:
+        return setFlags(request, FSXATTR, data);
+      case Ioctl.FITRIM:
+        throw new OperatingError('ENOTSUP', 'trimming is not supported: space is freed automatically');
+      default:
+        throw new OperatingError('ENOTTY', `unknown ioctl ${command}`);
+    }
+  }
+
   async function ioctl(request: Request): Promise<void> {
     const { command, data, answerBytes } = decodeIoctl(request);
-    const bytes = answer(command, data).subarray(0, answerBytes);
+    const bytes = (await answer(request, command, data)).subarray(0, answerBytes);
     encodeIoctl(outbox.memory, outbox.reserve(request, IOCTL_OUT_BYTES + bytes.length), bytes);
   }
   return new Map<number, Operation>([[Opcode.IOCTL, ioctl]]);

@@ -179,6 +179,10 @@ export class ControlNamespace implements Namespace {
     return this.#below.full;
   }
 
+  distrustsCache(ino: Ino): boolean {
+    return this.#below.distrustsCache?.(ino) === true;
+  }
+
   openForWriting(ino: Ino): boolean {
     return !isControlInode(ino) && this.#below.openForWriting(ino);
   }

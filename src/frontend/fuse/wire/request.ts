@@ -30,6 +30,7 @@ export class Request implements Caller {
   umask = 0;
   /** With the write-back cache the kernel sets the times of writes, including direct ones. */
   readonly datesContent = true;
+  writesFromCache = false;
   /** The labels that security modules assign to a new inode. */
   contexts: readonly SecurityContext[] = NONE;
   /** The length of the extensions that follow the body. */
