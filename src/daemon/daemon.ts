@@ -34,6 +34,7 @@ import type { StatusReport } from './control/status-report.js';
 import { MountSession, warnUnlessWritten, type MountSessionOptions } from './mount-session.js';
 import { openPool, type PoolOptions } from './pool/open-pool.js';
 import { keepGhosts, removeMountState, type RecoveredState } from './process/takeover.js';
+import { isSnapshotRequest, SnapshotRequests } from './requests/snapshot-requests.js';
 import { sampleTraffic } from './requests/traffic-request.js';
 import { S3Service } from './s3-service.js';
 
@@ -65,6 +66,7 @@ export class Daemon {
   #pool: Pool | undefined;
   #control: ControlServer | undefined;
   #s3: S3Service | undefined;
+  #snapshots: SnapshotRequests | undefined;
   #stopping: Promise<void> | undefined;
   #closing: Promise<void> | undefined;
   #released = false;
@@ -122,21 +124,28 @@ export class Daemon {
     const pool = await (this.#session.takesOver ? open() : openWhenFree(folders, definition, open));
     this.#pool = pool;
     const s3 = (this.#s3 = new S3Service({ folders, definition, store: pool.namespace.objects, log }));
+    const snapshots = (this.#snapshots = new SnapshotRequests({ pool, clock: systemClock, log, checkRestore: () => this.#checkRestore() }));
     await writePid(folders, definition.name);
     // This process has locked the disks, so a stale mount here or at the last mount point is a dead daemon's.
     for (const path of new Set([mountpoint, definition.lastMountpoint]))
       if (typeof path === 'string' && !this.#session.takesOver && (await cleanStaleMount(path).catch(orElse(0))) > 0)
         log('info', 'the mount of a dead daemon was removed', { path });
-    this.#control = await ControlServer.open(paths.socket, (request) => this.#handle(request));
+    this.#control = await ControlServer.open(paths.socket, (request, connection) => this.#handle(request, connection));
     await linkSocket(folders, definition).catch(ignoreFailure);
     this.#stopReachabilityChecks = stayReachable(this.#control, folders, definition.name, log);
     if (mountpoint === undefined) log('info', `open without a mount, for "ostraka ${this.#work}"`, { epoch: pool.log.epoch });
     else {
-      const mount = await this.#session.mountAt(mountpoint, pool, () => this.status());
+      const mount = await this.#session.mountAt(
+        mountpoint,
+        pool,
+        () => this.status(),
+        () => snapshots.isRestoring,
+      );
       // After any unmount, ours or an external one, nothing is left to serve.
       void mount.closed.then(() => this.#close().catch(ignoreFailure));
     }
     if (!this.#lasting || this.#closing !== undefined || this.handsOver) return;
+    if (!readOnly) snapshots.scheduler.start();
     // S3 starts after the mount, because its changes must reach the kernel's cache (I11).
     await s3.start();
     if (s3.failure !== undefined && this.#options.needsS3 === true) throw s3.failure;
@@ -172,6 +181,8 @@ export class Daemon {
       ...(!this.#lasting && { work: this.#work }),
       served: this.#served,
       s3: this.#s3,
+      snapshots: await this.#snapshots?.status(),
+      scheduleFailure: this.#snapshots?.scheduler.failure,
       stateFolder: this.#options.folders.state,
       readOnly: mountOptions.readOnly,
       tooManyFiles: this.#session.state?.overfull,
@@ -233,8 +244,8 @@ export class Daemon {
     }
     this.#handingOver = true;
     try {
-      // A suspended mount cannot tell the kernel of changes through S3.
-      await this.#s3?.stop();
+      // A suspended mount cannot tell the kernel of changes through S3, or of a restore.
+      await Promise.all([this.#s3?.stop(), this.#snapshots?.interrupt()]);
       await this.#session.probing;
       this.#handedOver = { connection: await mount.suspend(), command };
     } catch (error) {
@@ -303,7 +314,7 @@ export class Daemon {
     this.#stopReachabilityChecks?.();
     this.#control?.stopListening();
     try {
-      await this.#s3?.stop();
+      await Promise.all([this.#s3?.stop(), this.#snapshots?.stop()]);
       await this.#pool?.close();
       if (this.#pool?.log.hasUndurable === true) log('warn', 'the disks are released, but the latest changes are not durable');
       else if (this.#pool !== undefined) log('info', 'everything is durable, the disks are released');
@@ -333,11 +344,12 @@ export class Daemon {
     return this.#pool?.namespace.writers() ?? [];
   }
 
-  async #handle(request: ControlRequest): Promise<unknown> {
+  async #handle(request: ControlRequest, connection: AbortSignal): Promise<unknown> {
     const pool = this.#pool;
     const step = this.#closing !== undefined ? 'closing' : this.#stopping !== undefined ? 'unmounting' : 'serving';
     if (request.verb === 'stop-progress') return reportStop(pool, step, this.#options);
     if (pool === undefined || this.#closing !== undefined) throw new OperatingError('ECONNRESET', 'the daemon is shutting down');
+    if (isSnapshotRequest(request)) return must(this.#snapshots, 'the pool is open').handle(request, connection);
     switch (request.verb) {
       case 'status':
         return this.status();
@@ -363,6 +375,17 @@ export class Daemon {
       default:
         return handlePoolRequest(pool, this.#session.mount?.mountpoint, request);
     }
+  }
+
+  /** A restore changes files behind the kernel, so the mount must be able to notify it (I11). @throws OperatingError EBUSY */
+  #checkRestore(): void {
+    const { mount } = this.#session;
+    if (this.handsOver || (mount === undefined && this.#options.mountpoint !== undefined))
+      throw new OperatingError('EBUSY', 'the daemon is starting or being replaced', { hint: 'Try again in a moment.' });
+    if (mount?.binding === 'fuse-native')
+      throw new OperatingError('EBUSY', 'nothing can be restored while the pool is mounted with the fuse-native binding', {
+        hint: 'Unmount the pool and run the command again, or mount it with the default binding.',
+      });
   }
 
   /** Returns the current path of the mount. */

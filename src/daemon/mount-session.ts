@@ -120,8 +120,9 @@ export class MountSession {
   /**
    * Takes over the inherited mount, or creates a new one.
    * @param status provides the contents of `/.ostraka`
+   * @param isRestoring returns true while a snapshot is being restored
    */
-  async mountAt(mountpoint: string, pool: Pool, status: () => Promise<StatusReport>): Promise<Mount> {
+  async mountAt(mountpoint: string, pool: Pool, status: () => Promise<StatusReport>, isRestoring: () => boolean): Promise<Mount> {
     const { folders, definition, mountOptions, log } = this.#options;
     const { binding, readOnly, allowOther, noExec, noAtime, setId, devices } = mountOptions;
     const options = {
@@ -138,7 +139,7 @@ export class MountSession {
       ...(allowOther !== undefined && { allowOther }),
       busyWord: nativeIo().busyWord,
       describe: (ino: number, attribute: string) => describeInode(pool, ino, attribute),
-      control: { files: controlFiles({ status, settings: () => pool.settings }) },
+      control: { files: controlFiles({ status, settings: () => pool.settings }), snapshots: pool.namespace.snapshots, isRestoring },
       clock: systemClock,
       log,
       ...(this.#state !== undefined && { state: this.#state }),

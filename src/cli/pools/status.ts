@@ -15,6 +15,7 @@ import { RELEASED_JOB_FIELDS } from '../shared/json.js';
 import { allPools } from './list.js';
 import { formatLevel, type Output } from '../shared/output.js';
 import { describeJob, formatSince, lastRunText, nowSeconds } from '../shared/watch-job.js';
+import { scheduleText } from './snapshot-schedule.js';
 
 const HELP = `
 The disks are probed before the answer is given. Health is one of:
@@ -81,6 +82,7 @@ function print(output: Output, report: StatusReport): void {
         'space',
         `${formatBytes(report.used_bytes)} used, ${formatBytes(report.free_bytes)} free of ${formatBytes(report.usable_bytes)} usable`,
       ],
+      ...snapshotFields(report),
       ['objects', String(report.objects)],
       ['endangered', endangeredText(output, report)],
       ['counted', lastCountText(report)],
@@ -119,6 +121,16 @@ function print(output: Output, report: StatusReport): void {
   ];
   if (footer.length > 0) output.line();
   for (const line of footer) output.paragraph(line);
+}
+
+function snapshotFields({ snapshots = null }: StatusReport): [string, string][] {
+  if (snapshots === null) return [];
+  const { count, bytes, deleting, schedule } = snapshots;
+  const fields: [string, string][] = [];
+  const deleted = deleting === 0 ? '' : `; ${deleting} being deleted`;
+  if (count + deleting > 0) fields.push(['snapshots', `${count}, holding ${formatBytes(bytes)} of changed and deleted data${deleted}`]);
+  if (schedule !== null) fields.push(['schedule', `${scheduleText(schedule)} snapshots`]);
+  return fields;
 }
 
 function hasMissingDisks({ problems }: StatusReport): boolean {

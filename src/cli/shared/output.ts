@@ -72,6 +72,21 @@ export class Output {
     this.out.write(`${printableJson(JSON.stringify(withSnakeCase(value)))}\n`);
   }
 
+  /**
+   * Prints the next items of a JSON array that is too long to keep in memory, one on each line.
+   * @param before the number of items printed so far
+   * @param last closes the array
+   */
+  jsonItems(items: readonly unknown[], before: number, last: boolean): void {
+    const texts = items.map((item, i) => `${before + i === 0 ? '[' : ','}\n  ${printableJson(JSON.stringify(withSnakeCase(item)))}`);
+    this.out.write(texts.join('') + (!last ? '' : before + items.length === 0 ? '[]\n' : '\n]\n'));
+  }
+
+  /** Waits for a slow reader of standard output. Node would otherwise buffer a pipe's output without limit. */
+  async drained(): Promise<void> {
+    if (this.out.writableNeedDrain === true) await new Promise<void>((resolve) => this.out.write('', resolve));
+  }
+
   /** Prints the command's JSON document if `--json` was given. */
   result(value: unknown): void {
     if (this.wantsJson) this.json(value);

@@ -6,6 +6,7 @@ import type { Folders } from '../../daemon/config/folders.js';
 import { findDefinition } from '../../daemon/config/pool-definition.js';
 import type { StatusReport } from '../../daemon/control/status-report.js';
 import { sourceOfDevice } from '../../frontend/fuse/mount-table.js';
+import { isSnapshotInode } from '../../frontend/fuse/session/snapshot-directory.js';
 import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
 
 export interface PathOnPool {
@@ -32,6 +33,8 @@ export async function withPath<T>(
       path,
       hint: '"ostraka list" shows where pools are mounted.',
     });
+  if (isSnapshotInode(found.ino))
+    throw new OperatingError('EINVAL', `${path} is in a snapshot`, { path, hint: 'This command works only on the present files.' });
   const definition = await findDefinition(folders, pool);
   const client = definition && (await reachDaemon(folders, definition));
   try {

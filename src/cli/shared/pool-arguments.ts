@@ -1,7 +1,7 @@
 /**
  * Resolves the arguments that name a pool or a disk, before any verb runs. A verb gets this by the names of its arguments:
  *
- *   NAME         a pool's name or mount point; the verb receives the name
+ *   NAME, POOL   a pool's name or mount point; the verb receives the name
  *   DISK, OLD    a disk of that pool, in any form; the verb receives the form that every daemon knows
  */
 import { resolve } from 'node:path';
@@ -32,7 +32,7 @@ export async function resolveArguments(context: Context, verb: Command): Promise
   for (const [place, argument] of verb.registeredArguments.entries()) {
     const [kind, text] = [argument.name().split('|')[0], values[place]];
     if (typeof text !== 'string') continue;
-    if (kind === 'NAME') values[place] = pool = await poolName(context.folders, text);
+    if (kind === 'NAME' || kind === 'POOL') values[place] = pool = await poolName(context.folders, text);
     else if ((kind === 'DISK' || kind === 'OLD') && pool !== undefined)
       values[place] = await diskName(context, await readDefinition(context.folders, pool), text);
   }

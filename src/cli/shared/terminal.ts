@@ -3,7 +3,8 @@ import stringWidth from 'string-width';
 import { printable } from '../../base/printable.js';
 
 export interface TextSink {
-  write(text: string): unknown;
+  write(text: string, done?: () => void): unknown;
+  readonly writableNeedDrain?: boolean;
   readonly isTTY?: boolean | undefined;
   readonly columns?: number | undefined;
   readonly writable?: boolean;

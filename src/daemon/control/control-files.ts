@@ -62,6 +62,7 @@ function statsText(report: StatusReport): string {
     ['disks_online', disks.filter(({ state }) => state === 'online').length],
     ['disk_errors', disks.reduce((sum, { errors }) => sum + errors, 0)],
   ];
+  counters.push(['snapshots', report.snapshots?.count ?? 0], ['snapshot_bytes', report.snapshots?.bytes ?? 0]);
   if (log !== null) counters.push(['log_epoch', log.epoch], ['log_position', log.position], ['log_durable_position', log.durable_position]);
   if (frontEnd !== null) {
     counters.push(['requests', frontEnd.requests], ['requests_under_way', frontEnd.under_way], ['requests_failed', frontEnd.failures]);

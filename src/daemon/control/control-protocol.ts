@@ -21,6 +21,17 @@ const COMMAND_WORDS_MAX = 64;
 export const OWNER_ID_MAX = 2 ** 32 - 2;
 
 const ownerFields = { uid: v.optional(integer(0, OWNER_ID_MAX)), gid: v.optional(integer(0, OWNER_ID_MAX)) };
+/** The most snapshots that a schedule may keep. It leaves some of SNAPSHOTS_MAX for the operator's own. */
+export const SCHEDULE_COUNT_MAX = 4000;
+
+const countSchema = v.optional(integer(0, SCHEDULE_COUNT_MAX));
+const countsSchema = v.strictObject({
+  hourly: countSchema,
+  daily: countSchema,
+  weekly: countSchema,
+  monthly: countSchema,
+  yearly: countSchema,
+});
 const inoSchema = integer(1);
 const limitSchema = v.optional(v.nullable(integer(0, Number.MAX_SAFE_INTEGER - 1)));
 const objectFields = { bucket: v.string(), key: v.string() };
@@ -121,6 +132,22 @@ export const requestSchema = v.variant('verb', [
   v.strictObject({ verb: v.literal('version-restore'), ...objectFields, id: v.string() }),
   /** → {} */
   v.strictObject({ verb: v.literal('version-delete'), ...objectFields, id: v.string() }),
+  /** Takes a snapshot. The default name is the time. → SnapshotReport */
+  v.strictObject({ verb: v.literal('snapshot-create'), name: v.optional(v.string()) }),
+  /** Holds a snapshot until a time in seconds since 1970. → SnapshotReport */
+  v.strictObject({ verb: v.literal('snapshot-hold'), name: v.string(), until: integer(0) }),
+  /** Changes the given counts of the snapshot schedule. → ScheduleAnswer */
+  v.strictObject({ verb: v.literal('snapshot-schedule'), counts: v.optional(countsSchema) }),
+  /** → the first TaskPage of ListedSnapshot, with their number */
+  v.strictObject({ verb: v.literal('snapshot-list'), sizes: v.boolean() }),
+  /** Compares a snapshot with a later one, or with the live tree. → the first TaskPage of DifferenceReport */
+  v.strictObject({ verb: v.literal('snapshot-diff'), from: v.string(), to: v.optional(v.string()) }),
+  /** The paths are names from the pool's root. → the first TaskPage of RestoreFailure, with RestoreProgress */
+  v.strictObject({ verb: v.literal('snapshot-restore'), name: v.string(), path: v.array(v.string()), to: v.array(v.string()) }),
+  /** → the first TaskPage, with DeletionState */
+  v.strictObject({ verb: v.literal('snapshot-delete'), name: v.string() }),
+  /** → the next TaskPage of this connection's last task */
+  v.strictObject({ verb: v.literal('snapshot-more') }),
   /** Reports the progress of a stop. Connect beforehand, because a closing daemon accepts no connections. → StopProgress */
   v.strictObject({ verb: v.literal('stop-progress') }),
   /** Makes everything durable, then executes `command` with the daemon's arguments to take over the mount. → { pid, served }, before that */

@@ -27,8 +27,8 @@ const LAST_ANSWERS_MS = 1000;
 /** sun_path's length on Linux, without the final zero. */
 const SOCKET_PATH_BYTES_MAX = 107;
 
-/** Carries out a request, and resolves with the answer. */
-export type ControlHandler = (request: ControlRequest) => Promise<unknown>;
+/** Carries out a request, and resolves with the answer. `connection` is aborted when the request's connection has closed. */
+export type ControlHandler = (request: ControlRequest, connection: AbortSignal) => Promise<unknown>;
 
 export class ControlServer {
   readonly #path: string;
@@ -100,7 +100,9 @@ export class ControlServer {
 
   #serve(socket: Socket): void {
     this.#connections.add(socket);
+    const closed = new AbortController();
     socket.on('close', () => {
+      closed.abort();
       this.#connections.delete(socket);
       if (this.#connections.size === 0) for (const resolve of this.#onIdle.splice(0)) resolve();
     });
@@ -122,7 +124,7 @@ export class ControlServer {
       for (const line of lines) {
         socket.pause();
         const answered = inOrder.enqueue(async () => {
-          const answer = await this.#answer(line);
+          const answer = await this.#answer(line, closed.signal);
           if (socket.writable) socket.write(JSON.stringify(answer) + '\n');
           socket.resume();
         });
@@ -132,14 +134,14 @@ export class ControlServer {
     });
   }
 
-  async #answer(line: string): Promise<ControlAnswer> {
+  async #answer(line: string, connection: AbortSignal): Promise<ControlAnswer> {
     try {
       const request = v.safeParse(requestSchema, JSON.parse(line, refuseNul));
       if (!request.success)
         throw new OperatingError('EPROTO', 'the daemon does not understand this request', {
           hint: 'The command and the daemon are different versions. Run "ostraka restart" to switch to the installed one.',
         });
-      return { ok: (await this.#handler(request.output)) ?? null };
+      return { ok: (await this.#handler(request.output, connection)) ?? null };
     } catch (error) {
       return { error: errorMessage(asOperatingError(error)) };
     }

@@ -9,6 +9,7 @@ import type { Job, JobState } from '../../durability/jobs/progress.js';
 import type { VoterState } from '../../quorum/api/quorum-log.js';
 import type { FrontEndReport } from './front-end-report.js';
 import type { S3Report } from './s3-report.js';
+import type { SnapshotsStatus } from './snapshot-report.js';
 
 /**
  * read-only: mounted with `-o ro`, or unable to accept changes, for example without a majority of voters. dead: the daemon died and left
@@ -230,6 +231,8 @@ export interface StatusReport {
   readonly front_end: FrontEndReport | null;
   /** Null unless S3 is enabled. Older daemons omit this. */
   readonly s3?: S3Report | null;
+  /** Null while the pool is closed. Older daemons omit this. */
+  readonly snapshots?: SnapshotsStatus | null;
 }
 
 /** Returns the state that is shown for a disk. It combines the operator's decision (failed, draining) with the device's condition. */

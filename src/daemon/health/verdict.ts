@@ -4,6 +4,7 @@
  * `good` only if it is open, its disks have just answered, and no problem was found.
  */
 import { plural } from '../../base/plural.js';
+import { formatBytes } from '../../base/values/size.js';
 import type { Membership } from '../../disk/identity/membership.js';
 import type { DiskReport, HealthProblem, PoolHealth, ProblemCode, TroubleReport, VoterReport } from '../control/status-report.js';
 import { DISK_FREE_BYTES_MIN, FREE_INODES_MIN, POOL_FREE_BYTES_MIN, STATE_FREE_BYTES_MIN } from '../limits.js';
@@ -29,6 +30,8 @@ export interface OpenPoolFacts {
   /** Why no new data can be placed, whatever space is free. */
   readonly writeRefusal: string | undefined;
   readonly freeBytes: number;
+  /** The file data that only snapshots hold. */
+  readonly snapshotBytes?: number | undefined;
   readonly endangeredBlobs: number;
   /** The endangered blobs that have too few shards to be read. */
   readonly lostBlobs: number;
@@ -153,9 +156,12 @@ function* spaceProblems({ disks, code: { k, m }, open, stateFolder }: HealthFact
   // A write skips a disk that is offline, but it fails if a disk that it needs is full.
   const targets = measured.filter(({ report }) => report.role === 'data' && report.state !== 'draining');
   const blocked = targets.filter((disk) => !exhausted.has(disk)).length < Math.min(k + m, targets.length);
-  if (blocked) yield problem('pool-full', 'failing', 'Writes fail with ENOSPC, because too few disks have free space and inodes');
+  const held = open?.snapshotBytes ?? 0;
+  const snapshots = held === 0 ? '' : `. Snapshots hold ${formatBytes(held)}: see "ostraka snapshot list"`;
+  if (blocked)
+    yield problem('pool-full', 'failing', `Writes fail with ENOSPC, because too few disks have free space and inodes${snapshots}`);
   else if (open !== undefined && open.writeRefusal === undefined && open.freeBytes < POOL_FREE_BYTES_MIN)
-    yield problem('pool-full', 'failing', 'The pool is full. Delete files, or run "ostraka disk add"');
+    yield problem('pool-full', 'failing', `The pool is full. Delete files, or run "ostraka disk add"${snapshots}`);
   if (stateFolder === undefined) return;
   const { path, freeBytes, freeInodes, readOnly } = stateFolder;
   const fault = readOnly

@@ -10,7 +10,7 @@ import { whereIs } from './where.js';
 
 type PoolRequest = Exclude<
   ControlRequest,
-  { verb: 'stop-progress' | 'status' | 'traffic' | 'writers' | 'release' | 'restart' | 'stop' | 's3' }
+  { verb: 'stop-progress' | 'status' | 'traffic' | 'writers' | 'release' | 'restart' | 'stop' | 's3' | `snapshot-${string}` }
 >;
 
 /** @param mountpoint undefined while the pool is not mounted */

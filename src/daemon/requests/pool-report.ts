@@ -23,6 +23,7 @@ import { deriveHealth, type DiskFacts } from '../health/verdict.js';
 import type { MountOptions } from '../config/mount-options.js';
 import { reasonWithoutPath } from '../control/disk-reason.js';
 import type { S3Report } from '../control/s3-report.js';
+import type { SnapshotsStatus } from '../control/snapshot-report.js';
 import type { Pool } from '../pool/pool.js';
 import { jobReport, shownState, type CountReport, type DiskReport, type StatusReport, type VoterReport } from '../control/status-report.js';
 import { withOutage } from '../members/planned-outages.js';
@@ -36,6 +37,9 @@ export interface ReportOptions {
   /** `ostraka serve` has opened the pool. */
   readonly served?: boolean;
   readonly s3?: { readonly report: S3Report | null; readonly failure: OperatingError | undefined } | undefined;
+  readonly snapshots?: SnapshotsStatus | undefined;
+  /** Why the last round of the snapshot schedule failed. */
+  readonly scheduleFailure?: OperatingError | undefined;
   /** The directory on this machine that holds the working replica. */
   readonly stateFolder?: string;
   /** The operator asked for a read-only mount. */
@@ -66,7 +70,12 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
   const examined = probed.map((each) => examine(each, endangered > 0, counted, emptied)).map((each) => withOutage(each, pool.outages));
   const disks = examined.map(({ report }) => report);
   const voters = voterReports(pool);
-  const troubles = (pool.services?.troubles() ?? []).map(({ service, error }) => ({ service, code: error.code, message: error.message }));
+  const schedule = options.scheduleFailure === undefined ? [] : [{ service: 'the snapshot schedule', error: options.scheduleFailure }];
+  const troubles = [...(pool.services?.troubles() ?? []), ...schedule].map(({ service, error }) => ({
+    service,
+    code: error.code,
+    message: error.message,
+  }));
   // Only heal's count knows which endangered blobs also have shards on the disks that are offline.
   const lastHeal = endangered > 0 && disks.some(({ present }) => !present) ? jobs.lastResult('heal') : undefined;
   const { health, problems } = deriveHealth({
@@ -81,6 +90,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
       syncFailure: pool.storage.syncFailure?.message,
       writeRefusal: capacity.refusal?.message,
       freeBytes: capacity.usableFreeBytes,
+      snapshotBytes: options.snapshots?.bytes,
       endangeredBlobs: endangered,
       lostBlobs: Math.max(lost, (lastHeal?.result as HealResult | undefined)?.unreadableBlobs ?? 0),
       damagedRows: counted?.damagedRows ?? 0,
@@ -119,6 +129,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     daemon_pid: process.pid,
     front_end: options.frontEnd ?? null,
     s3: options.s3?.report ?? null,
+    snapshots: options.snapshots ?? null,
   };
 }
 

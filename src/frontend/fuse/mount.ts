@@ -50,7 +50,7 @@ export interface MountOptions extends MountRequest {
   /** Word 0 is non-zero while native I/O is in flight. The channel does not spin during that time. */
   readonly busyWord?: Int32Array;
   /** The contents of `/.ostraka`. Without this option the directory does not exist. */
-  readonly control?: { readonly files: readonly ControlFile[]; readonly snapshots?: SnapshotStore; readonly isRestoring?: () => boolean };
+  readonly control?: { readonly files: readonly ControlFile[]; readonly snapshots: SnapshotStore; readonly isRestoring: () => boolean };
   /** How long to poll for the next request before sleeping. Used for measurements. */
   readonly spinMicroseconds?: number;
   /** Where the mount records what another process needs to take it over. Without it, no takeover is possible. */
@@ -165,8 +165,7 @@ export class FuseMount implements Mount {
         clock,
         log,
       });
-    if (control?.snapshots !== undefined)
-      control.snapshots.onChange = (snapshot) => this.dropSnapshots([SNAPSHOTS_INO, entryName(snapshot)]);
+    if (control !== undefined) control.snapshots.onChange = (snapshot) => this.dropSnapshots([SNAPSHOTS_INO, entryName(snapshot)]);
     if (objectChanges !== undefined) objectChanges.flushKernel = (ino) => this.invalidateInode(ino, true).catch(ignoreFailure);
     this.#frontEnd = new FuseFrontEnd({
       namespace: withControl(options, clock),
@@ -360,7 +359,7 @@ export async function takeOverFuse(fd: number, options: MountOptions & { readonl
   // A kernel without RESEND keeps a mount only across a planned restart, which leaves no request unanswered.
   if (state.negotiated?.left.includes('HAS_RESEND') === true) await mount.requestResend(options.restore);
   // The last process may have died before a notification. If it was of a release without snapshots, their directory may be cached as missing.
-  const snapshots = options.control?.snapshots?.all();
+  const snapshots = options.control?.snapshots.all();
   if (snapshots !== undefined) void mount.dropSnapshots(snapshots.length === 0 ? [CONTROL_INO, SNAPSHOTS_NAME] : undefined);
   return mount;
 }

@@ -242,7 +242,10 @@ export class WriteBack {
   async #makeRoom(bytes: number): Promise<void> {
     while (!this.#hasRoom(bytes))
       if (!(await this.#options.space.reclaim()) && !this.#hasRoom(bytes))
-        throw this.#options.space.refusal ?? new OperatingError('ENOSPC', 'the pool is full', { hint: 'Delete files or add a disk.' });
+        throw (
+          this.#options.space.refusal ??
+          new OperatingError('ENOSPC', 'the pool is full', { hint: 'Delete files, and any snapshots that hold them, or add a disk.' })
+        );
   }
 
   /** Stores a full window while writing continues. */

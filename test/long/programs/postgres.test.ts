@@ -184,4 +184,31 @@ t.test('initdb, pgbench, kill -9 of the server and of the daemon', { skip }, asy
     await isWell(t, cluster, committed);
     await cluster.stop();
   });
+
+  const { pool } = place;
+  if (pool === undefined) return;
+  await t.test('a snapshot that was taken under load starts, and is consistent', async (t) => {
+    const count = async (): Promise<number> => Number(await cluster.query('select count(*) from pgbench_history'));
+    await cluster.start();
+    const load = cluster.load('snapshot', 600);
+    const first = await count();
+    await until('the load is running', async () => (await count()) > first + 100, 120_000);
+    const before = await count();
+    await pool.ostraka(['snapshot', 'create', pool.name, 'running']);
+    const after = await count();
+    await until('the load has continued', async () => (await count()) > after + 100, 120_000);
+    await cluster.stop();
+    await load;
+    await run('rm', ['-r', cluster.data]);
+    await pool.ostraka(['snapshot', 'restore', pool.name, 'running', cluster.data], { limitMs: 300_000 });
+    await cluster.start();
+    const rows = await count();
+    t.ok(
+      rows >= before && rows <= after + CLIENTS,
+      `${rows} transactions; ${before} were committed before the command, and ${after} after it`,
+    );
+    await isWell(t, cluster, rows);
+    await cluster.stop();
+    t.match((await cluster.run('pg_checksums', ['--check', '-D', cluster.data])).stdout, /Bad checksums: {2}0\n/);
+  });
 });

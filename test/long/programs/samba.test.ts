@@ -41,7 +41,11 @@ function configuration(place: Place, port: number): string {
   [share]
     path = ${place.at('share')}
     read only = no
-    vfs objects = acl_xattr streams_xattr
+    vfs objects = shadow_copy2 acl_xattr streams_xattr
+    shadow:mountpoint = ${place.root}
+    shadow:snapdir = .ostraka/snapshots
+    shadow:format = %Y-%m-%dT%H-%M-%SZ
+    shadow:sort = desc
     store dos attributes = yes
     ea support = yes
     strict allocate = yes
@@ -175,5 +179,21 @@ t.test('a share on the mount', { skip }, async (t) => {
     t.equal(await readFile(place.beside('beside'), 'utf8'), 'made on the mount');
     t.match((await share.client('get moved1')).stdout, /NT_STATUS_OBJECT_NAME_NOT_FOUND/);
     t.match((await share.client('ls')).stdout, /\d+ blocks of size \d+\. \d+ blocks available/);
+  });
+
+  const { pool } = place;
+  if (pool === undefined) return;
+  await t.test('snapshots are the previous versions of a file', async (t) => {
+    await mkdir(share.at('letters'));
+    await writeFile(share.at('letters', 'one'), 'first draft');
+    await writeFile(share.at('letters', 'two'), 'deleted later');
+    const { name } = (await pool.json(['snapshot', 'create', pool.name])) as { name: string };
+    await pool.ostraka(['snapshot', 'create', pool.name, 'not-a-time']);
+    await writeFile(share.at('letters', 'one'), 'second');
+    await rm(share.at('letters', 'two'));
+    const token = name.replace(/(.*)-(.*)-(.*)T(.*)-(.*)-(.*)Z/, '@GMT-$1.$2.$3-$4.$5.$6');
+    t.same((await share.client('allinfo letters\\one')).stdout.match(/@GMT-.*/g), [token]);
+    went(t, await share.client(`get ${token}\\letters\\one one`, `get ${token}\\letters\\two two`));
+    t.same(await Promise.all(['one', 'two'].map((file) => readFile(place.beside(file), 'utf8'))), ['first draft', 'deleted later']);
   });
 });

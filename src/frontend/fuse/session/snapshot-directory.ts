@@ -47,7 +47,7 @@ function inoIn({ slot }: Snapshot, ino: Ino): Ino {
 }
 
 export interface SnapshotDirectoryOptions {
-  readonly store: Pick<SnapshotStore, 'all' | 'get' | 'inSlot' | 'tree'> | undefined;
+  readonly store: Pick<SnapshotStore, 'all' | 'get' | 'inSlot' | 'tree'>;
   /** The directory's timestamp while it is empty. */
   readonly since: Time;
   /** The mount honours set-id bits and file capabilities. */
@@ -71,14 +71,14 @@ export class SnapshotDirectory {
   }
 
   get isEmpty(): boolean {
-    return this.#options.store?.all()[0] === undefined;
+    return this.#options.store.all().length === 0;
   }
 
   /** @throws OperatingError ESTALE */
   #place(ino: Ino, handle?: Handle): Place {
     const { store } = this.#options;
-    const snapshot = store?.inSlot(Math.floor((ino - CONTROL_INO) / SLOT_INODES));
-    if (store === undefined || snapshot === undefined || (handle !== undefined && handle !== CONTROL_INO + snapshot.id))
+    const snapshot = store.inSlot(Math.floor((ino - CONTROL_INO) / SLOT_INODES));
+    if (snapshot === undefined || (handle !== undefined && handle !== CONTROL_INO + snapshot.id))
       refuse('ESTALE', 'the snapshot was deleted');
     return { snapshot, tree: store.tree(snapshot), ino: ino % SLOT_INODES };
   }
@@ -91,7 +91,7 @@ export class SnapshotDirectory {
   }
 
   #own(): Attributes {
-    const all = this.#options.store?.all() ?? [];
+    const all = this.#options.store.all();
     const time = all.at(-1)?.created ?? this.#options.since;
     const times = { atime: time, mtime: time, ctime: time, btime: undefined };
     return { ino: SNAPSHOTS_INO, mode: S_IFDIR | 0o555, links: 2 + all.length, uid: 0, gid: 0, rdev: 0, size: 0, blocks: 0, ...times };
@@ -107,7 +107,7 @@ export class SnapshotDirectory {
   async lookup(parent: Ino, name: string): Promise<Attributes | undefined> {
     if (name === '.') return this.getattr(parent);
     if (parent === SNAPSHOTS_INO) {
-      const snapshot = this.#options.store?.get(Buffer.from(name, 'latin1').toString());
+      const snapshot = this.#options.store.get(Buffer.from(name, 'latin1').toString());
       return snapshot === undefined || entryName(snapshot) !== name ? undefined : this.getattr(inoIn(snapshot, ROOT_INO));
     }
     const { snapshot, tree, ino } = this.#place(parent);
@@ -133,7 +133,7 @@ export class SnapshotDirectory {
     const add = (name: string, ino: Ino, nextOffset: number): boolean =>
       nextOffset <= offset || room({ ino, name, type: S_IFDIR, nextOffset, attributes: undefined });
     if (!add('.', SNAPSHOTS_INO, 1) || !add('..', CONTROL_INO, DOTS_END)) return;
-    for (const snapshot of this.#options.store?.all() ?? [])
+    for (const snapshot of this.#options.store.all())
       if (!add(entryName(snapshot), inoIn(snapshot, ROOT_INO), DOTS_END + snapshot.id)) return;
   }
 

@@ -13,7 +13,7 @@ import { codeOf, O_WRONLY, openPool, ROOT, root, writeFile } from '../../../name
 
 function withControl(namespace: PoolNamespace, file: ControlFile): ControlNamespace {
   const since = { seconds: 1, nanoseconds: 0 };
-  const snapshots = new SnapshotDirectory({ store: undefined, since, setId: false, devices: false });
+  const snapshots = new SnapshotDirectory({ store: namespace.snapshots, since, setId: false, devices: false });
   return new ControlNamespace(namespace, new ControlDirectory([file], since), snapshots);
 }
 

@@ -1,0 +1,95 @@
+/**
+ * The rules of a snapshot schedule: when a snapshot is due, and which ones it keeps. Periods are those of the calendar in UTC, and a week
+ * starts on Monday.
+ *
+ * The schedule keeps the first snapshot of each of the last N periods that have one. "Last" refers to the order of creation, and the
+ * present time plays no part. Neither downtime nor a wrong clock can therefore expire the history: each new snapshot displaces at most one
+ * for each kind of period.
+ */
+import { DecodeError } from '../../base/data/bytes.js';
+import type { Snapshot } from '../../namespace/api/snapshots.js';
+
+export const PERIODS = ['hourly', 'daily', 'weekly', 'monthly', 'yearly'] as const;
+export type Period = (typeof PERIODS)[number];
+
+/** How many periods of each kind keep a snapshot. A schedule of only zeros is off. */
+export type Schedule = Readonly<Record<Period, number>>;
+
+export const NO_SCHEDULE: Schedule = { hourly: 0, daily: 0, weekly: 0, monthly: 0, yearly: 0 };
+
+const HOUR_SECONDS = 3600;
+const DAY_SECONDS = 24 * HOUR_SECONDS;
+/** 1 January 1970 was a Thursday. */
+const DAYS_FROM_MONDAY = 3;
+
+const dateOf = (seconds: number): Date => new Date(seconds * 1000);
+
+/** Each function numbers the periods of one kind. */
+const periodNumbers: Readonly<Record<Period, (seconds: number) => number>> = {
+  hourly: (seconds) => Math.floor(seconds / HOUR_SECONDS),
+  daily: (seconds) => Math.floor(seconds / DAY_SECONDS),
+  weekly: (seconds) => Math.floor((seconds / DAY_SECONDS + DAYS_FROM_MONDAY) / 7),
+  monthly: (seconds) => dateOf(seconds).getUTCFullYear() * 12 + dateOf(seconds).getUTCMonth(),
+  yearly: (seconds) => dateOf(seconds).getUTCFullYear(),
+};
+
+export function activePeriods(schedule: Schedule): Period[] {
+  return PERIODS.filter((period) => schedule[period] > 0);
+}
+
+/** Returns the stored form: "hourly=24 daily=30". */
+export function formatSchedule(schedule: Schedule): string {
+  return activePeriods(schedule)
+    .map((period) => `${period}=${schedule[period]}`)
+    .join(' ');
+}
+
+/** @throws DecodeError */
+export function parseSchedule(text: string): Schedule {
+  const schedule = { ...NO_SCHEDULE };
+  for (const word of text === '' ? [] : text.split(' ')) {
+    const [, name, count] = /^(\w+)=(\d{1,9})$/.exec(word) ?? [];
+    const period = PERIODS.find((each) => each === name);
+    if (period === undefined) throw new DecodeError('the stored schedule is damaged, or a newer release wrote it');
+    schedule[period] = Number(count);
+  }
+  return schedule;
+}
+
+/**
+ * Returns the time as a name that sorts well and that Samba's `shadow:format = %Y-%m-%dT%H-%M-%SZ` parses. Windows forbids colons.
+ * @param isTaken a taken name gets a number
+ */
+export function timeName(seconds: number, isTaken: (name: string) => boolean): string {
+  const name = `${dateOf(seconds).toISOString().slice(0, -5).replaceAll(':', '-')}Z`;
+  let free = name;
+  for (let number = 2; isTaken(free); number++) free = `${name}-${number}`;
+  return free;
+}
+
+type Scheduled = Pick<Snapshot, 'created' | 'scheduled' | 'heldUntilSeconds'>;
+
+/** @param snapshots in order of creation */
+export function isDue(schedule: Schedule, snapshots: readonly Scheduled[], nowSeconds: number): boolean {
+  const last = snapshots.findLast(({ scheduled }) => scheduled)?.created.seconds;
+  // After a small step back, the clock soon returns to the period that has its snapshot.
+  if (last !== undefined && nowSeconds < last && nowSeconds > last - HOUR_SECONDS) return false;
+  return activePeriods(schedule).some((period) => last === undefined || periodNumbers[period](last) !== periodNumbers[period](nowSeconds));
+}
+
+/** Returns the scheduled snapshots that no period keeps and that are not held. @param snapshots in order of creation */
+export function expired<T extends Scheduled>(schedule: Schedule, snapshots: readonly T[], nowSeconds: number): T[] {
+  if (activePeriods(schedule).length === 0) return [];
+  const own = snapshots.filter(({ scheduled }) => scheduled);
+  const kept = new Set<T>();
+  for (const period of activePeriods(schedule)) {
+    const numbers = own.map(({ created }) => periodNumbers[period](created.seconds));
+    // A period that the clock has entered twice counts once.
+    const seen = new Set<number | undefined>();
+    for (const [at, snapshot] of [...own.entries()].reverse()) {
+      if (seen.add(numbers[at]).size > schedule[period]) break;
+      if (numbers[at - 1] !== numbers[at]) kept.add(snapshot);
+    }
+  }
+  return own.filter((snapshot) => !kept.has(snapshot) && snapshot.heldUntilSeconds <= nowSeconds);
+}
