@@ -219,7 +219,7 @@ export class SnapshotRequests {
       const released = store.released().then(() => true);
       released.catch(ignoreFailure);
       do {
-        task.state = { deleted: true, done_bytes: Math.max(0, before - store.savedBytes), total_bytes: total };
+        task.state = { deleted: true, done_bytes: Math.min(Math.max(0, before - store.savedBytes), total ?? Infinity), total_bytes: total };
         await task.pace();
       } while ((await Promise.race([released, clock.sleep(DELETION_POLL_MS)])) !== true);
       task.state = { ...task.state, done_bytes: total ?? task.state.done_bytes };

@@ -1,5 +1,6 @@
 /** Tests snapshots as a user sees them: through the commands and a real mount. The cases share one pool, in order. */
 import { chmod, link, mkdir, open, readdir, readFile, rename, rm, stat, unlink, utimes, writeFile } from 'node:fs/promises';
+import { constants } from 'node:os';
 import t from 'tap';
 import { cannotResend, shell } from '../../support/place.js';
 import { exists, TestPool, until } from '../../support/pool.js';
@@ -75,7 +76,7 @@ t.test('diff and list show what changed, and restore replaces what the kernel ha
     'removed  /tree/odd\\n\\x1b[2J\\xff',
   ];
   for (const line of wanted) t.ok(lines.includes(line), line);
-  t.match((await snapshot('list')).stdout, /^SNAPSHOT +TAKEN +FREES.*\none +\d{4}-\d\d-\d\d .*\ntwo .* MiB +command +-\n$/);
+  t.match((await snapshot('list')).stdout, /^SNAPSHOT +TAKEN +FREES.*\none +\d{4}-\d\d-\d\d .*\ntwo .* [1-9]\d* B +command +-\n$/);
   t.equal(await readFile(pool.at('tree/private'), 'utf8'), 'private\nmore\n');
   await mkdir(pool.at('tree/large'));
   t.match(await refused('restore', 'two', 'tree'), { code: 1, stderr: /\/tree\/large: a directory is in the place/ });
@@ -91,7 +92,7 @@ t.test('a deleted snapshot disappears at once, and its name can be used again', 
   await writeFile(pool.at('tree/a/small'), 'later');
   await snapshot('create', 'two');
   t.equal(await readFile(`${snapshots}/two/tree/a/small`, 'utf8'), 'later');
-  await t.rejects(file.read(Buffer.alloc(10), 0, 10, 0), { code: 'ESTALE' });
+  await t.rejects(file.read(Buffer.alloc(10), 0, 10, 0), { errno: -constants.errno.ESTALE });
   await file.close();
   t.match(await pool.status(), { snapshots: { count: 2, deleting: 0, schedule: null } });
 });
