@@ -29,6 +29,7 @@ const verbs = new Map<string, () => Promise<Add>>([
   ['rebalance', async () => (await import('./maintenance/rebalance.js')).addRebalance],
   ['quota', async () => (await import('./pools/quota.js')).addQuota],
   ['snapshot', async () => (await import('./pools/snapshot.js')).addSnapshot],
+  ['lock', async () => (await import('./pools/lock.js')).addLock],
   ['s3', async () => (await import('./s3/s3.js')).addS3],
   ['key', async () => (await import('./s3/key.js')).addKey],
   ['bucket', async () => (await import('./s3/bucket.js')).addBucket],

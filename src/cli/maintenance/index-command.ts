@@ -9,6 +9,7 @@ import { formatBytes } from '../../base/values/size.js';
 import type { ControlClient } from '../../daemon/client/control-client.js';
 import type { ExportResult, BackupResult } from '../../daemon/jobs/backup-job.js';
 import type { Context } from '../shared/context.js';
+import { refuseLockedPool } from '../shared/locked-pool.js';
 import { recoverFrom } from './recover.js';
 import { requestJob, resultOf, watchJob } from '../shared/watch-job.js';
 import { withPool } from '../shared/with-pool.js';
@@ -46,6 +47,7 @@ Example:
     .argument('<NAME>', 'the pool')
     .argument('<FILE>', 'an export or an index backup')
     .option('--yes', 'make the change; without this option, only show the plan')
+    .option('--ignore-locks', 'import even if the pool holds locked files, which the export may lack')
     .option('--json', 'print JSON')
     .addHelpText(
       'after',
@@ -57,9 +59,10 @@ Example:
   ostraka index import photos /backup/photos.ostraka --yes
 `,
     )
-    .action((name: string, file: string, options: { yes?: boolean }) =>
-      recoverFrom(context, name, { kind: 'import', path: resolve(file) }, options.yes === true),
-    );
+    .action(async (name: string, file: string, options: { yes?: boolean; ignoreLocks?: boolean }) => {
+      if (options.yes === true && options.ignoreLocks !== true) await refuseLockedPool(context, name, 'index import');
+      await recoverFrom(context, name, { kind: 'import', path: resolve(file) }, options.yes === true);
+    });
   command
     .command('snapshot')
     .description('write an index backup to the disks now; by default this happens once a day')

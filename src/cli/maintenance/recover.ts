@@ -21,6 +21,7 @@ import {
 import { Progress } from '../../durability/jobs/progress.js';
 import { checkDescriptorLimit } from '../../storage/segments/descriptor-budget.js';
 import type { Context } from '../shared/context.js';
+import { hasUsedLocks } from '../shared/locked-pool.js';
 import { typedPaths, type Output } from '../shared/output.js';
 import { progressView, type ProgressView } from '../shared/progress.js';
 
@@ -67,6 +68,7 @@ export function addRecover(program: Command, context: Context): void {
     .action(async (name: string, options: RecoverArguments) => {
       if (options.discardUnknown === true) {
         const definition = await takePool(folders, name, 'recover');
+        if (await hasUsedLocks(folders, name)) output.warning('this data may include the content of locked files that the index has lost.');
         if (options.yes !== true) throw needsConfirmation('Data that belongs to no file would be deleted permanently.');
         const kept = await discardUnknownData({ folders, definition, log: quiet, progress: quiet });
         output.line(kept ? 'The data is discarded. Its space is freed after the next mount.' : 'There is no data to discard.');
@@ -111,6 +113,7 @@ export async function recoverFrom({ folders, output }: Context, name: string, so
   const recovery = new Recovery({ folders, definition, source, log: quiet, progress: stepPrinter(output, view) });
   const plan = await recovery.plan();
   printPlan(output, plan);
+  if (await hasUsedLocks(folders, name)) output.warning('locks that were set after that position are lost, and so are newer locked files.');
   if (!yes) {
     await recovery.forget();
     output.result(recoveryDocument(name, plan, undefined));

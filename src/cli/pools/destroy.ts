@@ -10,6 +10,7 @@ import { destroyLeftovers, destroyPool, type DestroyPlan, type DestroyResult } f
 import { unitNames } from '../mounting/service-units.js';
 import { unitFolder } from '../mounting/systemd.js';
 import type { Context } from '../shared/context.js';
+import { refuseLockedPool } from '../shared/locked-pool.js';
 import type { Output } from '../shared/output.js';
 import { progressView } from '../shared/progress.js';
 
@@ -19,6 +20,7 @@ const KEPT_SHOWN_MAX = 10;
 interface DestroyArguments {
   readonly confirm?: string;
   readonly disk?: string[];
+  readonly ignoreLocks?: boolean;
 }
 
 /** What would still try to mount the pool. */
@@ -53,13 +55,16 @@ export function addDestroy(program: Command, context: Context): void {
     .argument('<NAME>', 'the pool')
     .option('--confirm <NAME>', "give the pool's name here instead of typing it")
     .option('--disk <DIR...>', 'clean only these disks, which no pool uses any more')
+    .option('--ignore-locks', 'destroy the pool even if it holds locked files')
     .option('--json', 'print JSON')
     .addHelpText('after', HELP)
     .action((name: string, options: DestroyArguments) => destroy(context, name, options));
 }
 
-async function destroy({ folders, output }: Context, name: string, { confirm, disk }: DestroyArguments): Promise<void> {
+async function destroy(context: Context, name: string, { confirm, disk, ignoreLocks }: DestroyArguments): Promise<void> {
+  const { folders, output } = context;
   if (confirm !== undefined) refuseOtherName(name, confirm);
+  if (disk === undefined && ignoreLocks !== true) await refuseLockedPool(context, name, 'destroy');
   const view = progressView();
   let startMs = 0;
   const options = {

@@ -48,6 +48,13 @@ const versioningSchema = v.strictObject({
   bypass: v.optional(v.picklist(BYPASS_CHOICES)),
 });
 export type VersioningRequest = v.InferOutput<typeof versioningSchema>;
+/** The last millisecond of the year 9999. */
+const TIME_MS_MAX = 253_402_300_799_999;
+const lockSchema = v.strictObject({
+  retention: v.optional(v.nullable(v.strictObject({ mode: v.picklist(['governance', 'compliance']), untilMs: integer(1, TIME_MS_MAX) }))),
+  legalHold: v.optional(v.boolean()),
+  bypassGovernance: v.optional(v.boolean()),
+});
 
 export const requestSchema = v.variant('verb', [
   /** → StatusReport */
@@ -93,6 +100,19 @@ export const requestSchema = v.variant('verb', [
   v.strictObject({ verb: v.literal('quota-show'), ino: inoSchema }),
   /** Lists all quotas. → QuotaAnswer: one page, starting at `from` */
   v.strictObject({ verb: v.literal('quota-list'), from: integer(0) }),
+  /** Changes the lock of one inode. `name` has one character for each byte. → LockStep, with a cursor if it is a directory */
+  v.strictObject({
+    verb: v.literal('lock-set'),
+    ino: inoSchema,
+    name: v.optional(v.strictObject({ parent: inoSchema, name: v.string() })),
+    lock: lockSchema,
+  }),
+  /** Changes the locks of the next entries of a tree. → LockStep */
+  v.strictObject({ verb: v.literal('lock-tree'), cursor: v.array(v.tuple([inoSchema, integer(0)])), lock: lockSchema }),
+  /** → LockReport */
+  v.strictObject({ verb: v.literal('lock-show'), ino: inoSchema }),
+  /** Tells whether any file or version in the pool is locked. → LocksBelow */
+  v.strictObject({ verb: v.literal('lock-pool') }),
   /** Applies and stores the S3 settings. Without them it disables S3. → S3Report or null */
   v.strictObject({ verb: v.literal('s3'), settings: v.optional(s3SettingsSchema) }),
   /** Creates an access key. An existing user keeps the omitted values. → NewKeyReport */

@@ -2,6 +2,7 @@
 import type { ControlRequest } from '../control/control-protocol.js';
 import { handleDiskRequest, probeDisksNow } from './disk-requests.js';
 import type { Pool } from '../pool/pool.js';
+import { handleLockRequest } from './lock-requests.js';
 import { handleOutageRequest } from './outage-requests.js';
 import { handleQuotaRequest } from './quota-requests.js';
 import { handleS3Request } from './s3-requests.js';
@@ -41,6 +42,11 @@ export async function handlePoolRequest(pool: Pool, mountpoint: string | undefin
     case 'quota-show':
     case 'quota-list':
       return handleQuotaRequest(pool, mountpoint, request);
+    case 'lock-set':
+    case 'lock-tree':
+    case 'lock-show':
+    case 'lock-pool':
+      return handleLockRequest(pool, request);
     case 'key-create':
     case 'key-list':
     case 'key-delete':

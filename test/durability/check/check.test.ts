@@ -23,6 +23,7 @@ import { objectCases } from './check-object-cases.js';
 import { parityCases } from './check-parity-cases.js';
 import { quotaCases } from './check-quota-cases.js';
 import { contentOf, indexAfter, openPool, root, ROOT } from '../../namespace/fixture.js';
+import { lockCases } from './check-lock-cases.js';
 
 const cases: readonly Case[] = [
   {
@@ -404,6 +405,7 @@ const cases: readonly Case[] = [
   },
   ...parityCases,
   ...quotaCases,
+  ...lockCases,
   ...objectCases,
 ];
 

@@ -203,7 +203,7 @@ t.test('STATX, IOCTL and SYNCFS, byte by byte', async (t) => {
     send(message(Opcode.IOCTL, 1, Buffer.concat([words(0, 0, 0, command, 0, 0, data.length, room), data])));
   t.equal((await ioctl(0x80086601, 4)).length, 16 + 16 + 4);
   t.equal((await ioctl(0x80087601, 8)).length, 16 + 16 + 4, 'an int, whatever the command says');
-  t.equal(errno(await ioctl(0x40086602, 0, words(16))), 95, 'EOPNOTSUPP');
+  t.equal(errno(await ioctl(0x40086602, 0, words(0x40))), 95, 'EOPNOTSUPP');
   t.equal(errno(await ioctl(0x40086602, 0, words(0))), 0);
   t.equal(errno(await ioctl(1, 0)), 25, 'ENOTTY');
   t.equal(errno(await send(message(Opcode.SYNCFS, 1, Buffer.alloc(8)))), 0);
