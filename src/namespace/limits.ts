@@ -141,3 +141,10 @@ export const PATH_DIRECTORIES_MAX = 16_384;
 export const DIFF_SEARCHED_FILES_MAX = 262_144;
 /** The files with several names that a restore remembers, at about 100 bytes each. Further ones become separate copies that share blobs. */
 export const RESTORED_LINKS_MAX = 1_048_576;
+
+/** The new files in versioned buckets that are remembered as possibly temporary. A file that was forgotten leaves one more version. */
+export const NEW_FILES_MAX = 16_384;
+/** How often a file is copied for one transaction that must keep its version. Each further copy needs a concurrent change of the file. */
+export const VERSION_COPY_ATTEMPTS_MAX = 64;
+/** The longest default retention, as in Amazon S3. */
+export const DEFAULT_RETENTION_MAX = { days: 36_500, years: 100 } as const;

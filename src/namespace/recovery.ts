@@ -81,6 +81,7 @@ export async function finishCuts(metadataStore: MetadataStore, clock: Pick<Clock
       const row = await change.inode(content.ino);
       // The extents lie past the end of the file.
       exemptFromLocks(change, 'layout');
+      change.skipVersioning();
       if (row?.generation === content.generation) return cutStep(change, content.ino, offset);
       return dropGarbage(change, content);
     };

@@ -3,12 +3,15 @@
  * its name is found by a scan of all directory entries, which yields to the event loop after each page.
  */
 import type { Clock } from '../../base/async/clock.js';
+import { attempt } from '../../durability/survey/rows.js';
 import type { IndexStore, Range } from '../../index/api/index-store.js';
 import { KeyReader } from '../../index/kv/keys.js';
 import { pages } from '../../index/kv/pages.js';
 import { decodeDirent } from '../../index/schema/dirent-row.js';
 import { decodeInode, ROOT_INO } from '../../index/schema/inode-row.js';
 import { TABLES, direntRange, inodeKey, tableRange } from '../../index/schema/tables.js';
+import { decodeVersionLink, versionLinkKey } from '../../index/schema/version-rows.js';
+import { versionIdText } from '../../namespace/api/version-ids.js';
 
 const PAGE_ROWS = 1000;
 /** Deeper paths are longer than PATH_MAX. */
@@ -99,7 +102,7 @@ export async function pathsOf(index: Readable, clock: Pick<Clock, 'yield'>, inos
   return [...(await pathsByInode(index, clock, inos)).values()];
 }
 
-/** Like `pathsOf`, but keyed by inode. The root's path is ''. */
+/** Like `pathsOf`, but keyed by inode. The root's path is '', and that of an older version ends with its id. */
 export async function pathsByInode(index: Readable, clock: Pick<Clock, 'yield'>, inos: readonly number[]): Promise<Map<number, string>> {
   const paths = new Map<number, string>();
   if (inos.length === 0) return paths;
@@ -107,6 +110,16 @@ export async function pathsByInode(index: Readable, clock: Pick<Clock, 'yield'>,
   for (const [ino, { parent, name }] of await findNames(index, clock, tableRange(TABLES.dirent, PAGE_ROWS), new Set(inos))) {
     if (!folders.has(parent)) folders.set(parent, await directoryPath(index, clock, parent));
     const folder = folders.get(parent);
+    if (folder !== undefined) paths.set(ino, folder === '' ? name : `${folder}/${name}`);
+  }
+  for (const ino of inos) {
+    const key = versionLinkKey(ino);
+    const value = paths.has(ino) ? undefined : await index.get(key);
+    const version = value && attempt(() => decodeVersionLink({ key, value }));
+    if (version === undefined) continue;
+    if (!folders.has(version.bucket)) folders.set(version.bucket, await directoryPath(index, clock, version.bucket));
+    const folder = folders.get(version.bucket);
+    const name = `${version.key} (version ${versionIdText(version.version)})`;
     if (folder !== undefined) paths.set(ino, folder === '' ? name : `${folder}/${name}`);
   }
   if (inos.includes(ROOT_INO)) paths.set(ROOT_INO, '');

@@ -25,6 +25,7 @@ import { checkQuotas } from './quotas.js';
 import { checkRecords, type RecordDepth, type RecordsReport } from './records.js';
 import type { Reading } from '../survey/rows.js';
 import { checkLocks } from './locks.js';
+import { checkVersions } from './versions.js';
 
 export interface CheckOptions {
   readonly index: IndexStore;
@@ -87,6 +88,7 @@ async function checkOnce(options: CheckOptions): Promise<Checked> {
     begin('names', census.rows);
     await checkNames(reading, findings, census.highestIno);
     await checkObjects(reading, findings, census);
+    await checkVersions(reading, findings, census);
     await checkLocks(reading, findings, census);
     begin('contents', census.rows);
     await checkContents(reading, findings);
@@ -168,6 +170,7 @@ export async function repair(
       const { value } = await metadataStore.change((change) => {
         change.quotas.enforced = false;
         exemptFromLocks(change, 'repair');
+        change.skipVersioning();
         return apply(change);
       });
       if (!value) continue;

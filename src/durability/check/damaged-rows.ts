@@ -26,6 +26,7 @@ const DERIVED: ReadonlySet<number> = new Set([
   TABLES.diskOut,
   TABLES.lockedEntry,
   TABLES.endedUpload,
+  TABLES.versionLink,
 ]);
 
 /** Returns the repair for a damaged row, or undefined if any repair would lose data. */
@@ -59,6 +60,8 @@ export function remedyOf(table: number, key: Buffer): Remedy | undefined {
       return dropped(key, 'the unfinished multipart upload is removed, and its parts are checked next');
     case TABLES.part:
       return dropped(key, 'the part is removed from its multipart upload, and its content is moved to /lost+found');
+    case TABLES.version:
+      return dropped(key, 'the row is removed; an older version is restored from its inode, and a delete marker is lost');
     default:
       return undefined;
   }

@@ -11,6 +11,7 @@ import { decodePart, decodeUpload } from '../../index/schema/object-rows.js';
 import type { Row } from '../../index/api/index-store.js';
 import { KeyReader } from '../../index/kv/keys.js';
 import { countersKey, parseNumberKey, TABLES } from '../../index/schema/tables.js';
+import { decodeVersion } from '../../index/schema/version-rows.js';
 import { decodeCounters, type Counters } from '../../index/schema/work-rows.js';
 import { remedyOf } from './damaged-rows.js';
 import type { Findings } from './finding.js';
@@ -34,6 +35,8 @@ const BY_INODE: ReadonlySet<number> = new Set([
   TABLES.upload,
   TABLES.part,
   TABLES.endedUpload,
+  TABLES.version,
+  TABLES.versionLink,
 ]);
 /** No pool has allocated this many inodes, so a larger number is a damaged key. */
 const INO_MAX = 2 ** 48;
@@ -58,6 +61,7 @@ const SCHEMA_NAMES: Partial<Record<number, string>> = {
   [TABLES.writeBack]: 'write-back',
   [TABLES.diskOut]: 'offline disk',
   [TABLES.lockedEntry]: 'locked entry',
+  [TABLES.versionLink]: 'version link',
   [TABLES.accessKey]: 'access key',
   [TABLES.objectParts]: 'object parts',
   [TABLES.endedUpload]: 'ended upload',
@@ -82,6 +86,7 @@ export async function checkEncoding(reading: Reading, findings: Findings): Promi
         const ino = attempt(() => parseNumberKey(row.key));
         const inode = ino === undefined ? undefined : attempt(() => decodeInode(ino, row.value));
         inodes++;
+        if (inode !== undefined && inode.version <= INO_MAX) highestNumber = Math.max(highestNumber, inode.version);
         usedBytes += inode?.allocatedBytes ?? 0;
         highestIno = Math.max(highestIno, ino ?? 0);
       }
@@ -109,6 +114,8 @@ function numberIn(row: Row): number {
   const numbers = [attempt(() => new KeyReader(row.key).number())];
   if (tag === TABLES.dirent) numbers.push(attempt(() => parseDirent(row).ino));
   if (tag === TABLES.upload) numbers.push(attempt(() => decodeUpload(row).id));
+  // The ids of versions come from the same counter.
+  if (tag === TABLES.version) numbers.push(attempt(() => decodeVersion(row).order));
   if (tag === TABLES.part) numbers.push(attempt(() => decodePart(row).ino));
   return Math.max(0, ...numbers.map((number = 0) => (number <= INO_MAX ? number : 0)));
 }

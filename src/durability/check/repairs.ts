@@ -4,7 +4,7 @@
  */
 import { must } from '../../base/assert.js';
 import { decodeDirent, FIRST_COOKIE } from '../../index/schema/dirent-row.js';
-import { changedInode, type InodeRow, ROOT_INO } from '../../index/schema/inode-row.js';
+import { changedInode, type InodeRow, ROOT_INO, INODE_HIDDEN } from '../../index/schema/inode-row.js';
 import { decodeOrder } from '../../index/schema/dirent-row.js';
 import { direntKey, direntRange, inodeKey, orderKey } from '../../index/schema/tables.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
@@ -103,7 +103,8 @@ export function adopt(ino: number, resurrected?: InodeRow): Repair {
     const links = isDir ? folder.links + 1 : folder.links;
     change.putInode({ ...folder, size: folder.size + 1, nextCookie: folder.nextCookie + 1, links });
     const quota = change.quotas.isSet(ino) && isDir ? ino : change.quotas.effective(folder.quota);
-    change.putInode(changedInode(row, isDir ? { parent: folder.ino, quota } : { links: 1, quota }));
+    const named = { parent: folder.ino, cookie: folder.nextCookie, quota, flags: row.flags & ~INODE_HIDDEN };
+    change.putInode(changedInode(row, isDir ? named : { ...named, links: 1 }));
     return true;
   };
 }

@@ -31,6 +31,7 @@ import {
   tableRange,
   TABLES,
 } from '../../index/schema/tables.js';
+import { decodeVersion, decodeVersionLink } from '../../index/schema/version-rows.js';
 import { decodeCounters, decodeNumber, decodeWriteBack } from '../../index/schema/work-rows.js';
 import { decodeLocation } from '../../storage/format/location-codec.js';
 
@@ -191,6 +192,8 @@ export const DECODERS: ReadonlyMap<number, Decode> = new Map<number, Decode>([
   [TABLES.objectParts, ({ key, value }) => [parseNumberKey(key), decodeObjectParts(value)]],
   [TABLES.upload, decodeUpload],
   [TABLES.part, decodePart],
+  [TABLES.version, decodeVersion],
+  [TABLES.versionLink, decodeVersionLink],
   [TABLES.endedUpload, ({ key, value }) => [parseNumberKey(key), decodeNumber(value)]],
   [TABLES.lockedEntry, ({ key, value }) => [parseLockedEntryKey(key), decodeNumber(value)]],
   [TABLES.counters, ({ value }) => decodeCounters(value)],

@@ -39,6 +39,11 @@ export const INODE_LEGAL_HOLD = 32;
 /** Flags: the attributes `i` and `a` of chattr(1). */
 export const INODE_IMMUTABLE = 64;
 export const INODE_APPEND_ONLY = 128;
+/**
+ * Flag: the retention is a bucket's default on a version that the mount wrote. It forbids only the permanent removal of that version. The
+ * mount may still change the file, because that keeps the version.
+ */
+export const INODE_SOFT_RETENTION = 256;
 export const INODE_LOCK_FLAGS = INODE_COMPLIANCE | INODE_LEGAL_HOLD | INODE_IMMUTABLE | INODE_APPEND_ONLY;
 
 export interface InodeRow {
@@ -80,6 +85,11 @@ export interface InodeRow {
   readonly version: number;
   /** The end of the retention period, in milliseconds since 1970, or 0. */
   readonly lockedUntilMs: number;
+}
+
+/** Returns false for an unlinked or hidden inode. */
+export function hasName({ links, flags }: InodeRow): boolean {
+  return links > 0 && (flags & INODE_HIDDEN) === 0;
 }
 
 /** A mutable row that has not been shared yet. */

@@ -45,6 +45,13 @@ export interface UploadRow {
   readonly checksumAlgorithm: string;
   readonly checksumType: string;
   readonly metadata: Metadata;
+  /** The lock that the completed object gets. */
+  readonly lock?: UploadLock | undefined;
+}
+
+interface UploadLock {
+  readonly retention: { readonly mode: 'governance' | 'compliance'; readonly untilMs: number } | undefined;
+  readonly legalHold: boolean;
 }
 
 export interface PartRow extends ObjectPart {
@@ -96,9 +103,24 @@ export function decodeObjectParts(value: Uint8Array): ObjectPart[] {
   });
 }
 
-export function encodeUpload({ initiator, created, checksumAlgorithm, checksumType, metadata }: UploadRow): Buffer {
+const COMPLIANCE = 1;
+const LEGAL_HOLD = 2;
+
+function getLock(reader: ByteReader): UploadLock {
+  const flags = reader.u8();
+  const untilMs = reader.varint();
+  const mode = (flags & COMPLIANCE) === 0 ? 'governance' : 'compliance';
+  return { retention: untilMs === 0 ? undefined : { mode, untilMs }, legalHold: (flags & LEGAL_HOLD) !== 0 };
+}
+
+export function encodeUpload({ initiator, created, checksumAlgorithm, checksumType, metadata, lock }: UploadRow): Buffer {
   writer.reset().u8(VERSION).text(initiator).varint(created.seconds).varint(created.nanoseconds);
-  return putMap(writer.text(checksumAlgorithm).text(checksumType), metadata).copy();
+  putMap(writer.text(checksumAlgorithm).text(checksumType), metadata);
+  if (lock !== undefined)
+    writer
+      .u8((lock.retention?.mode === 'compliance' ? COMPLIANCE : 0) | (lock.legalHold ? LEGAL_HOLD : 0))
+      .varint(lock.retention?.untilMs ?? 0);
+  return writer.copy();
 }
 
 /** @throws DecodeError */
@@ -113,6 +135,7 @@ export function decodeUpload({ key, value }: Row): UploadRow {
     checksumAlgorithm: reader.text(),
     checksumType: reader.text(),
     metadata: getMap(reader),
+    ...(reader.remaining > 0 && { lock: getLock(reader) }),
   }));
 }
 

@@ -25,6 +25,8 @@ export const TABLES = {
   savedRow: tag('S'),
   change: tag('T'),
   user: tag('U'),
+  version: tag('V'),
+  versionLink: tag('X'),
   lockedEntry: tag('W'),
   blob: tag('b'),
   counters: tag('c'),

@@ -4,7 +4,7 @@
  */
 import type { Time } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
-import type { InodeRow } from '../../index/schema/inode-row.js';
+import { type InodeRow, INODE_SOFT_RETENTION } from '../../index/schema/inode-row.js';
 import {
   changedInode,
   INODE_APPEND_ONLY,
@@ -50,8 +50,11 @@ export class LockError extends OperatingError {
 
 export const toMs = ({ seconds, nanoseconds }: Time): number => seconds * 1000 + Math.floor(nanoseconds / 1e6);
 
-/** Returns false if the row has no part of a lock, not even a retention that has ended. */
-export const hasLock = (row: InodeRow): boolean => row.lockedUntilMs !== 0 || (row.flags & INODE_LOCK_FLAGS) !== 0;
+/** Returns the end of the retention that locks the file itself, or 0. See INODE_SOFT_RETENTION. */
+export const fileLockedUntilMs = (row: InodeRow): number => ((row.flags & INODE_SOFT_RETENTION) === 0 ? row.lockedUntilMs : 0);
+
+/** Returns false if the file has no part of a lock, not even a retention that has ended. */
+export const hasLock = (row: InodeRow): boolean => (row.flags & INODE_LOCK_FLAGS & ~INODE_COMPLIANCE) !== 0 || fileLockedUntilMs(row) !== 0;
 
 export function lockOf({ flags, lockedUntilMs: untilMs }: InodeRow): Lock {
   return {
@@ -70,7 +73,7 @@ function retained({ mode, untilMs }: Retention): string {
 export function protectionOf(row: InodeRow, nowMs: number, bypassGovernance = false): string | undefined {
   if (!hasLock(row) || row.links === 0) return undefined;
   const { retention, legalHold, immutable, appendOnly } = lockOf(row);
-  if (retention !== undefined && retention.untilMs > nowMs && !(bypassGovernance && retention.mode === 'governance'))
+  if (retention !== undefined && fileLockedUntilMs(row) > nowMs && !(bypassGovernance && retention.mode === 'governance'))
     return retained(retention);
   if (legalHold) return 'is under a legal hold';
   if (immutable) return 'is immutable';
@@ -79,7 +82,7 @@ export function protectionOf(row: InodeRow, nowMs: number, bypassGovernance = fa
 
 /** Returns true if a lock forbids even appending to the file. */
 export function isSealed(row: InodeRow, nowMs: number): boolean {
-  return row.links > 0 && (row.lockedUntilMs > nowMs || (row.flags & (INODE_LEGAL_HOLD | INODE_IMMUTABLE)) !== 0);
+  return row.links > 0 && (fileLockedUntilMs(row) > nowMs || (row.flags & (INODE_LEGAL_HOLD | INODE_IMMUTABLE)) !== 0);
 }
 
 /** Returns true if the new mode is the old one, perhaps without set-id bits. */
@@ -108,7 +111,7 @@ export function withLock(row: InodeRow, change: LockChange, nowMs: number): Inod
   const retention = change.retention === undefined ? old.retention : (change.retention ?? undefined);
   checkRetention(old.retention, retention, nowMs, change.bypassGovernance === true);
   const flags =
-    (row.flags & ~INODE_LOCK_FLAGS) |
+    (row.flags & ~(INODE_LOCK_FLAGS | (change.retention === undefined ? 0 : INODE_SOFT_RETENTION))) |
     (retention?.mode === 'compliance' ? INODE_COMPLIANCE : 0) |
     ((change.legalHold ?? old.legalHold) ? INODE_LEGAL_HOLD : 0) |
     ((change.immutable ?? old.immutable) ? INODE_IMMUTABLE : 0) |

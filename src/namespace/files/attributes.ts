@@ -6,7 +6,7 @@ import { withRollback, when, type Awaitable } from '../../base/async/awaitable.j
 import type { Time } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
 import { decodeBytes, encodeBytes } from '../../index/schema/dirent-row.js';
-import { changedInode, INODE_HAS_XATTRS, TIME_SECONDS_MAX, type InodeRow } from '../../index/schema/inode-row.js';
+import { changedInode, INODE_HAS_XATTRS, TIME_SECONDS_MAX, type InodeRow, INODE_HIDDEN } from '../../index/schema/inode-row.js';
 import { xattrKey } from '../../index/schema/tables.js';
 import { later, sameTime, type FileClock } from '../api/file-clock.js';
 import { ACCESS_ACL, aclWithMode, decodeAcl, encodeAcl } from '../api/acl.js';
@@ -77,7 +77,7 @@ export class AttributeChanges {
     const given = atime !== undefined || mtime !== undefined || ctime !== undefined;
     const times = given ? { atime, mtime, ctime: ctime ?? now, fromKernel: ctime !== undefined } : undefined;
     // The kernel sends the times of each unlinked file once more. Refusing them would make the next syncfs(2) fail.
-    if (!owned && size === undefined && this.#activeInodes.ghost(ino) !== undefined) return this.#files.attributes(ino);
+    if (!owned && size === undefined && this.#isGone(ino)) return this.#files.attributes(ino);
     if (ctime !== undefined) this.#kernelCtimes.set(ino, ctime);
     const dated: Dated = { size, mode, uid, gid, times, ctime: ctime ?? now, owned, handle };
     const changed = withRollback(
@@ -88,6 +88,11 @@ export class AttributeChanges {
       },
     );
     return when(changed, () => this.#files.attributes(ino));
+  }
+
+  /** Returns true for a removed file, and for one that has become an older version. */
+  #isGone(ino: Ino): boolean {
+    return this.#activeInodes.ghost(ino) !== undefined || ((this.#metadataStore.cachedInode(ino)?.flags ?? 0) & INODE_HIDDEN) !== 0;
   }
 
   #change(ino: Ino, dated: Dated, caller: Caller): Awaitable<void> {

@@ -8,7 +8,7 @@ import { isErrno, type OperatingError, refuse } from '../../base/errors.js';
 import { OPEN_FILES_MAX } from '../../base/limits.js';
 import { NumberMap } from '../../base/data/number-map.js';
 import type { IndexStore } from '../../index/api/index-store.js';
-import type { InodeRow } from '../../index/schema/inode-row.js';
+import { type InodeRow, hasName } from '../../index/schema/inode-row.js';
 import type { Committer } from '../write/commits.js';
 import { isDirectory, isRegular, opensForWrite, staysUnnamed, truncatesOnOpen, privilegesLost, appends } from '../api/modes.js';
 import type { Attributes, Caller, Handle, Ino } from '../api/namespace.js';
@@ -198,6 +198,7 @@ export class Files {
       refused = this.#options.writeBack.staleSizes.asking(found);
       // The kernel sends O_TRUNC without a handle, from the thread that has just opened the file.
       const byWriter = handle !== undefined || found.handles.some(({ writes, openerPid }) => writes && openerPid === caller.pid);
+      if (!byWriter) found.endVersion();
       urgent = !byWriter && size < found.size && this.#options.writeBack.full;
       // If the size stays the same, the kernel does not update the times.
       this.#truncate(found, size, caller, times ?? (size === found.size ? undefined : 'now'));
@@ -341,5 +342,5 @@ function errorOfClose({ error, reportedTo, lost }: OpenFile): OperatingError | u
 
 /** Returns true if the content outlives the last handle: the file has a name, or is being given one. */
 function lasts({ row, linkable, holds }: ActiveInode): boolean {
-  return row.links > 0 || (linkable && holds > 0);
+  return hasName(row) || (linkable && holds > 0);
 }

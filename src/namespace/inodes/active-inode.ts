@@ -6,7 +6,7 @@ import { must } from '../../base/assert.js';
 import type { Time } from '../../base/async/clock.js';
 import type { OperatingError } from '../../base/errors.js';
 import { NO_PLACE } from '../../base/data/slot-table.js';
-import { draftOf, type InodeRow, INODE_APPEND_ONLY, INODE_IMMUTABLE } from '../../index/schema/inode-row.js';
+import { draftOf, type InodeRow, INODE_APPEND_ONLY, INODE_IMMUTABLE, hasName } from '../../index/schema/inode-row.js';
 import { later, sameTime } from '../api/file-clock.js';
 import { hasLock, isSealed } from '../api/locks.js';
 import type { WriteBuffer } from './write-buffer.js';
@@ -73,6 +73,10 @@ export class ActiveInode {
   contentVersion = 0;
   /** True if the last committed extent replaced one that began at the same offset. It predicts the next one. */
   writesInPlace = false;
+  /** True while further commits belong to the version that the last one began, so that they need not keep the previous content. */
+  writesVersion = false;
+  /** The row at the last `endVersion`. */
+  endedVersion: InodeRow | undefined;
   /** The number of failed write-backs. */
   poisons = 0;
   lastError: OperatingError | undefined;
@@ -96,6 +100,7 @@ export class ActiveInode {
   opened(file: OpenFile): void {
     const handles = this.handles as OpenFile[];
     file.at = handles.length;
+    if (file.writes) this.endVersion();
     // Most files have one handle, and an array that grows by a push reserves room for sixteen more.
     if (file.at === 0) this.handles = [file];
     else handles.push(file);
@@ -103,10 +108,17 @@ export class ActiveInode {
 
   closed(file: OpenFile): void {
     const handles = this.handles as OpenFile[];
+    if (file.writes && this.top === undefined) this.endVersion();
     const last = must(handles.pop(), 'it was open');
     if (last === file) return;
     handles[file.at] = last;
     last.at = file.at;
+  }
+
+  /** Makes the next change of the content keep the committed one, if the file is in a versioned bucket. */
+  endVersion(): void {
+    this.writesVersion = false;
+    this.endedVersion = this.row;
   }
 
   get top(): WriteBuffer | undefined {
@@ -203,7 +215,7 @@ export function attributesOf(row: InodeRow, active?: ActiveInode): Attributes {
   return {
     ino: row.ino,
     mode: seen.mode,
-    links: row.links,
+    links: hasName(row) ? row.links : 0,
     uid: row.uid,
     gid: row.gid,
     rdev: row.rdev,

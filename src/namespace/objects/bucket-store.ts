@@ -1,11 +1,12 @@
 /** Creates, configures and deletes buckets. All bucket rows stay in memory, because every request needs one. */
 import type { Clock, Time } from '../../base/async/clock.js';
-import { OperatingError } from '../../base/errors.js';
+import { OperatingError, ignoreFailure } from '../../base/errors.js';
 import { bucketKey, encodeBucket } from '../../index/schema/bucket-rows.js';
 import { ROOT_INO } from '../../index/schema/inode-row.js';
 import { uploadRange } from '../../index/schema/object-rows.js';
+import { bucketVersionRange } from '../../index/schema/version-rows.js';
 import type { Ino } from '../api/namespace.js';
-import { ObjectError, type Bucket, type Buckets, type NewBucket } from '../api/object-store.js';
+import { ObjectError, type Bucket, type Buckets, type NewBucket, type VersioningChange } from '../api/object-store.js';
 import { BUCKET_SETTINGS_BYTES_MAX, BUCKETS_MAX } from '../limits.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
@@ -15,14 +16,17 @@ import type { WriteBack } from '../write/write-back.js';
 import { makeDirectory, type KeyTree } from './key-tree.js';
 import { KeyWalker } from './key-walker.js';
 import { listObjects } from './listing.js';
+import type { MountVersions } from './mount-versions.js';
 import type { Multipart } from './multipart.js';
 import type { ObjectChanges } from './object-changes.js';
+import { withVersioning } from './versioning-rules.js';
 
 export interface BucketStoreOptions {
   readonly metadataStore: MetadataStore;
   readonly changes: ObjectChanges;
   readonly tree: KeyTree;
   readonly uploads: Multipart;
+  readonly mountVersions: MountVersions;
   readonly writeBack: Pick<WriteBack, 'room'>;
   readonly clock: Pick<Clock, 'yield'>;
 }
@@ -44,6 +48,7 @@ export class BucketStore implements Buckets {
 
   /** Records a committed row. */
   remember(bucket: Bucket): void {
+    if (bucket.versioning !== undefined) this.#options.mountVersions.start();
     this.#byName.set(bucket.name, bucket);
     this.#options.metadataStore.buckets.set(bucket.directory, bucket);
   }
@@ -57,17 +62,32 @@ export class BucketStore implements Buckets {
   }
 
   async create(wanted: NewBucket): Promise<Bucket> {
-    const { name, owner, files, settings = new Map<string, string>() } = wanted;
+    const { name, owner, files, settings = new Map<string, string>(), versioning = {} } = wanted;
     checkBucketName(name);
+    const madeDirectory = wanted.directory === undefined;
+    const plain = { name, directory: 0, owner, createdSeconds: 0, madeDirectory, files, settings };
+    const versioned = withVersioning(plain, versioning);
     await this.#options.writeBack.room();
-    return this.#options.changes.first('s3', async (change, now) => {
+    await this.#gainFeatures(versioned);
+    const bucket = await this.#options.changes.first('s3', async (change, now) => {
       // The row is read too, because a damaged one is not in memory.
       if ((await change.get(bucketKey(name))) !== undefined) throw new ObjectError('BucketExists', `the bucket "${name}" exists`);
       if (this.#byName.size >= BUCKETS_MAX) throw new ObjectError('TooManyBuckets', `a pool has at most ${BUCKETS_MAX} buckets`);
-      const madeDirectory = wanted.directory === undefined;
       const ino = await this.#directoryFor(change, wanted, now);
-      return this.#put(change, { name, directory: ino, owner, createdSeconds: now.seconds, madeDirectory, files, settings });
+      return this.#put(change, { ...(madeDirectory ? versioned : plain), directory: ino, createdSeconds: now.seconds });
     });
+    if (bucket.versioning === versioned.versioning) return bucket;
+    // The files of an existing directory can only be prepared once it is a bucket.
+    return this.setVersioning(bucket, versioning).catch(async (error: unknown) => {
+      await this.delete(bucket, true).catch(ignoreFailure);
+      throw error;
+    });
+  }
+
+  async #gainFeatures({ versioning, objectLock }: Bucket): Promise<void> {
+    const { changes, metadataStore } = this.#options;
+    for (const feature of [versioning && ('versions' as const), objectLock && ('locks' as const)])
+      if (feature !== undefined && !metadataStore.features.has(feature)) await changes.first(feature, async () => undefined);
   }
 
   async #directoryFor(change: MetadataTransaction, wanted: NewBucket, now: Time): Promise<Ino> {
@@ -94,8 +114,13 @@ export class BucketStore implements Buckets {
     return bucket;
   }
 
-  setVersioning(): Promise<Bucket> {
-    throw new OperatingError('ENOTSUP', 'versions are not supported');
+  async setVersioning(bucket: Bucket, wanted: VersioningChange): Promise<Bucket> {
+    const { changes, mountVersions } = this.#options;
+    const current = (): Bucket => changes.checkBucket(bucket);
+    const changed = (): Bucket => withVersioning(current(), wanted);
+    const commit = (): Promise<Bucket> => changes.run(async (change) => this.#put(change, changed()));
+    await this.#gainFeatures(changed());
+    return current().versioning === changed().versioning ? commit() : mountVersions.prepare(current, commit);
   }
 
   async configure(bucket: Bucket, name: string, value: string | undefined): Promise<void> {
@@ -112,8 +137,10 @@ export class BucketStore implements Buckets {
   async delete(bucket: Bucket, keepFiles = false): Promise<void> {
     const { changes, uploads, metadataStore } = this.#options;
     const attempt = async (change: MetadataTransaction, now: Time): Promise<boolean> => {
-      changes.checkBucket(bucket);
-      if (!keepFiles) await this.#checkEmpty(bucket);
+      // The retention of files that the mount has written ends with the bucket, so a bucket with Object Lock must be empty.
+      if (changes.checkBucket(bucket).objectLock === true || !keepFiles) await this.#checkEmpty(bucket);
+      if ((await change.scan(bucketVersionRange(bucket.directory, 1))).length > 0)
+        throw new ObjectError('BucketNotEmpty', `the bucket "${bucket.name}" has older versions or delete markers`);
       if ((await change.scan(uploadRange(bucket.directory, 1))).length > 0) return false;
       change.delete(bucketKey(bucket.name));
       if (bucket.madeDirectory && !keepFiles) await this.#removeDirectory(change, bucket, now);

@@ -9,9 +9,12 @@ import { Buffer } from 'node:buffer';
 import { assert } from '../../base/assert.js';
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, refuse, type OperatingError } from '../../base/errors.js';
+import { CHANGE_STEP_BYTES } from '../../base/limits.js';
+import { keyAfter } from '../../index/kv/keys.js';
 import { sliceExtent, type Extent } from '../../index/schema/extent-row.js';
-import { changedInode, type InodeRow } from '../../index/schema/inode-row.js';
-import { orphanKey, packableKey } from '../../index/schema/tables.js';
+import { changedInode, type InodeRow, INODE_APPEND_ONLY, INODE_HAS_XATTRS, INODE_IMMUTABLE } from '../../index/schema/inode-row.js';
+import { objectKey, objectPartsKey } from '../../index/schema/object-rows.js';
+import { orphanKey, packableKey, parseXattrKey, xattrKey, xattrRange } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
 import type { Storage } from '../../storage/api/storage.js';
 import type { Activity } from '../api/activity.js';
@@ -28,6 +31,7 @@ import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { DIRECT_WRITE_OFFSET_MIN, type WriteBack } from '../write/write-back.js';
 import type { DraftBuffers } from './draft-buffers.js';
+import { summaryOf } from './key-lookup.js';
 import { OpenObject } from './open-object.js';
 
 export interface DraftOptions {
@@ -155,6 +159,53 @@ export class ContentDraft implements Draft {
       }));
     }
     this.size += end - start;
+  }
+
+  /**
+   * Fills an empty draft with a file's content, extended attributes and S3 checksum, in bounded steps.
+   * @param source see `shareInode`
+   */
+  async copyFile(file: InodeRow, source: (change: MetadataTransaction) => Promise<InodeRow>): Promise<void> {
+    const { metadataStore, clock } = this.#options;
+    await this.shareInode(source, 0, file.size);
+    if (file.etag !== '')
+      await metadataStore.change(async (change) => {
+        await source(change);
+        const row = changedInode(await this.#inode(change), { etag: file.etag });
+        change.putInode(row);
+        for (const keyOf of [objectKey, objectPartsKey]) {
+          const value = await change.get(keyOf(file.ino));
+          if (value !== undefined) change.put(keyOf(row.ino), value);
+        }
+      });
+    const range = xattrRange(file.ino);
+    const step = async (change: MetadataTransaction, start: Uint8Array): Promise<Uint8Array | undefined> => {
+      await source(change);
+      const rows = await change.scan({ ...range, start });
+      if (rows.length === 0) return undefined;
+      const row = await this.#inode(change);
+      change.putInode(changedInode(row, { flags: row.flags | INODE_HAS_XATTRS }));
+      for (const [at, { key, value }] of rows.entries()) {
+        change.put(xattrKey(row.ino, parseXattrKey(key).name), value);
+        if (change.entryBytes > CHANGE_STEP_BYTES || at === range.limit - 1) return keyAfter(key);
+      }
+      return undefined;
+    };
+    for (let next = (file.flags & INODE_HAS_XATTRS) === 0 ? undefined : range.start; next !== undefined; await clock.yield()) {
+      const start: Uint8Array = next;
+      next = (await metadataStore.change((change) => step(change, start))).value;
+    }
+  }
+
+  /** Works like `take` after `copyFile`. The copy has the attributes, version, S3 lock and ETag of `file`, but no flag of chattr(1). */
+  async takeCopy(change: MetadataTransaction, file: InodeRow): Promise<InodeRow> {
+    const { ino, allocatedBytes, generation, flags: copied } = await this.take(change);
+    const flags = (file.flags & ~(INODE_HAS_XATTRS | INODE_IMMUTABLE | INODE_APPEND_ONLY)) | copied;
+    const { etag } = summaryOf('', file);
+    return changedInode(
+      { ...file, ino },
+      { links: 0, allocatedBytes, generation, flags, etag, quota: change.quotas.effective(file.quota) },
+    );
   }
 
   /** Stores all that does not fit in the publishing transaction. */

@@ -4,28 +4,41 @@
  */
 import { must } from '../../base/assert.js';
 import type { Time } from '../../base/async/clock.js';
-import { changedInode, INODE_IMPLICIT, type InodeRow } from '../../index/schema/inode-row.js';
+import { changedInode, INODE_IMPLICIT, type InodeRow, INODE_HAS_XATTRS, INODE_HIDDEN } from '../../index/schema/inode-row.js';
 import { encodeObject, objectKey } from '../../index/schema/object-rows.js';
+import { hasLock, toMs, withLock, type LockChange } from '../api/locks.js';
 import { fileType, isDirectory, S_IFDIR, S_IFREG } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
-import { ObjectError, type Bucket, type Owner, type Precondition, type PutOptions } from '../api/object-store.js';
+import {
+  ObjectError,
+  type Owner,
+  type Precondition,
+  type PutOptions,
+  type Deleted,
+  type DeleteOptions,
+  type VersionId,
+} from '../api/object-store.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
+import { allowDespiteLock, changeLock } from '../transactions/lock-changes.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { defaultAclOf, type Directories, directory, fresh, grown } from '../tree/directories.js';
 import type { Xattrs } from '../tree/xattrs.js';
-import { findAtPath, findEscaped, summaryOf, takes, walk, type Found, type Walk } from './key-lookup.js';
+import {
+  deleteVersion,
+  fileOfDirectory,
+  inodeOfVersion,
+  isKept,
+  newestOlder,
+  olderVersion,
+  type History,
+  type KeyChange,
+} from './history.js';
+import { findAtPath, findEscaped, summaryOf, takes, walk, type Found, type Walk, findObject } from './key-lookup.js';
 import { ESCAPED_KEYS_DIRECTORY, escapedPathOf, pathOf } from './keys.js';
-import { replaceMetadata, writeMetadata } from './metadata.js';
+import { replaceMetadata, writeMetadata, readMetadata } from './metadata.js';
+import { lockOfPut, withSoftRetention } from './versioning-rules.js';
 
 const UMASK = 0o022;
-
-/** A transaction on one key. */
-export interface KeyChange {
-  readonly change: MetadataTransaction;
-  readonly now: Time;
-  readonly bucket: Bucket;
-  readonly key: string;
-}
 
 /** Returns the row of a new inode in `parent`, with what it inherits from there. `ino` is given if the inode exists without a name. */
 async function newRow(change: MetadataTransaction, parent: Ino, mode: number, owner: Owner, now: Time, ino?: Ino): Promise<InodeRow> {
@@ -75,11 +88,19 @@ async function makeDirectories({ change, now }: KeyChange, { names, parents }: W
   return parent;
 }
 
+/** Where a new version goes. */
+interface Target {
+  readonly path: Walk;
+  readonly isDir: boolean;
+}
+
+/** These methods maintain the versions of their key themselves, so each begins with `skipVersioning`. */
 export class KeyTree {
   constructor(
     private readonly directories: Directories,
     private readonly activeInodes: ActiveInodes,
     private readonly xattrs: Xattrs,
+    private readonly history: History,
   ) {}
 
   /**
@@ -88,32 +109,96 @@ export class KeyTree {
    * @param isEmpty true if the object has no content, so that a key with a final slash can be a directory
    */
   async put(at: KeyChange, content: () => Promise<InodeRow>, isEmpty: boolean, options: PutOptions, upload = 0): Promise<InodeRow> {
-    const { change, bucket, key } = at;
-    const [atPath, escaped] = await this.#find(at, options.precondition);
+    const { change, bucket, now } = at;
+    change.skipVersioning();
+    const lock = lockOfPut(bucket, options.lock, now);
     const owner = bucket.files ?? options.owner;
-    const type = key.endsWith('/') ? S_IFDIR : S_IFREG;
-    const names = type === S_IFREG || isEmpty ? pathOf(bucket.directory, key) : undefined;
-    const fits = names !== undefined && takes(await walk(change, bucket.directory, names), type);
-    // The key's other file goes first, because that may remove directories.
-    const other = fits ? escaped : atPath;
-    if (other !== undefined) await this.#remove(at, other);
-    const path = await walk(change, bucket.directory, fits ? names : escapedPathOf(key));
-    if (!fits && !takes(path, S_IFREG))
-      throw new ObjectError('KeyConflict', `the key cannot be a path, and a file in ${ESCAPED_KEYS_DIRECTORY} is in its way`);
-    const row =
-      fits && type === S_IFDIR
-        ? await this.#putDirectory(at, path, owner, options)
-        : await this.#putFile(at, path, await content(), owner, options);
+    // A lock on a directory would also affect the other objects in it.
+    const { path, isDir } = await this.#vacate(at, isEmpty && lock === undefined, options.precondition);
+    const version = await this.history.nextId(at);
+    const row = isDir
+      ? await this.#putDirectory(at, path, owner, { ...options, version, modified: now })
+      : await this.#putFile(at, path, owner, async (parent) => {
+          const { ino, size, allocatedBytes, generation } = await content();
+          const made = await newRow(change, parent, S_IFREG | 0o666, owner, now, ino);
+          return writeMetadata(
+            change,
+            changedInode(made, { size, allocatedBytes, generation, etag: options.etag, version }),
+            options.metadata,
+          );
+        });
     if (options.checksum !== undefined || upload !== 0)
       change.put(objectKey(row.ino), encodeObject({ checksum: options.checksum, upload }));
-    return row;
+    return lock === undefined ? row : changeLock(change, row, lock, now);
   }
 
-  /** Returns false if the key does not exist. */
-  async delete(at: KeyChange, precondition: Precondition | undefined): Promise<boolean> {
-    const found = (await this.#find(at, precondition)).filter((each) => each !== undefined);
-    for (const each of found) await this.#remove(at, each);
-    return found.length > 0;
+  /** Publishes the copy of a version as a new one. */
+  async restore(at: KeyChange, copy: InodeRow): Promise<InodeRow> {
+    at.change.skipVersioning();
+    const unlocked = changedInode(copy, { flags: copy.flags & INODE_HAS_XATTRS, lockedUntilMs: 0, ctime: at.now });
+    const row = withSoftRetention(unlocked, at.bucket, at.now);
+    const target = await this.#vacate(at, canBeDirectory(row));
+    return this.#publish(at, target, changedInode(row, { version: await this.history.nextId(at) }));
+  }
+
+  async delete(at: KeyChange, options: DeleteOptions): Promise<Deleted> {
+    const { versioning } = at.bucket;
+    const { version } = options;
+    at.change.skipVersioning();
+    if (version !== undefined && (versioning !== undefined || version !== 0)) return this.#deleteVersion(at, version, options);
+    const found = (await this.#find(at, options.precondition)).filter((each) => each !== undefined);
+    for (const each of found) {
+      if (options.bypassGovernance === true) allowDespiteLock(at.change, each.row.ino, 'governance');
+      await this.#remove(at, each);
+    }
+    return { existed: found.length > 0, marker: versioning && (await this.history.addMarker(at)) };
+  }
+
+  async #deleteVersion(at: KeyChange, version: VersionId, { precondition, bypassGovernance = false }: DeleteOptions): Promise<Deleted> {
+    const { change, bucket, key } = at;
+    const current = bucket.versioning && (await findObject(change, bucket.directory, key));
+    if (current?.row.version === version) {
+      precondition?.(summaryOf(key, current.row));
+      await this.#unname(at, current);
+      if (!isDirectory(current.row.mode)) await this.history.destroy(at, current.row, bypassGovernance);
+      await this.#promote(at);
+      await this.#prune(at, current);
+      return { existed: true, marker: undefined };
+    }
+    const older = await olderVersion(change, bucket.directory, key, version);
+    precondition?.(older === undefined || older.ino === 0 ? undefined : summaryOf(key, await inodeOfVersion(change, older)));
+    if (older === undefined) return { existed: false, marker: undefined };
+    await this.history.remove(at, older, bypassGovernance);
+    if (current === undefined) await this.#promote(at);
+    return { existed: true, marker: older.ino === 0 ? version : undefined };
+  }
+
+  /** Makes the newest older version of a key without a file the current one, unless it is a delete marker. */
+  async #promote(at: KeyChange): Promise<void> {
+    const { change, bucket, key } = at;
+    const newest = await newestOlder(change, bucket.directory, key);
+    if (newest === undefined || newest.ino === 0) return;
+    const row = await inodeOfVersion(change, newest);
+    deleteVersion(change, newest);
+    allowDespiteLock(change, row.ino, 'versioning');
+    // A deletion must succeed in a full quota, although the version may need new directories.
+    change.quotas.enforced = false;
+    await this.#publish(at, await this.#vacate(at, canBeDirectory(row)), changedInode(row, { flags: row.flags & ~INODE_HIDDEN }));
+  }
+
+  /** Changes the lock of a version of the key. */
+  async lock(at: KeyChange, row: InodeRow, lock: LockChange): Promise<void> {
+    const { change, bucket, key, now } = at;
+    change.skipVersioning();
+    if (!isDirectory(row.mode)) changeLock(change, row, lock, now);
+    else if (withLock(row, lock, toMs(now)) !== row) {
+      // The object moves to a file; see `put`.
+      const found = must(await findAtPath(change, bucket.directory, key), 'only a current version is a directory');
+      const file = await fileOfDirectory(change, change, row);
+      await this.#unname(at, found);
+      await this.#prune(at, found);
+      changeLock(change, await this.#publish(at, await this.#vacate(at, false), file), lock, now);
+    }
   }
 
   /** Removes an empty directory. */
@@ -130,42 +215,85 @@ export class KeyTree {
     return found;
   }
 
-  async #putFile(at: KeyChange, path: Walk, content: InodeRow, owner: Owner, { etag, metadata }: PutOptions): Promise<InodeRow> {
-    const { change, now } = at;
-    const { names, entry } = path;
-    const parent = await makeDirectories(at, path, names.length - 1, owner);
-    const replaced = entry && (await change.inode(entry.ino));
-    if (replaced !== undefined) await this.directories.dropLink(change, replaced, now);
-    const { ino, size, allocatedBytes, generation } = content;
-    const made = changedInode(await newRow(change, parent, S_IFREG | 0o666, owner, now, ino), { size, allocatedBytes, generation, etag });
-    const row = await writeMetadata(change, made, metadata);
-    return addEntry(change, parent, must(names.at(-1), 'a path has a name'), row, now, entry?.cookie);
+  /** Retires the key's current version, and returns the place for the next one. An entry that is there stays for the caller to replace. */
+  async #vacate(at: KeyChange, mayBeDirectory: boolean, precondition?: Precondition): Promise<Target> {
+    const { change, bucket, key } = at;
+    const [atPath, escaped] = await this.#find(at, precondition);
+    const type = key.endsWith('/') ? S_IFDIR : S_IFREG;
+    const names = type === S_IFREG || mayBeDirectory ? pathOf(bucket.directory, key) : undefined;
+    const fits = names !== undefined && takes(await walk(change, bucket.directory, names), type);
+    // The key's other file goes first, because that may remove directories.
+    const [replaced, other] = fits ? [atPath, escaped] : [escaped, atPath];
+    if (other !== undefined) await this.#remove(at, other);
+    const path = await walk(change, bucket.directory, fits ? names : escapedPathOf(key));
+    if (!fits && !takes(path, S_IFREG))
+      throw new ObjectError('KeyConflict', `the key cannot be a path, and a file in ${ESCAPED_KEYS_DIRECTORY} is in its way`);
+    if (replaced !== undefined) await this.#retire(at, replaced.row);
+    return { path, isDir: fits && type === S_IFDIR };
   }
 
-  async #putDirectory(at: KeyChange, path: Walk, owner: Owner, { etag, metadata }: PutOptions): Promise<InodeRow> {
-    const ino = path.entry?.ino ?? (await makeDirectories(at, path, path.names.length, owner));
-    return this.#mark(at, await directory(at.change, ino), { etag, metadata });
+  async #retire(at: KeyChange, row: InodeRow): Promise<void> {
+    if (!isDirectory(row.mode)) await this.history.retire(at, row);
+    else if (isKept(at.bucket, row)) this.history.keep(at, await fileOfDirectory(at.change, at.change, row));
+  }
+
+  /** Gives a complete file its name, or replaces it by a directory. */
+  async #publish(at: KeyChange, { path, isDir }: Target, row: InodeRow): Promise<InodeRow> {
+    const { change, bucket, now } = at;
+    const owner = bucket.files ?? row;
+    if (!isDir)
+      return this.#putFile(at, path, owner, async (parent) =>
+        changedInode(row, { links: 1, quota: change.quotas.effective((await directory(change, parent)).quota) }),
+      );
+    const checksum = await change.get(objectKey(row.ino));
+    const object = { etag: row.etag, metadata: await readMetadata(change, row), version: row.version, modified: row.mtime };
+    const made = await this.#putDirectory(at, path, owner, object);
+    if (checksum !== undefined) change.put(objectKey(made.ino), checksum);
+    await this.directories.dropLink(change, changedInode(row, { links: 1 }), now);
+    return made;
+  }
+
+  async #putFile(at: KeyChange, path: Walk, owner: Owner, file: (parent: Ino) => Promise<InodeRow>): Promise<InodeRow> {
+    const { names, entry } = path;
+    const parent = await makeDirectories(at, path, names.length - 1, owner);
+    return addEntry(at.change, parent, must(names.at(-1), 'a path has a name'), await file(parent), at.now, entry?.cookie);
+  }
+
+  async #putDirectory(at: KeyChange, path: Walk, owner: Owner, object: DirectoryObject & { readonly modified: Time }): Promise<InodeRow> {
+    const row = await directory(at.change, path.entry?.ino ?? (await makeDirectories(at, path, path.names.length, owner)));
+    // The creation time serves as the object's time, which differs from version to version.
+    return this.#mark(at, at.bucket.versioning === undefined ? row : { ...row, btime: object.modified }, object);
   }
 
   /** Makes a directory a key, or with an empty ETag a plain directory. */
-  async #mark({ change, now }: KeyChange, old: InodeRow, { etag, metadata }: Pick<PutOptions, 'etag' | 'metadata'>): Promise<InodeRow> {
+  async #mark({ change, now }: KeyChange, old: InodeRow, { etag, metadata, version }: DirectoryObject): Promise<InodeRow> {
     change.dropObjectRows(old);
-    const row = changedInode(await replaceMetadata(change, old, metadata), { etag, ctime: now });
+    const row = changedInode(await replaceMetadata(change, old, metadata), { etag, version, ctime: now });
     change.putInode(row);
     this.xattrs.changedBy(change, row.ino);
     return row;
   }
 
-  async #remove(at: KeyChange, { names, parents, entry, row }: Found): Promise<void> {
+  async #remove(at: KeyChange, found: Found): Promise<void> {
+    await this.#retire(at, found.row);
+    await this.#unname(at, found);
+    await this.#prune(at, found);
+  }
+
+  /** Removes the entry of a file, or the object of a directory. */
+  async #unname(at: KeyChange, { names, parents, entry, row }: Found): Promise<void> {
     const { change, now } = at;
-    const directories = parents.slice(1);
-    if (isDirectory(row.mode)) directories.push((await this.#mark(at, row, { etag: '', metadata: new Map() })).ino);
+    if (isDirectory(row.mode)) await this.#mark(at, row, { etag: '', metadata: new Map(), version: 0 });
     else {
       const parent = must(parents.at(-1), 'a walk begins at the bucket');
       change.deleteDirent(parent, must(names.at(-1), 'a path has a name'), entry);
       change.putInode(grown(await directory(change, parent), -1, 0, now));
-      await this.directories.dropLink(change, row, now);
     }
+  }
+
+  /** Removes the directories on the path of a removed key that were made for keys and are now empty. */
+  async #prune({ change, now }: KeyChange, { names, parents, row }: Found): Promise<void> {
+    const directories = [...parents.slice(1), ...(isDirectory(row.mode) ? [row.ino] : [])];
     for (const [depth, ino] of [...directories.entries()].reverse()) {
       const empty = await directory(change, ino);
       // A quota is the operator's setting, and would be lost with its directory.
@@ -173,4 +301,11 @@ export class KeyTree {
       await this.removeDirectory(change, empty, must(names[depth], 'each directory has a name'), now);
     }
   }
+}
+
+type DirectoryObject = Pick<PutOptions, 'etag' | 'metadata'> & { readonly version: VersionId };
+
+/** Returns true if a directory could stand for this file. The ETag of an upload in parts, or of the mount, needs the file. */
+function canBeDirectory(row: InodeRow): boolean {
+  return row.size === 0 && row.lockedUntilMs === 0 && !hasLock(row) && row.etag !== '' && !row.etag.includes('-');
 }

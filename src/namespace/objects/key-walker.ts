@@ -6,7 +6,7 @@ import type { Clock } from '../../base/async/clock.js';
 import { CHANGE_STEP_ROWS, KEY_BYTES_MAX } from '../../base/limits.js';
 import { keyAfter, KeyReader } from '../../index/kv/keys.js';
 import { decodeDirent, type DirentRow } from '../../index/schema/dirent-row.js';
-import type { InodeRow } from '../../index/schema/inode-row.js';
+import { type InodeRow, hasName } from '../../index/schema/inode-row.js';
 import { direntKey, direntRange } from '../../index/schema/tables.js';
 import { S_IFDIR, S_IFREG } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
@@ -135,7 +135,7 @@ export class KeyWalker {
     const { metadataStore } = this;
     for (let at = ino; ;) {
       const row = await metadataStore.inode(at);
-      if (row !== undefined && row.links > 0) return row;
+      if (row !== undefined && hasName(row)) return row;
       const entry = await metadataStore.dirent(directory, name);
       if (entry?.type !== S_IFREG || entry.ino === at) return undefined;
       at = entry.ino;

@@ -38,6 +38,7 @@ import { keyBytes, toText } from './keys.js';
 import { collect, inBytes } from './listing.js';
 import { checkMetadata } from './metadata.js';
 import type { ObjectChanges } from './object-changes.js';
+import { checkedLock } from './versioning-rules.js';
 
 /** The uploads that are read at a time. Each row holds the metadata of its object. */
 const UPLOAD_ROWS = 32;
@@ -72,9 +73,9 @@ export class Multipart implements api.MultipartUploads {
     checkMetadata(upload.metadata);
     await writeBack.room();
     return changes.run(async (change, created) => {
-      changes.checkBucket(bucket);
+      const lock = checkedLock(changes.checkBucket(bucket), upload.lock);
       // Inode numbers are never reused, so they serve as ids too.
-      const row = { ...upload, bucket: bucket.directory, key, id: change.newIno(), created };
+      const row = { ...upload, lock, bucket: bucket.directory, key, id: change.newIno(), created };
       change.put(uploadKey(row.bucket, key, row.id), encodeUpload(row));
       return uploadOf(row);
     });
@@ -152,7 +153,7 @@ export class Multipart implements api.MultipartUploads {
     bucket: api.Bucket,
     name: api.UploadName,
     parts: readonly api.Part[],
-    options: Omit<api.PutOptions, 'metadata'>,
+    options: Omit<api.PutOptions, 'metadata' | 'lock'>,
   ): Promise<api.ObjectSummary> {
     const { changes, tree } = this.#options;
     const draft = new ContentDraft(this.#options, undefined);
@@ -171,10 +172,11 @@ export class Multipart implements api.MultipartUploads {
       await draft.seal();
       const summary = await changes.run(async (change, now) => {
         const upload = await this.#row(change, bucket, name);
-        const { key, metadata, id } = upload;
+        const { key, metadata, lock, id } = upload;
         // The parts already count in the quota, and are removed next.
         change.quotas.enforced = false;
-        const row = await tree.put({ change, now, bucket, key }, () => draft.take(change), false, { ...options, metadata }, id);
+        const at = { change, now, bucket: changes.checkBucket(bucket), key };
+        const row = await tree.put(at, () => draft.take(change), false, { ...options, metadata, lock }, id);
         change.put(objectPartsKey(row.ino), encodeObjectParts(parts));
         end(change, upload);
         return summaryOf(key, row);

@@ -1,7 +1,6 @@
 /** The object store of one pool. It implements the operations on single keys, and connects the other parts of this folder. */
 import type { Background } from '../../base/async/background.js';
 import type { Clock } from '../../base/async/clock.js';
-import { refuse } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Row } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
@@ -12,6 +11,7 @@ import { tableRange, TABLES } from '../../index/schema/tables.js';
 import type { Storage } from '../../storage/api/storage.js';
 import { lockOf } from '../api/locks.js';
 import type * as api from '../api/object-store.js';
+import { allowDespiteLock } from '../transactions/lock-changes.js';
 import { overQuota } from '../transactions/quotas.js';
 import type { Directories } from '../tree/directories.js';
 import type { Xattrs } from '../tree/xattrs.js';
@@ -19,15 +19,18 @@ import { AccountStore } from './account-store.js';
 import { BucketStore } from './bucket-store.js';
 import { ContentDraft, sealed, type DraftOptions } from './content-draft.js';
 import { DraftBuffers } from './draft-buffers.js';
+import { History, isKept } from './history.js';
 import { findObject, quotaOfKey, summaryOf } from './key-lookup.js';
 import { KeyTree } from './key-tree.js';
 import { KeyWalker } from './key-walker.js';
 import { keyBytes } from './keys.js';
 import { listObjects } from './listing.js';
 import { checkMetadata, readMetadata, writeMetadata, type MetadataChanges } from './metadata.js';
+import { MountVersions } from './mount-versions.js';
 import { Multipart } from './multipart.js';
 import { ObjectChanges, type ObjectChangesOptions } from './object-changes.js';
 import { OpenObject, type OpenObjectOptions } from './open-object.js';
+import { findVersion, VersionStore } from './version-store.js';
 
 export type PoolObjectsOptions = Omit<DraftOptions, 'buffers'> &
   OpenObjectOptions &
@@ -40,23 +43,25 @@ export type PoolObjectsOptions = Omit<DraftOptions, 'buffers'> &
     readonly stopped: () => boolean;
   };
 
-const missing = (): never => refuse('ENOTSUP', 'versions are not supported');
-
 export class PoolObjects implements api.ObjectStore {
   readonly changes: ObjectChanges;
   readonly accounts: AccountStore;
   readonly buckets: BucketStore;
   readonly uploads: Multipart;
-  readonly versions: api.Versions = { list: missing, of: missing, marker: missing, restore: missing, lock: missing };
+  readonly versions: VersionStore;
   readonly #options: PoolObjectsOptions & DraftOptions;
   readonly #tree: KeyTree;
+  readonly #mountVersions: MountVersions;
 
   constructor(options: PoolObjectsOptions) {
     const { storage, clock, directories, activeInodes, xattrs } = options;
     this.#options = { ...options, buffers: new DraftBuffers(storage.blobBytesMax, clock) };
-    this.#tree = new KeyTree(directories, activeInodes, xattrs);
+    const history = new History(directories, activeInodes);
+    this.#tree = new KeyTree(directories, activeInodes, xattrs, history);
+    this.#mountVersions = new MountVersions(this.#options, history);
     this.changes = new ObjectChanges({ ...options, now: () => clock.now() });
-    const parts = { ...this.#options, changes: this.changes, tree: this.#tree };
+    const parts = { ...this.#options, changes: this.changes, tree: this.#tree, mountVersions: this.#mountVersions };
+    this.versions = new VersionStore(parts);
     this.accounts = new AccountStore(this.changes);
     this.uploads = new Multipart(parts);
     this.buckets = new BucketStore({ ...parts, uploads: this.uploads });
@@ -84,32 +89,40 @@ export class PoolObjects implements api.ObjectStore {
     this.#options.buffers.close();
   }
 
-  head(bucket: api.Bucket, key: string): Promise<api.ObjectInfo | undefined> {
-    return this.#find(bucket, key, (_row, info) => info);
+  head(bucket: api.Bucket, key: string, version?: api.VersionId): Promise<api.ObjectInfo | undefined> {
+    return this.#find(bucket, key, version, (_row, info) => info);
   }
 
-  open(bucket: api.Bucket, key: string): Promise<api.ObjectReader | undefined> {
-    return this.#find(bucket, key, (row, info) => new OpenObject(this.#options, row, info));
+  open(bucket: api.Bucket, key: string, version?: api.VersionId): Promise<api.ObjectReader | undefined> {
+    return this.#find(bucket, key, version, (row, info) => new OpenObject(this.#options, row, info));
   }
 
   /** The lock makes the path, the inode and the metadata belong to one state. */
-  async #find<T>(bucket: api.Bucket, text: string, use: (row: InodeRow, info: api.ObjectInfo) => T): Promise<T | undefined> {
+  async #find<T>(
+    given: api.Bucket,
+    text: string,
+    version: api.VersionId | undefined,
+    use: (row: InodeRow, info: api.ObjectInfo) => T,
+  ): Promise<T | undefined> {
     const { metadataStore } = this.#options;
     const key = keyBytes(text);
-    return metadataStore.exclusively(async () => {
-      this.changes.checkBucket(bucket);
-      const row = (await findObject(metadataStore, bucket.directory, key))?.row;
+    let shown = 0;
+    const found = await metadataStore.exclusively(async () => {
+      const bucket = this.changes.checkBucket(given);
+      const row = await findVersion(metadataStore, metadataStore.index, bucket, key, version);
       if (row === undefined) return undefined;
+      if (bucket.versioning !== undefined) {
+        this.#mountVersions.shown(row);
+        shown = row.version;
+      }
       const value = row.etag === '' ? undefined : await metadataStore.index.get(objectKey(row.ino));
       const { checksum, upload } = value === undefined ? { checksum: undefined, upload: 0 } : decodeObject(value);
-      return use(row, {
-        ...summaryOf(key, row),
-        checksum,
-        upload,
-        lock: lockOf(row),
-        metadata: await readMetadata(metadataStore.index, row),
-      });
+      const metadata = await readMetadata(metadataStore.index, row);
+      const { retention, legalHold } = lockOf(row);
+      return use(row, { ...summaryOf(key, row), version: shown, checksum, upload, metadata, lock: { retention, legalHold } });
     });
+    if (shown !== 0) await this.#mountVersions.settled(shown);
+    return found;
   }
 
   async list(bucket: api.Bucket, options: api.ListOptions): Promise<api.Listing> {
@@ -125,7 +138,8 @@ export class PoolObjects implements api.ObjectStore {
     if (bytes !== undefined && metadataStore.quotas.size > 0)
       await metadataStore.exclusively(async () => {
         const quota = await quotaOfKey(metadataStore, bucket.directory, key);
-        const replaced = (await findObject(metadataStore, bucket.directory, key))?.row.allocatedBytes ?? 0;
+        const current = (await findObject(metadataStore, bucket.directory, key))?.row;
+        const replaced = current === undefined || isKept(bucket, current) ? 0 : current.allocatedBytes;
         if (bytes - replaced > metadataStore.quotas.room(quota).bytes) throw overQuota(quota, 'no more bytes');
       });
     return new ContentDraft(this.#options, bytes);
@@ -141,24 +155,23 @@ export class PoolObjects implements api.ObjectStore {
     });
   }
 
-  async updateMetadata(bucket: api.Bucket, text: string, changes: MetadataChanges): Promise<boolean> {
+  async updateMetadata(bucket: api.Bucket, text: string, changes: MetadataChanges, version?: api.VersionId): Promise<boolean> {
     const key = keyBytes(text);
     checkMetadata(changes);
     await this.#options.writeBack.room();
     return this.changes.run(async (change, ctime) => {
-      const found = await findObject(change, this.changes.checkBucket(bucket).directory, key);
-      if (found === undefined) return false;
-      change.putInode(changedInode(await writeMetadata(change, found.row, changes), { ctime }));
-      this.#options.xattrs.changedBy(change, found.row.ino);
+      change.skipVersioning();
+      const row = await findVersion(change, change, this.changes.checkBucket(bucket), key, version);
+      if (row === undefined) return false;
+      allowDespiteLock(change, row.ino, 'tags');
+      change.putInode(changedInode(await writeMetadata(change, row, changes), { ctime }));
+      this.#options.xattrs.changedBy(change, row.ino);
       return true;
     });
   }
 
-  async delete(bucket: api.Bucket, text: string, { precondition }: api.DeleteOptions = {}): Promise<api.Deleted> {
+  async delete(bucket: api.Bucket, text: string, options: api.DeleteOptions = {}): Promise<api.Deleted> {
     const key = keyBytes(text);
-    const existed = await this.changes.run((change, now) =>
-      this.#tree.delete({ change, now, bucket: this.changes.checkBucket(bucket), key }, precondition),
-    );
-    return { existed, marker: undefined };
+    return this.changes.run((change, now) => this.#tree.delete({ change, now, bucket: this.changes.checkBucket(bucket), key }, options));
   }
 }

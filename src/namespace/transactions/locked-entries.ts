@@ -15,7 +15,7 @@ import {
 import type { LockedEntry } from '../../index/schema/lock-rows.js';
 import { lastLockedEntryRange, lockedEntryKey, NO_DIRECTORY, NO_END, parseLockedEntryKey } from '../../index/schema/lock-rows.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
-import { LockError } from '../api/locks.js';
+import { LockError, fileLockedUntilMs } from '../api/locks.js';
 import { isDirectory } from '../api/modes.js';
 import type { MetadataTransaction } from './metadata-transaction.js';
 
@@ -37,7 +37,7 @@ export function checkNothingLockedBelow(from: Scanner, directory: number, nowMs:
 export async function lockedEntryOf(from: Scanner, row: InodeRow | undefined): Promise<LockedEntry | undefined> {
   if (row === undefined || row.links === 0) return undefined;
   const { ino, flags } = row;
-  const ownMs = (flags & (INODE_LEGAL_HOLD | INODE_IMMUTABLE | INODE_APPEND_ONLY)) === 0 ? row.lockedUntilMs : NO_END;
+  const ownMs = (flags & (INODE_LEGAL_HOLD | INODE_IMMUTABLE | INODE_APPEND_ONLY)) === 0 ? fileLockedUntilMs(row) : NO_END;
   const untilMs = Math.max(ownMs, isDirectory(row.mode) ? await lockedBelowUntilMs(from, ino) : 0);
   const directory = ino === ROOT_INO || (flags & INODE_HIDDEN) !== 0 ? NO_DIRECTORY : row.parent;
   return untilMs === 0 ? undefined : { directory, untilMs, ino };

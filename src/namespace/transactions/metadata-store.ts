@@ -38,6 +38,13 @@ import { SnapshotSet } from './snapshot-set.js';
 
 const NO_COUNTERS: Counters = { inodes: 0, usedBytes: 0, nextIno: 1 };
 
+/** Keeps the versions of the files that a transaction changes; see `objects/mount-versions.ts`. */
+export interface VersionKeeper {
+  /** Runs after the body. It must keep or remove the inodes in `unlinked`, and may throw to have `attempt` repeat the transaction. */
+  finish(change: MetadataTransaction, unlinked: Set<number>): Awaitable<void>;
+  attempt<T>(transact: () => Awaitable<T>): Awaitable<T>;
+}
+
 export class MetadataStore {
   readonly index: IndexStore;
   readonly locations: Locations;
@@ -47,6 +54,8 @@ export class MetadataStore {
   readonly buckets = new Map<number, BucketRow>();
   /** The optional features that the pool has used. */
   readonly features = new Set<OptionalFeature>();
+  /** It is undefined until a bucket has versioning. */
+  versionKeeper: VersionKeeper | undefined;
   /** Called for each inode row that a commit wrote or deleted (undefined), before the commit is visible to other callers. */
   onInode: (ino: number, row: InodeRow | undefined) => void = () => undefined;
   /** Called for each inode whose extents a commit changed, before the `onCommit` effects run. */
@@ -128,7 +137,16 @@ export class MetadataStore {
    * @throws OperatingError as `IndexStore.transact` does; EROFS while nothing can become durable (`Storage.syncBlocked`)
    */
   change<T>(body: (change: MetadataTransaction) => Awaitable<T>): Awaitable<Committed<T>> {
+    if (this.versionKeeper !== undefined) return this.#changeKeeping(this.versionKeeper, body);
     return this.#mutex.run(() => this.#changeLocked(body, false));
+  }
+
+  #changeKeeping<T>(keeper: VersionKeeper, body: (change: MetadataTransaction) => Awaitable<T>): Awaitable<Committed<T>> {
+    const keeping = (change: MetadataTransaction): Awaitable<T> => {
+      change.unlinked = new Set();
+      return when(body(change), (value) => when(change.unlinked && keeper.finish(change, change.unlinked), () => value));
+    };
+    return keeper.attempt(() => this.#mutex.run(() => this.#changeLocked(keeping, false)));
   }
 
   /** Works like `change`, for a transaction that drops what no file refers to. It runs during `Storage.syncBlocked` too, and may end that. */

@@ -102,6 +102,8 @@ export class MetadataTransaction implements Transaction {
   readonly quotas: QuotaChange;
   /** The input of `lock-guard.ts`. It is undefined, and the guard does not run, unless the pool has locks or gets its first one now. */
   writtenKeys: WrittenKey[] | undefined;
+  /** The files that have lost their last link, and that the `VersionKeeper` keeps or removes. It is undefined if none runs. */
+  unlinked: Set<number> | undefined;
   readonly #tx: Transaction;
   readonly #metadataStore: CommittedState;
   /** These maps are created on first use, because most transactions need few of them. */
@@ -201,6 +203,12 @@ export class MetadataTransaction implements Transaction {
     if (etag === '') return;
     this.delete(objectKey(ino));
     if (etag.includes('-')) this.delete(objectPartsKey(ino));
+  }
+
+  /** Declares that this transaction maintains versions itself, or must not change them. */
+  skipVersioning(): void {
+    assert((this.unlinked?.size ?? 0) === 0, 'no file waits for the version keeper');
+    this.unlinked = undefined;
   }
 
   /** Returns an inode number that the pool has never used. */

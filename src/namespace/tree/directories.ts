@@ -11,7 +11,15 @@ import { NAME_BYTES_MAX, SYMLINK_BYTES_MAX } from '../../base/limits.js';
 import type { Committed, Row } from '../../index/api/index-store.js';
 import { type DirentRow, FIRST_COOKIE } from '../../index/schema/dirent-row.js';
 import { decodeBytes, decodeOrder, encodeBytes } from '../../index/schema/dirent-row.js';
-import { changedInode, draftOf, INODE_HAD_NAMES, INODE_HAS_XATTRS, type InodeDraft, type InodeRow } from '../../index/schema/inode-row.js';
+import {
+  changedInode,
+  draftOf,
+  INODE_HAD_NAMES,
+  INODE_HAS_XATTRS,
+  type InodeDraft,
+  type InodeRow,
+  hasName,
+} from '../../index/schema/inode-row.js';
 import { direntRange, orderRange, orphanKey, parseOrderKey, symlinkKey, xattrKey } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
 import { ACCESS_ACL, DEFAULT_ACL, decodeAcl, encodeAcl, inheritedAcl, isPlain, type Acl } from '../api/acl.js';
@@ -229,7 +237,7 @@ export class Directories {
     return this.#changeIn(parent, (change, above, now) =>
       when(change.inode(ino), (row) => {
         // A file that has lost its last name cannot get a new one (linkat(2)).
-        if (row === undefined || (row.links === 0 && this.#activeInodes.get(ino)?.linkable !== true))
+        if (row === undefined || (!hasName(row) && this.#activeInodes.get(ino)?.linkable !== true))
           refuse('ENOENT', `inode ${ino} does not exist any more`);
         if (isDirectory(row.mode)) refuse('EPERM', 'a directory cannot have hard links');
         if (row.links >= LINKS_MAX) refuse('EMLINK', `the file already has ${row.links} links`);
@@ -286,8 +294,9 @@ export class Directories {
   /** Removes one link from an inode other than a directory. */
   dropLink(change: MetadataTransaction, row: InodeRow, now: Time): Awaitable<void> {
     const left = changedInode(row, { links: row.links - 1, ctime: now });
-    if (left.links === 0) return this.#activeInodes.unlinked(change, left);
-    change.putInode(changedInode(left, { flags: left.flags | INODE_HAD_NAMES }));
+    if (left.links === 0 && change.unlinked === undefined) return this.#activeInodes.unlinked(change, left);
+    if (left.links === 0) change.unlinked?.add(left.ino);
+    change.putInode(left.links === 0 ? left : changedInode(left, { flags: left.flags | INODE_HAD_NAMES }));
   }
 
   /**

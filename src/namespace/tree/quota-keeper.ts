@@ -30,6 +30,7 @@ import {
 import { decodeNumber, encodeNumber } from '../../index/schema/work-rows.js';
 import type { Background } from '../../base/async/background.js';
 import { refuse } from '../../base/errors.js';
+import { decodeVersionLink, versionLinkKey } from '../../index/schema/version-rows.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { directory } from './directories.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
@@ -49,6 +50,9 @@ export interface QuotaKeeperOptions {
   readonly background: Background;
   readonly stopped: () => boolean;
 }
+
+/** Stands in a walk row for the older versions of all buckets, which are in no directory. It sorts after every directory. */
+const OLDER_VERSIONS = Number.MAX_SAFE_INTEGER;
 
 const limitOf = (asked: number | null | undefined, before: number | undefined): number | undefined =>
   asked === undefined ? before : (asked ?? undefined);
@@ -166,8 +170,9 @@ async function setStep(change: MetadataTransaction, count: number, ino: Ino, { i
   }
   if (count >= QUOTAS_MAX) refuse('ENOSPC', `a pool has at most ${QUOTAS_MAX} quotas`);
   const empty = inode.size === 0;
+  const hasVersions = (await change.scan(tableRange(TABLES.versionLink, 1))).length > 0;
   const row: QuotaRow = {
-    state: empty ? 'active' : 'counting',
+    state: empty && !hasVersions ? 'active' : 'counting',
     parent: change.quotas.effective(inode.quota),
     usedInodes: 0,
     usedBytes: 0,
@@ -176,6 +181,7 @@ async function setStep(change: MetadataTransaction, count: number, ino: Ino, { i
   change.quotas.put(ino, row);
   change.putInode(changedInode(inode, { quota: ino }));
   if (!empty) change.put(quotaWalkKey(ino, ino), encodeNumber(0));
+  if (hasVersions) change.put(quotaWalkKey(ino, OLDER_VERSIONS), encodeNumber(0));
   return true;
 }
 
@@ -205,6 +211,7 @@ async function countStep(change: MetadataTransaction, quota: number): Promise<vo
     return;
   }
   const { ino } = parseQuotaWalkKey(walk.key);
+  if (ino === OLDER_VERSIONS) return countVersions(change, quota, walk);
   const inode = await change.inode(ino);
   // If the directory has left the quota since, its contents were reassigned by that move.
   const entries = inode?.quota === quota ? await change.scan(orderRange(ino, decodeNumber(walk.value), CHANGE_STEP_ROWS)) : [];
@@ -212,6 +219,20 @@ async function countStep(change: MetadataTransaction, quota: number): Promise<vo
   const last = entries.at(-1);
   if (last === undefined || entries.length < CHANGE_STEP_ROWS) change.delete(walk.key);
   else change.put(walk.key, encodeNumber(parseOrderKey(last.key).cookie));
+}
+
+/** An older version counts where the directory of its last name does, or, if that is gone, where its bucket does. */
+async function countVersions(change: MetadataTransaction, quota: number, walk: Row): Promise<void> {
+  const start = versionLinkKey(decodeNumber(walk.value));
+  const links = (await change.scan({ ...tableRange(TABLES.versionLink, CHANGE_STEP_ROWS), start })).map(decodeVersionLink);
+  for (const { ino, bucket } of links) {
+    const row = await change.inode(ino);
+    const above = row && ((await change.inode(row.parent)) ?? (await change.inode(bucket)));
+    if (above?.quota === quota) await takeIn(change, quota, ino);
+  }
+  const last = links.at(-1);
+  if (last === undefined || links.length < CHANGE_STEP_ROWS) change.delete(walk.key);
+  else change.put(walk.key, encodeNumber(last.ino + 1));
 }
 
 async function takeIn(change: MetadataTransaction, quota: number, ino: Ino): Promise<void> {

@@ -12,6 +12,7 @@ import { decodeInode, encodeInode, type InodeRow } from '../../../src/index/sche
 import * as job from '../../../src/index/schema/job-rows.js';
 import * as pool from '../../../src/index/schema/pool-rows.js';
 import * as buckets from '../../../src/index/schema/bucket-rows.js';
+import * as versions from '../../../src/index/schema/version-rows.js';
 import * as objects from '../../../src/index/schema/object-rows.js';
 import * as keys from '../../../src/index/schema/tables.js';
 import { decodeQuota, encodeQuota, type QuotaRow } from '../../../src/index/schema/quota-row.js';
@@ -88,6 +89,11 @@ const checksummed = { upload: 299, checksum: { algorithm: 'CRC32', type: 'COMPOS
 const checksumKind = { checksumAlgorithm: 'CRC32', checksumType: 'COMPOSITE' };
 const multipart = { bucket: 9, key: 'a\0\xc3\xa4', id: 299, initiator: 'main', created: file.atime, ...checksumKind, metadata: settings };
 const part = { upload: 299, number: 2, ino: 301, size: 2 ** 32, etag: 'e', checksum: 'AAAAAA==', modified: file.atime };
+const defaultRetention = { mode: 'compliance', count: 7, unit: 'years' } as const;
+const lockedBucket = { ...bucket, versioning: 'enabled', objectLock: true, defaultRetention } as const;
+const lockedUpload = { ...multipart, lock: { retention: { mode: 'compliance', untilMs: 2 ** 41 }, legalHold: true } } as const;
+const nullVersion = { bucket: 9, key: multipart.key, version: 0, order: 302, ino: 301, deleted: undefined };
+const marker = { ...nullVersion, version: 303, order: 303, ino: 0, deleted: file.atime };
 
 /** One example of each table: key and value. */
 const rows: Record<string, [Buffer, Buffer]> = {
@@ -125,6 +131,11 @@ const rows: Record<string, [Buffer, Buffer]> = {
   objectParts: [objects.objectPartsKey(300), objects.encodeObjectParts([part])],
   multipartUpload: [objects.uploadKey(9, multipart.key, 299), objects.encodeUpload(multipart)],
   multipartPart: [objects.partKey(299, 2), objects.encodePart(part)],
+  lockedBucket: [buckets.bucketKey(bucket.name), buckets.encodeBucket(lockedBucket)],
+  lockedUpload: [objects.uploadKey(9, multipart.key, 299), objects.encodeUpload(lockedUpload)],
+  nullVersion: [versions.versionKey(9, marker.key, 0), versions.encodeVersion(nullVersion)],
+  deleteMarker: [versions.versionKey(9, marker.key, 303), versions.encodeVersion(marker)],
+  versionLink: [versions.versionLinkKey(301), versions.encodeVersionLink(nullVersion)],
   endedUpload: [objects.endedUploadKey(299), work.encodeNumber(0)],
 };
 
@@ -143,6 +154,9 @@ t.test('the rows of the S3 API read back', async (test) => {
     [bucket, user, accessKey],
   );
   test.same([objects.decodeUpload(row('multipartUpload')), objects.decodePart(row('multipartPart'))], [multipart, part]);
+  test.same([buckets.decodeBucket(row('lockedBucket')), objects.decodeUpload(row('lockedUpload'))], [lockedBucket, lockedUpload]);
+  test.same([versions.decodeVersion(row('nullVersion')), versions.decodeVersion(row('deleteMarker'))], [nullVersion, marker]);
+  test.same(versions.decodeVersionLink(row('versionLink')), nullVersion);
   test.same(objects.decodeObject(row('object').value), checksummed);
   test.same(objects.decodeObjectParts(row('objectParts').value), [{ number: 2, size: part.size, checksum: part.checksum }]);
 });

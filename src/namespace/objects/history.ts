@@ -1,0 +1,151 @@
+/**
+ * The older versions and delete markers of keys, inside a transaction. The current version of a key is its ordinary file. An older one is a
+ * hidden inode whose only link is a version row, and a delete marker is such a row without an inode.
+ *
+ * Ids come from the counter of inode numbers, so a version must be kept before the id of the next one is taken. A key has at most one null
+ * version. If a key has version rows but no file, its newest row is a delete marker.
+ */
+import type { Time } from '../../base/async/clock.js';
+import { refuse } from '../../base/errors.js';
+import type { IndexStore } from '../../index/api/index-store.js';
+import { changedInode, INODE_HIDDEN, type InodeRow } from '../../index/schema/inode-row.js';
+import { objectKey } from '../../index/schema/object-rows.js';
+import {
+  decodeVersion,
+  encodeVersion,
+  encodeVersionLink,
+  versionKey,
+  versionLinkKey,
+  versionRange,
+  type VersionRow,
+} from '../../index/schema/version-rows.js';
+import { checkRemovable, toMs } from '../api/locks.js';
+import { S_IFREG } from '../api/modes.js';
+import type { Ino } from '../api/namespace.js';
+import type { Bucket, VersionId } from '../api/object-store.js';
+import type { ActiveInodes } from '../inodes/active-inodes.js';
+import { allowDespiteLock } from '../transactions/lock-changes.js';
+import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import type { Directories } from '../tree/directories.js';
+import { readMetadata, writeMetadata } from './metadata.js';
+import { withBindingRetention } from './versioning-rules.js';
+
+type RowReader = Pick<IndexStore, 'get' | 'scan'>;
+
+/** A transaction on one key. */
+export interface KeyChange {
+  readonly change: MetadataTransaction;
+  readonly now: Time;
+  readonly bucket: Bucket;
+  readonly key: string;
+}
+
+export async function olderVersion(from: RowReader, bucket: Ino, key: string, version: VersionId): Promise<VersionRow | undefined> {
+  if (!Number.isSafeInteger(version) || version < 0 || version === Number.MAX_SAFE_INTEGER) return undefined;
+  const at = versionKey(bucket, key, version);
+  const value = await from.get(at);
+  return value && decodeVersion({ key: at, value });
+}
+
+/** Returns the newest version row of a key. */
+export async function newestOlder(from: RowReader, bucket: Ino, key: string): Promise<VersionRow | undefined> {
+  const [first, second] = (await from.scan(versionRange(bucket, key, 2))).map(decodeVersion);
+  return second !== undefined && second.order > (first?.order ?? 0) ? second : first;
+}
+
+/** Returns the inode of an older version that is no delete marker. */
+export async function inodeOfVersion(from: Pick<MetadataTransaction, 'inode'>, { ino }: VersionRow): Promise<InodeRow> {
+  return (await from.inode(ino)) ?? refuse('EIO', `a version points to inode ${ino}, which does not exist`);
+}
+
+export function putVersion(change: MetadataTransaction, row: VersionRow): void {
+  change.put(versionKey(row.bucket, row.key, row.version), encodeVersion(row));
+  if (row.ino !== 0) change.put(versionLinkKey(row.ino), encodeVersionLink(row));
+}
+
+export function deleteVersion(change: MetadataTransaction, row: VersionRow): void {
+  change.delete(versionKey(row.bucket, row.key, row.version));
+  if (row.ino !== 0) change.delete(versionLinkKey(row.ino));
+}
+
+/** Returns true if the bucket keeps this version when it is replaced. */
+export function isKept({ versioning }: Bucket, { version }: InodeRow): boolean {
+  return versioning === 'enabled' || (versioning === 'suspended' && version !== 0);
+}
+
+/**
+ * Returns a new, empty file that stands for the object of a directory. The caller must write the row.
+ * @param from has the rows of the directory
+ */
+export async function fileOfDirectory(change: MetadataTransaction, from: RowReader, row: InodeRow): Promise<InodeRow> {
+  const ino = change.newIno();
+  const checksum = await from.get(objectKey(row.ino));
+  if (checksum !== undefined) change.put(objectKey(ino), checksum);
+  change.count(1, 0);
+  const plain = { mode: S_IFREG | (row.mode & 0o666), links: 1, size: 0, flags: 0, nextCookie: 0, lockedUntilMs: 0 };
+  const file = changedInode({ ...row, ino }, { ...plain, mtime: row.btime, quota: change.quotas.effective(row.quota) });
+  return writeMetadata(change, file, await readMetadata(from, row));
+}
+
+export class History {
+  constructor(
+    private readonly directories: Directories,
+    private readonly activeInodes: ActiveInodes,
+  ) {}
+
+  /** Makes a file without a name the newest older version of the key. */
+  keep({ change, bucket, key }: KeyChange, row: InodeRow): void {
+    const { ino, version } = row;
+    // The inode keeps its `parent`, from which a quota that is set later learns whether it must count the version.
+    change.putInode(changedInode(row, { links: 1, cookie: 0, flags: row.flags | INODE_HIDDEN }));
+    putVersion(change, {
+      bucket: bucket.directory,
+      key,
+      version,
+      order: version === 0 ? change.newIno() : version,
+      ino,
+      deleted: undefined,
+    });
+    change.onCommit(() => {
+      this.activeInodes.get(ino)?.endVersion();
+    });
+  }
+
+  /** Keeps or removes a file whose name S3 has taken away, as the bucket's versioning demands. A lock prevents only the removal. */
+  async retire(at: KeyChange, row: InodeRow): Promise<void> {
+    if (!isKept(at.bucket, row)) return this.directories.dropLink(at.change, row, at.now);
+    allowDespiteLock(at.change, row.ino, 'versioning');
+    this.keep(at, row);
+  }
+
+  /** Returns the id for a new current version or delete marker. If versioning is suspended, it removes the older null version. */
+  async nextId(at: KeyChange): Promise<VersionId> {
+    const { change, bucket, key } = at;
+    if (bucket.versioning === 'enabled') return change.newIno();
+    const replaced = bucket.versioning && (await olderVersion(change, bucket.directory, key, 0));
+    if (replaced !== undefined) await this.remove(at, replaced);
+    return 0;
+  }
+
+  /** The key must have no file. */
+  async addMarker(at: KeyChange): Promise<VersionId> {
+    const { change, bucket, key, now } = at;
+    const version = await this.nextId(at);
+    putVersion(change, { bucket: bucket.directory, key, version, order: version === 0 ? change.newIno() : version, ino: 0, deleted: now });
+    return version;
+  }
+
+  /** Removes an older version or a delete marker permanently. @throws LockError */
+  async remove(at: KeyChange, older: VersionRow, bypassGovernance = false): Promise<void> {
+    deleteVersion(at.change, older);
+    const row = older.ino === 0 ? undefined : await at.change.inode(older.ino);
+    if (row !== undefined) await this.destroy(at, row, bypassGovernance);
+  }
+
+  /** Removes the link of a version permanently. @throws LockError */
+  async destroy({ change, now }: KeyChange, row: InodeRow, bypassGovernance: boolean): Promise<void> {
+    checkRemovable(withBindingRetention(row), toMs(now), bypassGovernance);
+    if (bypassGovernance) allowDespiteLock(change, row.ino, 'governance');
+    await this.directories.dropLink(change, row, now);
+  }
+}
