@@ -47,7 +47,7 @@ Example:
     .argument('<NAME>', 'the pool')
     .argument('<FILE>', 'an export or an index backup')
     .option('--yes', 'make the change; without this option, only show the plan')
-    .option('--ignore-locks', 'import even if the pool holds locked files, which the export may lack')
+    .option('--ignore-locks', 'import even if the pool has locked files or held snapshots, which the export may lack')
     .option('--json', 'print JSON')
     .addHelpText(
       'after',

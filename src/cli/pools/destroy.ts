@@ -55,7 +55,7 @@ export function addDestroy(program: Command, context: Context): void {
     .argument('<NAME>', 'the pool')
     .option('--confirm <NAME>', "give the pool's name here instead of typing it")
     .option('--disk <DIR...>', 'clean only these disks, which no pool uses any more')
-    .option('--ignore-locks', 'destroy the pool even if it holds locked files')
+    .option('--ignore-locks', 'destroy the pool even if it has locked files or held snapshots')
     .option('--json', 'print JSON')
     .addHelpText('after', HELP)
     .action((name: string, options: DestroyArguments) => destroy(context, name, options));

@@ -15,7 +15,7 @@ import { exitCodes } from '../shared/exit-codes.js';
 import type { Output } from '../shared/output.js';
 import { progressView } from '../shared/progress.js';
 import { withPool } from '../shared/with-pool.js';
-import { taskPages } from './snapshot-pages.js';
+import { taskPages } from '../shared/snapshot-pages.js';
 import { sourceNames, targetNames } from './snapshot-paths.js';
 
 /** The most failures in the JSON document. Standard error has them all. */

@@ -12,7 +12,7 @@ import type { Context } from '../shared/context.js';
 import { progressView } from '../shared/progress.js';
 import { withPool } from '../shared/with-pool.js';
 import { addDiff, addRestore } from './snapshot-files.js';
-import { taskPages } from './snapshot-pages.js';
+import { taskPages } from '../shared/snapshot-pages.js';
 import { addSchedule } from './snapshot-schedule.js';
 
 const ABOUT = `
@@ -73,13 +73,13 @@ Example:
   ostraka snapshot list photos
 `;
 
-/** Returns all snapshots, oldest first. @param sizes whether to count the space of each */
-export async function listSnapshots(client: ControlClient, sizes: boolean): Promise<ListedSnapshot[]> {
+/** Returns all snapshots, oldest first. */
+async function listSnapshots(client: ControlClient): Promise<ListedSnapshot[]> {
   const view = progressView();
   const progress = new Progress(systemClock);
   const found: ListedSnapshot[] = [];
   try {
-    for await (const { items, state: total, done } of taskPages<ListedSnapshot, number>(client, { verb: 'snapshot-list', sizes })) {
+    for await (const { items, state: total, done } of taskPages<ListedSnapshot, number>(client, { verb: 'snapshot-list', sizes: true })) {
       found.push(...items);
       progress.totalItems = total;
       progress.advance(0, items.length);
@@ -101,7 +101,7 @@ function addList(snapshot: Command, context: Context): void {
     .option('--json', 'print JSON')
     .addHelpText('after', LIST_HELP)
     .action(async (pool: string) => {
-      const found = await withPool(context, pool, 'snapshot list', (client) => listSnapshots(client, true), { quiet: true });
+      const found = await withPool(context, pool, 'snapshot list', (client) => listSnapshots(client), { quiet: true });
       output.result(found);
       if (found.length === 0) output.line('There are no snapshots. Take one with "ostraka snapshot create".');
       else

@@ -1,16 +1,25 @@
-/** Keeps the commands that work below the file system from removing locked files unnoticed. */
+/** Keeps the commands that work below the file system from removing locked files and held snapshots unnoticed. */
 import { asOperatingError, OperatingError } from '../../base/errors.js';
+import { plural } from '../../base/plural.js';
 import { formatMoment } from '../../base/values/moment.js';
+import type { ControlClient } from '../../daemon/client/control-client.js';
 import type { Folders } from '../../daemon/config/folders.js';
 import { findDefinition } from '../../daemon/config/pool-definition.js';
+import type { ListedSnapshot } from '../../daemon/control/snapshot-report.js';
 import { inspectDisks } from '../../daemon/members/inspect.js';
 import { PlannedOutages } from '../../daemon/members/planned-outages.js';
 import type { LocksBelow } from '../../daemon/requests/lock-requests.js';
+import type { OptionalFeature } from '../../disk/identity/features.js';
 import type { Context } from './context.js';
+import { taskPages } from './snapshot-pages.js';
 import { withPool } from './with-pool.js';
 
 /** Returns true if the pool's disks record that it has had a lock. It does not open the pool. */
-export async function hasUsedLocks(folders: Folders, name: string): Promise<boolean> {
+export function hasUsedLocks(folders: Folders, name: string): Promise<boolean> {
+  return hasUsed(folders, name, 'locks');
+}
+
+async function hasUsed(folders: Folders, name: string, feature: OptionalFeature): Promise<boolean> {
   const definition = await findDefinition(folders, name);
   if (definition === undefined) return false;
   const outages = await PlannedOutages.load(folders, definition);
@@ -19,15 +28,16 @@ export async function hasUsedLocks(folders: Folders, name: string): Promise<bool
     (disk) =>
       !(disk instanceof OperatingError) &&
       disk.superblock.membership.poolId === definition.poolId &&
-      disk.superblock.features?.includes('locks'),
+      disk.superblock.features?.includes(feature),
   );
 }
 
 /**
  * @param verb the command, which has the option --ignore-locks
- * @throws OperatingError EPERM if a lock is in force, or if the pool has had locks and cannot be opened
+ * @throws OperatingError EPERM if a lock or a hold is in force, or if the pool has had locks and cannot be opened
  */
 export async function refuseLockedPool(context: Context, name: string, verb: string): Promise<void> {
+  if (await hasUsed(context.folders, name, 'snapshots')) await refuseHeldSnapshots(context, name, verb);
   if (!(await hasUsedLocks(context.folders, name))) return;
   const hint = 'Nothing was changed. To proceed although locked files may be lost, add --ignore-locks.';
   const options = { quiet: true, showsProgress: false };
@@ -41,4 +51,27 @@ export async function refuseLockedPool(context: Context, name: string, verb: str
   if (!locks.holds_locks) return;
   const end = locks.holds_locks_until === null ? 'without an end' : `until ${formatMoment(Date.parse(locks.holds_locks_until))}`;
   throw new OperatingError('EPERM', `pool "${name}" holds files that are locked ${end}`, { hint });
+}
+
+async function heldSnapshots(client: ControlClient): Promise<ListedSnapshot[]> {
+  const held: ListedSnapshot[] = [];
+  for await (const { items } of taskPages<ListedSnapshot, number>(client, { verb: 'snapshot-list', sizes: false }))
+    held.push(...items.filter(({ held_until: until }) => until !== null));
+  return held;
+}
+
+/** Most pools with snapshots have no hold, so one that cannot be opened gets only a warning. */
+async function refuseHeldSnapshots(context: Context, name: string, verb: string): Promise<void> {
+  const held = await withPool(context, name, verb, heldSnapshots, { quiet: true, showsProgress: false }).catch((thrown: unknown) => {
+    const { code, message } = asOperatingError(thrown);
+    if (code === 'EBUSY') throw thrown;
+    context.output.warning(`pool "${name}" may have held snapshots, and cannot be opened to find out: ${message}`);
+    return [];
+  });
+  const [last] = held.sort((a, b) => (b.held_until ?? 0) - (a.held_until ?? 0));
+  if (last === undefined) return;
+  const others = held.length === 1 ? '' : `, and ${plural(held.length - 1, 'other snapshot is', 'other snapshots are')} held too`;
+  throw new OperatingError('EPERM', `snapshot "${last.name}" is held until ${formatMoment((last.held_until ?? 0) * 1000)}${others}`, {
+    hint: 'Nothing was changed. To proceed although held snapshots may be lost, add --ignore-locks.',
+  });
 }

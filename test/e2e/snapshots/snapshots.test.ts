@@ -186,3 +186,10 @@ t.test('the fuse-native binding refuses a restore', { skip: longOnly }, async (t
   await snapshot('create', 'native');
   t.match(await refused('restore', 'one', 'tree'), { code: 4, stderr: /fuse-native/ });
 });
+
+t.test('destroy respects a hold', { skip: longOnly }, async (t) => {
+  await pool.unmount();
+  const destroy = ['destroy', pool.name, '--confirm', pool.name];
+  t.match(await pool.ostraka(destroy, { mayFail: true }), { code: 6, stderr: /snapshot "one" is held until/ });
+  t.match((await pool.ostraka([...destroy, '--ignore-locks'])).stdout, /was destroyed/);
+});
