@@ -92,7 +92,7 @@ t.test('a deleted snapshot disappears at once, and its name can be used again', 
   await writeFile(pool.at('tree/a/small'), 'later');
   await snapshot('create', 'two');
   t.equal(await readFile(`${snapshots}/two/tree/a/small`, 'utf8'), 'later');
-  await t.rejects(file.read(Buffer.alloc(10), 0, 10, 0), { errno: -constants.errno.ESTALE });
+  t.match(await file.read(Buffer.alloc(10), 0, 10, 0).catch((error: unknown) => error), { errno: -constants.errno.ESTALE });
   await file.close();
   t.match(await pool.status(), { snapshots: { count: 2, deleting: 0, schedule: null } });
 });
