@@ -162,9 +162,8 @@ export async function until(condition: () => boolean): Promise<void> {
 }
 
 /** Counts the rows that are scanned from now on. */
-export function countScanned(working: MemoryWorkingReplica): { rows: number } {
+export function countScanned(working: Pick<MemoryWorkingReplica, 'scan'>, scanned = { rows: 0 }): { rows: number } {
   const scan = working.scan.bind(working);
-  const scanned = { rows: 0 };
   working.scan = (range) => {
     const found = scan(range);
     scanned.rows += found.length;

@@ -3,7 +3,7 @@
  * view of the index at one log position, so a pool in use causes no false alarms. Findings about records are confirmed against the current
  * index.
  *
- *   encoding (census) ─▶ names ─▶ objects ─▶ contents ─▶ blobs ─▶ quotas ─▶ counters ─▶ records
+ *   encoding (census) ─▶ names ─▶ objects ─▶ contents ─▶ snapshots ─▶ blobs ─▶ quotas ─▶ counters ─▶ records
  *
  * `repair` makes the repairs stage by stage, one transaction each, and checks again until nothing more can be repaired. It discards no
  * data: files that have lost their names move to /lost+found. The pool must not be in use during a repair. Any read error ends the check.
@@ -26,6 +26,7 @@ import { checkRecords, type RecordDepth, type RecordsReport } from './records.js
 import type { Reading } from '../survey/rows.js';
 import { checkLocks } from './locks.js';
 import { checkVersions } from './versions.js';
+import { checkSnapshots } from './snapshots.js';
 
 export interface CheckOptions {
   readonly index: IndexStore;
@@ -92,6 +93,7 @@ async function checkOnce(options: CheckOptions): Promise<Checked> {
     await checkLocks(reading, findings, census);
     begin('contents', census.rows);
     await checkContents(reading, findings);
+    await checkSnapshots(reading, findings, census);
     begin('blobs', census.rows);
     await checkBlobs(reading, findings, { disks, doubtful: refersDoubtfully(census) });
     begin('quotas', census.rows);

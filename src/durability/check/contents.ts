@@ -4,6 +4,7 @@
  */
 import { plural } from '../../base/plural.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
+import { SAVED_GENERATION } from '../../index/schema/snapshot-rows.js';
 import { garbageKey, inodeKey } from '../../index/schema/tables.js';
 import { decodeNumber, encodeNumber } from '../../index/schema/work-rows.js';
 import { S_IFREG } from '../../namespace/api/modes.js';
@@ -42,6 +43,8 @@ async function checkInode(
   let allocatedBytes = 0;
   while (rows.current?.ino === ino) {
     const content = await nextContent(findings, rows, ino, rows.current.generation);
+    // The extents that snapshots have saved belong to no file, and have rules of their own.
+    if (content.generation >= SAVED_GENERATION) continue;
     // If the inode's row is damaged, it is unknown which content is the current one.
     if (inode !== undefined && row === undefined) continue;
     const value = await reading.view.get(garbageKey(ino, content.generation));

@@ -2,13 +2,16 @@
  * Repairs for rows that cannot be decoded. No repair discards data. A row is removed or rewritten only if its key or other rows imply its
  * content, or if losing it costs no more than a search or a setting. Other rows have no repair here.
  */
+import { OPTIONAL_FEATURES } from '../../disk/identity/features.js';
 import { decodeInode } from '../../index/schema/inode-row.js';
-import { cleanStopKey, encodeSetting, keepUnknownKey, parseSettingKey, restoringKey } from '../../index/schema/pool-rows.js';
-import { inodeKey, parseGarbageKey, parseStagedBlobKey, TABLES } from '../../index/schema/tables.js';
+import { cleanStopKey, encodeSetting, keepUnknownKey, parseSettingKey, restoringKey, featureKey } from '../../index/schema/pool-rows.js';
+import { inodeKey, parseGarbageKey, parseStagedBlobKey, TABLES, parseNumberKey } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
+import { unknownSnapshot } from '../../namespace/transactions/snapshot-set.js';
 import type { Repair } from './finding.js';
 import { attempt, DECODERS } from '../survey/rows.js';
+import { recreateSnapshot } from './snapshots.js';
 
 export interface Remedy {
   /** The description of the repair for the operator. */
@@ -22,6 +25,9 @@ const DERIVED: ReadonlySet<number> = new Set([
   TABLES.references,
   TABLES.endangered,
   TABLES.packable,
+  TABLES.savedPackable,
+  TABLES.snapshotTotals,
+  TABLES.change,
   TABLES.orphan,
   TABLES.diskOut,
   TABLES.lockedEntry,
@@ -62,6 +68,10 @@ export function remedyOf(table: number, key: Buffer): Remedy | undefined {
       return dropped(key, 'the part is removed from its multipart upload, and its content is moved to /lost+found');
     case TABLES.version:
       return dropped(key, 'the row is removed; an older version is restored from its inode, and a delete marker is lost');
+    case TABLES.snapshot:
+      return snapshot(key);
+    case TABLES.savedRange:
+      return dropped(key, 'the range is rebuilt from its saved data; where the file had a hole, the snapshot may show later data');
     default:
       return undefined;
   }
@@ -116,8 +126,16 @@ function garbage(key: Buffer): Remedy {
   });
 }
 
+function snapshot(key: Buffer): Remedy {
+  const id = attempt(() => parseNumberKey(key));
+  if (id === undefined) return dropped(key, 'the row is removed, and the data that was saved for the snapshot is checked next');
+  return { repair: `the snapshot is named "${unknownSnapshot(id).name}", and loses its time and its hold`, apply: recreateSnapshot(id) };
+}
+
 function setting(key: Buffer): Remedy | undefined {
   if (key.equals(restoringKey())) return undefined;
+  if (OPTIONAL_FEATURES.some((feature) => key.equals(featureKey(feature))))
+    return rewritten(key, 'the marker of the feature is written again', async () => encodeSetting('yes'));
   if (key.equals(cleanStopKey()))
     return dropped(key, 'the clean-stop marker is removed, and the next mount searches the disks for unused records');
   if (key.equals(keepUnknownKey()))

@@ -17,7 +17,7 @@ import { remedyOf } from './damaged-rows.js';
 import type { Findings } from './finding.js';
 import { attempt, DECODERS, pagesOf, parseDirent, type Reading } from '../survey/rows.js';
 
-/** Tables whose keys begin with the number of an inode, or with the id of a multipart upload, which comes from the same counter. */
+/** Tables whose keys begin with the number of an inode, or with the id of an upload or a snapshot, which comes from the same counter. */
 const BY_INODE: ReadonlySet<number> = new Set([
   TABLES.inode,
   TABLES.dirent,
@@ -37,6 +37,8 @@ const BY_INODE: ReadonlySet<number> = new Set([
   TABLES.endedUpload,
   TABLES.version,
   TABLES.versionLink,
+  TABLES.snapshot,
+  TABLES.change,
 ]);
 /** No pool has allocated this many inodes, so a larger number is a damaged key. */
 const INO_MAX = 2 ** 48;
@@ -50,6 +52,8 @@ export interface Census {
   readonly highestIno: number;
   /** The highest inode number in any row. A new file must not reuse it, or it would inherit the remains of a lost file. */
   readonly highestNumber: number;
+  /** The tables that have rows. */
+  readonly tables: ReadonlySet<number>;
   /** Tables in which rows are damaged. */
   readonly damaged: ReadonlySet<number>;
 }
@@ -62,6 +66,10 @@ const SCHEMA_NAMES: Partial<Record<number, string>> = {
   [TABLES.diskOut]: 'offline disk',
   [TABLES.lockedEntry]: 'locked entry',
   [TABLES.versionLink]: 'version link',
+  [TABLES.snapshotTotals]: 'snapshot totals',
+  [TABLES.savedRow]: 'saved row',
+  [TABLES.savedRange]: 'saved range',
+  [TABLES.savedPackable]: 'saved packable',
   [TABLES.accessKey]: 'access key',
   [TABLES.objectParts]: 'object parts',
   [TABLES.endedUpload]: 'ended upload',
@@ -69,6 +77,7 @@ const SCHEMA_NAMES: Partial<Record<number, string>> = {
 const names = new Map<number, string>(Object.entries(TABLES).map(([name, tag]) => [tag, SCHEMA_NAMES[tag] ?? name]));
 
 export async function checkEncoding(reading: Reading, findings: Findings): Promise<Census> {
+  const tables = new Set<number>();
   const damaged = new Set<number>();
   const unknown = new Map<number, number>();
   let [rows, inodes, blobs, usedBytes, highestIno, highestNumber] = [0, 0, 0, 0, 0, 0];
@@ -76,6 +85,7 @@ export async function checkEncoding(reading: Reading, findings: Findings): Promi
     for (const row of page) {
       rows++;
       const tag = row.key[0] ?? 0;
+      tables.add(tag);
       if (tag === TABLES.blob) blobs++;
       if (!names.has(tag)) unknown.set(tag, (unknown.get(tag) ?? 0) + 1);
       highestNumber = Math.max(highestNumber, numberIn(row));
@@ -104,7 +114,7 @@ export async function checkEncoding(reading: Reading, findings: Findings): Promi
       {},
       `${plural(count, 'row belongs', 'rows belong')} to a table that this version does not know (tag ${tag}); the table is ignored`,
     );
-  return { rows, inodes, blobs, usedBytes, highestIno, highestNumber, damaged };
+  return { rows, inodes, blobs, usedBytes, highestIno, highestNumber, tables, damaged };
 }
 
 /** Returns the largest inode number in a row, or 0 if there is none or it cannot be read. */

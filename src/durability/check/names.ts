@@ -6,6 +6,7 @@ import { Buffer } from 'node:buffer';
 import { decodeDirent, decodeOrder } from '../../index/schema/dirent-row.js';
 import { INODE_HAS_XATTRS, type InodeRow, ROOT_INO } from '../../index/schema/inode-row.js';
 import { decodePart } from '../../index/schema/object-rows.js';
+import { XATTRS_GENERATION } from '../../index/schema/snapshot-rows.js';
 import {
   direntKey,
   direntRange,
@@ -19,8 +20,10 @@ import {
   symlinkKey,
   TABLES,
   xattrRange,
+  garbageKey,
 } from '../../index/schema/tables.js';
 import { fileType, isDirectory, S_IFDIR, S_IFLNK } from '../../namespace/api/modes.js';
+import { dropXattrs } from '../../namespace/content/content.js';
 import { CHECK_INODES_MAX } from '../limits.js';
 import type { Findings } from './finding.js';
 import { adopt, changeInode, dropRow, namesIn, removeName, rewriteName } from './repairs.js';
@@ -296,7 +299,8 @@ async function checkAttachedRows(reading: Reading, findings: Findings): Promise<
   const symlinks = await Peeked.of(keysOf(reading, TABLES.symlink, parseNumberKey));
   const orphans = await Peeked.of(keysOf(reading, TABLES.orphan, parseNumberKey));
   const before = async (ino: number): Promise<void> => {
-    for (; xattrs.current !== undefined && xattrs.current < ino; await xattrs.advance()) strayXattr(findings, xattrs.current);
+    for (; xattrs.current !== undefined && xattrs.current < ino; await xattrs.advance())
+      await strayXattr(reading, findings, xattrs.current);
     for (; symlinks.current !== undefined && symlinks.current < ino; await symlinks.advance())
       findings.add(
         'symlink-stray',
@@ -330,13 +334,13 @@ async function checkAttachedRows(reading: Reading, findings: Findings): Promise<
   await before(Infinity);
 }
 
-function strayXattr(findings: Findings, ino: number): void {
+async function strayXattr({ view }: Reading, findings: Findings, ino: number): Promise<void> {
+  if ((await view.get(garbageKey(ino, XATTRS_GENERATION))) !== undefined) return;
   const message = `there is an extended attribute for inode ${ino}, which does not exist`;
   findings.add('xattr-stray', { ino }, message, 'the attribute is removed', async (tx) => {
-    if ((await tx.get(inodeKey(ino))) !== undefined) return false;
-    const rows = await tx.scan(xattrRange(ino, 256));
-    for (const { key } of rows) tx.delete(key);
-    return rows.length > 0;
+    if ((await tx.get(inodeKey(ino))) !== undefined || (await tx.scan(xattrRange(ino, 1))).length === 0) return false;
+    await dropXattrs(tx, ino);
+    return true;
   });
 }
 

@@ -18,6 +18,14 @@ import { decodeObject, decodeObjectParts, decodePart, decodeUpload } from '../..
 import { decodeQuota } from '../../index/schema/quota-row.js';
 import { decodeDiskOut, decodeSetting } from '../../index/schema/pool-rows.js';
 import {
+  decodeSavedRange,
+  decodeSavedRow,
+  decodeSnapshot,
+  decodeSnapshotTotals,
+  parseChangeKey,
+  parseContentKey,
+} from '../../index/schema/snapshot-rows.js';
+import {
   inodeKey,
   parseBlobKey,
   parseExtentKey,
@@ -182,6 +190,11 @@ export class Peeked<T> {
 
 type Decode = (row: Row) => unknown;
 
+function decodeSaved(row: Row): unknown {
+  const { key, value } = decodeSavedRow(row);
+  return value && DECODERS.get(key[0] ?? 0)?.({ key, value });
+}
+
 /** The decoder for each table. Tables that are not listed belong to a later version, or are decoded by their owner (the jobs). */
 export const DECODERS: ReadonlyMap<number, Decode> = new Map<number, Decode>([
   [TABLES.blob, ({ key, value }) => [parseBlobKey(key), decodeLocation(decodeLocationRow(value))]],
@@ -196,6 +209,12 @@ export const DECODERS: ReadonlyMap<number, Decode> = new Map<number, Decode>([
   [TABLES.versionLink, decodeVersionLink],
   [TABLES.endedUpload, ({ key, value }) => [parseNumberKey(key), decodeNumber(value)]],
   [TABLES.lockedEntry, ({ key, value }) => [parseLockedEntryKey(key), decodeNumber(value)]],
+  [TABLES.snapshot, decodeSnapshot],
+  [TABLES.snapshotTotals, ({ value }) => decodeSnapshotTotals(value)],
+  [TABLES.savedRow, decodeSaved],
+  [TABLES.savedRange, decodeSavedRange],
+  [TABLES.savedPackable, ({ key, value }) => [parseContentKey(key), decodeNumber(value)]],
+  [TABLES.change, ({ key, value }) => [parseChangeKey(key), decodeNumber(value)]],
   [TABLES.counters, ({ value }) => decodeCounters(value)],
   [TABLES.dirent, parseDirent],
   [TABLES.extent, ({ key, value }) => decodeExtent(parseExtentKey(key).offset, value)],

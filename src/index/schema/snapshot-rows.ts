@@ -94,10 +94,16 @@ export function encodeSavedRow(value: Uint8Array | undefined): Buffer {
 }
 
 /** @throws DecodeError */
-export function decodeSavedRow(row: Row): SavedRow {
-  const parsed = new KeyReader(row.key);
+export function parseSavedRowKey(saved: Uint8Array): Omit<SavedRow, 'value'> {
+  const parsed = new KeyReader(saved);
   const [key, id] = [parsed.bytes(), parsed.number()];
   parsed.end();
+  return { key, id };
+}
+
+/** @throws DecodeError */
+export function decodeSavedRow(row: Row): SavedRow {
+  const { key, id } = parseSavedRowKey(row.key);
   const reader = new ByteReader(row.value);
   checkVersion(reader, VERSION, 'saved');
   const exists = reader.u8();
@@ -139,8 +145,8 @@ export interface SavedRange {
 
 export const savedRangesPrefix = (ino: number, generation: number): Buffer => keyOf(TABLES.savedRange).number(ino).number(generation).end();
 
-/** @throws DecodeError */
-export function parseSavedRangesPrefix(key: Uint8Array): { ino: number; generation: number } {
+/** Parses a prefix of saved ranges, or a key of the saved packable table. @throws DecodeError */
+export function parseContentKey(key: Uint8Array): { ino: number; generation: number } {
   const parsed = new KeyReader(key);
   const content = { ino: parsed.number(), generation: parsed.number() };
   parsed.end();
@@ -165,6 +171,3 @@ export function decodeSavedRange({ key, value }: Row): SavedRange {
 /** Marks saved extents, in this generation of the inode, that are inline and worth packing. */
 export const savedPackableKey = (ino: number, generation: number): Buffer =>
   keyOf(TABLES.savedPackable).number(ino).number(generation).end();
-
-/** @throws DecodeError */
-export const parseSavedPackableKey = parseSavedRangesPrefix;

@@ -6,7 +6,7 @@ import type { Clock } from '../../base/async/clock.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Row } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
-import { parseSavedPackableKey } from '../../index/schema/snapshot-rows.js';
+import { parseContentKey } from '../../index/schema/snapshot-rows.js';
 import { extentRange, tableRange, TABLES } from '../../index/schema/tables.js';
 import { extentOfRow } from '../content/content.js';
 import { PACK_EXTENT_BYTES_MIN, PACK_EXTENTS_MAX } from '../limits.js';
@@ -68,7 +68,7 @@ export class SavedQueue {
   async *#inlineExtents(key: Buffer): AsyncGenerator<{ row: Row; data: Buffer }, void, undefined> {
     const { metadataStore, clock } = this.options;
     try {
-      const { ino, generation } = parseSavedPackableKey(key);
+      const { ino, generation } = parseContentKey(key);
       for await (const rows of pages(metadataStore.index, extentRange(ino, generation, 0, undefined, SCAN_ROWS), clock))
         for (const row of rows) {
           const extent = extentOfRow(row);

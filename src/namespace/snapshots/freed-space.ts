@@ -8,7 +8,7 @@ import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { pages } from '../../index/kv/pages.js';
 import { referencesOf } from '../../index/schema/blob-rows.js';
 import type { Extent } from '../../index/schema/extent-row.js';
-import { changeKey, parseChangeKey, parseSavedRangesPrefix } from '../../index/schema/snapshot-rows.js';
+import { changeKey, parseChangeKey, parseContentKey } from '../../index/schema/snapshot-rows.js';
 import { extentRange, referencesKey, TABLES } from '../../index/schema/tables.js';
 import { extentOfRow, type ContentId } from '../content/content.js';
 import { savedContent, unsavedIn } from '../content/saved-ranges.js';
@@ -48,7 +48,7 @@ export async function freedBytesOf(metadataStore: MetadataStore, clock: Pick<Clo
   const listed = { start: changeKey(id, Buffer.of(TABLES.savedRange)), end: changeKey(id, Buffer.of(TABLES.savedRange + 1)) };
   for await (const changes of pages(index, { ...listed, limit: CHANGE_STEP_ROWS }, clock))
     for (const change of changes) {
-      const content = parseSavedRangesPrefix(parseChangeKey(change.key).key);
+      const content = parseContentKey(parseChangeKey(change.key).key);
       const { ino, generation } = savedContent(content.ino, id);
       for await (const rows of pages(index, extentRange(ino, generation, 0, undefined, STEP_ROWS), clock))
         await metadataStore.exclusively(async () => {

@@ -3,7 +3,7 @@ import type { Clock } from '../../base/async/clock.js';
 import { ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import type { Background } from '../../base/async/background.js';
 import { NAME_BYTES_MAX } from '../../base/limits.js';
-import { encodeSnapshot, SNAPSHOT_SLOTS, snapshotKey } from '../../index/schema/snapshot-rows.js';
+import { encodeSnapshot, snapshotKey } from '../../index/schema/snapshot-rows.js';
 import type * as api from '../api/snapshots.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { SNAPSHOT_RETRY_MS, SNAPSHOTS_MAX } from '../limits.js';
@@ -110,12 +110,15 @@ export class PoolSnapshots implements api.SnapshotStore {
     return this.#announced('created', (change) => {
       if (this.get(name) !== undefined) refuse('EEXIST', `the snapshot "${name}" exists`);
       if (this.#set.live.length >= SNAPSHOTS_MAX) refuse('ENOSPC', `a pool has at most ${SNAPSHOTS_MAX} snapshots`);
-      const used = new Set(this.#set.live.map(({ slot }) => slot));
-      let slot = change.snapshotTotals.lastSlot;
-      do slot = (slot % (SNAPSHOT_SLOTS - 1)) + 1;
-      while (used.has(slot));
-      change.snapshotTotals = { ...change.snapshotTotals, lastSlot: slot };
-      return { id: change.newIno(), slot, name, created: clock.now(), heldUntilSeconds: 0, scheduled, deleted: false };
+      return {
+        id: change.newIno(),
+        slot: change.newSnapshotSlot(),
+        name,
+        created: clock.now(),
+        heldUntilSeconds: 0,
+        scheduled,
+        deleted: false,
+      };
     });
   }
 

@@ -13,7 +13,7 @@ import {
   decodeSavedRange,
   encodeSavedRange,
   parseChangeKey,
-  parseSavedRangesPrefix,
+  parseContentKey,
   savedPackableKey,
   savedRangeKey,
   savedRowKey,
@@ -103,7 +103,7 @@ async function releaseRanges(
   { id, key }: Listed,
   budget: { items: number },
 ): Promise<boolean> {
-  const content = parseSavedRangesPrefix(key);
+  const content = parseContentKey(key);
   for (; budget.items > 0 && change.entryBytes <= CHANGE_STEP_BYTES; budget.items--) {
     const [range] = await savedRangesOf(change, content, id, 0, 1);
     if (range === undefined) {

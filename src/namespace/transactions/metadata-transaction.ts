@@ -161,6 +161,13 @@ export class MetadataTransaction implements Transaction {
     return ino < this.snapshots.newestId;
   }
 
+  /** Returns the next slot that no snapshot has. */
+  newSnapshotSlot(): number {
+    const lastSlot = this.snapshots.freeSlotAfter(this.snapshotTotals.lastSlot);
+    this.snapshotTotals = { ...this.snapshotTotals, lastSlot };
+    return lastSlot;
+  }
+
   /** Adjusts the bytes of saved extents. A wrong total is for `check` to repair. */
   countSaved(bytes: number): void {
     this.snapshotTotals = { ...this.snapshotTotals, savedBytes: Math.max(0, this.snapshotTotals.savedBytes + bytes) };

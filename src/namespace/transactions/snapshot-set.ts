@@ -1,7 +1,7 @@
 /** The committed snapshots of a pool, in memory. Transactions ask it whether, and for which snapshot, they must save what they replace. */
 import { LRUCache } from 'lru-cache';
 import { DecodeError } from '../../base/data/bytes.js';
-import type { IndexStore } from '../../index/api/index-store.js';
+import type { IndexStore, Row } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
 import { decodeInode, INODE_HIDDEN, type InodeRow } from '../../index/schema/inode-row.js';
 import {
@@ -12,10 +12,12 @@ import {
   snapshotTotalsKey,
   type SnapshotRow,
   type SnapshotTotals,
+  parseSavedRowKey,
+  SNAPSHOT_SLOTS,
 } from '../../index/schema/snapshot-rows.js';
 import { inodeKey, parseNumberKey, tableRange, TABLES } from '../../index/schema/tables.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
-import { VIEWED_CONTENTS_MAX } from '../limits.js';
+import { VIEWED_CONTENTS_MAX, FILE_BYTES_MAX } from '../limits.js';
 
 /** A snapshot that shows a content, and the size that the file has in it. */
 export interface Viewer {
@@ -82,6 +84,14 @@ export class SnapshotSet {
     this.#viewers.clear();
   }
 
+  freeSlotAfter(last: number): number {
+    const used = new Set(this.live.map(({ slot }) => slot));
+    let slot = last;
+    do slot = (slot % (SNAPSHOT_SLOTS - 1)) + 1;
+    while (used.has(slot));
+    return slot;
+  }
+
   /** Returns the id of the last live snapshot up to `id`, or 0. */
   upTo(id: number): number {
     return this.live.findLast((each) => each.id <= id)?.id ?? 0;
@@ -103,18 +113,39 @@ export class SnapshotSet {
     if (known !== undefined) return known;
     const key = inodeKey(ino);
     const states: { id: number; value: Buffer | undefined }[] = [];
-    for await (const rows of pages(this.index, savedRowRange(key, 0, CHANGE_STEP_ROWS))) states.push(...rows.map(decodeSavedRow));
+    for await (const rows of pages(this.index, savedRowRange(key, 0, CHANGE_STEP_ROWS))) states.push(...rows.map(savedInode));
     states.push({ id: Infinity, value: await this.index.get(key) });
     const viewers: Viewer[] = [];
     for (const [at, { id: last, value }] of [...states.entries()].reverse()) {
       // Each state is that of the snapshots after the previous state's id, up to its own.
       const id = this.upTo(Math.min(last, below - 1));
       if (value === undefined || id <= Math.max(ino, states[at - 1]?.id ?? 0)) continue;
-      const row = decodeInode(ino, value);
-      if (isNamed(row) && row.generation === generation && row.size > (viewers.at(-1)?.size ?? 0)) viewers.push({ id, size: row.size });
+      const size = sizeShown(ino, generation, value);
+      if (size > (viewers.at(-1)?.size ?? 0)) viewers.push({ id, size });
     }
     this.#viewers.set(name, viewers);
     return viewers;
+  }
+}
+
+/** A damaged row gets a value that is no inode. */
+function savedInode(row: Row): { id: number; value: Buffer | undefined } {
+  try {
+    return decodeSavedRow(row);
+  } catch (error) {
+    if (!(error instanceof DecodeError)) throw error;
+    return { id: parseSavedRowKey(row.key).id, value: Buffer.alloc(0) };
+  }
+}
+
+/** Returns how much of a content an inode row shows. A damaged row may show all, and must not keep the file from being changed. */
+function sizeShown(ino: number, generation: number, value: Buffer): number {
+  try {
+    const row = decodeInode(ino, value);
+    return isNamed(row) && row.generation === generation ? row.size : 0;
+  } catch (error) {
+    if (!(error instanceof DecodeError)) throw error;
+    return FILE_BYTES_MAX;
   }
 }
 
