@@ -7,12 +7,13 @@ import type { CheckResult } from '../../src/daemon/jobs/check-job.js';
 import { Calm } from './calm.js';
 import { Client } from './clients/client.js';
 import { ObjectClient } from './clients/object-client.js';
+import { SnapshotClient } from './clients/snapshot-client.js';
 import { Faults } from './world/faults.js';
 import { removeGhosts, writeOn } from './clients/stale-process.js';
 import { describeStep, type History, type Step } from './history.js';
 import type { Mutation } from './mutations/mutation.js';
 import { Operator } from './operator.js';
-import { checkAccounting, checkSnapshots } from './oracle.js';
+import { checkAccounting, checkBackups } from './oracle.js';
 import { has } from './world/replicas.js';
 import { expect, Violation } from './violation.js';
 import { World } from './world/world.js';
@@ -64,8 +65,8 @@ class Driver {
   readonly faults: Faults;
   readonly operator: Operator;
   readonly clients: Client[];
-  /** The S3 client, if the history has one. */
-  readonly #objects: ObjectClient[];
+  /** The clients that only some histories have. */
+  readonly #others: (ObjectClient | SnapshotClient)[] = [];
   readonly lines: string[] = [];
   /** What went wrong in the background. */
   #failure: Error | undefined;
@@ -83,7 +84,9 @@ class Driver {
     this.operator = new Operator(this.world, this.faults);
     this.#calmer = new Calm(this.world, this.faults, this.operator, () => this.#restart());
     this.clients = Array.from({ length: history.clients }, (_, index) => new Client(this.world, `c${index}`));
-    this.#objects = history.steps.some(({ kind }) => kind === 'objects') ? [new ObjectClient(this.world, 'bucket')] : [];
+    const kinds = new Set(history.steps.map(({ kind }) => kind));
+    if (kinds.has('objects')) this.#others.push(new ObjectClient(this.world, 'bucket'));
+    if (kinds.has('snapshots')) this.#others.push(new SnapshotClient(this.world, this.clients));
   }
 
   async run(): Promise<void> {
@@ -92,7 +95,7 @@ class Driver {
     const pool = await world.start();
     world.takeLeftPosition();
     await this.#all((client) => client.enter());
-    await this.#allObjects((client) => client.enter());
+    await this.#allOthers((client) => client.enter());
     await world.within(pool.namespace.syncAll(), READ_ALL_MS, 'the first sync');
     for (const step of this.history.steps) {
       await this.#step(step);
@@ -112,24 +115,23 @@ class Driver {
     await world.within(Promise.all(this.clients.map(action)), READ_ALL_MS, 'what all clients do');
   }
 
-  async #allObjects(action: (client: ObjectClient) => Promise<void>): Promise<void> {
-    for (const client of this.#objects) await this.world.within(action(client), READ_ALL_MS, 'what the S3 client does');
+  async #allOthers(action: (client: ObjectClient | SnapshotClient) => Promise<void>): Promise<void> {
+    for (const client of this.#others) await this.world.within(action(client), READ_ALL_MS, `what the client "${client.name}" does`);
   }
 
   async #recover(position: number): Promise<void> {
     await this.#all((client) => client.recover(position));
-    await this.#allObjects((client) => client.compare());
+    await this.#allOthers((client) => client.compare());
   }
 
   #disconnect(): void {
-    for (const client of [...this.clients, ...this.#objects]) client.disconnect();
+    for (const client of [...this.clients, ...this.#others]) client.disconnect();
     this.operator.disconnect();
   }
 
   #checkClients(): void {
     if (this.#failure !== undefined) throw this.#failure;
-    for (const { failure } of [this.world.watch, ...this.clients, ...this.#objects, this.operator])
-      if (failure !== undefined) throw failure;
+    for (const { failure } of [this.world.watch, ...this.clients, ...this.#others, this.operator]) if (failure !== undefined) throw failure;
   }
 
   async #step(step: Step): Promise<void> {
@@ -146,10 +148,17 @@ class Driver {
         return;
       }
       case 'objects': {
-        const [client] = this.#objects;
+        const client = this.#others.find((each) => each instanceof ObjectClient);
         if (client === undefined || client.busy !== undefined || world.process?.pool === undefined) return;
         this.#say(describeStep(step));
         client.start(seededRandom(step.seed));
+        return world.time.pass(step.afterMs);
+      }
+      case 'snapshots': {
+        const client = this.#others.find((each) => each instanceof SnapshotClient);
+        if (client === undefined || client.busy !== undefined || world.process?.pool === undefined) return;
+        this.#say(describeStep(step));
+        client.start(step.operation, seededRandom(step.seed));
         return world.time.pass(step.afterMs);
       }
       case 'fault': {
@@ -328,7 +337,7 @@ class Driver {
 
   /** All operations under way are answered. */
   async #idle(): Promise<void> {
-    const idle = await this.world.time.run(() => [...this.clients, ...this.#objects].every(({ busy }) => busy === undefined), READ_ALL_MS);
+    const idle = await this.world.time.run(() => [...this.clients, ...this.#others].every(({ busy }) => busy === undefined), READ_ALL_MS);
     this.#checkClients();
     expect(idle, 'progress', () => `operations have not come back${this.world.describe()}`);
   }
@@ -342,26 +351,26 @@ class Driver {
     await this.#calmer.reach(this.#strandedPossible);
     await checkAccounting(world);
     await this.#all((client) => client.compare());
-    await this.#allObjects((client) => client.compare());
+    await this.#allOthers((client) => client.compare());
   }
 
   async #end(): Promise<void> {
     const { world } = this;
     await this.#calm();
-    world.count('snapshots of the index, compared', await checkSnapshots(world, (disk) => this.faults.wasDamaged(disk)));
+    world.count('index backups compared', await checkBackups(world, (disk) => this.faults.wasDamaged(disk)));
     await this.#all((client) => client.closeAll());
     await this.#all((client) => client.compare());
     await this.#calmer.reachRest();
     await this.#restart();
     await this.#all((client) => client.removeAll());
-    await this.#allObjects((client) => client.removeAll());
-    this.#objects.length = 0;
+    await this.#allOthers((client) => client.removeAll());
+    this.#others.length = 0;
     await world.within(removeGhosts(must(world.process?.pool, 'it is open').namespace), READ_ALL_MS, 'deleting what ghosts left');
     await this.#calm();
     await this.#restart();
     await this.#calm();
     const rows = must(world.process?.working, 'it is open').rows();
-    for (const table of ['b', 'e', 'r', 'p', 'u', 'z', 'x', 'B', 'E', 'L', 'M', 'O', 'P'])
+    for (const table of ['b', 'e', 'r', 'p', 'u', 'z', 'x', 'B', 'E', 'L', 'M', 'O', 'P', 'C', 'K', 'N', 'S', 'T'])
       expect(!has(rows, table), 'I10 stranded space', `rows are left in table ${table}`);
     await this.#calmer.reachEmptiness();
     this.operator.countRuns();

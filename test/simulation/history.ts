@@ -8,6 +8,7 @@ import { operationWeights, type Operation } from './clients/client.js';
 import { faultWeights, type Fault } from './world/faults.js';
 import type { DiskChangeName, JobName } from './operator.js';
 import type { JobAction } from '../../src/daemon/jobs/jobs.js';
+import type { SnapshotOperation } from './clients/snapshot-client.js';
 import type { Shape } from './world/world.js';
 
 export type Step =
@@ -15,6 +16,7 @@ export type Step =
   | { readonly kind: 'operation'; readonly client: number; readonly operation: Operation; readonly seed: number; readonly afterMs: number }
   /** One operation of the S3 client. */
   | { readonly kind: 'objects'; readonly seed: number; readonly afterMs: number }
+  | { readonly kind: 'snapshots'; readonly operation: SnapshotOperation; readonly seed: number; readonly afterMs: number }
   | { readonly kind: 'fault'; readonly fault: Fault; readonly seed: number }
   /** The daemon dies, or the power goes, and takes disks with it for a while; so it does again while it recovers, after so many ms each. */
   | {
@@ -153,7 +155,25 @@ export function historyOf(seed: number, steps = isLong(seed) ? LONG_STEPS : STEP
         made.push({ kind: 'operation', client, operation: 'save', seed: random.below(2 ** 31), afterMs: 10 + random.below(50) });
     made.push(next);
   }
-  return { seed, shape, clients, steps: withObjects(seed, withPieces(seed, withQuotas(seed, made))) };
+  return { seed, shape, clients, steps: withSnapshots(seed, withObjects(seed, withPieces(seed, withQuotas(seed, made)))) };
+}
+
+const snapshotWeights: readonly (readonly [SnapshotOperation, number])[] = [
+  ['create', 4],
+  ['delete', 3],
+  ['verify', 2],
+  ['restore', 1],
+];
+
+/** In every third history, adds operations on snapshots. Some come just before a crash, or a change of disks. */
+function withSnapshots(seed: number, steps: readonly Step[]): readonly Step[] {
+  const random = seededRandom(Math.imul(seed, 0x2c1b3c6d) ^ 0x297a2d39);
+  if (random.below(3) !== 0) return steps;
+  return steps.flatMap((each): readonly Step[] => {
+    if (each.kind === 'operation' && random.below(isLong(seed) ? 20 : 5) !== 0) return [each];
+    const afterMs = random.below(random.below(2) === 0 ? 10 : 100);
+    return [{ kind: 'snapshots', operation: weighted(random, snapshotWeights), seed: random.below(2 ** 31), afterMs }, each];
+  });
 }
 
 /** In every third history, adds operations of an S3 client. Some come just before a crash. */
@@ -207,6 +227,8 @@ function step(random: Random, kind: Step['kind'], clients: number): Step {
     }
     case 'objects':
       return { kind, seed, afterMs: pause(random) };
+    case 'snapshots':
+      return { kind, operation: weighted(random, snapshotWeights), seed, afterMs: pause(random) };
     case 'fault':
       return { kind, fault: weighted(random, faultWeights), seed };
     case 'crash': {
@@ -269,6 +291,8 @@ export function describeStep(step: Step): string {
       return `client ${step.client}: ${step.operation} (${step.seed}), then ${step.afterMs} ms`;
     case 'objects':
       return `S3 client (${step.seed}), then ${step.afterMs} ms`;
+    case 'snapshots':
+      return `snapshots: ${step.operation} (${step.seed}), then ${step.afterMs} ms`;
     case 'fault':
       return `fault: ${step.fault} (${step.seed})`;
     case 'crash':

@@ -124,13 +124,13 @@ export function leftSegments(world: World, disk: DiskNumber, epoch: number): str
  * @param wasDamaged whether files on a disk may have been damaged
  * @returns the number of backups
  */
-export async function checkSnapshots(world: World, wasDamaged: (disk: DiskNumber) => boolean): Promise<number> {
+export async function checkBackups(world: World, wasDamaged: (disk: DiskNumber) => boolean): Promise<number> {
   let count = 0;
   for (const { number } of world.membership.members) {
     const medium = world.medium(number);
     for (const path of medium.paths()) {
-      const snapshot = path.startsWith(`${BACKUP_DIRECTORY}/`) ? parseBackupName(path.slice(BACKUP_DIRECTORY.length + 1)) : undefined;
-      if (snapshot === undefined) continue;
+      const backup = path.startsWith(`${BACKUP_DIRECTORY}/`) ? parseBackupName(path.slice(BACKUP_DIRECTORY.length + 1)) : undefined;
+      if (backup === undefined) continue;
       count++;
       const rows = new Map<string, Buffer>();
       try {
@@ -139,10 +139,10 @@ export async function checkSnapshots(world: World, wasDamaged: (disk: DiskNumber
           for (const { key, value } of chunk) rows.set(Buffer.from(key).toString('hex'), Buffer.from(value));
       } catch (error) {
         if (wasDamaged(number) && error instanceof OperatingError && error.code === 'EBADMSG') continue;
-        throw new Violation('snapshots', `${path} on disk ${number}: ${String(error)}`);
+        throw new Violation('index backups', `${path} on disk ${number}: ${String(error)}`);
       }
-      const differing = difference(world.trace.rows(snapshot.position), rows);
-      if (differing !== undefined) throw new Violation('snapshots', `${path} on disk ${number}: ${differing}`);
+      const differing = difference(world.trace.rows(backup.position), rows);
+      if (differing !== undefined) throw new Violation('index backups', `${path} on disk ${number}: ${differing}`);
     }
   }
   return count;

@@ -14,13 +14,14 @@ export type Rule =
   | 'I8 loud'
   | 'I9 one owner'
   | 'I10 stranded space'
+  | 'I12 history'
   | 'rows'
   | 'names'
   | 'bytes'
   | 'heal'
   | 'jobs'
   | 'members'
-  | 'snapshots'
+  | 'index backups'
   | 'progress';
 
 export class Violation extends Error {

@@ -55,7 +55,10 @@ for (const table of ['snapshot', 'snapshotTotals', 'savedRange', 'change'] as co
 void t.test('a damaged saved inode is reported, and blocks neither its file nor the deletion of the snapshot', async (test) => {
   const { pool, ino } = await poolWithSnapshot(test);
   const rows = await pool.index.scan(tableRange(TABLES.savedRow, 100));
-  const { key } = must(rows.find((row) => row.key[1] === TABLES.inode && row.key[3] === ino), 'the saved inode');
+  const { key } = must(
+    rows.find((row) => row.key[1] === TABLES.inode && row.key[3] === ino),
+    'the saved inode',
+  );
   await damageRow(pool.index, { ...tableRange(TABLES.savedRow, 1), start: key });
   test.same((await check({ index: pool.index, clock: systemClock })).counts, { 'row-damaged': 1 });
   const next = await openPool(test, { storage: pool.storage, entries: pool.log.entries, epoch: 2 });
@@ -68,7 +71,10 @@ void t.test('a damaged saved inode is reported, and blocks neither its file nor 
 void t.test('an entry whose inode was not saved is reported', async (test) => {
   const { pool, ino } = await poolWithSnapshot(test);
   const rows = await pool.index.scan(tableRange(TABLES.savedRow, 100));
-  const { key } = must(rows.find((row) => row.key[1] === TABLES.inode && row.key[3] === ino + 1), 'the saved inode');
+  const { key } = must(
+    rows.find((row) => row.key[1] === TABLES.inode && row.key[3] === ino + 1),
+    'the saved inode',
+  );
   await pool.index.transact((tx) => tx.delete(key));
   test.same((await check({ index: pool.index, clock: systemClock })).counts, { 'snapshot-entry': 1, 'snapshot-change': 1 });
 });

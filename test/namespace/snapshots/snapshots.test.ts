@@ -84,7 +84,9 @@ void t.test('megabytes of inline data and attributes are saved in steps, and pac
   const pool = await openPool(test, { storage, settings: { writeBackBytesMax: 32 << 20 } });
   const { namespace } = pool;
   const pieces = Array.from({ length: 16 }, (_, at): [number, Buffer] => [at * 120 * KiB, pattern(120 * KiB, at)]);
-  const [removed = 0, cut = 0, overwritten = 0] = await Promise.all(['removed', 'cut', 'overwritten'].map((name) => writeFile(namespace, ROOT, name, Buffer.alloc(0))));
+  const [removed = 0, cut = 0, overwritten = 0] = await Promise.all(
+    ['removed', 'cut', 'overwritten'].map((name) => writeFile(namespace, ROOT, name, Buffer.alloc(0))),
+  );
   for (const ino of [removed, cut, overwritten]) await write(pool, ino, pieces);
   for (let at = 0; at < 28; at++) await namespace.setxattr(removed, `user.${at}`, pattern(64 * KiB, at), 0, root);
   await namespace.snapshots.create('older');
@@ -115,7 +117,11 @@ void t.test('packing and appending save no data', async (test) => {
   const pool = await openPool(test);
   const { namespace } = pool;
   const ino = await writeFile(namespace, ROOT, 'log', pattern(1000, 0));
-  await write(pool, ino, Array.from({ length: 20 }, (_, at) => [1000 * (at + 1), pattern(1000, at)]));
+  await write(
+    pool,
+    ino,
+    Array.from({ length: 20 }, (_, at) => [1000 * (at + 1), pattern(1000, at)]),
+  );
   await namespace.snapshots.create('one');
   const before = await readLive(namespace);
   await write(pool, ino, [[21_000, pattern(1000, 1)]]);
@@ -129,7 +135,11 @@ void t.test('a snapshot taken during a long truncation leaves the older one whol
   const pool = await openPool(test);
   const { namespace } = pool;
   const ino = await writeFile(namespace, ROOT, 'file', Buffer.alloc(0));
-  await write(pool, ino, Array.from({ length: 1500 }, (_, at) => [2 * at, Buffer.of(1 + (at % 255))]));
+  await write(
+    pool,
+    ino,
+    Array.from({ length: 1500 }, (_, at) => [2 * at, Buffer.of(1 + (at % 255))]),
+  );
   const older = await namespace.snapshots.create('older');
   const before = await bytesOf(namespace.snapshots.tree(older), ino);
   const handle = await namespace.open(ino, O_RDWR, root);
@@ -181,7 +191,8 @@ void t.test('names, holds and slots', async (test) => {
   const clock = { ...systemClock, now: () => ({ seconds: systemClock.now().seconds + aheadSeconds, nanoseconds: 0 }) };
   const pool = await openPool(test, { clock });
   const { snapshots } = pool.namespace;
-  for (const name of ['', '.', '..', 'a/b', '-x', 'a\nb', ' a', 'é'.repeat(128)]) test.equal(await codeOf(() => snapshots.create(name)), 'EINVAL');
+  for (const name of ['', '.', '..', 'a/b', '-x', 'a\nb', ' a', 'é'.repeat(128)])
+    test.equal(await codeOf(() => snapshots.create(name)), 'EINVAL');
   const snapshot = await snapshots.create('before the upgrade');
   test.equal(await codeOf(() => snapshots.create(snapshot.name)), 'EEXIST');
   const until = clock.now().seconds + 3600;

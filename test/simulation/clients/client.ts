@@ -4,10 +4,13 @@
  */
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
+import { isDirectory } from '../../../src/namespace/api/modes.js';
 import type { Ino } from '../../../src/namespace/api/namespace.js';
-import { firstDifference, matches, ModelFile } from './model.js';
+import { firstDifference, matches, ModelFile, Tree } from './model.js';
 import { RangeOperations } from './range-operations.js';
 import { expect } from '../violation.js';
+import type { CommittedTree } from './committed-tree.js';
+import { LABEL } from './session.js';
 
 export type Operation =
   | 'create'
@@ -182,6 +185,21 @@ export class Client extends RangeOperations {
             this.files.set(ino, new ModelFile(ino, content, 0));
           } else file.recovered(there, position, this.troubled);
         }
+  }
+
+  /** Checks that a tree, which is the committed one at this moment, is one that the model allows. */
+  compareCommitted(committed: CommittedTree): void {
+    const found = new Tree();
+    const visit = (ino: Ino): void => {
+      const { row, entries, xattrs, content } = must(committed.get(ino), 'it has a name');
+      if (isDirectory(row.mode)) found.directories.set(ino, new Map(entries));
+      else found.attributes.set(ino, { mode: row.mode & 0o7777, label: xattrs.get(LABEL) });
+      (this.files.get(ino) ?? this.buried.get(ino))?.checkCommitted({ content, mtime: row.mtime.seconds }, this.head, this.troubled);
+      for (const child of entries.values()) visit(child);
+    };
+    visit(this.directory);
+    const isPossible = this.names.candidates(this.head).some((tree) => matches(found, tree));
+    expect(isPossible, 'I12 history', () => `${this.name}: a snapshot has ${found.text()}; expected ${this.names.tree.text()}`);
   }
 
   /** Everything that is there is as processes saw it last. */

@@ -133,6 +133,12 @@ export class ModelFile {
     this.unordered = false;
   }
 
+  /** Checks the committed content while the log ends at `position`, which includes everything that was closed. */
+  checkCommitted(found: Found, position: number, lossy: boolean): void {
+    const { least, last } = this.#range(position);
+    this.#match(found, least, last, lossy || this.unordered, `in a snapshot at ${position}`, 'I12 history');
+  }
+
   /**
    * Accepts the content found after a failed write. It must be a version that was or is about to be committed, and not older than the last
    * successful flush (I8).

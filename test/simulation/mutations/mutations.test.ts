@@ -31,6 +31,8 @@ const believesCopy = [
   ['I4 prefix', behind],
 ] as const;
 
+const ofSnapshots = (text: RegExp): Expected => ({ invariant: 'I12', profile: profiles.snapshots, caught: [['I12 history', text]] });
+
 const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
   'write a place once': { invariant: 'I1', profile: profiles.rot, from: 9, caught: [['I1 written once', /is written, after/]] },
   'give each epoch segments of its own': {
@@ -120,6 +122,24 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
     caught: [['heal', /does not match its digest/]],
     control: faultyEncoder,
   },
+  'save inodes for a snapshot': ofSnapshots(/has other attributes|cannot be read/),
+  'save names for a snapshot': ofSnapshots(/has lost its entry/),
+  'save listings for a snapshot': ofSnapshots(/has other entries/),
+  'save extended attributes for a snapshot': ofSnapshots(/has other extended attributes/),
+  'save bytes for a snapshot': ofSnapshots(/differs at/),
+  'count the references of saved extents': ofSnapshots(/cannot be read: EIO/),
+  'keep the rows that an older snapshot needs': ofSnapshots(/has other|has lost|cannot be read/),
+  'move ranges to the older snapshot': ofSnapshots(/differs at/),
+  'release what a deleted snapshot has saved': {
+    invariant: 'I10',
+    profile: profiles.snapshots,
+    caught: [['rows', /data is saved for snapshot/]],
+  },
+  'answer when a snapshot is durable': {
+    invariant: 'I4',
+    profile: profiles.cutsAfterSnapshots,
+    caught: [['I4 prefix', /acknowledged snapshot/]],
+  },
   'compare parity with data': { invariant: 'I8', profile: profiles.wrongParity, caught: [['heal', /does not match its digest/]] },
   'scrub the replicas': {
     invariant: 'I8',
@@ -172,10 +192,10 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
 };
 
 const all = Object.entries(mutations) as [keyof typeof mutations, Mutation][];
-/** The first mutation for each of the invariants I1 to I10. */
-const few = Array.from({ length: 10 }, (_, at) =>
+/** The first mutation for each of the invariants that the simulation checks. */
+const few = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12].map((number) =>
   must(
-    all.find(([name]) => expected[name].invariant === `I${at + 1}`),
+    all.find(([name]) => expected[name].invariant === `I${number}`),
     'each invariant has a mutation',
   ),
 );

@@ -23,6 +23,7 @@ import { mutant } from '../../quorum/mutants.js';
 import { digestMutations } from './digest-mutations.js';
 import { over, onFiles } from '../world/override.js';
 import type { Mutation } from './mutation.js';
+import { snapshotMutations } from './snapshot-mutations.js';
 
 async function quorum(name: Parameters<typeof mutant>[0]): Promise<Mutation> {
   return { openQuorumLog: (await mutant(name)).openQuorumLog };
@@ -241,4 +242,5 @@ export const mutations = {
   'heal before saying so': {
     storage: (storage) => over(storage, { rebuild: async (location) => ({ location, missing: [] }) }),
   },
+  ...snapshotMutations,
 } satisfies Readonly<Record<string, Mutation>>;

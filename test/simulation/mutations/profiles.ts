@@ -4,6 +4,7 @@
  */
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';
 import type { Operation } from '../clients/client.js';
+import type { SnapshotOperation } from '../clients/snapshot-client.js';
 import type { Fault } from '../world/faults.js';
 import type { History, Step } from '../history.js';
 import type { Shape } from '../world/world.js';
@@ -25,6 +26,11 @@ class Script {
     list.forEach((operation, index) => {
       this.steps.push({ kind: 'operation', client, operation, seed: this.#seed(), afterMs: index === list.length - 1 ? thenMs : 0 });
     });
+    return this;
+  }
+
+  snapshot(operation: SnapshotOperation, thenMs: number): this {
+    this.steps.push({ kind: 'snapshots', operation, seed: this.#seed(), afterMs: thenMs });
     return this;
   }
 
@@ -229,6 +235,17 @@ export const profiles = {
   deadDisks: profile((script) => {
     script.does(0, ['create', 'create', 'save', 'save', 'fsync'], 100).fault('comesBackEmpty').does(0, 'read', 8000);
     script.replaceDisk(20_000).calm();
+  }),
+  /** Files change after each of several snapshots, which are then deleted in any order. */
+  snapshots: profile((script) => {
+    script.does(0, ['create', 'create', 'create', 'save', 'save', 'label', 'fsync'], 100);
+    times(3, () => script.snapshot('create', 100));
+    script.does(0, ['overwrite', 'save', 'label', 'rename', 'unlink', 'unlink', 'fsync'], 100);
+    times(3, () => script.snapshot('verify', 2000).snapshot('delete', 2000));
+  }),
+  /** The power goes as soon as a snapshot may have been acknowledged. */
+  cutsAfterSnapshots: profile((script) => {
+    times(3, () => script.does(0, ['create', 'save'], 50).snapshot('create', 1).powerCut());
   }),
   /** Several epochs write a little each. */
   epochs: profile((script) => {

@@ -5,7 +5,7 @@
  */
 import { must } from '../../../src/base/assert.js';
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';
-import { newUuid, type DiskNumber } from '../../../src/base/data/ids.js';
+import { newUuid, type DiskNumber, type BlobId } from '../../../src/base/data/ids.js';
 import { KiB, MiB } from '../../../src/base/limits.js';
 import { formatCode, type Code } from '../../../src/base/values/code.js';
 import { planVoters } from '../../../src/daemon/config/code.js';
@@ -24,6 +24,7 @@ import { createNamespace } from '../../../src/namespace/pool-namespace.js';
 import { journalMemory, memoryJournal } from '../../../src/quorum/files/journal.js';
 import { openQuorumLog } from '../../../src/quorum/open.js';
 import type { OpenedLog, QuorumOptions } from '../../../src/quorum/api/quorum-log.js';
+import type { Storage } from '../../../src/storage/api/storage.js';
 import { createStorage } from '../../../src/storage/create-storage.js';
 import { lateIndex } from '../../index/late-index.js';
 import type { Mutation } from '../mutations/mutation.js';
@@ -84,6 +85,8 @@ export class World {
   #boot = 1;
   /** Whether this history has set a quota, which may explain a refusal or a write that is lost later. */
   quotas = false;
+  /** The bytes of every blob, if a client has asked for them to be recorded. */
+  storedBlobs: Map<BlobId, Buffer> | undefined;
   #thin = false;
   /** The host on which the next process runs. */
   #host = 1;
@@ -408,6 +411,7 @@ export class World {
         const { code, segmentKiB = SEGMENT_KIB } = this.shape;
         const small = { ...options, segmentBytesMax: segmentKiB * KiB, blobBytesMax: code.k * SHARD_BYTES_MAX };
         const storage = await createStorage(mutation.storageOptions?.(small) ?? small);
+        if (this.storedBlobs !== undefined) recordBlobs(storage, this.storedBlobs);
         return mutation.storage?.(storage, small) ?? storage;
       },
       createNamespace: async (options) => {
@@ -480,4 +484,14 @@ export class World {
       if (position > durable) throw new Violation('I4 durable', `the replica of voter ${number} is at ${position}, durable is ${durable}`);
     }
   }
+}
+
+function recordBlobs(storage: Storage, blobs: Map<BlobId, Buffer>): void {
+  const store = storage.store.bind(storage);
+  storage.store = async (data, ...rest) => {
+    const copy = Buffer.from(data);
+    const stored = await store(data, ...rest);
+    blobs.set(stored.location.blob, copy);
+    return stored;
+  };
 }
