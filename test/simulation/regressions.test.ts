@@ -83,5 +83,8 @@ for (const [name, history] of Object.entries(histories))
 
 // This was a bug in the model. A quota refused a write during a copy, and the copy committed between the two reads that checked the result.
 void t.test('a file is judged while a copy into it is under way', async (test) => {
-  test.equal((await run(historyOf(3315697035))).error?.message, undefined);
+  const history = historyOf(3315697035);
+  // Further clients would change the timing.
+  const steps = history.steps.filter(({ kind }) => kind !== 'snapshots');
+  test.equal((await run({ ...history, steps })).error?.message, undefined);
 });

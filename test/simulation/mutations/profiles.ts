@@ -245,7 +245,7 @@ export const profiles = {
   }),
   /** The power goes as soon as a snapshot may have been acknowledged. */
   cutsAfterSnapshots: profile((script) => {
-    times(3, () => script.does(0, ['create', 'save'], 50).snapshot('create', 1).powerCut());
+    times(3, () => script.does(0, ['create', 'save'], 50).snapshot('create', 60).powerCut());
   }),
   /** Several epochs write a little each. */
   epochs: profile((script) => {
