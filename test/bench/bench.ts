@@ -129,7 +129,7 @@ class Runner {
 
   async #bringUp(): Promise<void> {
     const all = options.subjects === 'all';
-    const words = all ? subjectNames.filter((name) => name !== 'ostraka-degraded') : options.subjects.split(',');
+    const words = all ? subjectNames.filter((name) => !name.startsWith('ostraka-')) : options.subjects.split(',');
     for (const [i, word] of words.entries()) {
       const site = {
         root: join(this.#root, `s${i}`),

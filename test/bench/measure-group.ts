@@ -114,6 +114,7 @@ export async function measureGroup(subject: Subject, group: Group, conditions: C
   try {
     await freshFolder(folder);
     for (const step of group.steps) {
+      await subject.beforeStep?.(samples.length === 0);
       const failed = samples.find(({ figure, value }) => figure === step.needs && value === undefined);
       const outcome: Omit<Sample, 'subject' | 'round' | 'figure'> =
         failed === undefined

@@ -8,6 +8,8 @@ import type { Site, Subject } from './subject.js';
 const makers: Readonly<Record<string, (site: Site) => Subject>> = {
   ostraka: (site) => new Ostraka(site, { name: 'ostraka' }),
   'ostraka-degraded': (site) => new Ostraka(site, { name: 'ostraka-degraded', degraded: true }),
+  'ostraka-snapshots': (site) => new Ostraka(site, { name: 'ostraka-snapshots', snapshots: 'group' }),
+  'ostraka-snapshot-each': (site) => new Ostraka(site, { name: 'ostraka-snapshot-each', snapshots: 'step' }),
   null: (site) => new NullFileSystem(site),
   bindfs: (site) => new Bindfs(site),
   ext4: (site) => new Ext4(site),

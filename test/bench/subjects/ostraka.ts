@@ -2,10 +2,14 @@
  * Defines the Ostraka subjects, with a 4+2 code on six disks: this checkout, another checkout, and a pool with two disks missing from the
  * start. It also defines a null file system on Ostraka's FUSE channel.
  */
-import { mkdir, rm } from 'node:fs/promises';
+import { mkdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
+import { must } from '../../../src/base/assert.js';
+import { ControlClient } from '../../../src/daemon/client/control-client.js';
 import { KEEP_CODE_FLAGS } from '../../../src/daemon/client/launch.js';
+import { foldersOf, poolPaths } from '../../../src/daemon/config/folders.js';
 import { forgetJournals } from '../../support/janitor.js';
 import { mainProgram, until } from '../../support/pool.js';
 import { run, type RunResult } from '../../support/run.js';
@@ -18,7 +22,13 @@ export interface OstrakaOptions {
   readonly checkout?: string;
   /** Two disks are away before anything is written. */
   readonly degraded?: boolean;
+  /** The pool has SNAPSHOTS snapshots, and takes a new one before each group of steps, or before each step. */
+  readonly snapshots?: 'group' | 'step';
 }
+
+const SNAPSHOTS = 100;
+/** The collector frees the data of deleted snapshots within this time. */
+const FREEING_MS = 3000;
 
 export class Ostraka extends MountedSubject {
   readonly name: string;
@@ -26,14 +36,19 @@ export class Ostraka extends MountedSubject {
   readonly #main: string;
   readonly #degraded: boolean;
   readonly #disks: LoopDisks;
+  readonly #snapshots: OstrakaOptions['snapshots'];
+  /** The snapshots that were taken during the current group. */
+  readonly #recent: string[] = [];
 
   constructor(site: Site, options: OstrakaOptions) {
     super(site);
     this.name = options.name;
     this.#degraded = options.degraded === true;
+    this.#snapshots = options.snapshots;
     this.#main = options.checkout === undefined ? mainProgram : join(options.checkout, 'dist/src/cli/main.js');
     const where = site.folders ? 'six folders of one disk' : 'six ext4 disks';
     this.about = `Ostraka 4+2 on ${where}${this.#degraded ? ', two of them missing' : ''}${options.checkout === undefined ? '' : ` (${options.checkout})`}`;
+    if (this.#snapshots !== undefined) this.about += `, with ${SNAPSHOTS} snapshots and a new one before each ${this.#snapshots}`;
     this.#disks = new LoopDisks(site);
   }
 
@@ -61,6 +76,29 @@ export class Ostraka extends MountedSubject {
     await this.#ostraka('init', 'bench', ...this.#disks.folders.flatMap((disk) => ['--disk', disk]));
     if (this.#degraded) await this.#removeTwo();
     await this.mountPool();
+    if (this.#snapshots === undefined) return;
+    await this.withDaemon(async (daemon) => {
+      for (let at = 0; at < SNAPSHOTS; at++) {
+        await writeFile(join(this.folder, 'changing'), `${at}`);
+        await daemon.request({ verb: 'snapshot-create', name: `old${at}` });
+      }
+    });
+  }
+
+  async beforeStep(isFirstOfGroup: boolean): Promise<void> {
+    if (this.#snapshots === undefined || (this.#snapshots === 'group' && !isFirstOfGroup)) return;
+    // The disks could not hold the data of all earlier groups.
+    if (isFirstOfGroup) for (const name of this.#recent.splice(0)) await this.#ostraka('snapshot', 'delete', 'bench', name);
+    const name = `step${this.#recent.length}`;
+    await this.#ostraka('snapshot', 'create', 'bench', name);
+    this.#recent.push(name);
+    if (isFirstOfGroup) await sleep(FREEING_MS);
+  }
+
+  async withDaemon(use: (daemon: ControlClient) => Promise<void>): Promise<void> {
+    const { socket } = poolPaths(foldersOf(this.environment, 0), 'bench');
+    const daemon = must(await ControlClient.connect(socket), 'the pool is mounted');
+    await use(daemon).finally(() => daemon.close());
   }
 
   async mountPool(): Promise<void> {

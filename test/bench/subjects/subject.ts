@@ -40,6 +40,8 @@ export interface Subject {
   trim(): Promise<void>;
   /** Empties caches of its own, where it has any that outlive the kernel's. */
   cool?(): Promise<void>;
+  /** Is called before each step, outside its measurement. */
+  beforeStep?(isFirstOfGroup: boolean): Promise<void>;
   /** Removes two disks permanently. The data must stay readable. */
   loseTwoDisks?(): Promise<void>;
   /** Ids of its processes. */
