@@ -22,6 +22,7 @@ import {
   xattrRange,
   garbageKey,
 } from '../../index/schema/tables.js';
+import { decodeVersion, versionLinkKey } from '../../index/schema/version-rows.js';
 import { fileType, isDirectory, S_IFDIR, S_IFLNK } from '../../namespace/api/modes.js';
 import { dropXattrs } from '../../namespace/content/content.js';
 import { CHECK_INODES_MAX } from '../limits.js';
@@ -189,13 +190,14 @@ async function checkLinks(reading: Reading, findings: Findings, first: number, c
     entries[folder] = (entries[folder] ?? 0) + 1;
     if (type === S_IFDIR) links[folder] = (links[folder] ?? 0) + 1;
   }
-  // The row of a part of a multipart upload is the only link of its inode.
-  for await (const { ino } of rowsOf(reading, TABLES.part, decodePart)) {
-    const target = ino - first;
-    if (target < 0 || target >= count) continue;
-    links[target] = (links[target] ?? 0) + 1;
-    names[target] = Math.min(255, (names[target] ?? 0) + 1);
-  }
+  // The row of a part of a multipart upload, or of an older version, is the only link of its inode.
+  for (const hidden of [rowsOf(reading, TABLES.part, decodePart), rowsOf(reading, TABLES.version, decodeVersion)])
+    for await (const { ino } of hidden) {
+      const target = ino - first;
+      if (target < 0 || target >= count) continue;
+      links[target] = (links[target] ?? 0) + 1;
+      names[target] = Math.min(255, (names[target] ?? 0) + 1);
+    }
   const start = inodeKey(first);
   for await (const { row } of inodes(reading, { start, end: inodeKey(first + count), limit: 1000 })) {
     if (row === undefined) continue;
@@ -231,6 +233,8 @@ async function checkInode(
   const orphan = (await reading.view.get(orphanKey(ino))) !== undefined;
   if (counted.names === 0 && orphan && row.links === 0 && !isDir) return;
   if (counted.names === 0 && ino !== ROOT_INO) {
+    // `checkVersions` first tries to restore the row of an older version.
+    if ((await reading.view.get(versionLinkKey(ino))) !== undefined) return;
     findings.add('no-name', { ino }, `inode ${ino} has no name`, `it is linked as /lost+found/#${ino}`, adopt(ino));
     return;
   }

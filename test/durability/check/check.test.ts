@@ -22,6 +22,7 @@ import { locationCases } from './check-location-cases.js';
 import { objectCases } from './check-object-cases.js';
 import { parityCases } from './check-parity-cases.js';
 import { quotaCases } from './check-quota-cases.js';
+import { versionCases } from './check-version-cases.js';
 import { contentOf, indexAfter, openPool, root, ROOT } from '../../namespace/fixture.js';
 import { lockCases } from './check-lock-cases.js';
 
@@ -407,6 +408,7 @@ const cases: readonly Case[] = [
   ...quotaCases,
   ...lockCases,
   ...objectCases,
+  ...versionCases,
 ];
 
 const disks = new Set(Array.from({ length: 100 }, (_, index) => index + 1));
