@@ -3,11 +3,11 @@
  * reads back a tree that the mount has changed. The AWS CLI, boto3 and restic use HTTPS, where clients choose other forms of request.
  */
 import { existsSync, readdirSync } from 'node:fs';
-import { appendFile, mkdir, readFile, writeFile } from 'node:fs/promises';
+import { appendFile, mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { packageRoot } from '../../../src/base/package-root.js';
-import { exists } from '../../support/pool.js';
+import { exists, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';
 import { lacksS3Program, s3Program, s3ProgramFolder } from '../../support/s3-programs.js';
@@ -180,6 +180,82 @@ t.test('mc', { skip: lacksS3Program('mc') }, async (t) => {
     remove: () => mc('rb', '--force', 'pool/mc-test'),
   });
 });
+
+t.test('AWS CLI with versions and locks', { skip: lacksS3Program('aws') }, async (t) => {
+  await listen('http');
+  const api = client('aws', 's3api', '--output', 'text');
+  const [bucket, later] = [['--bucket', 'aws-locked'], new Date(Date.now() + 86_400_000).toISOString()];
+  const object = [...bucket, '--key', 'file'];
+  await api('create-bucket', ...bucket, '--object-lock-enabled-for-bucket');
+  const id = (await api('put-object', ...object, '--body', 'a.txt', '--query', 'VersionId')).trim();
+  await api('put-object-retention', ...object, '--retention', `Mode=GOVERNANCE,RetainUntilDate=${later}`);
+  await client('aws', 's3')('cp', 'big', 's3://aws-locked/file');
+  await t.rejects(api('delete-object', ...object, '--version-id', id), /AccessDenied/);
+  await api('copy-object', ...object, '--copy-source', `aws-locked/file?versionId=${id}`);
+  t.same(await readFile(pool.at('aws-locked/file')), await readFile(join(source, 'a.txt')));
+  await api('delete-object', ...object, '--version-id', id, '--bypass-governance-retention');
+  t.equal(await api('list-object-versions', ...bucket, '--page-size', '1', '--query', 'Versions[].Size'), `5000\n${40 * MiB + 1}\n`);
+});
+
+t.test('rclone reads a versioned bucket as it was', { skip: lacksS3Program('rclone') }, async (t) => {
+  await listen('http');
+  const rclone = client('rclone', '--retries', '1', '--low-level-retries', '1', '--s3-list-chunk', '7');
+  await rclone('mkdir', 'pool:rclone-versions');
+  t.match(await rclone('backend', 'versioning', 'pool:rclone-versions', 'Enabled'), /Enabled/);
+  await rclone('sync', source, 'pool:rclone-versions');
+  const before = Math.ceil(Date.now() / 1000) * 1000;
+  await until('a later second has begun', async () => Date.now() > before + 1100);
+  await writeFile(pool.at('rclone-versions/a.txt'), 'encrypted');
+  await rm(pool.at('rclone-versions/many'), { recursive: true });
+  await rclone('delete', 'pool:rclone-versions/a');
+  await rclone('copy', '--s3-version-at', new Date(before).toISOString(), 'pool:rclone-versions', pool.scratch('as-it-was'));
+  t.same(await digests(pool.scratch('as-it-was')), await digests(source));
+  t.match(await rclone('lsf', '--s3-versions', 'pool:rclone-versions'), /^a-v[\d-]+\.txt$/m);
+  await rclone('purge', 'pool:rclone-versions');
+  t.notOk(await exists(pool.at('rclone-versions')));
+});
+
+t.test('mc with versions and locks', { skip: lacksS3Program('mc') }, async (t) => {
+  await listen('http');
+  const [mc, file] = [client('mc', '--quiet'), 'pool/mc-locked/file'];
+  await mc('mb', '--with-lock', 'pool/mc-locked');
+  await mc('retention', 'set', '--default', 'governance', '1d', 'pool/mc-locked');
+  await mc('cp', '--legal-hold', 'on', 'big', file);
+  t.match(await mc('legalhold', 'info', file), /ON/);
+  await mc('legalhold', 'clear', file);
+  await mc('retention', 'set', 'governance', '2d', file);
+  t.match(await mc('retention', 'info', file), /GOVERNANCE/);
+  await mc('rm', file);
+  t.match(await mc('ls', '--versions', file), /v2 DEL file\n.* v1 PUT file/);
+  await mc('undo', file);
+  await t.rejects(mc('rm', '--versions', '--force', file), /retained in governance mode/);
+  t.same(await readFile(pool.at('mc-locked/file')), await readFile(join(source, 'big')));
+  await mc('rm', '--versions', '--force', '--bypass', file);
+  await mc('rb', 'pool/mc-locked');
+});
+
+t.test(
+  'a restic repository in a locked bucket outlives its deletion',
+  { skip: lacksS3Program('restic') || lacksS3Program('rclone') },
+  async (t) => {
+    await listen('http');
+    await pool.ostraka(['bucket', 'create', pool.name, 'vault', '--object-lock', '--retention', '1d', '--compliance']);
+    const restic = client('restic', '--no-cache', '--repo', `s3:${s3.endpoint}/vault/repo`);
+    await restic('init');
+    await restic('backup', 'a', 'big');
+    await restic('backup', '.');
+    await restic('forget', '--keep-last', '1', '--group-by', 'host', '--prune');
+    await restic('check', '--read-data');
+    t.equal(await restic('list', 'locks', '--no-lock'), '', 'delete markers hide its lock files');
+    const before = Math.ceil(Date.now() / 1000) * 1000;
+    await until('a later second has begun', async () => Date.now() > before + 1100);
+    await client('rclone')('delete', 'pool:vault');
+    await t.rejects(client('rclone', '--retries', '1')('purge', 'pool:vault'), /AccessDenied/);
+    await client('rclone')('copy', '--s3-version-at', new Date(before).toISOString(), 'pool:vault/repo', pool.scratch('repo'));
+    await restic('--repo', pool.scratch('repo'), 'restore', 'latest', '--target', pool.scratch('rescued'));
+    t.same(await digests(pool.scratch('rescued')), await digests(source));
+  },
+);
 
 /** conda-forge packages the extension. DuckDB itself would download it. */
 function findHttpfs(): string | undefined {

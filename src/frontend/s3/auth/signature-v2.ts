@@ -8,12 +8,16 @@ import { expired, findKey, requestTime, sameSignature, type Directory, type Sign
 /** The parameters of a presigned URL's signature. */
 export const V2_PARAMETERS = ['AWSAccessKeyId', 'Expires', 'Signature'];
 
-/** The only query parameters that this version signs, in order. */
+/**
+ * The only query parameters that this version signs, in order. Most clients do not sign `legal-hold` and `retention`, and are refused.
+ * Otherwise the presigned URL for an upload could change the object's lock too.
+ */
 const SUBRESOURCES = [
-  ...['accelerate', 'acl', 'analytics', 'cors', 'delete', 'inventory', 'lifecycle', 'location', 'logging', 'metrics', 'notification'],
-  ...['object-lock', 'partNumber', 'policy', 'replication', 'requestPayment', 'response-cache-control', 'response-content-disposition'],
-  ...['response-content-encoding', 'response-content-language', 'response-content-type', 'response-expires', 'restore', 'select'],
-  ...['select-type', 'tagging', 'torrent', 'uploadId', 'uploads', 'versionId', 'versioning', 'versions', 'website'],
+  ...['accelerate', 'acl', 'analytics', 'cors', 'delete', 'inventory', 'legal-hold', 'lifecycle', 'location', 'logging', 'metrics'],
+  ...['notification', 'object-lock', 'partNumber', 'policy', 'replication', 'requestPayment', 'response-cache-control'],
+  ...['response-content-disposition', 'response-content-encoding', 'response-content-language', 'response-content-type'],
+  ...['response-expires', 'restore', 'retention', 'select', 'select-type', 'tagging', 'torrent', 'uploadId', 'uploads', 'versionId'],
+  ...['versioning', 'versions', 'website'],
 ];
 
 /** Returns the forms in which clients sign a target. A bucket is signed with or without a final slash. */

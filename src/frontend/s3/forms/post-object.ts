@@ -5,7 +5,7 @@ import type { Handler, S3Response } from '../api/exchange.js';
 import type { Authenticator } from '../auth/authenticator.js';
 import type { SignedRequest } from '../auth/credentials.js';
 import { VerifiedBody, type BodyResources, type Source } from '../body/verified-body.js';
-import { OBJECT_TAGS_MAX } from '../operations/limits.js';
+import { OBJECT_TAGS_MAX } from '../calls/limits.js';
 import { CONTENT_HEADERS } from '../operations/metadata.js';
 import { tagsOfXml } from '../operations/tags.js';
 import { S3Error } from '../protocol/errors.js';

@@ -3,10 +3,11 @@
  * one, or sets it to what the server does anyway, gets the answer of a bucket that does not use the feature.
  */
 import type { S3Response } from '../api/exchange.js';
+import { invalidArgument, notImplemented, optionalDocument, type BucketCall } from '../calls/call.js';
+import { userXml } from '../calls/formats.js';
 import { S3Error, type S3ErrorCode } from '../protocol/errors.js';
 import { element, group, xmlDocument, type XmlElement } from '../protocol/xml.js';
-import { invalidArgument, noSuchKey, notImplemented, optionalDocument, type BucketCall } from './call.js';
-import { userXml } from './formats.js';
+import { headObject } from '../versions/naming.js';
 
 /** The headers that ask for a missing feature unless they have one of these values. */
 const ACCEPTED_VALUES: ReadonlyMap<string, readonly string[]> = new Map([
@@ -14,8 +15,6 @@ const ACCEPTED_VALUES: ReadonlyMap<string, readonly string[]> = new Map([
   ['x-amz-storage-class', ['standard']],
   ['x-amz-object-ownership', ['bucketownerenforced']],
   ['x-amz-bucket-namespace', ['global']],
-  ['x-amz-bucket-object-lock-enabled', ['false']],
-  ['x-amz-object-lock-legal-hold', ['off']],
 ]);
 
 const CANNED_ACL = /^(private|public-read(-write)?|(authenticated|aws-exec)-read|bucket-owner-(read|full-control)|log-delivery-write)$/i;
@@ -24,7 +23,7 @@ const CANNED_ACL = /^(private|public-read(-write)?|(authenticated|aws-exec)-read
 const REFUSED = new RegExp(
   `^content-range$|^x-amz-(${[
     '(copy-source-)?server-side-encryption',
-    '(bucket-)?object-lock-',
+    'object-lock-(?!(mode|retain-until-date|legal-hold)$)',
     'grant-',
     'website-redirect-location',
     'write-offset-bytes',
@@ -49,9 +48,9 @@ export function refuseAbsentFeatures(headers: ReadonlyMap<string, string>): void
 }
 
 /** Returns an operation that reports a missing configuration. */
-export function lacking(code: S3ErrorCode, message?: string): (call: BucketCall) => never {
+export function lacking(code: S3ErrorCode): (call: BucketCall) => never {
   return ({ bucket }) => {
-    throw new S3Error(code, message, { fields: { BucketName: bucket.name } });
+    throw new S3Error(code, undefined, { fields: { BucketName: bucket.name } });
   };
 }
 
@@ -60,8 +59,8 @@ export function fixed(root: string, ...children: readonly string[]): () => S3Res
   return () => ({ xml: xmlDocument(root, ...children) });
 }
 
-async function checkTargetExists({ store, bucket, request }: BucketCall): Promise<void> {
-  if (request.key !== '' && (await store.head(bucket, request.key)) === undefined) throw noSuchKey(request.key);
+async function checkTargetExists(call: BucketCall): Promise<void> {
+  if (call.request.key !== '') await headObject(call);
 }
 
 /** The owner of a bucket owns all its objects, and has the only grant. */

@@ -1,12 +1,12 @@
 /** Creates, describes, lists and deletes buckets. */
 import { ObjectError } from '../../../namespace/api/object-store.js';
 import type { S3Response } from '../api/exchange.js';
+import { mayReach } from '../calls/access.js';
+import { choiceOf, integerOf, notImplemented, optionalDocument, type BucketCall, type Call } from '../calls/call.js';
+import { userXml, xmlTime } from '../calls/formats.js';
+import { BUCKET_TAGS_MAX, PAGE_BUCKETS_MAX } from '../calls/limits.js';
 import { S3Error } from '../protocol/errors.js';
 import { element, group, xmlDocument } from '../protocol/xml.js';
-import { mayReach } from './access.js';
-import { integerOf, notImplemented, optionalDocument, type BucketCall, type Call } from './call.js';
-import { userXml, xmlTime } from './formats.js';
-import { BUCKET_TAGS_MAX, PAGE_BUCKETS_MAX } from './limits.js';
 import { TAGS, tagsOfXml } from './tags.js';
 
 /** Amazon S3 treats its first region differently, and clients expect that. */
@@ -38,16 +38,20 @@ async function readConfiguration(call: Call): Promise<Map<string, string>> {
   return new Map(tags === undefined ? [] : [[TAGS, tags]]);
 }
 
+export const WITH_OBJECT_LOCK = 'x-amz-bucket-object-lock-enabled';
+
 export async function createBucket(call: Call): Promise<S3Response> {
-  const { bucket: name, user } = call.request;
+  const { bucket: name, user, headers } = call.request;
+  const locks = headers.get(WITH_OBJECT_LOCK) !== '' && choiceOf(headers, WITH_OBJECT_LOCK, ['true', 'false']) === 'true';
+  const versioning = locks ? ({ state: 'enabled', objectLock: true } as const) : undefined;
   const settings = await readConfiguration(call);
   try {
-    await call.store.buckets.create({ name, owner: user.name, creator: user, settings });
+    await call.store.buckets.create({ name, owner: user.name, creator: user, settings, versioning });
   } catch (error) {
     const exists = error instanceof ObjectError && error.reason === 'BucketExists';
     if (!exists || call.store.buckets.get(name)?.owner !== user.name) throw error;
-    // A success would claim that the tags were set.
-    if (call.region !== FIRST_REGION || settings.size > 0) throw new S3Error('BucketAlreadyOwnedByYou');
+    // A success would claim that the tags or Object Lock were set.
+    if (call.region !== FIRST_REGION || settings.size > 0 || locks) throw new S3Error('BucketAlreadyOwnedByYou');
   }
   return { headers: { location: `/${name}` } };
 }

@@ -4,10 +4,10 @@ import { createHash } from 'node:crypto';
 import type { Clock } from '../../../base/async/clock.js';
 import type { Checksum, ObjectPart } from '../../../namespace/api/object-store.js';
 import { CHECKSUM_ALGORITHMS, type ChecksumAlgorithm, type Digests, type Hashing } from '../api/exchange.js';
+import { choiceOf, notImplemented } from '../calls/call.js';
+import { PARTS_AT_A_TIME } from '../calls/limits.js';
 import { S3Error } from '../protocol/errors.js';
 import { element } from '../protocol/xml.js';
-import { choiceOf, notImplemented } from './call.js';
-import { PARTS_AT_A_TIME } from './limits.js';
 
 export const CHECKSUM_TYPES = ['COMPOSITE', 'FULL_OBJECT'] as const;
 

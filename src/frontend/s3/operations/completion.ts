@@ -1,14 +1,23 @@
 /** CompleteMultipartUpload: checks the client's list of parts against the stored ones, and has the store join them. */
-import { ObjectError, type Checksum, type Part, type Upload, type UploadName } from '../../../namespace/api/object-store.js';
+import {
+  ObjectError,
+  type Checksum,
+  type Part,
+  type Upload,
+  type UploadName,
+  type ObjectInfo,
+} from '../../../namespace/api/object-store.js';
 import { CHECKSUM_ALGORITHMS, type S3Response } from '../api/exchange.js';
+import { choiceOf, integerOf, parseInteger, type BucketCall } from '../calls/call.js';
+import { quoted, unquoted, urlEncoded } from '../calls/formats.js';
+import { PART_BYTES_MIN, PARTS_AT_A_TIME, PARTS_MAX } from '../calls/limits.js';
 import { S3Error } from '../protocol/errors.js';
 import { XML_BYTES_MAX } from '../protocol/limits.js';
 import { element, readXml, xmlDocument, type XmlElement } from '../protocol/xml.js';
-import { choiceOf, integerOf, parseInteger, type BucketCall } from './call.js';
+import { createdVersion, VERSION_ID } from '../versions/naming.js';
+import { checkRepeatedLock } from '../versions/object-locks.js';
 import { algorithmNamed, CHECKSUM_TYPES, checksumHeader, checksumType, checksumXml, joinChecksums, joinEtags } from './checksums.js';
 import { writeCondition } from './conditions.js';
-import { quoted, unquoted, urlEncoded } from './formats.js';
-import { PART_BYTES_MIN, PARTS_AT_A_TIME, PARTS_MAX } from './limits.js';
 import { uploadNameOf } from './uploads.js';
 
 /** A part as the client names it. */
@@ -80,17 +89,20 @@ async function verifiedChecksum(call: BucketCall, upload: Upload, parts: readonl
   return checksum;
 }
 
-async function complete(call: BucketCall, name: UploadName, listed: readonly ListedPart[], etag: string): Promise<Checksum | undefined> {
+type Completed = Pick<ObjectInfo, 'checksum' | 'version'>;
+
+async function complete(call: BucketCall, name: UploadName, listed: readonly ListedPart[], etag: string): Promise<Completed> {
   const { store, bucket, request } = call;
   const upload = await store.uploads.get(bucket, name);
+  checkRepeatedLock(call, upload);
   const parts = choose(listed, await store.uploads.parts(bucket, name, 0, PARTS_MAX));
   const size = parts.reduce((sum, part) => sum + part.size, 0);
   if ((integerOf(request.headers, 'x-amz-mp-object-size') ?? size) !== size)
     throw new S3Error('InvalidRequest', `The parts have ${size} bytes, which differs from x-amz-mp-object-size.`);
   const checksum = await verifiedChecksum(call, upload, parts);
   const precondition = writeCondition(request.headers, name.key);
-  await store.uploads.complete(bucket, name, parts, { owner: request.user, etag, checksum, precondition });
-  return checksum;
+  const { version } = await store.uploads.complete(bucket, name, parts, { owner: request.user, etag, checksum, precondition });
+  return { checksum, version };
 }
 
 export async function completeUpload(call: BucketCall): Promise<S3Response> {
@@ -98,14 +110,14 @@ export async function completeUpload(call: BucketCall): Promise<S3Response> {
   const name = uploadNameOf(request);
   const listed = await readList(call);
   const etag = joinEtags(listed);
-  const checksum = await complete(call, name, listed, etag).catch(async (error: unknown) => {
+  const { checksum, version } = await complete(call, name, listed, etag).catch(async (error: unknown) => {
     if (!(error instanceof ObjectError) || error.reason !== 'NoSuchUpload') throw error;
     // A client repeats the request if the response was lost. That succeeds while the key still has the upload's content.
     const info = await store.head(bucket, name.key);
     if (info?.upload !== name.id || info.etag !== etag) throw error;
     // The first request may still be waiting for the disks. This empty change waits with it.
     await store.updateMetadata(bucket, name.key, new Map());
-    return info.checksum;
+    return info;
   });
   const xml = xmlDocument(
     'CompleteMultipartUploadResult',
@@ -115,5 +127,5 @@ export async function completeUpload(call: BucketCall): Promise<S3Response> {
     element('ETag', quoted(etag)),
     checksumXml(checksum),
   );
-  return { xml };
+  return { headers: { [VERSION_ID]: createdVersion(version) }, xml };
 }

@@ -1,8 +1,8 @@
 /** Evaluates the conditions of reads, writes and deletions (RFC 9110, section 13). */
 import type { ObjectSummary, Precondition } from '../../../namespace/api/object-store.js';
+import { integerOf, invalidArgument, noSuchKey } from '../calls/call.js';
+import { shownSeconds, unquoted } from '../calls/formats.js';
 import { S3Error } from '../protocol/errors.js';
-import { integerOf, invalidArgument, noSuchKey } from './call.js';
-import { shownSeconds, unquoted } from './formats.js';
 
 type Headers = ReadonlyMap<string, string>;
 

@@ -1,15 +1,17 @@
 /** CopyObject and UploadPartCopy. A copy shares the blobs of its source, and reads them only for a digest that the source lacks. */
 import { Buffer, isUtf8 } from 'node:buffer';
-import type { Bucket, Draft, ObjectInfo, ObjectReader } from '../../../namespace/api/object-store.js';
+import type { Draft, ObjectInfo, ObjectReader } from '../../../namespace/api/object-store.js';
 import type { ChecksumAlgorithm, Digests, S3Response } from '../api/exchange.js';
+import { reachBucket } from '../calls/access.js';
+import { choiceOf, invalidArgument, type BucketCall } from '../calls/call.js';
+import { quoted, xmlTime } from '../calls/formats.js';
+import { PUT_BYTES_MAX } from '../calls/limits.js';
 import { S3Error } from '../protocol/errors.js';
 import { element, xmlDocument } from '../protocol/xml.js';
-import { reachBucket } from './access.js';
-import { checkVersionId, choiceOf, invalidArgument, type BucketCall } from './call.js';
+import { createdVersion, shownVersion, VERSION_ID, versionOf, type ObjectName } from '../versions/naming.js';
+import { checkRepeatedLock, wantedLock } from '../versions/object-locks.js';
 import { algorithmNamed, checksumValueXml, checksumXml, fullChecksum, wantedAlgorithm } from './checksums.js';
 import { checkRead, preconditionFailed } from './conditions.js';
-import { quoted, xmlTime } from './formats.js';
-import { PUT_BYTES_MAX } from './limits.js';
 import { copiedDescription, describedBy, withTags } from './metadata.js';
 import { parseCopyRange, type ByteRange } from './ranges.js';
 import { withObject } from './reading.js';
@@ -20,7 +22,7 @@ import { checkedCondition } from './writing.js';
 export const COPY_SOURCE = 'x-amz-copy-source';
 
 /** Returns the source of a copy, if the user may read it. Its key is never normalised, so it cannot name another bucket. */
-function sourceOf({ store, request: { headers, user } }: BucketCall): { bucket: Bucket; key: string } {
+function sourceOf({ store, request: { headers, user } }: BucketCall): ObjectName {
   const header = headers.get(COPY_SOURCE) ?? '';
   const [, path = '', versionId] = /^(.*?)(?:\?versionId=(.*))?$/s.exec(header) ?? [];
   // AWS takes a plus sign for a space here, and s5cmd relies on that.
@@ -32,8 +34,24 @@ function sourceOf({ store, request: { headers, user } }: BucketCall): { bucket: 
   if (name === undefined || key === undefined || !isUtf8(bytes))
     throw invalidArgument(COPY_SOURCE, header, 'must be BUCKET/KEY, in percent-encoded UTF-8');
   const bucket = reachBucket(store, user, name, headers.get('x-amz-source-expected-bucket-owner'));
-  checkVersionId(versionId);
-  return { bucket, key };
+  return { bucket, key, version: versionOf(bucket, versionId) };
+}
+
+/** Opens the source for `use`, and adds its version to the response. */
+async function withSource(
+  { store }: BucketCall,
+  from: ObjectName,
+  use: (source: ObjectReader) => Promise<S3Response>,
+): Promise<S3Response> {
+  try {
+    return await withObject(store, from, async (source) => {
+      const { headers, xml } = await use(source);
+      return { headers: { ...headers, [`${COPY_SOURCE}-version-id`]: shownVersion(from.bucket, source.info.version) }, xml };
+    });
+  } catch (error) {
+    if (!(error instanceof S3Error) || error.s3Code !== 'MethodNotAllowed') throw error;
+    throw new S3Error('InvalidRequest', 'The source of a copy cannot be a delete marker.');
+  }
 }
 
 function checkSource({ request }: BucketCall, info: ObjectInfo): void {
@@ -81,21 +99,24 @@ export async function copyObject(call: BucketCall): Promise<S3Response> {
   const wanted = wantedAlgorithm(headers);
   const range = headers.get(`${COPY_SOURCE}-range`);
   if (range !== undefined) throw invalidArgument(`${COPY_SOURCE}-range`, range, 'is only for the parts of a multipart upload');
+  const lock = wantedLock(call);
   const precondition = await checkedCondition(call);
-  return withObject(store, from, async (source) => {
+  return withSource(call, from, async (source) => {
     const { info } = source;
-    const changes = description ?? tagging ?? wanted ?? headers.get('x-amz-storage-class');
-    if (from.bucket.name === bucket.name && from.key === key && changes === undefined)
+    const changes = description ?? tagging ?? wanted ?? lock ?? headers.get('x-amz-storage-class');
+    // A copy of a version to its own key is how clients restore it.
+    const restores = from.version !== undefined && bucket.versioning !== undefined;
+    if (from.bucket.name === bucket.name && from.key === key && changes === undefined && !restores)
       throw new S3Error('InvalidRequest', 'A copy of an object to itself must replace its metadata, tags or checksum.');
     checkSource(call, info);
     const metadata = withTags(new Map(description ?? copiedDescription(info.metadata)), tagging ? tagging.tags : copiedTags(info.metadata));
     const algorithm = wanted ?? algorithmNamed(info.checksum?.algorithm);
     return withCopy(call, source, { start: 0, end: info.size }, algorithm, async (draft, digests) => {
       const checksum = fullChecksum(digests);
-      const options = { owner: request.user, etag: digests.md5, checksum, metadata, precondition };
-      const { etag, modified } = await store.put(bucket, key, draft, options);
+      const options = { owner: request.user, etag: digests.md5, checksum, metadata, precondition, lock };
+      const { etag, modified, version } = await store.put(bucket, key, draft, options);
       const result = [element('LastModified', xmlTime(modified)), element('ETag', quoted(etag)), checksumXml(checksum)];
-      return { xml: xmlDocument('CopyObjectResult', ...result) };
+      return { headers: { [VERSION_ID]: createdVersion(version) }, xml: xmlDocument('CopyObjectResult', ...result) };
     });
   });
 }
@@ -105,7 +126,8 @@ export async function uploadPartCopy(call: BucketCall): Promise<S3Response> {
   const number = partNumberOf(request);
   const from = sourceOf(call);
   const upload = await store.uploads.get(bucket, uploadNameOf(request));
-  return withObject(store, from, async (source) => {
+  checkRepeatedLock(call, upload);
+  return withSource(call, from, async (source) => {
     checkSource(call, source.info);
     const header = request.headers.get(`${COPY_SOURCE}-range`);
     const range = header === undefined ? { start: 0, end: source.info.size } : parseCopyRange(header, source.info.size);

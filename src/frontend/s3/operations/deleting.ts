@@ -1,15 +1,22 @@
 /** DeleteObject and DeleteObjects. */
+import { versionIdText } from '../../../namespace/api/version-ids.js';
 import type { S3Response } from '../api/exchange.js';
+import { bypassesGovernance } from '../calls/access.js';
+import { invalidArgument, type BucketCall } from '../calls/call.js';
+import { DELETES_AT_A_TIME, PAGE_ITEMS_MAX } from '../calls/limits.js';
 import { asS3Error, S3Error } from '../protocol/errors.js';
 import { XML_BYTES_MAX } from '../protocol/limits.js';
 import { element, group, readXml, xmlDocument } from '../protocol/xml.js';
-import { checkVersionId, invalidArgument, type BucketCall } from './call.js';
+import { DELETE_MARKER, objectNameOf, shownVersion, VERSION_ID, versionOf } from '../versions/naming.js';
 import { deleteCondition } from './conditions.js';
-import { DELETES_AT_A_TIME, PAGE_ITEMS_MAX } from './limits.js';
 
-export async function deleteObject({ store, bucket, request }: BucketCall): Promise<S3Response> {
-  await store.delete(bucket, request.key, { precondition: deleteCondition(request.headers, request.key) });
-  return { status: 204 };
+export async function deleteObject(call: BucketCall): Promise<S3Response> {
+  const { store, request } = call;
+  const { bucket, key, version } = objectNameOf(call);
+  const precondition = deleteCondition(request.headers, key);
+  const { marker } = await store.delete(bucket, key, { version, precondition, bypassGovernance: bypassesGovernance(request, bucket) });
+  const headers = { [VERSION_ID]: shownVersion(bucket, marker ?? version), [DELETE_MARKER]: marker === undefined ? undefined : 'true' };
+  return { status: 204, headers };
 }
 
 /** The elements that hold a condition, and the headers that mean the same in DeleteObject. */
@@ -40,13 +47,16 @@ async function readDeletions({ request, clock }: BucketCall): Promise<{ deletion
 
 export async function deleteObjects(call: BucketCall): Promise<S3Response> {
   const { deletions, quiet } = await readDeletions(call);
+  const { store, bucket, request } = call;
+  const bypassGovernance = bypassesGovernance(request, bucket);
   const attempt = async ({ key, versionId, conditions }: Deletion): Promise<string> => {
     const name = element('Key', key) + element('VersionId', versionId);
     try {
       if (key === '') throw invalidArgument('Key', key, 'must not be empty');
-      checkVersionId(versionId);
-      await call.store.delete(call.bucket, key, { precondition: deleteCondition(conditions, key) });
-      return quiet ? '' : group('Deleted', name);
+      const version = versionOf(bucket, versionId);
+      const { marker } = await store.delete(bucket, key, { version, precondition: deleteCondition(conditions, key), bypassGovernance });
+      const markerXml = marker === undefined ? '' : element('DeleteMarker', true) + element('DeleteMarkerVersionId', versionIdText(marker));
+      return quiet ? '' : group('Deleted', name, markerXml);
     } catch (error) {
       const { s3Code, message } = asS3Error(error);
       return group('Error', name, element('Code', s3Code), element('Message', message));

@@ -1,10 +1,12 @@
 /** Lists the objects, the versions and the multipart uploads of a bucket. */
 import { Buffer, isUtf8 } from 'node:buffer';
-import type { Listing, ListOptions, ObjectSummary } from '../../../namespace/api/object-store.js';
+import type { Listing, ListOptions, ObjectSummary, ListedVersion } from '../../../namespace/api/object-store.js';
+import { versionIdText } from '../../../namespace/api/version-ids.js';
 import type { S3Response } from '../api/exchange.js';
+import { choiceOf, invalidArgument, pageSizeOf, type BucketCall } from '../calls/call.js';
+import { urlEncoded, userXml, xmlTime } from '../calls/formats.js';
 import { element, group, xmlDocument } from '../protocol/xml.js';
-import { checkVersionId, choiceOf, invalidArgument, pageSizeOf, type BucketCall } from './call.js';
-import { urlEncoded, userXml, xmlTime } from './formats.js';
+import { versionOf } from '../versions/naming.js';
 import { parseUploadId, uploadIdText, uploadXml } from './uploads.js';
 
 /** The parameters that all listings have, and the elements that depend on them. */
@@ -106,23 +108,30 @@ export async function listObjectsV2(call: BucketCall): Promise<S3Response> {
   return { xml };
 }
 
-/** Without versioning, each object has one version. */
+function versionXml(page: Page, item: ListedVersion, owner: string): string {
+  const shared = element('VersionId', versionIdText(item.version)) + element('IsLatest', item.isLatest) + owner;
+  if (!item.isMarker) return page.objects('Version', [item], shared);
+  return group('DeleteMarker', page.key('Key', item.key), element('LastModified', xmlTime(item.modified)), shared);
+}
+
 export async function listObjectVersions(call: BucketCall): Promise<S3Response> {
-  const { bucket, request } = call;
+  const { store, bucket, request } = call;
   const page = new Page(call);
   const [marker = '', versionMarker = ''] = [request.query.get('key-marker'), request.query.get('version-id-marker')];
-  checkVersionId(versionMarker || undefined);
+  const afterVersion = versionOf(bucket, versionMarker || undefined, 'version-id-marker');
   if (versionMarker !== '' && marker === '') throw invalidArgument('version-id-marker', versionMarker, 'requires a key-marker');
-  const { objects, prefixes, next } = await page.list(marker);
+  const { versions, prefixes, next } = await store.versions.list(bucket, { ...page.options(marker), afterVersion });
+  const owner = userXml('Owner', bucket.owner);
   const xml = xmlDocument(
     'ListVersionsResult',
     element('Name', bucket.name),
     page.head('MaxKeys', next),
     page.key('KeyMarker', marker),
     element('VersionIdMarker', versionMarker),
-    page.key('NextKeyMarker', next),
-    element('NextVersionIdMarker', next && 'null'),
-    page.objects('Version', objects, element('VersionId', 'null') + element('IsLatest', true) + userXml('Owner', bucket.owner)),
+    page.key('NextKeyMarker', next?.key),
+    // After a common prefix any version will do, and some clients need one.
+    element('NextVersionIdMarker', next && versionIdText(next.version ?? 0)),
+    versions.map((item) => versionXml(page, item, owner)).join(''),
     page.prefixes(prefixes),
   );
   return { xml };

@@ -1,7 +1,7 @@
 /** Converts between the headers of an object and its stored metadata. */
 import type { Metadata } from '../../../namespace/api/object-store.js';
+import { CONTENT_HEADERS_BYTES_MAX, USER_METADATA_BYTES_MAX } from '../calls/limits.js';
 import { S3Error } from '../protocol/errors.js';
-import { CONTENT_HEADERS_BYTES_MAX, USER_METADATA_BYTES_MAX } from './limits.js';
 import { objectTags, TAGS, tagsOfHeader } from './tags.js';
 
 /** Each is stored under its own name. */

@@ -1,6 +1,6 @@
 /** Parses the byte ranges of reads and copies. */
+import { invalidArgument } from '../calls/call.js';
 import { S3Error } from '../protocol/errors.js';
-import { invalidArgument } from './call.js';
 
 /** The bytes from `start` up to, but not including, `end`. */
 export interface ByteRange {

@@ -2,7 +2,6 @@
 import { Buffer } from 'node:buffer';
 import {
   ObjectError,
-  type Bucket,
   type Checksum,
   type ObjectInfo,
   type ObjectPart,
@@ -10,13 +9,15 @@ import {
   type ObjectStore,
 } from '../../../namespace/api/object-store.js';
 import type { S3Request, S3Response } from '../api/exchange.js';
+import { choiceOf, integerOf, invalidArgument, pageSizeOf, type BucketCall } from '../calls/call.js';
+import { httpTime, quoted } from '../calls/formats.js';
+import { OPEN_ATTEMPTS_MAX, PARTS_MAX } from '../calls/limits.js';
 import { S3Error } from '../protocol/errors.js';
 import { element, group, xmlDocument } from '../protocol/xml.js';
-import { choiceOf, integerOf, invalidArgument, noSuchKey, pageSizeOf, type BucketCall } from './call.js';
+import { notFound, objectNameOf, shownVersion, VERSION_ID, type ObjectName } from '../versions/naming.js';
+import { addLockHeaders } from '../versions/object-locks.js';
 import { checksumHeaders, checksumValueXml, checksumXml } from './checksums.js';
 import { checkRead, rangeApplies } from './conditions.js';
-import { httpTime, quoted } from './formats.js';
-import { OPEN_ATTEMPTS_MAX, PARTS_MAX } from './limits.js';
 import { CONTENT_HEADERS, HEADER_VALUE, metadataHeaders } from './metadata.js';
 import { parseRange, type ByteRange } from './ranges.js';
 
@@ -26,12 +27,12 @@ import { parseRange, type ByteRange } from './ranges.js';
  */
 export async function withObject(
   store: ObjectStore,
-  { bucket, key }: { readonly bucket: Bucket; readonly key: string },
+  name: ObjectName,
   use: (reader: ObjectReader) => Promise<S3Response>,
 ): Promise<S3Response> {
   for (let attempt = 1; ; attempt++) {
-    const reader = await store.open(bucket, key);
-    if (reader === undefined) throw noSuchKey(key);
+    const reader = await store.open(name.bucket, name.key, name.version);
+    if (reader === undefined) throw await notFound(store, name);
     let response: S3Response | undefined;
     try {
       return (response = await use(reader));
@@ -72,10 +73,12 @@ async function select({ query, headers }: S3Request, reader: ObjectReader): Prom
 }
 
 /** Returns the headers that describe the object, with the request's `response-…` parameters in place of the stored ones. */
-function objectHeaders({ query }: S3Request, info: ObjectInfo): Record<string, string | number | undefined> {
+function objectHeaders({ bucket, request: { query } }: BucketCall, info: ObjectInfo): Record<string, string | number | undefined> {
   const headers = metadataHeaders(info.metadata);
   headers.etag = quoted(info.etag);
   headers['last-modified'] = httpTime(info.modified);
+  if (bucket.versioning !== undefined) headers[VERSION_ID] = shownVersion(bucket, info.version);
+  addLockHeaders(headers, info.lock);
   for (const name of query.size === 0 ? [] : CONTENT_HEADERS) {
     const text = query.get(`response-${name}`);
     if (text === undefined) continue;
@@ -86,11 +89,11 @@ function objectHeaders({ query }: S3Request, info: ObjectInfo): Record<string, s
   return headers;
 }
 
-function notModified(request: S3Request, info: ObjectInfo): S3Response {
-  const all = objectHeaders(request, info);
+function notModified(call: BucketCall, info: ObjectInfo): S3Response {
+  const all = objectHeaders(call, info);
   return {
     status: 304,
-    headers: Object.fromEntries(['etag', 'last-modified', 'cache-control', 'expires'].map((name) => [name, all[name]])),
+    headers: Object.fromEntries(['etag', 'last-modified', 'cache-control', 'expires', VERSION_ID].map((name) => [name, all[name]])),
   };
 }
 
@@ -106,14 +109,15 @@ async function startContent(reader: ObjectReader, { start, end }: ByteRange): Pr
 }
 
 /** Answers GET and HEAD. */
-export function getObject({ store, bucket, request }: BucketCall): Promise<S3Response> {
+export function getObject(call: BucketCall): Promise<S3Response> {
+  const { store, request } = call;
   const wantsChecksum = choiceOf(request.headers, 'x-amz-checksum-mode', ['ENABLED']) !== undefined;
-  return withObject(store, { bucket, key: request.key }, async (reader) => {
+  return withObject(store, objectNameOf(call), async (reader) => {
     const { info } = reader;
-    if (checkRead(request.headers, info) !== undefined) return notModified(request, info);
+    if (checkRead(request.headers, info) !== undefined) return notModified(call, info);
     const { range, checksum, partsCount } = await select(request, reader);
     const { start, end } = range ?? { start: 0, end: info.size };
-    const headers = objectHeaders(request, info);
+    const headers = objectHeaders(call, info);
     // A Content-Range cannot describe an empty part.
     const isPartial = range !== undefined && end > start;
     headers['accept-ranges'] = 'bytes';
@@ -150,15 +154,16 @@ function partsXml({ headers }: S3Request, { checksum }: ObjectInfo, parts: reado
   );
 }
 
-export function getObjectAttributes({ store, bucket, request }: BucketCall): Promise<S3Response> {
+export function getObjectAttributes(call: BucketCall): Promise<S3Response> {
+  const { store, bucket, request } = call;
   const header = request.headers.get('x-amz-object-attributes');
   const wanted = (header ?? '').split(',').map((name) => name.trim());
   const known = ['ETag', 'Checksum', 'ObjectParts', 'StorageClass', 'ObjectSize'];
   if (!wanted.every((name) => known.includes(name)))
     throw invalidArgument('x-amz-object-attributes', header, `must list some of ${known.join(', ')}`);
-  return withObject(store, { bucket, key: request.key }, async (reader) => {
+  return withObject(store, objectNameOf(call), async (reader) => {
     const { info } = reader;
-    if (checkRead(request.headers, info) !== undefined) return notModified(request, info);
+    if (checkRead(request.headers, info) !== undefined) return notModified(call, info);
     const xml = xmlDocument(
       'GetObjectAttributesResponse',
       wanted.includes('ETag') ? element('ETag', info.etag) : '',
@@ -167,6 +172,6 @@ export function getObjectAttributes({ store, bucket, request }: BucketCall): Pro
       wanted.includes('StorageClass') ? element('StorageClass', 'STANDARD') : '',
       wanted.includes('ObjectSize') ? element('ObjectSize', info.size) : '',
     );
-    return { headers: { 'last-modified': httpTime(info.modified) }, xml };
+    return { headers: { 'last-modified': httpTime(info.modified), [VERSION_ID]: shownVersion(bucket, info.version) }, xml };
   });
 }

@@ -4,13 +4,27 @@
  */
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import type { S3Request, S3Response } from '../api/exchange.js';
+import { reachBucket } from '../calls/access.js';
+import { notImplemented, type BucketCall, type Call, type Context } from '../calls/call.js';
 import { deleteBucketCors, getBucketCors, putBucketCors } from '../cors/configuration.js';
 import { S3Error } from '../protocol/errors.js';
 import { element, group } from '../protocol/xml.js';
+import {
+  getBucketVersioning,
+  getObjectLockConfiguration,
+  putBucketVersioning,
+  putObjectLockConfiguration,
+} from '../versions/configuration.js';
+import {
+  asksForLock,
+  getObjectLegalHold,
+  getObjectRetention,
+  LOCK_HEADERS,
+  putObjectLegalHold,
+  putObjectRetention,
+} from '../versions/object-locks.js';
 import { fixed, getAcl, lacking, putAcl, refuseAbsentFeatures } from './absent-features.js';
-import { reachBucket } from './access.js';
-import { createBucket, deleteBucket, getBucketLocation, headBucket, listBuckets } from './buckets.js';
-import { checkVersionId, notImplemented, type BucketCall, type Call, type Context } from './call.js';
+import { createBucket, deleteBucket, getBucketLocation, headBucket, listBuckets, WITH_OBJECT_LOCK } from './buckets.js';
 import { completeUpload } from './completion.js';
 import { WRITE_CONDITIONS } from './conditions.js';
 import { COPY_SOURCE, copyObject, uploadPartCopy } from './copying.js';
@@ -41,13 +55,19 @@ interface Route {
 
 /** The headers that change the meaning of a write, so that an operation must not overlook them. */
 const DELETE_CONDITIONS = [...WRITE_CONDITIONS, 'x-amz-if-match-size', 'x-amz-if-match-last-modified-time'];
-const GUARDS = [...DELETE_CONDITIONS, 'x-amz-if-match-initiated-time', COPY_SOURCE];
+const GUARDS = [...DELETE_CONDITIONS, 'x-amz-if-match-initiated-time', COPY_SOURCE, WITH_OBJECT_LOCK, ...LOCK_HEADERS];
+
+/** A header that only switches a lock off asks for nothing. */
+function hasGuard(headers: S3Request['headers'], name: string): boolean {
+  if (!headers.has(name)) return false;
+  if (name === WITH_OBJECT_LOCK) return !/^(false)?$/i.test(headers.get(name) ?? '');
+  return !LOCK_HEADERS.includes(name) || asksForLock(headers, name);
+}
 
 /** Returns a route on an existing bucket. It checks the user's access before the operation runs. */
 function inBucket(run: Operation<BucketCall>, parameters?: readonly string[], guards?: readonly string[]): Route {
   const checked = ({ store, region, hashing, clock, request }: Call): Awaitable<S3Response> => {
     const bucket = reachBucket(store, request.user, request.bucket, request.headers.get('x-amz-expected-bucket-owner'));
-    checkVersionId(request.query.get('versionId'));
     return run({ store, region, hashing, clock, request, bucket });
   };
   return { run: checked, parameters, guards };
@@ -60,14 +80,13 @@ function orCopy(plain: Operation<BucketCall>, copy: Operation<BucketCall>): Oper
 const LISTING = ['prefix', 'delimiter', 'encoding-type'];
 const VERSION = ['versionId'];
 const READING = [...VERSION, 'partNumber', ...CONTENT_HEADERS.map((name) => `response-${name}`)];
-const withoutLock = inBucket(lacking('InvalidRequest', 'Bucket is missing Object Lock Configuration'), VERSION);
 
 /** Each key is a method, a target and possibly the parameter that names a sub-resource. */
 const ROUTES = new Map<string, Route>(
   Object.entries({
     'GET /': { run: listBuckets, parameters: ['prefix', 'max-buckets', 'continuation-token', 'bucket-region'] },
 
-    'PUT /bucket': { run: createBucket },
+    'PUT /bucket': { run: createBucket, guards: [WITH_OBJECT_LOCK] },
     'HEAD /bucket': inBucket(headBucket),
     'DELETE /bucket': inBucket(deleteBucket),
     'GET /bucket?location': inBucket(getBucketLocation),
@@ -77,6 +96,10 @@ const ROUTES = new Map<string, Route>(
     'GET /bucket?cors': inBucket(getBucketCors),
     'PUT /bucket?cors': inBucket(putBucketCors),
     'DELETE /bucket?cors': inBucket(deleteBucketCors),
+    'GET /bucket?versioning': inBucket(getBucketVersioning),
+    'PUT /bucket?versioning': inBucket(putBucketVersioning),
+    'GET /bucket?object-lock': inBucket(getObjectLockConfiguration),
+    'PUT /bucket?object-lock': inBucket(putObjectLockConfiguration),
 
     'GET /bucket': inBucket(listObjects, [...LISTING, 'max-keys', 'marker']),
     'GET /bucket?list-type': inBucket(listObjectsV2, [...LISTING, 'max-keys', 'continuation-token', 'start-after', 'fetch-owner']),
@@ -85,39 +108,39 @@ const ROUTES = new Map<string, Route>(
 
     'GET /bucket/key': inBucket(getObject, READING),
     'HEAD /bucket/key': inBucket(getObject, READING),
-    'PUT /bucket/key': inBucket(orCopy(putObject, copyObject), [], [...WRITE_CONDITIONS, COPY_SOURCE]),
+    'PUT /bucket/key': inBucket(orCopy(putObject, copyObject), [], [...WRITE_CONDITIONS, COPY_SOURCE, ...LOCK_HEADERS]),
     'DELETE /bucket/key': inBucket(deleteObject, VERSION, DELETE_CONDITIONS),
     'POST /bucket?delete': inBucket(deleteObjects),
     'GET /bucket/key?attributes': inBucket(getObjectAttributes, VERSION),
     'GET /bucket/key?tagging': inBucket(getObjectTagging, VERSION),
     'PUT /bucket/key?tagging': inBucket(putObjectTagging, VERSION),
     'DELETE /bucket/key?tagging': inBucket(deleteObjectTagging, VERSION),
+    'GET /bucket/key?retention': inBucket(getObjectRetention, VERSION),
+    'PUT /bucket/key?retention': inBucket(putObjectRetention, VERSION),
+    'GET /bucket/key?legal-hold': inBucket(getObjectLegalHold, VERSION),
+    'PUT /bucket/key?legal-hold': inBucket(putObjectLegalHold, VERSION),
 
-    'POST /bucket/key?uploads': inBucket(createUpload),
-    'PUT /bucket/key?uploadId': inBucket(orCopy(uploadPart, uploadPartCopy), ['partNumber'], [COPY_SOURCE]),
+    'POST /bucket/key?uploads': inBucket(createUpload, [], LOCK_HEADERS),
+    'PUT /bucket/key?uploadId': inBucket(orCopy(uploadPart, uploadPartCopy), ['partNumber'], [COPY_SOURCE, ...LOCK_HEADERS]),
     'GET /bucket/key?uploadId': inBucket(listParts, ['max-parts', 'part-number-marker']),
-    'POST /bucket/key?uploadId': inBucket(completeUpload, [], WRITE_CONDITIONS),
+    'POST /bucket/key?uploadId': inBucket(completeUpload, [], [...WRITE_CONDITIONS, ...LOCK_HEADERS]),
     'DELETE /bucket/key?uploadId': inBucket(abortUpload, [], ['x-amz-if-match-initiated-time']),
 
     'GET /bucket?acl': inBucket(getAcl),
     'PUT /bucket?acl': inBucket(putAcl),
     'GET /bucket/key?acl': inBucket(getAcl, VERSION),
     'PUT /bucket/key?acl': inBucket(putAcl, VERSION),
-    'GET /bucket/key?retention': withoutLock,
-    'GET /bucket/key?legal-hold': withoutLock,
     'GET /bucket?accelerate': inBucket(fixed('AccelerateConfiguration')),
     'GET /bucket?encryption': inBucket(lacking('ServerSideEncryptionConfigurationNotFoundError')),
     'GET /bucket?lifecycle': inBucket(lacking('NoSuchLifecycleConfiguration')),
     'GET /bucket?logging': inBucket(fixed('BucketLoggingStatus')),
     'GET /bucket?notification': inBucket(fixed('NotificationConfiguration')),
-    'GET /bucket?object-lock': inBucket(lacking('ObjectLockConfigurationNotFoundError')),
     'GET /bucket?ownershipControls': inBucket(fixed('OwnershipControls', group('Rule', element('ObjectOwnership', 'BucketOwnerEnforced')))),
     'GET /bucket?policy': inBucket(lacking('NoSuchBucketPolicy')),
     'GET /bucket?policyStatus': inBucket(fixed('PolicyStatus', element('IsPublic', false))),
     'GET /bucket?publicAccessBlock': inBucket(lacking('NoSuchPublicAccessBlockConfiguration')),
     'GET /bucket?replication': inBucket(lacking('ReplicationConfigurationNotFoundError')),
     'GET /bucket?requestPayment': inBucket(fixed('RequestPaymentConfiguration', element('Payer', 'BucketOwner'))),
-    'GET /bucket?versioning': inBucket(fixed('VersioningConfiguration')),
     'GET /bucket?website': inBucket(lacking('NoSuchWebsiteConfiguration')),
   }),
 );
@@ -134,7 +157,7 @@ function routeOf({ method, bucket, key, query, headers }: S3Request): Route {
   if (unknown !== undefined) throw notImplemented(`${method} with the parameter "${unknown}"`);
   if (found === undefined) throw new S3Error('MethodNotAllowed', undefined, { fields: { Method: method } });
   const isRead = method === 'GET' || method === 'HEAD';
-  const guard = isRead ? undefined : GUARDS.find((name) => headers.has(name) && found.guards?.includes(name) !== true);
+  const guard = isRead ? undefined : GUARDS.find((name) => hasGuard(headers, name) && found.guards?.includes(name) !== true);
   if (guard !== undefined) throw notImplemented(`This operation with the header ${guard}`);
   return found;
 }

@@ -2,10 +2,11 @@
 import { Buffer } from 'node:buffer';
 import type { Metadata } from '../../../namespace/api/object-store.js';
 import type { S3Response } from '../api/exchange.js';
+import { requiredDocument, type BucketCall } from '../calls/call.js';
+import { BUCKET_TAGS_MAX, OBJECT_TAGS_MAX, TAG_KEY_CHARS_MAX, TAG_VALUE_CHARS_MAX } from '../calls/limits.js';
 import { S3Error } from '../protocol/errors.js';
 import { element, group, xmlDocument, type XmlElement } from '../protocol/xml.js';
-import { noSuchKey, optionalDocument, type BucketCall } from './call.js';
-import { BUCKET_TAGS_MAX, OBJECT_TAGS_MAX, TAG_KEY_CHARS_MAX, TAG_VALUE_CHARS_MAX } from './limits.js';
+import { headObject, notFound, objectNameOf, shownVersion, VERSION_ID } from '../versions/naming.js';
 
 export const TAGS = 'tags';
 
@@ -65,29 +66,31 @@ function tagging(tags: Tag[]): S3Response {
 }
 
 async function tagsOfBody(call: BucketCall, countMax: number): Promise<string | undefined> {
-  const document = await optionalDocument(call, 'Tagging');
-  if (document === undefined) throw new S3Error('MissingRequestBodyError');
+  const document = await requiredDocument(call, 'Tagging');
   return tagsOfXml(document.only('TagSet').required('TagSet'), countMax);
 }
 
-async function setObjectTags({ store, bucket, request }: BucketCall, tags: string | undefined): Promise<void> {
-  if (!(await store.updateMetadata(bucket, request.key, new Map([[TAGS, tags]])))) throw noSuchKey(request.key);
+/** Returns the headers of the response. */
+async function setObjectTags(call: BucketCall, tags: string | undefined): Promise<S3Response['headers']> {
+  const { store, bucket } = call;
+  const name = objectNameOf(call);
+  // The response names the version that was changed, even if a newer one arrives meanwhile.
+  const version = name.version ?? (bucket.versioning && (await headObject(call)).version);
+  if (!(await store.updateMetadata(bucket, name.key, new Map([[TAGS, tags]]), version))) throw await notFound(store, name);
+  return { [VERSION_ID]: shownVersion(bucket, version) };
 }
 
-export async function getObjectTagging({ store, bucket, request }: BucketCall): Promise<S3Response> {
-  const info = await store.head(bucket, request.key);
-  if (info === undefined) throw noSuchKey(request.key);
-  return tagging(objectTags(info.metadata));
+export async function getObjectTagging(call: BucketCall): Promise<S3Response> {
+  const { metadata, version } = await headObject(call);
+  return { ...tagging(objectTags(metadata)), headers: { [VERSION_ID]: shownVersion(call.bucket, version) } };
 }
 
 export async function putObjectTagging(call: BucketCall): Promise<S3Response> {
-  await setObjectTags(call, await tagsOfBody(call, OBJECT_TAGS_MAX));
-  return {};
+  return { headers: await setObjectTags(call, await tagsOfBody(call, OBJECT_TAGS_MAX)) };
 }
 
 export async function deleteObjectTagging(call: BucketCall): Promise<S3Response> {
-  await setObjectTags(call, undefined);
-  return { status: 204 };
+  return { status: 204, headers: await setObjectTags(call, undefined) };
 }
 
 export function getBucketTagging({ bucket }: BucketCall): S3Response {

@@ -1,13 +1,14 @@
 /** Starts multipart uploads, receives and lists their parts, and aborts them. */
 import type { Upload, UploadName } from '../../../namespace/api/object-store.js';
 import type { S3Request, S3Response } from '../api/exchange.js';
+import { choiceOf, integerOf, pageSizeOf, parseInteger, type BucketCall } from '../calls/call.js';
+import { quoted, userXml, xmlTime } from '../calls/formats.js';
+import { PARTS_MAX } from '../calls/limits.js';
 import { S3Error } from '../protocol/errors.js';
 import { element, group, xmlDocument } from '../protocol/xml.js';
-import { choiceOf, integerOf, pageSizeOf, parseInteger, type BucketCall } from './call.js';
+import { checkRepeatedLock, wantedLock } from '../versions/object-locks.js';
 import { algorithmNamed, CHECKSUM_TYPES, checksumHeader, checksumType, checksumValueXml, wantedAlgorithm } from './checksums.js';
 import { preconditionFailed, requiredSeconds } from './conditions.js';
-import { quoted, userXml, xmlTime } from './formats.js';
-import { PARTS_MAX } from './limits.js';
 import { metadataOf } from './metadata.js';
 import { withBody } from './writing.js';
 
@@ -40,14 +41,17 @@ export function uploadXml(upload: Upload, owner: string): string {
   ].join('');
 }
 
-export async function createUpload({ store, bucket, request: { key, headers, user } }: BucketCall): Promise<S3Response> {
+export async function createUpload(call: BucketCall): Promise<S3Response> {
+  const { store, bucket } = call;
+  const { key, headers, user } = call.request;
+  const lock = wantedLock(call);
   const algorithm = wantedAlgorithm(headers);
   const wantedType = choiceOf(headers, 'x-amz-checksum-type', CHECKSUM_TYPES);
   if (algorithm === undefined && wantedType !== undefined)
     throw new S3Error('InvalidRequest', 'The header x-amz-checksum-type requires x-amz-checksum-algorithm.');
   const type = algorithm && checksumType(algorithm, wantedType);
   const checksum = { checksumAlgorithm: algorithm ?? '', checksumType: type ?? '' };
-  const { id } = await store.uploads.create(bucket, { key, initiator: user.name, metadata: metadataOf(headers), ...checksum });
+  const { id } = await store.uploads.create(bucket, { key, initiator: user.name, metadata: metadataOf(headers), lock, ...checksum });
   const name = [element('Bucket', bucket.name), element('Key', key), element('UploadId', uploadIdText(id))];
   return {
     headers: { 'x-amz-checksum-algorithm': algorithm, 'x-amz-checksum-type': type },
@@ -59,6 +63,7 @@ export async function uploadPart(call: BucketCall): Promise<S3Response> {
   const { store, bucket, request } = call;
   const number = partNumberOf(request);
   const upload = await store.uploads.get(bucket, uploadNameOf(request));
+  checkRepeatedLock(call, upload);
   return withBody(call, algorithmNamed(upload.checksumAlgorithm), async (draft, { md5, checksum }) => {
     await store.uploads.putPart(bucket, upload, draft, { number, etag: md5, checksum: checksum?.value ?? '' });
     return { headers: { etag: quoted(md5), ...(checksum && { [checksumHeader(checksum.algorithm)]: checksum.value }) } };

@@ -1,5 +1,6 @@
 /** The errors of the S3 API: one list of codes, and the translation of the store's errors into them. */
 import { OperatingError, asOperatingError, type ErrnoName } from '../../../base/errors.js';
+import { LockError } from '../../../namespace/api/locks.js';
 import { ObjectError } from '../../../namespace/api/object-store.js';
 
 /** The HTTP status and the default message of each code. */
@@ -18,6 +19,7 @@ const CODES = {
   EntityTooLarge: [400, 'The upload exceeds the maximum allowed size.'],
   EntityTooSmall: [400, 'The upload is smaller than the minimum allowed size.'],
   IllegalLocationConstraintException: [400, 'The location constraint is not the region of this server.'],
+  IllegalVersioningConfigurationException: [400, 'The versioning configuration must have a Status.'],
   IncompleteBody: [400, 'The body does not have the announced length.'],
   IncorrectNumberOfFilesInPostRequest: [400, 'A POST upload requires exactly one file.'],
   InsufficientStorage: [507, 'The pool is full.'],
@@ -33,6 +35,7 @@ const CODES = {
   InvalidPolicyDocument: [400, 'The policy of the form is not valid.'],
   InvalidRange: [416, 'The requested range is not satisfiable.'],
   InvalidRequest: [400, 'The request is not valid.'],
+  InvalidRetentionPeriod: [400, 'The default retention period is not valid.'],
   InvalidStorageClass: [400, 'The storage class is not valid.'],
   InvalidTag: [400, 'A tag is not valid.'],
   InvalidToken: [400, 'This server issues no session tokens.'],
@@ -53,6 +56,7 @@ const CODES = {
   NoSuchCORSConfiguration: [404, 'The bucket has no CORS configuration.'],
   NoSuchKey: [404, 'The specified key does not exist.'],
   NoSuchLifecycleConfiguration: [404, 'The bucket has no lifecycle configuration.'],
+  NoSuchObjectLockConfiguration: [404, 'The object has no retention.'],
   NoSuchPublicAccessBlockConfiguration: [404, 'The bucket has no public access block configuration.'],
   NoSuchTagSet: [404, 'The bucket has no tags.'],
   NoSuchUpload: [404, 'The multipart upload does not exist. It may have been aborted or completed.'],
@@ -145,6 +149,7 @@ const BY_ERRNO: Readonly<Partial<Record<ErrnoName, readonly [S3ErrorCode, string
 export function asS3Error(thrown: unknown): S3Error {
   if (thrown instanceof S3Error) return thrown;
   if (thrown instanceof ObjectError) return new S3Error(BY_REASON[thrown.reason], thrown.message, { cause: thrown });
+  if (thrown instanceof LockError) return new S3Error('AccessDenied', `Access Denied: ${thrown.message}.`, { cause: thrown });
   const cause = asOperatingError(thrown);
   const [code, message] = BY_ERRNO[cause.code] ?? ['InternalError'];
   return new S3Error(code, message, { cause });

@@ -67,6 +67,13 @@ export class XmlElement {
     return found;
   }
 
+  /** Returns the trimmed text. @throws S3Error MalformedXML if it is none of the choices */
+  oneOf<T extends string>(choices: readonly T[]): T {
+    const choice = choices.find((each) => each === this.text.trim());
+    if (choice === undefined) throw malformed(`${this.name} must be ${choices.join(' or ')}`);
+    return choice;
+  }
+
   /** Returns this element. @throws S3Error MalformedXML if it has a child with another name */
   only(...names: readonly string[]): this {
     const other = this.children.find((child) => !names.includes(child.name));
@@ -174,17 +181,17 @@ function parseBatch(batch: string): XmlElement {
 }
 
 /**
- * Parses a request's document, whose root element must be `root`. Only the five predefined entities exist.
+ * Parses a request's document, whose root element must be `root` or `alias`. Only the five predefined entities exist.
  * @throws S3Error MalformedXML, MaxMessageLengthExceeded
  */
-export async function readXml(bytes: Uint8Array, root: string, clock: Pick<Clock, 'yield'>): Promise<XmlElement> {
+export async function readXml(bytes: Uint8Array, root: string, clock: Pick<Clock, 'yield'>, alias = root): Promise<XmlElement> {
   if (bytes.length > XML_BYTES_MAX) throw new S3Error('MaxMessageLengthExceeded');
   if (!isUtf8(bytes)) throw malformed('it is not in UTF-8');
   const parts: XmlElement[] = [];
   for (const batch of batches(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString())) {
     if (parts.length > 0) await clock.yield();
     const part = parseBatch(batch);
-    if (part.name !== root) throw malformed(`the root element must be ${root}`);
+    if (part.name !== root && part.name !== alias) throw malformed(`the root element must be ${root}`);
     parts.push(part);
   }
   return new XmlElement(

@@ -61,7 +61,7 @@ t.test('nothing can be added to a signed request', async (t) => {
   for (const example of [get, presigned]) t.throws(() => authenticate(withHeaders(example, copy)), /not signed/);
   for (const example of [getV2, presignedV2]) t.equal(outcome(withHeaders(example, copy)), 'SignatureDoesNotMatch');
   for (const example of [presigned, presignedV2])
-    for (const more of ['&x-amz-copy-source=a/b', '&acl'])
+    for (const more of ['&x-amz-copy-source=a/b', '&acl', '&retention', '&legal-hold'])
       t.equal(outcome({ ...example, url: example.url + more }), 'SignatureDoesNotMatch');
   t.equal(outcome(withHeaders(presigned, get.headers)), 'InvalidArgument', 'two signatures');
   t.equal(outcome({ ...get, headers: { host: 'h' } }), 'AccessDenied', 'no signature');

@@ -135,7 +135,7 @@ t.test('what is not implemented is refused, and changes nothing', async (t) => {
   for (const method of ['GET', 'PUT', 'POST', 'DELETE'])
     for (const path of ['/photos', '/photos/safe'])
       for (const name of ['torrent', 'analytics', 'renameObject', 'constructor']) requests.push({ method, path, query: { [name]: '' } });
-  for (const name of ['versioning', 'policy', 'lifecycle', 'retention', 'partNumber', 'attributes'])
+  for (const name of ['policy', 'lifecycle', 'partNumber', 'attributes'])
     for (const path of ['/photos', '/photos/safe'])
       requests.push(...['PUT', 'DELETE'].map((method) => ({ method, path, query: { [name]: '' } })));
   for (const [name, value] of Object.entries({
@@ -144,8 +144,8 @@ t.test('what is not implemented is refused, and changes nothing', async (t) => {
     'x-amz-storage-class': 'GLACIER',
     'x-amz-server-side-encryption': 'AES256',
     'x-amz-server-side-encryption-customer-algorithm': 'AES256',
-    'x-amz-object-lock-mode': 'COMPLIANCE',
-    'x-amz-object-lock-legal-hold': 'ON',
+    'x-amz-object-lock-unknown': 'ON',
+    'x-amz-bucket-object-lock-enabled': 'true',
     'x-amz-website-redirect-location': '/a',
     'x-amz-write-offset-bytes': '4',
     'x-amz-if-match-size': '4',
@@ -153,7 +153,9 @@ t.test('what is not implemented is refused, and changes nothing', async (t) => {
   }))
     requests.push({ method: 'PUT', path: '/photos/safe', headers: { [name]: value } });
   requests.push({ method: 'DELETE', path: '/photos/safe', query: { tagging: '' }, headers: { 'if-match': 'other' } });
-  requests.push({ method: 'PUT', path: '/locked', headers: { 'x-amz-bucket-object-lock-enabled': 'true' } });
+  requests.push({ method: 'PUT', path: '/photos/safe', query: { tagging: '' }, headers: { 'x-amz-object-lock-legal-hold': 'ON' } });
+  for (const name of ['versioning', 'object-lock', 'retention', 'legal-hold'])
+    for (const path of ['/photos', '/photos/safe']) requests.push({ method: 'DELETE', path, query: { [name]: '' } });
   for (const request of requests) t.equal(await rig.raw(request), 'NotImplemented', JSON.stringify(request));
   t.equal(await rig.raw({ method: 'PUT', path: '/photos/safe', headers: { 'content-length': String(5 * GiB + 1) } }), 'EntityTooLarge');
   t.equal(await rig.raw({ method: 'PUT', path: '/photos/safe', headers: { 'x-amz-acl': 'public-ready' } }), 'InvalidArgument');

@@ -26,15 +26,22 @@ const SHAPES = [
   'POST /photos/KEY?uploadId=ID ?uploadId x-amz-checksum-crc32 x-amz-checksum-type x-amz-mp-object-size',
   'POST /photos?delete x-amz-expected-bucket-owner',
   'DELETE /photos/KEY x-amz-if-match-size x-amz-if-match-last-modified-time',
+  'GET /locked?versions ?prefix ?delimiter ?key-marker ?version-id-marker ?max-keys ?encoding-type',
+  'GET /locked/KEY ?versionId',
+  'PUT /locked/KEY x-amz-object-lock-mode x-amz-object-lock-retain-until-date x-amz-object-lock-legal-hold x-amz-copy-source',
+  'PUT /locked/KEY?retention ?versionId x-amz-bypass-governance-retention',
+  'DELETE /locked/KEY ?versionId x-amz-bypass-governance-retention',
 ];
 const VALUES = [
   ...['', '0', '1', '-1', '1e9', '10000', '4294967296', '9007199254740991', '9'.repeat(400), '001fffffffffffff', 'ffffffffffffffff'],
   ...['%', '%ff', '%ED%A0%80', '\0', '/', '//', '..', '\xff', '\u{1f600}', 'k'.repeat(3000), '__proto__', '*', 'url', 'null'],
   ...['photos/a', 'photos/%00', 'photos/', 'bytes=0-0', 'bytes=7-99', 'bytes=-9', 'ObjectParts', 'Sat, 01 Jan 275761 00:00:00 GMT'],
+  ...['GOVERNANCE', 'ON', 'true', '9999-12-31T23:59:59.9999Z', '2131-13-01T24:00:00Z', 'locked/a?versionId=001fffffffffffff'],
 ];
 
 t.test('no request causes a programmer error', async (t) => {
   const { store, bucket } = await BucketRig.open(t);
+  await store.buckets.create({ name: 'locked', owner: 'main', creator: owner, versioning: { state: 'enabled', objectLock: true } });
   const context = { store, region: 'us-east-1', clock: systemClock, hashing: { digest: async () => digests } };
   const random = seededRandom(38);
   const pick = (list: readonly string[]): string => list[random.below(list.length)] ?? '';
@@ -56,10 +63,12 @@ t.test('no request causes a programmer error', async (t) => {
       ? `<Delete><Object><Key>${often('b')}</Key><Size>${often('1')}</Size></Object></Delete>`
       : query.has('tagging')
         ? `<Tagging><TagSet><Tag><Key>${often('b')}</Key><Value>${often('b')}</Value></Tag></TagSet></Tagging>`
-        : `<CompleteMultipartUpload><Part><PartNumber>${often('1')}</PartNumber><ETag>${often(digests.md5)}</ETag></Part></CompleteMultipartUpload>`;
+        : query.has('retention')
+          ? `<Retention><Mode>${often('GOVERNANCE')}</Mode><RetainUntilDate>${often('9000-01-01T00:00:00Z')}</RetainUntilDate></Retention>`
+          : `<CompleteMultipartUpload><Part><PartNumber>${often('1')}</PartNumber><ETag>${often(digests.md5)}</ETag></Part></CompleteMultipartUpload>`;
     const request: S3Request = {
       ...{ method, query, headers, bucketUrl: url.origin, user: { name: 'main', admin: false, ...owner } },
-      bucket: target === '/' ? '' : 'photos',
+      bucket: url.pathname.split('/')[1] ?? '',
       key: target.includes('KEY') ? often('a') || 'a' : '',
       body: {
         ...{ bytes: CONTENT.length, algorithm: undefined, buffer: async () => Buffer.from(document) },

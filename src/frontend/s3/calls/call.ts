@@ -60,13 +60,15 @@ export function choiceOf<T extends string>(from: ReadonlyMap<string, string>, na
   return choice;
 }
 
-/** In a bucket without versioning, the only version of an object is called "null". */
-export function checkVersionId(versionId: string | undefined): void {
-  if (versionId !== undefined && versionId !== 'null') throw invalidArgument('versionId', versionId, 'is not a version in this bucket');
+/** Reads a body that holds a small document, or returns undefined if the body is empty. */
+export async function optionalDocument({ request, clock }: Call, root: string, alias?: string): Promise<XmlElement | undefined> {
+  const bytes = await request.body.buffer(SETTING_XML_BYTES_MAX);
+  return bytes.length === 0 ? undefined : readXml(bytes, root, clock, alias);
 }
 
-/** Reads a body that holds a small document, or returns undefined if the body is empty. */
-export async function optionalDocument({ request, clock }: Call, root: string): Promise<XmlElement | undefined> {
-  const bytes = await request.body.buffer(SETTING_XML_BYTES_MAX);
-  return bytes.length === 0 ? undefined : readXml(bytes, root, clock);
+/** @param alias another name that clients give the root element */
+export async function requiredDocument(call: Call, root: string, alias?: string): Promise<XmlElement> {
+  const document = await optionalDocument(call, root, alias);
+  if (document === undefined) throw new S3Error('MissingRequestBodyError');
+  return document;
 }

@@ -1,0 +1,62 @@
+/** Reads the version that a request names, shows versions in responses, and explains why a version was not found. */
+import type { Bucket, ObjectInfo, ObjectStore, VersionId } from '../../../namespace/api/object-store.js';
+import { parseVersionId, versionIdText } from '../../../namespace/api/version-ids.js';
+import { invalidArgument, type BucketCall } from '../calls/call.js';
+import { httpTime } from '../calls/formats.js';
+import { S3Error } from '../protocol/errors.js';
+
+export const VERSION_ID = 'x-amz-version-id';
+export const DELETE_MARKER = 'x-amz-delete-marker';
+
+export interface ObjectName {
+  readonly bucket: Bucket;
+  readonly key: string;
+  /** Undefined for the current version. */
+  readonly version: VersionId | undefined;
+}
+
+/** A bucket that never had versioning has only the version "null". @throws S3Error InvalidArgument */
+export function versionOf(bucket: Bucket, text: string | undefined, name = 'versionId'): VersionId | undefined {
+  if (text === undefined) return undefined;
+  const version = parseVersionId(text);
+  if (version === undefined || (version !== 0 && bucket.versioning === undefined))
+    throw invalidArgument(name, text, 'is not a version in this bucket');
+  return version;
+}
+
+export function objectNameOf({ bucket, request: { key, query } }: BucketCall): ObjectName {
+  return { bucket, key, version: versionOf(bucket, query.get('versionId')) };
+}
+
+/** Returns the header value for an existing version. A bucket that never had versioning shows none. */
+export function shownVersion(bucket: Bucket, version: VersionId | undefined): string | undefined {
+  return bucket.versioning === undefined || version === undefined ? undefined : versionIdText(version);
+}
+
+/** Returns the header value for a version that a request has created. AWS leaves it out for the version "null". */
+export function createdVersion(version: VersionId): string | undefined {
+  return version === 0 ? undefined : versionIdText(version);
+}
+
+/** Returns the error for an object that the store did not find, which may be a delete marker. */
+export async function notFound(store: ObjectStore, { bucket, key, version }: ObjectName): Promise<S3Error> {
+  const marker = bucket.versioning === undefined ? undefined : await store.versions.marker(bucket, key, version);
+  const headers = {
+    [DELETE_MARKER]: String(marker !== undefined),
+    [VERSION_ID]: shownVersion(bucket, marker?.version),
+    'last-modified': marker && httpTime(marker.modified),
+  };
+  if (version === undefined || bucket.versioning === undefined)
+    return new S3Error('NoSuchKey', undefined, { fields: { Key: key }, headers });
+  const fields = { Key: key, VersionId: versionIdText(version) };
+  if (marker === undefined) return new S3Error('NoSuchVersion', undefined, { fields, headers });
+  return new S3Error('MethodNotAllowed', 'The version is a delete marker.', { fields, headers: { ...headers, allow: 'DELETE' } });
+}
+
+/** Describes the version that a request names. @throws S3Error if there is none */
+export async function headObject(call: BucketCall): Promise<ObjectInfo> {
+  const name = objectNameOf(call);
+  const info = await call.store.head(name.bucket, name.key, name.version);
+  if (info === undefined) throw await notFound(call.store, name);
+  return info;
+}

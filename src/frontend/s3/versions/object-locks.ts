@@ -1,0 +1,135 @@
+/** The retention and the legal hold of an object: their headers, and the operations that read and set them. */
+import { toMs, type LockChange, type Retention } from '../../../namespace/api/locks.js';
+import type { ObjectLock, Upload } from '../../../namespace/api/object-store.js';
+import type { S3Response } from '../api/exchange.js';
+import { bypassesGovernance, checkMayWeakenLocks } from '../calls/access.js';
+import { choiceOf, invalidArgument, requiredDocument, type BucketCall } from '../calls/call.js';
+import { S3Error } from '../protocol/errors.js';
+import { element, xmlDocument, type XmlElement } from '../protocol/xml.js';
+import { headObject, notFound, objectNameOf } from './naming.js';
+
+const MODE = 'x-amz-object-lock-mode';
+const RETAIN_UNTIL = 'x-amz-object-lock-retain-until-date';
+const LEGAL_HOLD = 'x-amz-object-lock-legal-hold';
+export const LOCK_HEADERS = [MODE, RETAIN_UNTIL, LEGAL_HOLD];
+
+const MODES = ['GOVERNANCE', 'COMPLIANCE'] as const;
+const modeNamed = (name: (typeof MODES)[number]): Retention['mode'] => (name === 'COMPLIANCE' ? 'compliance' : 'governance');
+
+/** @throws S3Error MalformedXML */
+export function modeOfXml(parent: XmlElement): Retention['mode'] {
+  return modeNamed(parent.required('Mode').oneOf(MODES));
+}
+
+const TIMESTAMP = /^(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d+))?(?:Z|([-+])([01]\d|2[0-3]):?([0-5]\d))$/;
+/** Clients cannot parse a later time. */
+const UNTIL_MS_MAX = Date.UTC(10_000, 0, 1) - 1;
+
+/** Parses a time in ISO 8601 with a zone, to the millisecond. */
+function parseTimestamp(text: string): number | undefined {
+  const [, local, fraction = '', sign, hours = 0, minutes = 0] = TIMESTAMP.exec(text) ?? [];
+  const localMs = local === undefined ? NaN : Date.parse(`${local}Z`);
+  // `Date.parse` takes February 30 for a day in March.
+  if (Number.isNaN(localMs) || new Date(localMs).toISOString().slice(0, 19) !== local) return undefined;
+  const offsetMs = (sign === '-' ? -60_000 : 60_000) * (Number(hours) * 60 + Number(minutes));
+  const ms = localMs + Number(fraction.padEnd(3, '0').slice(0, 3)) - offsetMs;
+  return ms > UNTIL_MS_MAX ? undefined : ms;
+}
+
+const untilText = ({ untilMs }: Retention): string => new Date(Math.min(untilMs, UNTIL_MS_MAX)).toISOString();
+
+function checkFuture({ clock }: BucketCall, name: string, retention: Retention | undefined): void {
+  if (retention !== undefined && retention.untilMs <= toMs(clock.now()))
+    throw invalidArgument(name, untilText(retention), 'must be in the future');
+}
+
+function checkHasObjectLock({ bucket }: BucketCall): void {
+  if (bucket.objectLock !== true) throw new S3Error('InvalidRequest', 'Bucket is missing Object Lock Configuration');
+}
+
+/** Returns true if the request has this header of LOCK_HEADERS, with a value that locks something. */
+export function asksForLock(headers: ReadonlyMap<string, string>, name: string): boolean {
+  const value = headers.get(name) ?? '';
+  return value !== '' && (name !== LEGAL_HOLD || value.toUpperCase() !== 'OFF');
+}
+
+function readLockHeaders(call: BucketCall): ObjectLock | undefined {
+  const { headers } = call.request;
+  if (!LOCK_HEADERS.some((name) => asksForLock(headers, name))) return undefined;
+  checkHasObjectLock(call);
+  const legalHold = asksForLock(headers, LEGAL_HOLD) && choiceOf(headers, LEGAL_HOLD, ['ON', 'OFF']) === 'ON';
+  const mode = asksForLock(headers, MODE) ? choiceOf(headers, MODE, MODES) : undefined;
+  const until = headers.get(RETAIN_UNTIL) || undefined;
+  if (mode === undefined && until === undefined) return { retention: undefined, legalHold };
+  if (mode === undefined) throw invalidArgument(MODE, undefined, `is required with ${RETAIN_UNTIL}`);
+  if (until === undefined) throw invalidArgument(RETAIN_UNTIL, undefined, `is required with ${MODE}`);
+  const untilMs = parseTimestamp(until);
+  if (untilMs === undefined) throw invalidArgument(RETAIN_UNTIL, until, 'must be a time in ISO 8601, such as 2031-05-17T00:00:00Z');
+  return { retention: { mode: modeNamed(mode), untilMs }, legalHold };
+}
+
+/** Returns the lock that a request wants for the object that it creates. @throws S3Error InvalidRequest, InvalidArgument */
+export function wantedLock(call: BucketCall): ObjectLock | undefined {
+  const lock = readLockHeaders(call);
+  checkFuture(call, RETAIN_UNTIL, lock?.retention);
+  return lock;
+}
+
+/** Some clients repeat an upload's headers with its parts or its completion. A lock that the upload lacks would not take effect. */
+export function checkRepeatedLock(call: BucketCall, { lock }: Upload): void {
+  const { retention, legalHold = false } = readLockHeaders(call) ?? {};
+  const differs = retention !== undefined && (retention.mode !== lock?.retention?.mode || retention.untilMs !== lock.retention.untilMs);
+  if (differs || (legalHold && lock?.legalHold !== true))
+    throw new S3Error('InvalidRequest', 'The lock of a multipart upload must be given when the upload is created.');
+}
+
+/** Adds the headers that describe a lock. */
+export function addLockHeaders(headers: Record<string, string | number | undefined>, { retention, legalHold }: ObjectLock): void {
+  if (legalHold) headers[LEGAL_HOLD] = 'ON';
+  if (retention === undefined) return;
+  headers[MODE] = retention.mode.toUpperCase();
+  headers[RETAIN_UNTIL] = untilText(retention);
+}
+
+async function changeLock(call: BucketCall, change: LockChange): Promise<S3Response> {
+  const name = objectNameOf(call);
+  if (!(await call.store.versions.lock(name.bucket, name.key, change, name.version))) throw await notFound(call.store, name);
+  return {};
+}
+
+export async function getObjectRetention(call: BucketCall): Promise<S3Response> {
+  checkHasObjectLock(call);
+  const { retention } = (await headObject(call)).lock;
+  if (retention === undefined) throw new S3Error('NoSuchObjectLockConfiguration');
+  const children = [element('Mode', retention.mode.toUpperCase()), element('RetainUntilDate', untilText(retention))];
+  return { xml: xmlDocument('Retention', ...children) };
+}
+
+/** An empty element asks for no retention. */
+function retentionOfXml(document: XmlElement): Retention | undefined {
+  if (document.only('Mode', 'RetainUntilDate').children.length === 0) return undefined;
+  const untilMs = parseTimestamp(document.required('RetainUntilDate').text.trim());
+  if (untilMs === undefined) throw new S3Error('MalformedXML', 'RetainUntilDate must be a time in ISO 8601, such as 2031-05-17T00:00:00Z.');
+  return { mode: modeOfXml(document), untilMs };
+}
+
+export async function putObjectRetention(call: BucketCall): Promise<S3Response> {
+  checkHasObjectLock(call);
+  const retention = retentionOfXml(await requiredDocument(call, 'Retention', 'ObjectLockRetention'));
+  checkFuture(call, 'RetainUntilDate', retention);
+  return changeLock(call, { retention: retention ?? null, bypassGovernance: bypassesGovernance(call.request, call.bucket) });
+}
+
+export async function getObjectLegalHold(call: BucketCall): Promise<S3Response> {
+  checkHasObjectLock(call);
+  const { legalHold } = (await headObject(call)).lock;
+  return { xml: xmlDocument('LegalHold', element('Status', legalHold ? 'ON' : 'OFF')) };
+}
+
+export async function putObjectLegalHold(call: BucketCall): Promise<S3Response> {
+  checkHasObjectLock(call);
+  const document = await requiredDocument(call, 'LegalHold', 'ObjectLockLegalHold');
+  const legalHold = document.only('Status').required('Status').oneOf(['ON', 'OFF']) === 'ON';
+  if (!legalHold) checkMayWeakenLocks(call.request.user, call.bucket, 'lift a legal hold');
+  return changeLock(call, { legalHold });
+}
