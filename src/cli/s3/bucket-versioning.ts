@@ -5,7 +5,8 @@ import { plural } from '../../base/plural.js';
 import { parseDuration } from '../../base/values/duration.js';
 import type { VersioningRequest } from '../../daemon/control/control-protocol.js';
 import type { BucketReport } from '../../daemon/control/s3-report.js';
-import { BYPASS_CHOICES, DEFAULT_RETENTION_MAX, type Bypass } from '../../frontend/s3/api/object-lock.js';
+import { BYPASS_CHOICES, type Bypass } from '../../frontend/s3/api/object-lock.js';
+import { DEFAULT_RETENTION_MAX } from '../../namespace/limits.js';
 import type { Output } from '../shared/output.js';
 
 const DAY_MS = 86_400_000;

@@ -76,9 +76,10 @@ async function splitPath(file: string): Promise<{ directory: string; rest: strin
       const real = await realpath(path);
       if ((await stat(real)).isDirectory()) return { directory: real, rest: names.join('/') };
       return { directory: dirname(real), rest: [basename(real), ...names].join('/') };
-    } catch (error) {
+    } catch (thrown) {
+      const error = asOperatingError(thrown, { path: file });
       const isMissing = isErrno(error, 'ENOENT') || isErrno(error, 'ENOTDIR');
-      if (!isMissing || ['', '.', '..'].includes(basename(path))) throw asOperatingError(error, { path: file });
+      if (!isMissing || ['', '.', '..'].includes(basename(path))) throw error;
       names.unshift(basename(path));
     }
 }
@@ -136,8 +137,9 @@ async function copyOut(client: ControlClient, version: VersionName, to: string, 
   const read = (from: number): Promise<VersionPiece> => client.request({ verb: 'version-read', ...version, from }) as Promise<VersionPiece>;
   const first = await read(0);
   const path = (await stat(to).catch(ignoreFailure))?.isDirectory() === true ? join(to, name) : to;
-  const target = await open(path, 'wx', 0o600).catch((error: unknown) => {
-    if (!isErrno(error, 'EEXIST')) throw asOperatingError(error, { path });
+  const target = await open(path, 'wx', 0o600).catch((thrown: unknown) => {
+    const error = asOperatingError(thrown, { path });
+    if (error.code !== 'EEXIST') throw error;
     throw new OperatingError('EEXIST', `${path} exists`, { hint: 'Give a new name with --to.' });
   });
   try {

@@ -5,7 +5,8 @@
 import * as v from 'valibot';
 import { OperatingError, type ErrnoName } from '../../base/errors.js';
 import { integer } from '../../base/data/schemas.js';
-import { BYPASS_CHOICES, DEFAULT_RETENTION_MAX } from '../../frontend/s3/api/object-lock.js';
+import { BYPASS_CHOICES } from '../../frontend/s3/api/object-lock.js';
+import { DEFAULT_RETENTION_MAX } from '../../namespace/limits.js';
 import { s3SettingsSchema } from '../config/s3-settings.js';
 import { settingsSchema } from '../config/settings.js';
 

@@ -6,7 +6,7 @@ import { OperatingError } from '../../base/errors.js';
 import { BYPASS_SETTING, bypassOf, type Bypass } from '../../frontend/s3/api/object-lock.js';
 import { ROOT_INO } from '../../index/schema/inode-row.js';
 import { isDirectory } from '../../namespace/api/modes.js';
-import { ObjectError, type AccessKey, type Accounts, type Bucket, type Owner, type ObjectStore } from '../../namespace/api/object-store.js';
+import { ObjectError, type AccessKey, type Accounts, type Bucket, type Owner } from '../../namespace/api/object-store.js';
 import { ownUid } from '../config/folders.js';
 import type { ControlRequest, VersioningRequest } from '../control/control-protocol.js';
 import type { BucketReport, KeyReport, NewKeyReport, Page } from '../control/s3-report.js';
@@ -116,9 +116,8 @@ function newBypass({ objectLock, defaultRetention, bypass }: VersioningRequest, 
 }
 
 async function setBucket(pool: Pool, { name, versioning }: Request<'bucket-set'>): Promise<BucketReport> {
-  const store: ObjectStore = pool.namespace.objects;
-  const { buckets } = store;
-  const bucket = bucketNamed(store, name);
+  const { buckets } = pool.namespace.objects;
+  const bucket = bucketNamed(pool.namespace.objects, name);
   const bypass = newBypass(versioning, bucket.objectLock === true);
   // The setting comes first, so that a crash cannot leave Object Lock without it. It has no effect until then.
   if (bypass !== undefined) await buckets.configure(bucket, BYPASS_SETTING, bypass);

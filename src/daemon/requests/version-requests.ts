@@ -2,10 +2,11 @@
 import { Buffer } from 'node:buffer';
 import { systemClock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
-import { KEY_BYTES_MAX, KiB } from '../../base/limits.js';
+import { KiB } from '../../base/limits.js';
 import type { Bucket, ListedVersion, ObjectStore, VersionId } from '../../namespace/api/object-store.js';
 import { parseVersionId, versionIdText } from '../../namespace/api/version-ids.js';
-import { CONTINUED, ESCAPED_KEYS_DIRECTORY, isText, toBytes, toText, unescapeKey } from '../../namespace/objects/keys.js';
+import { keyAt } from '../../namespace/objects/key-places.js';
+import { toBytes, toText } from '../../namespace/objects/keys.js';
 import type { ControlRequest } from '../control/control-protocol.js';
 import type { ObjectPlace, VersionPage, VersionPiece, VersionReport } from '../control/s3-report.js';
 import { directoryPaths } from '../jobs/inode-paths.js';
@@ -39,11 +40,10 @@ export function bucketNamed({ buckets }: ObjectStore, name: string): Bucket {
 }
 
 /** @param path from the bucket's directory, with one character for each byte */
-function keyAt(path: string): string {
-  const escaped = `${ESCAPED_KEYS_DIRECTORY}/`;
-  const key = path.startsWith(escaped) ? unescapeKey(path.slice(escaped.length).replaceAll(`${CONTINUED}/`, '')) : path;
-  if (isText(key) && key.length <= KEY_BYTES_MAX) return toText(key);
-  throw new OperatingError('EINVAL', `only a path of at most ${KEY_BYTES_MAX} bytes of UTF-8 within its bucket has versions`);
+function keyOfPath(bucket: Bucket, path: string): string {
+  const key = path === '' ? '' : keyAt({ bucket, names: path.split('/') });
+  if (key === undefined) throw new OperatingError('EINVAL', 'no S3 key maps to this path, so it has no versions');
+  return toText(key);
 }
 
 async function locate({ index, namespace }: Pool, { ino, rest }: Request<'version-locate'>): Promise<ObjectPlace> {
@@ -52,10 +52,11 @@ async function locate({ index, namespace }: Pool, { ino, rest }: Request<'versio
   const above = paths.get(ino);
   if (above === undefined) throw new OperatingError('ENOENT', 'the directory is not part of the current files of the pool');
   const path = [above, toBytes(rest)].filter((part) => part !== '').join('/');
-  for (const { name, directory, versioning } of buckets) {
+  for (const bucket of buckets) {
+    const { name, directory, versioning } = bucket;
     const top = paths.get(directory);
     if (top === undefined || (top !== '' && !`${path}/`.startsWith(`${top}/`))) continue;
-    if (versioning !== undefined) return { bucket: name, key: keyAt(top === '' ? path : path.slice(top.length + 1)) };
+    if (versioning !== undefined) return { bucket: name, key: keyOfPath(bucket, top === '' ? path : path.slice(top.length + 1)) };
     throw new OperatingError('EINVAL', `the bucket "${name}" keeps no versions`, {
       hint: `To keep them from now on, run "ostraka bucket set POOL ${name} --versioning".`,
     });

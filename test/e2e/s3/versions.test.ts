@@ -16,6 +16,7 @@ const refused = (...args: readonly string[]): Promise<RunResult> => pool.ostraka
 const versionsOf = async (path: string): Promise<VersionReport[]> =>
   ((await pool.json(['versions', path])) as { versions: VersionReport[] }).versions;
 
+await mkdir(pool.scratch());
 await pool.ostraka(['bucket', 'create', name, 'docs', '--versioning']);
 
 t.test('a file is restored after its directory was deleted', async (t) => {
@@ -48,9 +49,9 @@ t.test('the operator locks a bucket', async (t) => {
 t.test('long lists, odd keys and sparse files', { skip: longOnly }, async (t) => {
   await pool.ostraka(['bucket', 'create', name, 'many', '--versioning']);
   const put = (Key: string, Body: string): Promise<unknown> => client.send(new PutObjectCommand({ Bucket: 'many', Key, Body }));
-  for (let count = 0; count < 230; count++) await put('a//b', 'x'.repeat(count));
+  for (let count = 0; count < 230; count++) await put('a//b', 'x'.repeat(count + 1));
   await client.send(new DeleteObjectCommand({ Bucket: 'many', Key: 'a//b' }));
-  const sizes = [null, ...Array.from({ length: 230 }, (_, index) => 229 - index)];
+  const sizes = [null, ...Array.from({ length: 230 }, (_, index) => 230 - index)];
   for (const path of ['many', 'many/.s3-keys/a._._b'])
     t.same(
       (await versionsOf(pool.at(path))).map(({ size }) => size),

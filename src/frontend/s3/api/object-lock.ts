@@ -1,9 +1,6 @@
 /** What the S3 API and `ostraka bucket` both need to know about a bucket's Object Lock. */
 import type { Bucket } from '../../../namespace/api/object-store.js';
 
-/** The longest default retention in each unit, as on AWS. */
-export const DEFAULT_RETENTION_MAX = { days: 36_500, years: 100 } as const;
-
 /** The bucket setting that names the users who may weaken its locks. No S3 request changes it. */
 export const BYPASS_SETTING = 'bypass';
 /** `owner` includes the admins. */

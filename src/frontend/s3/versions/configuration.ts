@@ -1,7 +1,7 @@
 /** Reads and sets the versioning and the Object Lock configuration of a bucket. */
 import type { DefaultRetention } from '../../../namespace/api/object-store.js';
+import { DEFAULT_RETENTION_MAX } from '../../../namespace/limits.js';
 import type { S3Response } from '../api/exchange.js';
-import { DEFAULT_RETENTION_MAX } from '../api/object-lock.js';
 import { checkMayWeakenLocks } from '../calls/access.js';
 import { notImplemented, requiredDocument, type BucketCall } from '../calls/call.js';
 import { S3Error } from '../protocol/errors.js';
