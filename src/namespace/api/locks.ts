@@ -56,6 +56,11 @@ export const fileLockedUntilMs = (row: InodeRow): number => ((row.flags & INODE_
 /** Returns false if the file has no part of a lock, not even a retention that has ended. */
 export const hasLock = (row: InodeRow): boolean => (row.flags & INODE_LOCK_FLAGS & ~INODE_COMPLIANCE) !== 0 || fileLockedUntilMs(row) !== 0;
 
+/** Returns true if the change may forbid something that was allowed. */
+export function addsLock({ retention, legalHold, immutable, appendOnly }: LockChange): boolean {
+  return Boolean(retention) || legalHold === true || immutable === true || appendOnly === true;
+}
+
 export function lockOf({ flags, lockedUntilMs: untilMs }: InodeRow): Lock {
   return {
     retention: untilMs === 0 ? undefined : { mode: (flags & INODE_COMPLIANCE) === 0 ? 'governance' : 'compliance', untilMs },

@@ -7,7 +7,7 @@ import { decodeOrder } from '../../index/schema/dirent-row.js';
 import { changedInode, type InodeRow } from '../../index/schema/inode-row.js';
 import { encodeSetting, featureKey } from '../../index/schema/pool-rows.js';
 import { orderRange, parseOrderKey } from '../../index/schema/tables.js';
-import { hasLock, LockError, lockOf, toMs, withLock, type LockChange } from '../api/locks.js';
+import { hasLock, LockError, lockOf, toMs, withLock, type LockChange, addsLock } from '../api/locks.js';
 import { isDirectory, S_IFDIR } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import type { FlushKernel, LockedFiles } from '../files/locked-files.js';
@@ -150,7 +150,7 @@ export class Locker {
     flush: FlushKernel | undefined,
   ): Promise<Outcome[]> {
     const { metadataStore, lockedFiles, writeBack, clock } = this.#options;
-    const adds = Boolean(lock.retention) || lock.legalHold === true || lock.immutable === true || lock.appendOnly === true;
+    const adds = addsLock(lock);
     if (!adds && !metadataStore.hasLocks) return targets.map(() => 'unchanged');
     // Lifting a lock must work on a full pool, so that files can be deleted.
     if (adds) await writeBack.room();
@@ -200,7 +200,8 @@ function forTree(row: InodeRow, lock: LockChange): LockChange {
   const old = lockOf(row).retention;
   if (!retention || old === undefined || bypassGovernance === true) return lock;
   const isStricter = old.untilMs >= retention.untilMs && (old.mode === 'compliance' || retention.mode === 'governance');
-  return isStricter ? { ...lock, retention: undefined } : lock;
+  // Setting it again makes a bucket's default retention lock the file itself.
+  return isStricter ? { ...lock, retention: old } : lock;
 }
 
 function stepOf(outcomes: readonly Outcome[], found: number, cursor: LockCursor): LockStep {

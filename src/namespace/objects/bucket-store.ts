@@ -8,6 +8,7 @@ import { bucketVersionRange } from '../../index/schema/version-rows.js';
 import type { Ino } from '../api/namespace.js';
 import { ObjectError, type Bucket, type Buckets, type NewBucket, type VersioningChange } from '../api/object-store.js';
 import { BUCKET_SETTINGS_BYTES_MAX, BUCKETS_MAX } from '../limits.js';
+import { mayRemoveDirectory } from '../transactions/lock-changes.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { bucketAround, bucketWithin } from '../tree/bucket-directories.js';
@@ -160,9 +161,9 @@ export class BucketStore implements Buckets {
     if (objects.length > 0) throw new ObjectError('BucketNotEmpty', `the bucket "${name}" is not empty`);
   }
 
-  /** The directory stays if the mount has renamed it, or has left something in it that is no key. */
+  /** The directory stays if the mount has renamed or locked it, or has left something in it that is no key. */
   async #removeDirectory(change: MetadataTransaction, { name, directory: ino }: Bucket, now: Time): Promise<void> {
     const row = (await change.dirent(ROOT_INO, name))?.ino === ino ? await change.inode(ino) : undefined;
-    if (row?.size === 0) await this.#options.tree.removeDirectory(change, row, name, now);
+    if (row?.size === 0 && (await mayRemoveDirectory(change, row, now))) await this.#options.tree.removeDirectory(change, row, name, now);
   }
 }

@@ -19,7 +19,7 @@ import {
   type VersionId,
 } from '../api/object-store.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
-import { allowDespiteLock, changeLock } from '../transactions/lock-changes.js';
+import { allowDespiteLock, changeLock, mayRemoveDirectory } from '../transactions/lock-changes.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { defaultAclOf, type Directories, directory, fresh, grown } from '../tree/directories.js';
 import type { Xattrs } from '../tree/xattrs.js';
@@ -298,6 +298,7 @@ export class KeyTree {
       const empty = await directory(change, ino);
       // A quota is the operator's setting, and would be lost with its directory.
       if (empty.size > 0 || (empty.flags & INODE_IMPLICIT) === 0 || empty.etag !== '' || empty.quota === ino) return;
+      if (!(await mayRemoveDirectory(change, empty, now))) return;
       await this.removeDirectory(change, empty, must(names[depth], 'each directory has a name'), now);
     }
   }

@@ -11,6 +11,7 @@ import { tableRange, TABLES } from '../../index/schema/tables.js';
 import type { Storage } from '../../storage/api/storage.js';
 import { lockOf } from '../api/locks.js';
 import type * as api from '../api/object-store.js';
+import type { LockedFiles } from '../files/locked-files.js';
 import { allowDespiteLock } from '../transactions/lock-changes.js';
 import { overQuota } from '../transactions/quotas.js';
 import type { Directories } from '../tree/directories.js';
@@ -39,6 +40,7 @@ export type PoolObjectsOptions = Omit<DraftOptions, 'buffers'> &
     readonly clock: Clock;
     readonly directories: Directories;
     readonly xattrs: Xattrs;
+    readonly lockedFiles: LockedFiles;
     readonly background: Background;
     readonly stopped: () => boolean;
   };

@@ -1,13 +1,14 @@
 /** Finds, lists, restores and locks the versions of keys. Every id that a caller learns here stays valid until it is deleted by id (I12). */
 import { must } from '../../base/assert.js';
 import { pages } from '../../index/kv/pages.js';
-import type { InodeRow } from '../../index/schema/inode-row.js';
+import { type InodeRow, hasName } from '../../index/schema/inode-row.js';
 import { bucketVersionRange, decodeVersion, versionKey, versionRange, type VersionRow } from '../../index/schema/version-rows.js';
-import type { LockChange } from '../api/locks.js';
+import { type LockChange, addsLock, toMs, withLock } from '../api/locks.js';
 import { isDirectory } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import type * as api from '../api/object-store.js';
 import { ObjectError } from '../api/object-store.js';
+import type { LockedFiles } from '../files/locked-files.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { ContentDraft, type DraftOptions } from './content-draft.js';
 import { fileOfDirectory, inodeOfVersion, newestOlder, olderVersion } from './history.js';
@@ -31,6 +32,7 @@ export interface VersionStoreOptions extends DraftOptions {
   readonly changes: ObjectChanges;
   readonly tree: KeyTree;
   readonly mountVersions: MountVersions;
+  readonly lockedFiles: LockedFiles;
 }
 
 /** Returns the inode of a version, by default the current one. The caller holds the lock. */
@@ -208,16 +210,30 @@ export class VersionStore implements api.Versions {
   }
 
   async lock(given: api.Bucket, text: string, lock: LockChange, version?: api.VersionId): Promise<boolean> {
-    const { changes, tree, mountVersions } = this.#options;
+    const { changes, tree, mountVersions, lockedFiles } = this.#options;
     const key = keyBytes(text);
-    return changes.run(async (change, now) => {
-      const bucket = changes.checkBucket(given);
-      checkObjectLock(bucket);
-      const row = await findVersion(change, change, bucket, key, version);
-      if (row === undefined) return false;
-      mountVersions.shown(row);
-      await tree.lock({ change, now, bucket, key }, row, lock);
-      return true;
-    });
+    /** Returns the row with its future lock if the mount is writing the file, whose changes must then be committed first. */
+    const attempt = (flushed: Ino | undefined): Promise<boolean | InodeRow> =>
+      changes.run(async (change, now) => {
+        const bucket = changes.checkBucket(given);
+        checkObjectLock(bucket);
+        const row = await findVersion(change, change, bucket, key, version);
+        if (row === undefined) return false;
+        mountVersions.shown(row);
+        if (row.ino !== flushed && hasName(row) && addsLock(lock) && lockedFiles.needsFlush(row.ino)) return withLock(row, lock, toMs(now));
+        await tree.lock({ change, now, bucket, key }, row, lock);
+        return true;
+      });
+    let result = await attempt(undefined);
+    while (typeof result !== 'boolean') {
+      const locked = result;
+      result = await lockedFiles.whileLocking(
+        locked.ino,
+        () => locked,
+        changes.flushKernel,
+        () => attempt(locked.ino),
+      );
+    }
+    return result;
   }
 }

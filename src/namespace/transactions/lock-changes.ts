@@ -1,7 +1,7 @@
 /** Changes locks inside a transaction, and records the exceptions that `lock-guard.ts` grants to that transaction. */
 import type { Time } from '../../base/async/clock.js';
-import { changedInode, type InodeRow } from '../../index/schema/inode-row.js';
-import { toMs, withLock, type LockChange } from '../api/locks.js';
+import { changedInode, type InodeRow, INODE_APPEND_ONLY, INODE_IMMUTABLE } from '../../index/schema/inode-row.js';
+import { toMs, withLock, type LockChange, protectionOf } from '../api/locks.js';
 import type { MetadataTransaction } from './metadata-transaction.js';
 
 /**
@@ -35,6 +35,12 @@ export function isExempt(change: MetadataTransaction, exemption: LockExemption):
 
 export function isAllowed(change: MetadataTransaction, ino: number, exception: LockException): boolean {
   return exceptions.get(change)?.has(`${exception} ${ino}`) === true;
+}
+
+/** Returns true if neither its own lock nor that of its parent forbids the removal of an empty directory. */
+export async function mayRemoveDirectory(change: MetadataTransaction, row: InodeRow, now: Time): Promise<boolean> {
+  const { flags = 0 } = (await change.inode(row.parent)) ?? {};
+  return protectionOf(row, toMs(now)) === undefined && (flags & (INODE_IMMUTABLE | INODE_APPEND_ONLY)) === 0;
 }
 
 /**

@@ -12,7 +12,17 @@ import { changedInode, INODE_APPEND_ONLY, INODE_HIDDEN, INODE_IMMUTABLE, type In
 import { NO_DIRECTORY } from '../../index/schema/lock-rows.js';
 import { parseExtentKey, parseNumberKey, parseXattrKey, TABLES } from '../../index/schema/tables.js';
 import { sameTime } from '../api/file-clock.js';
-import { checkRetention, hasLock, isSealed, LockError, lockOf, onlyLosesSetIds, protectionOf, toMs } from '../api/locks.js';
+import {
+  checkRetention,
+  hasLock,
+  isSealed,
+  LockError,
+  lockOf,
+  onlyLosesSetIds,
+  protectionOf,
+  toMs,
+  fileLockedUntilMs,
+} from '../api/locks.js';
 import { isDirectory, S_IFDIR } from '../api/modes.js';
 import { nameOf } from './entry-names.js';
 import { isAllowed, isExempt } from './lock-changes.js';
@@ -70,12 +80,13 @@ class Judgement {
   }
 
   #checkInode(before: InodeRow | undefined, after: InodeRow | undefined): void {
-    const locked = [before, after].find((row) => row !== undefined && hasLock(row));
+    const locked = [before, after].find((row) => row !== undefined && (hasLock(row) || row.lockedUntilMs !== 0));
     if (locked !== undefined && !sameForEntries(before, after)) this.#outdated.add(locked.ino);
     const protection = this.#protection(before);
     if (before === undefined || protection === undefined) return;
     if (after === undefined || after.links === 0) refuse(before, protection);
-    checkRetention(lockOf(before).retention, lockOf(after).retention, this.nowMs, isAllowed(this.change, before.ino, 'governance'));
+    if (fileLockedUntilMs(before) !== 0)
+      checkRetention(lockOf(before).retention, lockOf(after).retention, this.nowMs, isAllowed(this.change, before.ino, 'governance'));
     if (((before.flags ^ after.flags) & INODE_HIDDEN) !== 0 && !this.#allows(before, 'versioning')) refuse(before, protection);
     if (!this.#keeps(before, after)) refuse(before, protection);
   }

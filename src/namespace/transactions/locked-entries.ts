@@ -39,6 +39,8 @@ export async function lockedEntryOf(from: Scanner, row: InodeRow | undefined): P
   const { ino, flags } = row;
   const ownMs = (flags & (INODE_LEGAL_HOLD | INODE_IMMUTABLE | INODE_APPEND_ONLY)) === 0 ? fileLockedUntilMs(row) : NO_END;
   const untilMs = Math.max(ownMs, isDirectory(row.mode) ? await lockedBelowUntilMs(from, ino) : 0);
+  // A bucket's default retention on a file of the mount forbids no rename, but it counts for the pool.
+  if (untilMs === 0 && row.lockedUntilMs !== 0) return { directory: NO_DIRECTORY, untilMs: row.lockedUntilMs, ino };
   const directory = ino === ROOT_INO || (flags & INODE_HIDDEN) !== 0 ? NO_DIRECTORY : row.parent;
   return untilMs === 0 ? undefined : { directory, untilMs, ino };
 }

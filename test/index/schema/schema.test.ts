@@ -12,6 +12,7 @@ import { decodeInode, encodeInode, type InodeRow } from '../../../src/index/sche
 import * as job from '../../../src/index/schema/job-rows.js';
 import * as pool from '../../../src/index/schema/pool-rows.js';
 import * as buckets from '../../../src/index/schema/bucket-rows.js';
+import { lockedEntryKey } from '../../../src/index/schema/lock-rows.js';
 import * as versions from '../../../src/index/schema/version-rows.js';
 import * as objects from '../../../src/index/schema/object-rows.js';
 import * as keys from '../../../src/index/schema/tables.js';
@@ -57,6 +58,7 @@ const directory: InodeRow = {
 const old: InodeRow = { ...file, btime: undefined };
 const inQuota: InodeRow = { ...file, quota: 70_000 };
 const oldInQuota: InodeRow = { ...old, quota: 70_000 };
+const locked: InodeRow = { ...file, flags: 0xf0, parent: 9, cookie: 5, version: 2, lockedUntilMs: 2_000_000_000_123 };
 const quota: QuotaRow = { state: 'active', parent: 1, usedInodes: 301, usedBytes: 2 ** 41, inodesMax: undefined, bytesMax: 2 ** 42 };
 const inline: Extent = { kind: 'inline', offset: 4096, bytes: 5, data: Buffer.from('hello') };
 const inBlob: Extent = { kind: 'blob', offset: 8192, bytes: 1_000_000, blob: 2 ** 32 + 17, blobOffset: 65_536 };
@@ -124,6 +126,9 @@ const rows: Record<string, [Buffer, Buffer]> = {
   jobRun: [job.jobKey('scrub', 7), job.encodeJobRun(ended)],
   inodeOfObject: [keys.inodeKey(300), encodeInode(object)],
   inodeOfObjectWithoutBirth: [keys.inodeKey(300), encodeInode({ ...old, changes: 300 })],
+  inodeLocked: [keys.inodeKey(300), encodeInode(locked)],
+  inodeLockedWithoutBirth: [keys.inodeKey(300), encodeInode({ ...locked, btime: undefined })],
+  lockedEntry: [lockedEntryKey({ directory: 9, untilMs: locked.lockedUntilMs, ino: 300 }), work.encodeNumber(0)],
   bucket: [buckets.bucketKey(bucket.name), buckets.encodeBucket(bucket)],
   user: [buckets.userKey(user.name), buckets.encodeUser(user)],
   accessKey: [buckets.accessKeyKey(accessKey.id), buckets.encodeAccessKey(accessKey)],
@@ -143,6 +148,10 @@ t.test('golden rows', async (test) => {
   const golden = JSON.parse(readFileSync(join(packageRoot, 'test/golden/schema-rows.json'), 'utf8')) as Record<string, string[]>;
   const found = Object.fromEntries(Object.entries(rows).map(([name, parts]) => [name, parts.map((part) => part.toString('hex'))]));
   test.same(found, golden);
+});
+
+t.test('a locked inode reads back', async (test) => {
+  for (const row of [locked, { ...locked, btime: undefined }]) test.same(decodeInode(300, encodeInode(row)), row);
 });
 
 t.test('the rows of the S3 API read back', async (test) => {

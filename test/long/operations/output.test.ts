@@ -54,6 +54,7 @@ t.test('every command prints one JSON document', async (t) => {
   await json(['quota', 'show', mountpoint], [{ state: 'active' }]);
   await json(['quota', 'list'], [{ state: 'active' }]);
   await json(['quota', 'clear', mountpoint], { pool: name, path: mountpoint });
+  await json(['lock', pool.at('file')], { locked: false, retention: null });
   await json(['settings', name, 'upload-memory=32M'], { 'upload-memory': '32MiB', upload_memory_bytes: 32 * MiB, snapshot_keep: 7 });
   await json(['disk', 'add', name, spare], { disk: { number: 5 } });
   await json(['disk', 'drain', name, '5', '--watch'], { disk: { state: 'draining' } });
