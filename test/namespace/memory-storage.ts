@@ -37,6 +37,7 @@ export class MemoryStorage implements Storage {
   readonly blobs = new Map<BlobId, Kept>();
   epoch = 1;
   capacityBytes = 2 ** 40;
+  indexRoom = Infinity;
   /** The next so many stores fail with this. */
   failStores: { count: number; code: ErrnoName } = { count: 0, code: 'EIO' };
   failReads = 0;
@@ -281,7 +282,7 @@ export class MemoryStorage implements Storage {
   }
 
   async indexRoomBytes(): Promise<number> {
-    return Infinity;
+    return this.indexRoom;
   }
 
   async close(): Promise<void> {

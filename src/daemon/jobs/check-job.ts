@@ -7,7 +7,6 @@ import { OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { check, repair, type CheckOptions, type CheckPhase, type CheckReport } from '../../durability/check/check.js';
 import type { Finding, FindingCode } from '../../durability/check/finding.js';
-import { filesOfBlobs } from '../../durability/check/files.js';
 import type { JobContext, JobKind, JobOptions } from '../../durability/jobs/job.js';
 import type { MetadataAudit } from '../../durability/metadata/metadata-audit.js';
 import type { MetadataReport } from '../../durability/metadata/report.js';
@@ -15,6 +14,7 @@ import type { DiskSet } from '../../disk/disk-set.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import type { Storage } from '../../storage/api/storage.js';
+import { namedFilesOfBlobs } from './blob-paths.js';
 import { checkMetadata, type CheckedMetadata } from './check-metadata.js';
 import { pathsByInode } from './inode-paths.js';
 
@@ -186,17 +186,16 @@ export class CheckJob {
   async #withPaths(findings: readonly Finding[]): Promise<FindingReport[]> {
     const { index, clock } = this.#options;
     const blobs = new Set(findings.flatMap(({ blob, ino }) => (blob !== undefined && ino === undefined ? [blob] : [])));
-    const files = await filesOfBlobs({ view: index, pause: () => clock.yield() }, blobs);
+    const files = await namedFilesOfBlobs(index, clock, blobs, PATHS_MAX);
     const inos = new Set<number>();
     for (const { ino, parent } of findings) for (const each of [ino, parent]) if (each !== undefined) inos.add(each);
-    for (const each of files.values()) for (const ino of each) inos.add(ino);
     const paths = await pathsByInode(index, clock, [...inos]);
     return findings.map((finding) => {
       const { ino, parent, name, blob } = finding;
       const folder = parent === undefined ? undefined : paths.get(parent);
       if (folder !== undefined && name !== undefined) return { ...finding, paths: [folder === '' ? name : `${folder}/${name}`] };
-      const of = ino !== undefined ? [ino] : blob !== undefined ? (files.get(blob) ?? []) : [];
-      return { ...finding, paths: of.slice(0, PATHS_MAX).flatMap((each) => paths.get(each) ?? []) };
+      const of = ino !== undefined ? [{ path: paths.get(ino) }] : blob !== undefined ? (files.get(blob) ?? []) : [];
+      return { ...finding, paths: of.flatMap(({ path }) => path ?? []) };
     });
   }
 }

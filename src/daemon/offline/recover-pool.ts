@@ -19,7 +19,6 @@ import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js'
 import { checkRoom } from '../../base/free-space.js';
 import type { Log } from '../../base/log.js';
 import type { Disk } from '../../disk/device/disk.js';
-import { filesOfBlobs } from '../../durability/check/files.js';
 import { isActive } from '../../durability/jobs/progress.js';
 import { relocate, type RelocateReport } from '../../durability/recover/relocate.js';
 import { discardUnknown, finishRestore, isRestoring, restoreRows } from '../../durability/recover/restore.js';
@@ -36,11 +35,11 @@ import type { ExportAbout } from '../../index/export-format.js';
 import { featuresOf } from '../../index/schema/pool-rows.js';
 import { nativeEnvironment, type PoolEnvironment } from '../pool/environment.js';
 import { ensureFolder, exists, renameDurably, type Folders } from '../config/folders.js';
-import { pathsByInode } from '../jobs/inode-paths.js';
 import { DiscardedChanges } from './discarded-changes.js';
 import type { Pool } from '../pool/pool.js';
 import type { PoolDefinition } from '../config/pool-definition.js';
 import { aboutView, writeFileDurably } from '../jobs/backup-job.js';
+import { namedFilesOfBlobs } from '../jobs/blob-paths.js';
 import { openPool, type PoolOptions } from '../pool/open-pool.js';
 import { OptionalFeatures } from '../pool/optional-features.js';
 import { highestEpoch, RecoveryDisks } from './recovery-disks.js';
@@ -354,11 +353,8 @@ export class Recovery {
   }
 
   async #filesOf({ index }: Pool, blobs: readonly number[]): Promise<string[]> {
-    const { clock } = this.#environment;
-    const files = await filesOfBlobs({ view: index, pause: () => clock.yield() }, new Set(blobs));
-    const inos = [...new Set([...files.values()].flat())];
-    const paths = await pathsByInode(index, clock, inos);
-    return inos.map((ino) => paths.get(ino) ?? `inode ${ino}, which has no name`).sort();
+    const files = [...(await namedFilesOfBlobs(index, this.#environment.clock, new Set(blobs), Infinity)).values()].flat();
+    return [...new Set(files.map(({ ino, path }) => path ?? `inode ${ino}, which has no name`))].sort();
   }
 }
 

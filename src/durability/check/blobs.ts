@@ -7,6 +7,7 @@ import type { BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import { plural } from '../../base/plural.js';
 import { decodeEndangered, decodeReferences, encodeEndangered, encodeReferences } from '../../index/schema/blob-rows.js';
+import { SAVED_GENERATION } from '../../index/schema/snapshot-rows.js';
 import {
   blobKey,
   endangeredKey,
@@ -102,18 +103,20 @@ export async function checkBlobs(reading: Reading, findings: Findings, options: 
 }
 
 async function countExtents(reading: Reading, findings: Findings, run: Run): Promise<void> {
-  for await (const { ino, extent } of extents(reading)) {
+  for await (const { ino, generation, extent } of extents(reading)) {
     if (extent.kind !== 'blob' || !run.covers(extent.blob)) continue;
     const { blob, blobOffset, offset, bytes } = extent;
     const at = run.indexOf(blob);
-    const where = `${bytes} bytes of file ${ino} at offset ${offset}`;
+    const isSaved = generation >= SAVED_GENERATION;
+    const where = `${bytes} bytes of file ${ino} at offset ${offset}${isSaved ? ' in a snapshot' : ''}`;
+    const place = isSaved ? { blob } : { ino, blob };
     if (at < 0) {
-      findings.add('blob-missing', { ino, blob }, `${where} are in blob ${blob}, which is not in the index: reading them fails with EIO`);
+      findings.add('blob-missing', place, `${where} are in blob ${blob}, which is not in the index: reading them fails with EIO`);
       continue;
     }
     run.references[at] = (run.references[at] ?? 0) + 1;
     if (blobOffset + bytes > (run.bytes[at] ?? 0))
-      findings.add('extent-outside', { ino, blob }, `${where} are mapped past the end of blob ${blob}: reading them fails with EIO`);
+      findings.add('extent-outside', place, `${where} are mapped past the end of blob ${blob}: reading them fails with EIO`);
   }
 }
 

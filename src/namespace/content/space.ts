@@ -102,6 +102,11 @@ export class Space {
     return this.#knownFreeBytes;
   }
 
+  /** True if the index may grow, by the last measurement. */
+  get indexHasRoom(): boolean {
+    return this.freeBytes > 0 || this.#indexSpace.available;
+  }
+
   /** The reason why nothing can be stored, if that is not a lack of space. */
   get refusal(): OperatingError | undefined {
     return this.#capacity.refusal;

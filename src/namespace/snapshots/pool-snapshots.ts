@@ -5,6 +5,7 @@ import type { Background } from '../../base/async/background.js';
 import { NAME_BYTES_MAX } from '../../base/limits.js';
 import { encodeSnapshot, snapshotKey } from '../../index/schema/snapshot-rows.js';
 import type * as api from '../api/snapshots.js';
+import type { Space } from '../content/space.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { SNAPSHOT_RETRY_MS, SNAPSHOTS_MAX } from '../limits.js';
 import type { ObjectChanges } from '../objects/object-changes.js';
@@ -25,6 +26,7 @@ export type PoolSnapshotsOptions = SnapshotFilesOptions &
     readonly activeInodes: ActiveInodes;
     readonly scheduler: CommitScheduler;
     readonly writeBack: Pick<WriteBack, 'room'>;
+    readonly space: Pick<Space, 'indexHasRoom'>;
     readonly background: Background;
     readonly stopped: () => boolean;
   };
@@ -50,6 +52,7 @@ export class PoolSnapshots implements api.SnapshotStore {
   constructor(options: PoolSnapshotsOptions) {
     this.#options = options;
     this.#set = options.metadataStore.snapshots;
+    this.#set.indexHasRoom = () => options.space.indexHasRoom;
     this.#release = new SnapshotRelease(options.metadataStore, options.clock, options.stopped);
   }
 

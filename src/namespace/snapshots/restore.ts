@@ -5,9 +5,9 @@
  */
 import { must } from '../../base/assert.js';
 import type { Clock, Time } from '../../base/async/clock.js';
-import { asOperatingError, ignoreFailure, refuse, type ErrnoName } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, refuse, type ErrnoName, isErrno } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
-import { changedInode, INODE_HAD_NAMES, ROOT_INO, type InodeRow } from '../../index/schema/inode-row.js';
+import { changedInode, INODE_HAD_NAMES, ROOT_INO, type InodeRow, hasName } from '../../index/schema/inode-row.js';
 import { isDirectory, S_IFDIR } from '../api/modes.js';
 import { CONTROL_NAME, type Ino } from '../api/namespace.js';
 import type { RestoreOptions, RestoreProgress, Snapshot } from '../api/snapshots.js';
@@ -36,7 +36,7 @@ export interface RestoreParts extends CopierParts {
 }
 
 /** These concern one path, so the restore continues with the next. */
-const PATH_ERRORS: ReadonlySet<ErrnoName> = new Set(['EPERM', 'EISDIR', 'ENOTDIR', 'ENOENT', 'EXDEV']);
+const PATH_ERRORS: ReadonlySet<ErrnoName> = new Set(['EPERM', 'EISDIR', 'ENOTDIR', 'ENOENT', 'EEXIST', 'EILSEQ', 'EINVAL', 'ENAMETOOLONG']);
 /** The steps between two yields. */
 const YIELD_STEPS = 8;
 
@@ -196,7 +196,7 @@ export class Restore {
     const copy = this.#copies.get(source.ino);
     if (copy !== undefined && --copy.left === 0) this.#copies.delete(source.ino);
     const other = isIntact ? source.ino : copy?.ino;
-    if (other !== undefined && (await this.#step((change, now) => this.#link(change, other, place, now)))) return;
+    if (other !== undefined && (await this.#linked(other, place))) return;
     const ino = await this.#copy(source, place);
     if (source.links > 1 && copy === undefined && this.#copies.size < RESTORED_LINKS_MAX)
       this.#copies.set(source.ino, { ino, left: source.links - 1 });
@@ -205,10 +205,18 @@ export class Restore {
   }
 
   /** Gives a file one more name. Returns false if it cannot have this one, so that a copy is needed. */
+  async #linked(ino: Ino, place: Place): Promise<boolean> {
+    return this.#step((change, now) => this.#link(change, ino, place, now)).catch((error: unknown) => {
+      // Locked files and those in versioned buckets take no further names.
+      if (isErrno(error, 'EPERM')) return false;
+      throw error;
+    });
+  }
+
   async #link(change: MetadataTransaction, ino: Ino, place: Place, now: Time): Promise<boolean> {
     const row = await change.inode(ino);
     const quota = change.quotas.effective((await directory(change, place.parent)).quota);
-    if (row === undefined || row.links === 0 || row.links >= LINKS_MAX || change.quotas.effective(row.quota) !== quota) return false;
+    if (row === undefined || !hasName(row) || row.links >= LINKS_MAX || change.quotas.effective(row.quota) !== quota) return false;
     if ((await change.dirent(place.parent, place.name))?.ino === ino) return true;
     await this.#publish(change, changedInode(row, { links: row.links + 1, flags: row.flags | INODE_HAD_NAMES }), place, now);
     return true;

@@ -5,7 +5,7 @@ import type { IndexStore, Range, Row } from '../../index/api/index-store.js';
 import { compareKeys, keyAfter, prefixEnd } from '../../index/kv/keys.js';
 import { decodeDirent, type DirentRow } from '../../index/schema/dirent-row.js';
 import type { Extent } from '../../index/schema/extent-row.js';
-import { decodeInode, type InodeRow } from '../../index/schema/inode-row.js';
+import { decodeInode, type InodeRow, hasName } from '../../index/schema/inode-row.js';
 import {
   decodeSavedRange,
   decodeSavedRow,
@@ -17,7 +17,6 @@ import {
 import { direntKey, extentRange, inodeKey } from '../../index/schema/tables.js';
 import { extentOfRow, type ContentId } from '../content/content.js';
 import { clipped, savedContent, savedIn, slices, without, type Span } from '../content/saved-ranges.js';
-import { isNamed } from '../transactions/snapshot-set.js';
 
 export type Source = Pick<IndexStore, 'get' | 'scan'>;
 
@@ -106,7 +105,7 @@ export class SavedState {
   async inode(ino: number): Promise<InodeRow | undefined> {
     const value = ino < this.id ? await this.get(inodeKey(ino)) : undefined;
     const row = value && decodeInode(ino, value);
-    return isNamed(row) ? row : undefined;
+    return row !== undefined && hasName(row) ? row : undefined;
   }
 
   async dirent(parent: number, name: string): Promise<DirentRow | undefined> {

@@ -18,7 +18,7 @@ import type { Transaction, Range, Row, IndexStore } from '../../index/api/index-
 import { encodeEndangered, encodeLocationRow, encodeReferences, referencesOf } from '../../index/schema/blob-rows.js';
 import type { DirentRow } from '../../index/schema/dirent-row.js';
 import { decodeDirent, encodeDirent, encodeOrder } from '../../index/schema/dirent-row.js';
-import type { InodeRow } from '../../index/schema/inode-row.js';
+import { type InodeRow, hasName } from '../../index/schema/inode-row.js';
 import { decodeInode, draftOf, encodeInode } from '../../index/schema/inode-row.js';
 import { objectKey, objectPartsKey } from '../../index/schema/object-rows.js';
 import { encodeQuota } from '../../index/schema/quota-row.js';
@@ -308,9 +308,19 @@ export class MetadataTransaction implements Transaction {
     return when(isCharged ? this.#chargeQuotas() : undefined, () =>
       when(this.#references && each(this.#references, ([blob, count]) => this.#settle(blob, count)), () => {
         this.#putRows();
-        return this.#saver?.save(this.#metadataStore.index, this.#tx);
+        return this.#saver?.save(this.#metadataStore.index, this.#tx, this.#mayGrowIndex());
       }),
     );
+  }
+
+  /**
+   * Under a snapshot, removing a name or changing attributes frees nothing and makes the index grow. That must leave room for deleting the
+   * snapshot. Writes have asked for room earlier, and cleaning up must always go on.
+   */
+  #mayGrowIndex(): boolean {
+    if (this.snapshots.indexHasRoom()) return true;
+    const rows = [...this.inodes.values()];
+    return this.names.size === 0 && (this.contents.length > 0 || !rows.some((row) => row !== undefined && hasName(row)));
   }
 
   #putRows(): void {

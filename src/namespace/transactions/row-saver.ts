@@ -3,6 +3,7 @@
  * inode is younger than the snapshot. Older snapshots share it, unless they have a saved row of their own.
  */
 import { DecodeError } from '../../base/data/bytes.js';
+import { OperatingError } from '../../base/errors.js';
 import type { IndexStore, Transaction } from '../../index/api/index-store.js';
 import { KeyReader } from '../../index/kv/keys.js';
 import { changeKey, encodeSavedRow, SAVED_TABLES, savedRowKey, savedRowRange } from '../../index/schema/snapshot-rows.js';
@@ -38,12 +39,19 @@ export class RowSaver {
     if (this.#keys.set(own.toString('latin1'), own).size > size) this.entryBytes += SAVED_ROW_BYTES + 3 * key.length;
   }
 
-  /** Runs after the transaction's last write. */
-  async save(committed: Pick<IndexStore, 'get' | 'scan'>, tx: Transaction): Promise<void> {
+  /**
+   * Runs after the transaction's last write.
+   * @throws OperatingError ENOSPC if a row must be saved, and `hasRoom` is false
+   */
+  async save(committed: Pick<IndexStore, 'get' | 'scan'>, tx: Transaction, hasRoom: boolean): Promise<void> {
     const { id } = this;
     for (const key of this.#keys.values()) {
       // A row that was saved for a later snapshot, which is deleted now, serves this one too.
       if ((await committed.scan(savedRowRange(key, id, 1))).length > 0) continue;
+      if (!hasRoom)
+        throw new OperatingError('ENOSPC', 'the pool is too full to save the change for its snapshots', {
+          hint: 'Delete a snapshot, or add a disk.',
+        });
       tx.put(savedRowKey(key, id), encodeSavedRow(await committed.get(key)));
       tx.put(changeKey(id, key), encodeNumber(0));
     }

@@ -3,7 +3,7 @@ import { LRUCache } from 'lru-cache';
 import { DecodeError } from '../../base/data/bytes.js';
 import type { IndexStore, Row } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
-import { decodeInode, INODE_HIDDEN, type InodeRow } from '../../index/schema/inode-row.js';
+import { decodeInode, type InodeRow, hasName } from '../../index/schema/inode-row.js';
 import {
   decodeSavedRow,
   decodeSnapshot,
@@ -25,11 +25,6 @@ export interface Viewer {
   readonly size: number;
 }
 
-/** Returns true if the inode has a name. */
-export function isNamed(row: InodeRow | undefined): row is InodeRow {
-  return row !== undefined && row.links > 0 && (row.flags & INODE_HIDDEN) === 0;
-}
-
 export class SnapshotSet {
   /** In order of their ids. */
   live: readonly SnapshotRow[] = [];
@@ -40,6 +35,8 @@ export class SnapshotSet {
   totals: SnapshotTotals = { lastSlot: 0, savedBytes: 0 };
   /** Is called when a commit has saved inline data that is worth packing, with its key in the packer's queue. */
   onPackable: (key: Buffer, bytes: number) => void = () => undefined;
+  /** Returns false if the disks have only the room left that deletions need. */
+  indexHasRoom: () => boolean = () => true;
   /** These stay true until the set of snapshots changes. */
   readonly #viewers = new LRUCache<string, readonly Viewer[]>({ max: VIEWED_CONTENTS_MAX });
 
@@ -142,7 +139,7 @@ function savedInode(row: Row): { id: number; value: Buffer | undefined } {
 function sizeShown(ino: number, generation: number, value: Buffer): number {
   try {
     const row = decodeInode(ino, value);
-    return isNamed(row) && row.generation === generation ? row.size : 0;
+    return hasName(row) && row.generation === generation ? row.size : 0;
   } catch (error) {
     if (!(error instanceof DecodeError)) throw error;
     return FILE_BYTES_MAX;

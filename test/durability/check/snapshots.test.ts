@@ -2,6 +2,7 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { systemClock } from '../../../src/base/async/clock.js';
+import { pathsOfBlobs } from '../../../src/daemon/jobs/blob-paths.js';
 import { check, repair } from '../../../src/durability/check/check.js';
 import { tableRange, TABLES } from '../../../src/index/schema/tables.js';
 import { MetadataStore } from '../../../src/namespace/transactions/metadata-store.js';
@@ -77,4 +78,13 @@ void t.test('an entry whose inode was not saved is reported', async (test) => {
   );
   await pool.index.transact((tx) => tx.delete(key));
   test.same((await check({ index: pool.index, clock: systemClock })).counts, { 'snapshot-entry': 1, 'snapshot-change': 1 });
+});
+
+void t.test('damaged data is named by its path in the snapshot, and in the live tree only if that still has it', async (test) => {
+  const { pool } = await poolWithSnapshot(test);
+  const paths: string[] = [];
+  for (const blob of [...pool.storage.blobs.keys()].slice(0, 5))
+    paths.push((await pathsOfBlobs(pool.index, systemClock, new Set([blob]), 9)).join());
+  const saved = '.ostraka/snapshots/one';
+  test.same(paths.sort(), [`${saved}/changed`, `${saved}/changed,changed`, `${saved}/removed`, `${saved}/removed`, 'changed']);
 });

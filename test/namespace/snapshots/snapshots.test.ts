@@ -7,6 +7,7 @@ import type { Difference } from '../../../src/namespace/api/snapshots.js';
 import { checkRows } from '../check.js';
 import { codeOf, collect, countScanned, O_RDWR, openPool, pattern, ROOT, root, rowsByTable, writeFile, type Pool } from '../fixture.js';
 import { MemoryStorage } from '../memory-storage.js';
+import { BucketRig } from '../objects/fixture.js';
 import { asCopied, bytesOf, readLive, readSnapshot } from './trees.js';
 
 const KiB = 1024;
@@ -176,9 +177,12 @@ void t.test('the space that each snapshot holds is what its deletion frees, also
   test.equal(snapshots.savedBytes, 10 * 64 * KiB);
   test.same([await snapshots.freedBytes(first), await snapshots.freedBytes(second)], [2 * 64 * KiB, 4 * 64 * KiB]);
 
+  await add('young', 1);
   storage.capacityBytes = storage.usedBytes;
+  storage.indexRoom = 0;
   await namespace.space.refresh(true);
   test.equal(await codeOf(() => snapshots.create('third')), 'ENOSPC');
+  await namespace.unlink(ROOT, 'young', root);
   await remove(pool, 'second');
   test.equal(storage.usedBytes, 6 * 64 * KiB);
   test.equal(await snapshots.freedBytes(first), 3 * 64 * KiB);
@@ -231,4 +235,37 @@ void t.test('a restore replaces what differs, keeps what is new, and reports wha
   await namespace.snapshots.restore(snapshot, ['blocked'], ['made', 'here']);
   test.equal((await readLive(namespace)).get('/made/here')?.content, before.get('/blocked')?.content);
   await checkRows(pool.index);
+});
+
+void t.test('when the index cannot grow, a file that a snapshot shows stays until the snapshot is deleted', async (test) => {
+  const pool = await openPool(test);
+  const { namespace, storage } = pool;
+  const ino = await writeFile(namespace, ROOT, 'file', pattern(100_000, 1));
+  await namespace.snapshots.create('one');
+  storage.indexRoom = 0;
+  await namespace.space.refresh(true);
+  test.equal(await codeOf(() => namespace.unlink(ROOT, 'file', root)), 'ENOSPC');
+  test.equal(await codeOf(() => namespace.setattr(ino, { mode: 0o600 }, root)), 'ENOSPC');
+  await remove(pool, 'one');
+  await namespace.unlink(ROOT, 'file', root);
+  await collect(pool);
+  test.equal(storage.usedBytes, 0);
+});
+
+void t.test('a restore into a versioned bucket keeps the version that it replaces, and leaves locked files alone', async (test) => {
+  const rig = await BucketRig.open(test);
+  const { namespace } = rig.pool;
+  const lock = { retention: undefined, legalHold: true };
+  await rig.put('key', 'first');
+  await rig.put('locked', 'first');
+  await namespace.link(await rig.existing('key'), rig.bucket.directory, 'link', root);
+  const snapshot = await namespace.snapshots.create('one');
+  await namespace.unlink(rig.bucket.directory, 'link', root);
+  await rig.store.buckets.setVersioning(rig.bucket, { state: 'enabled', objectLock: true });
+  await rig.put('key', 'second');
+  await rig.put('locked', 'second', { lock });
+  test.match(await namespace.snapshots.restore(snapshot, [], []), { files: 2, failed: 1 });
+  test.same((await Promise.all(['key', 'link', 'locked'].map((key) => rig.get(key)))).map(String), ['first', 'first', 'second']);
+  test.equal((await rowsByTable(rig.pool.index)).get('V')?.length, 3);
+  await checkRows(rig.pool.index);
 });
