@@ -7,7 +7,7 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { taskPages } from '../../src/cli/pools/snapshot-pages.js';
+import { taskPages } from '../../src/cli/shared/snapshot-pages.js';
 import type { ControlClient } from '../../src/daemon/client/control-client.js';
 import type { ControlRequest } from '../../src/daemon/control/control-protocol.js';
 import { Janitor } from '../support/janitor.js';
