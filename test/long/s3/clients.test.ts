@@ -197,14 +197,20 @@ t.test('AWS CLI with versions and locks', { skip: lacksS3Program('aws') }, async
   t.equal(await api('list-object-versions', ...bucket, '--page-size', '1', '--query', 'Versions[].Size'), `5000\n${40 * MiB + 1}\n`);
 });
 
+/** Returns a time between all earlier and all later changes. The clock of files may lag by a tick of the kernel. */
+async function momentBetween(): Promise<number> {
+  const moment = Date.now() + 1;
+  await until('the clock has advanced', async () => Date.now() > moment + 50);
+  return moment;
+}
+
 t.test('rclone reads a versioned bucket as it was', { skip: lacksS3Program('rclone') }, async (t) => {
   await listen('http');
   const rclone = client('rclone', '--retries', '1', '--low-level-retries', '1', '--s3-list-chunk', '7');
   await rclone('mkdir', 'pool:rclone-versions');
   t.match(await rclone('backend', 'versioning', 'pool:rclone-versions', 'Enabled'), /Enabled/);
   await rclone('sync', source, 'pool:rclone-versions');
-  const before = Math.ceil(Date.now() / 1000) * 1000;
-  await until('a later second has begun', async () => Date.now() > before + 1100);
+  const before = await momentBetween();
   await writeFile(pool.at('rclone-versions/a.txt'), 'encrypted');
   await rm(pool.at('rclone-versions/many'), { recursive: true });
   await rclone('delete', 'pool:rclone-versions/a');
@@ -252,7 +258,8 @@ t.test(
     await client('rclone')('delete', 'pool:vault');
     await t.rejects(client('rclone', '--retries', '1')('purge', 'pool:vault'), /AccessDenied/);
     await client('rclone')('copy', '--s3-version-at', new Date(before).toISOString(), 'pool:vault/repo', pool.scratch('repo'));
-    await restic('--repo', pool.scratch('repo'), 'restore', 'latest', '--target', pool.scratch('rescued'));
+    // The purge has removed the delete markers, so the old lock files are back.
+    await restic('--repo', pool.scratch('repo'), '--no-lock', 'restore', 'latest', '--target', pool.scratch('rescued'));
     t.same(await digests(pool.scratch('rescued')), await digests(source));
   },
 );

@@ -23,6 +23,11 @@ function keepingLast(format: (date: Date) => string): (time: Pick<Time, 'seconds
 export const xmlTime = keepingLast((date) => date.toISOString());
 export const httpTime = keepingLast((date) => date.toUTCString());
 
+/** Clients such as rclone order and name versions by their times, so these need the milliseconds. */
+export function preciseXmlTime(time: Time): string {
+  return new Date(shownSeconds(time) * 1000 + Math.floor(time.nanoseconds / 1e6)).toISOString();
+}
+
 export const quoted = (etag: string): string => `"${etag}"`;
 
 /** Clients send ETags with and without quotes. */

@@ -1,10 +1,11 @@
 /** Lists the objects, the versions and the multipart uploads of a bucket. */
 import { Buffer, isUtf8 } from 'node:buffer';
+import type { Time } from '../../../base/async/clock.js';
 import type { Listing, ListOptions, ObjectSummary, ListedVersion } from '../../../namespace/api/object-store.js';
 import { versionIdText } from '../../../namespace/api/version-ids.js';
 import type { S3Response } from '../api/exchange.js';
 import { choiceOf, invalidArgument, pageSizeOf, type BucketCall } from '../calls/call.js';
-import { urlEncoded, userXml, xmlTime } from '../calls/formats.js';
+import { preciseXmlTime, urlEncoded, userXml, xmlTime } from '../calls/formats.js';
 import { element, group, xmlDocument } from '../protocol/xml.js';
 import { versionOf } from '../versions/naming.js';
 import { parseUploadId, uploadIdText, uploadXml } from './uploads.js';
@@ -44,11 +45,11 @@ class Page {
   }
 
   /** @param shared the elements that are the same for every object */
-  objects(name: string, objects: readonly ObjectSummary[], shared: string): string {
+  objects(name: string, objects: readonly ObjectSummary[], shared: string, timeText: (time: Time) => string = xmlTime): string {
     const end = `</Size>${shared}<StorageClass>STANDARD</StorageClass></${name}>`;
     let xml = '';
     for (const { key, modified, etag, size } of objects) {
-      xml += `<${name}>${this.key('Key', key)}<LastModified>${xmlTime(modified)}</LastModified>`;
+      xml += `<${name}>${this.key('Key', key)}<LastModified>${timeText(modified)}</LastModified>`;
       xml += `<ETag>&quot;${etag}&quot;</ETag><Size>${size}${end}`;
     }
     return xml;
@@ -108,10 +109,10 @@ export async function listObjectsV2(call: BucketCall): Promise<S3Response> {
   return { xml };
 }
 
-function versionXml(page: Page, item: ListedVersion, owner: string): string {
+function versionXml(page: Page, item: ListedVersion, owner: string, timeText: (time: Time) => string): string {
   const shared = element('VersionId', versionIdText(item.version)) + element('IsLatest', item.isLatest) + owner;
-  if (!item.isMarker) return page.objects('Version', [item], shared);
-  return group('DeleteMarker', page.key('Key', item.key), element('LastModified', xmlTime(item.modified)), shared);
+  if (!item.isMarker) return page.objects('Version', [item], shared, timeText);
+  return group('DeleteMarker', page.key('Key', item.key), element('LastModified', timeText(item.modified)), shared);
 }
 
 export async function listObjectVersions(call: BucketCall): Promise<S3Response> {
@@ -122,6 +123,7 @@ export async function listObjectVersions(call: BucketCall): Promise<S3Response> 
   if (versionMarker !== '' && marker === '') throw invalidArgument('version-id-marker', versionMarker, 'requires a key-marker');
   const { versions, prefixes, next } = await store.versions.list(bucket, { ...page.options(marker), afterVersion });
   const owner = userXml('Owner', bucket.owner);
+  const timeText = bucket.versioning === undefined ? xmlTime : preciseXmlTime;
   const xml = xmlDocument(
     'ListVersionsResult',
     element('Name', bucket.name),
@@ -131,7 +133,7 @@ export async function listObjectVersions(call: BucketCall): Promise<S3Response> 
     page.key('NextKeyMarker', next?.key),
     // After a common prefix any version will do, and some clients need one.
     element('NextVersionIdMarker', next && versionIdText(next.version ?? 0)),
-    versions.map((item) => versionXml(page, item, owner)).join(''),
+    versions.map((item) => versionXml(page, item, owner, timeText)).join(''),
     page.prefixes(prefixes),
   );
   return { xml };

@@ -4,6 +4,7 @@ import { createPresignedPost } from '@aws-sdk/s3-presigned-post';
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { BYPASS_SETTING } from '../../../../src/frontend/s3/api/object-lock.js';
+import { toMs } from '../../../../src/namespace/api/locks.js';
 import { codeOf, ServedRig } from '../operations/fixture.js';
 
 const rig = await ServedRig.open(t);
@@ -124,6 +125,9 @@ t.test('a listing of versions has the same items with any page size', async (t) 
       markers = { KeyMarker: decodeURIComponent(page.NextKeyMarker ?? ''), VersionIdMarker: page.NextVersionIdMarker };
     }
   }
+  const [listed] = (await s3.listObjectVersions({ Bucket, MaxKeys: 1 })).Versions ?? [];
+  const { modified } = must(await rig.objects.store.head(must(buckets.get(Bucket), Bucket), 'a'), 'the key exists');
+  t.equal(listed?.LastModified?.getTime(), toMs(modified), 'the time has milliseconds');
   for (const size of [1, 2, 1000]) {
     t.same(await list(size), wanted.toSorted());
     t.same(await list(size, '/'), [...wanted.filter((item) => !item.includes('/')), 'b/', 'd/'].sort());
