@@ -1,7 +1,9 @@
 /** Tests locks on a real mount, as root and with ordinary programs: `ostraka lock`, chattr(1), earlier descriptors and mappings. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { appendFile, mkdir, open, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
 import t from 'tap';
-import { TestPool } from '../support/pool.js';
+import { TestPool, until } from '../support/pool.js';
 import { run } from '../support/run.js';
 import { longOnly } from '../support/tier.js';
 
@@ -26,11 +28,19 @@ t.test('ostraka lock protects a tree from root, and keeps the dirty pages of an 
   await writeFile(pool.at('other'), 'other');
   const early = await open(pool.at('top/tree/open'), 'w+');
   await early.write('before');
+  // Starting a program closes its copies of our descriptors, which writes their files back. The pages of another process stay dirty.
+  const cat = spawn('sh', ['-c', 'exec cat >>"$0"', pool.at('top/tree/f')]);
+  const exited = once(cat, 'exit');
+  t.teardown(() => void cat.stdin.end());
+  cat.stdin.write(', ');
+  await until('cat has written', async () => (await stat(pool.at('top/tree/f'))).size === 6);
   t.match(await pool.json(['lock', pool.at('top/tree'), '--until', '1h']), { locked: true, retention: { mode: 'governance' }, changed: 4 });
   t.equal((await stat(pool.at('top/tree/open'))).size, 6);
   await t.rejects(early.write('after'), EPERM);
   await t.rejects(early.truncate(0), EPERM);
   t.equal((await early.read(Buffer.alloc(100), 0, 100, 0)).bytesRead, 6, 'the descriptor can still read');
+  cat.stdin.end();
+  t.same(await exited, [0, null]);
   await early.sync();
   await early.close();
   for (const command of [
@@ -52,7 +62,7 @@ t.test('ostraka lock protects a tree from root, and keeps the dirty pages of an 
     await shell(
       'chattr +i top/tree/f && chattr -i top/tree/f && echo new >top/tree/new && rm top/tree/new && sync -f . && cat top/tree/f top/tree/open && ls top/tree',
     ),
-    'keptbeforeempty\nf\nopen\n',
+    'kept, beforeempty\nf\nopen\n',
   );
   t.match(await refusal('lock', pool.at('top/tree'), '--until', '1min'), /only be extended.*--bypass-governance/);
   t.match(await refusal('lock', pool.at('other'), '--until', '2001-01-01', '--compliance'), /not in the future/);
@@ -74,7 +84,7 @@ source = os.open(sys.argv[2], os.O_RDONLY)
 os.write(fd, b'-' * 8192)
 mapping = mmap.mmap(fd, 8192)
 mapping[:5] = b'early'
-subprocess.run(['chattr', '+i', path], check=True)
+fcntl.ioctl(fd, 0x40086602, (0x10).to_bytes(8, 'little'))  # chattr +i, without a close that would write the pages back
 print(outcome(lambda: os.posix_fallocate(fd, 0, 9999)), outcome(lambda: os.copy_file_range(source, fd, 5, 0, 0)))
 mapping[:5] = b'later'
 print(content(), outcome(lambda: os.fsync(fd)))

@@ -3,9 +3,11 @@ import t from 'tap';
 import { seededRandom, systemClock, type Clock } from '../../../src/base/async/clock.js';
 import { check } from '../../../src/durability/check/check.js';
 import { changedInode, type InodeRow } from '../../../src/index/schema/inode-row.js';
+import { NO_DIRECTORY, NO_END } from '../../../src/index/schema/lock-rows.js';
 import { toMs, type LockChange } from '../../../src/namespace/api/locks.js';
 import type { Caller, Ino } from '../../../src/namespace/api/namespace.js';
 import { clearRange } from '../../../src/namespace/content/content.js';
+import { lockedBelowUntilMs } from '../../../src/namespace/transactions/locked-entries.js';
 import type { MetadataTransaction } from '../../../src/namespace/transactions/metadata-transaction.js';
 import {
   codeOf,
@@ -243,16 +245,19 @@ t.test('packing, quota counting and the collector still work on locked files', a
   await namespace.fsync(other, handle, false);
   await namespace.release(other, handle);
   await namespace.setattr(other, { size: 0 }, root);
+  let small = 0;
+  for (let i = 0; i < 40; i++) small = await writeFile(namespace, b, `small${i}`, pattern(700, 3));
   await lockTree(pool, b, inDays(1, 'compliance'));
+  t.ok((await rowsByTable(pool.index)).has('k'), 'a file waits for the packer');
   t.equal((await rowsByTable(pool.index)).get('g')?.length, 1, 'the old content is still to be dropped');
   await namespace.setQuota(a, { bytesMax: 1 << 20 });
   await namespace.packer.packAll();
   await namespace.idle();
   await collect(pool);
   const rows = await rowsByTable(pool.index);
-  t.same([rows.get('g'), rows.get('k'), rows.get('b')?.length], [undefined, undefined, 1]);
-  t.match(await namespace.quotasAround(file), [[a, { state: 'active', usedBytes: data.length }]]);
-  t.same(await contentOf(namespace, file), data);
+  t.same([rows.get('g'), rows.get('k'), rows.get('b')?.length], [undefined, undefined, 2]);
+  t.match(await namespace.quotasAround(file), [[a, { state: 'active', usedBytes: data.length + 40 * 700 }]]);
+  t.same(await contentOf(namespace, small), pattern(700, 3));
   t.same(await findings(pool), []);
 });
 
@@ -292,4 +297,47 @@ t.test('an unversioned bucket refuses to replace or delete a locked file, but ta
   await pool.namespace.locker.set(await rig.existing('d/key'), undefined, { retention: null, bypassGovernance: true });
   await store.delete(bucket, 'd/key');
   t.ok(await rig.ino('d'), 'a locked directory outlasts its last key');
+});
+
+/** Makes the bucket of `rig` one with Object Lock, and writes a file into it as the mount does. */
+async function vault(test: Test): Promise<{ rig: BucketRig; file: Ino }> {
+  const rig = await BucketRig.open(test);
+  const defaultRetention = { mode: 'compliance', count: 5, unit: 'days' } as const;
+  await rig.store.buckets.setVersioning(rig.bucket, { state: 'enabled', objectLock: true, defaultRetention });
+  return { rig, file: await writeFile(rig.pool.namespace, rig.bucket.directory, 'key', data) };
+}
+
+t.test("a bucket's default retention counts for the pool, and locking the tree makes it bind the mount", async (t) => {
+  const { rig } = await vault(t);
+  const { pool, bucket } = rig;
+  t.ok((await lockedBelowUntilMs(pool.index, NO_DIRECTORY)) > toMs(systemClock.now()) + 4 * DAY_MS);
+  await lockTree(pool, bucket.directory, inDays(1));
+  t.equal(await codeOf(() => pool.namespace.unlink(bucket.directory, 'key', root)), 'EPERM');
+  await rig.put('key', 'newer');
+  t.same(await findings(pool), []);
+});
+
+t.test('a legal hold through S3 first commits what the mount has written', async (t) => {
+  const { rig, file } = await vault(t);
+  const { namespace } = rig.pool;
+  const handle = await namespace.open(file, O_WRONLY, root);
+  await namespace.write(file, handle, 0, Buffer.from('pending'), root);
+  await rig.store.versions.lock(rig.bucket, 'key', { legalHold: true });
+  await namespace.flush(file, handle);
+  t.equal((await rig.get('key'))?.toString('latin1', 0, 7), 'pending');
+  t.equal(await codeOf(() => namespace.write(file, handle, 0, Buffer.from('late'), root)), 'EPERM');
+  t.same(await findings(rig.pool), []);
+});
+
+t.test('the older versions of an append-only file do not inherit the attribute', async (t) => {
+  const { rig, file } = await vault(t);
+  const { namespace, index } = rig.pool;
+  await namespace.locker.set(file, undefined, { appendOnly: true });
+  const handle = await namespace.open(file, O_WRONLY | O_APPEND, root);
+  await namespace.write(file, handle, data.length, Buffer.from('more'), root);
+  await namespace.flush(file, handle);
+  t.equal(await codeOf(() => rig.put('key', 'replaced')), 'EPERM');
+  await namespace.locker.set(file, undefined, { appendOnly: false });
+  t.ok((await lockedBelowUntilMs(index, NO_DIRECTORY)) < NO_END);
+  t.same(await findings(rig.pool), []);
 });
