@@ -65,6 +65,9 @@ async function diff(output: Output, client: ControlClient, from: string, to: str
       await output.drained();
       if (!done) view.show({ label: 'diff', fraction: undefined, secondsLeft: null, details: [plural(count, 'difference')] });
     }
+  } catch (thrown) {
+    const { code, message, hint } = asOperatingError(thrown);
+    throw count === 0 ? thrown : new OperatingError(code, `the diff is incomplete: ${message}`, { hint });
   } finally {
     view.end();
   }
@@ -141,6 +144,11 @@ async function restore(
     const { code, message, path, hint } = asOperatingError(thrown);
     if (code === 'ENOENT' && hint === undefined && totals.files === 0)
       throw new OperatingError(code, message, { path: `/${request.path.join('/')}`, hint: "That is the path from the pool's root." });
+    if ((code === 'EISDIR' || code === 'ENOTDIR') && hint === undefined && totals.files === 0)
+      throw new OperatingError(code, message, {
+        path: `/${request.to.join('/')}`,
+        hint: 'Give another path with --to, including the last name.',
+      });
     if (totals.files === 0) throw thrown;
     throw new OperatingError(code, `the restore is incomplete: ${message}`, {
       path,

@@ -133,6 +133,7 @@ t.test('bad requests are refused, and a hold keeps a snapshot', { skip: longOnly
     [3, /no snapshot "none"/, 'delete', 'none'],
     [2, /older/, 'diff', 'two', 'one'],
     [3, /\/tree\/none/, 'restore', 'one', 'tree/none'],
+    [1, /path: \/tree\n.*--to/, 'restore', 'one', 'tree/acl', '--to', 'tree'],
     [2, /outside the pool/, 'restore', 'one', 'tree', '--to', '/tmp/out'],
     [2, /not in the future/, 'hold', 'one', '--until', '2001-01-01'],
     [2, /--daily/, 'schedule', '--daily', '-1'],

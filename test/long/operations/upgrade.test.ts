@@ -3,14 +3,14 @@
  * OSTRAKA_RELEASE names a directory with an existing build. The release uses this checkout's packages, which is why cli-table3 and
  * picocolors are development dependencies.
  */
-import { mkdtemp, open, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises';
+import { mkdtemp, open, readdir, readFile, rm, stat, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../../src/base/package-root.js';
 import { fingerprint } from '../../daemon/pool/copied-pool.js';
 import { lacking, shell } from '../../support/place.js';
-import { TestPool } from '../../support/pool.js';
+import { exists, TestPool } from '../../support/pool.js';
 import { run, type RunResult } from '../../support/run.js';
 
 const RELEASE = '0fb6daf';
@@ -80,4 +80,16 @@ t.test('files that were only in the journal of a killed daemon of the released v
   await pool.kill9();
   await pool.mount();
   t.same(await Promise.all(names.map((name) => readFile(pool.at(name), 'utf8'))), names);
+});
+
+t.test('snapshots need a restart, after which the kernel drops what it cached of the released /.ostraka', { skip }, async (t) => {
+  const pool = await mountReleased(t);
+  const control = pool.at('.ostraka');
+  await writeFile(pool.at('file'), 'content');
+  t.same([(await stat(control)).mode & 0o777, (await readdir(control)).length, await exists(`${control}/snapshots`)], [0o500, 3, false]);
+  t.match((await pool.ostraka(['snapshot', 'create', pool.name], { mayFail: true })).stderr, /"ostraka restart"/);
+  await pool.ostraka(['restart', pool.name]);
+  await pool.ostraka(['snapshot', 'create', pool.name, 'first']);
+  t.same([(await stat(control)).mode & 0o777, (await readdir(control)).length], [0o555, 4]);
+  t.equal(await readFile(`${control}/snapshots/first/file`, 'utf8'), 'content');
 });

@@ -6,7 +6,7 @@ import { lengthOf } from '../../../base/data/bytes.js';
 import { isErrno, OperatingError } from '../../../base/errors.js';
 import { FUSE_IO_BYTES_MAX, READ_ALONE_BYTES_MAX } from '../../../base/limits.js';
 import { createsExclusively, opensWriteOnly } from '../../../namespace/api/modes.js';
-import type { Attributes, Handle, Ino } from '../../../namespace/api/namespace.js';
+import type { Attributes, Handle, Ino, Namespace } from '../../../namespace/api/namespace.js';
 import { clearPrivileges } from './attribute-operations.js';
 import type { Context, Operation } from './context.js';
 import { isControlInode } from '../session/control-directory.js';
@@ -35,36 +35,31 @@ import {
 } from '../wire/protocol.js';
 import type { Request } from '../wire/request.js';
 
+/** Returns the flags that tell the kernel how to cache a file that is being opened. */
+function cachingOf(namespace: Namespace, ino: Ino, flags: number): number {
+  if (isControlInode(ino)) return isSnapshotInode(ino) ? OpenReplyFlag.KEEP_CACHE : OpenReplyFlag.DIRECT_IO;
+  // All writes pass through the kernel, so its cache stays valid unless a lock has refused some.
+  const kept = namespace.distrustsCache?.(ino) === true ? 0 : OpenReplyFlag.KEEP_CACHE;
+  // On a full pool a write-only descriptor bypasses the page cache, so that `write` itself fails. A shell ignores errors from `close`.
+  // Other descriptors keep the cache, which shared mappings need.
+  return opensWriteOnly(flags) && namespace.full ? kept | OpenReplyFlag.DIRECT_IO : kept;
+}
+
 /** The operations that create and release file handles. */
 export function openOperations(context: Context): Map<number, Operation> {
   const { namespace, outbox, validity, state, priming } = context;
-
-  /**
-   * On a full pool a write-only descriptor bypasses the page cache, so that `write` itself fails. A shell ignores errors from `close`.
-   * Other descriptors keep the cache, which shared mappings need.
-   */
-  function failsAtOnce(flags: number): number {
-    return opensWriteOnly(flags) && namespace.full ? OpenReplyFlag.DIRECT_IO : 0;
-  }
-
-  function keepsCache(ino: Ino): number {
-    return namespace.distrustsCache?.(ino) === true ? 0 : OpenReplyFlag.KEEP_CACHE;
-  }
 
   function open(request: Request): Awaitable<void> {
     const { flags, openFlags } = decodeOpen(request);
     const cleared = (openFlags & OPEN_KILL_SUIDGID) === 0 ? undefined : clearPrivileges(context, request);
     return when(cleared, () =>
       when(namespace.open(request.ino, flags, request), (handle) => {
-        const inSnapshot = isSnapshotInode(request.ino);
         // A snapshot's files share one handle, which needs neither a release nor a record for the next daemon.
-        if (!inSnapshot) {
+        if (!isSnapshotInode(request.ino)) {
           state.opened(handle, request.ino, flags, false, request.number());
           priming.opened(request.ino, handle, flags);
         }
-        // All writes pass through the kernel, so its cache stays valid.
-        const caching = isControlInode(request.ino) && !inSnapshot ? OpenReplyFlag.DIRECT_IO : keepsCache(request.ino) | failsAtOnce(flags);
-        encodeOpen(outbox.memory, outbox.reserve(request, OPEN_OUT_BYTES), handle, caching);
+        encodeOpen(outbox.memory, outbox.reserve(request, OPEN_OUT_BYTES), handle, cachingOf(namespace, request.ino, flags));
       }),
     );
   }
