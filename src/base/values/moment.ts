@@ -48,7 +48,7 @@ function parseMoment(text: string, nowMs: number): number | undefined {
 }
 
 /** @throws OperatingError EINVAL if the end of a protection lies in the past or more than 100 years ahead */
-export function checkEnd(endMs: number, nowMs: number, text = 'the time'): void {
+function checkEnd(endMs: number, nowMs: number, text: string): void {
   const latest = new Date(nowMs);
   latest.setUTCFullYear(latest.getUTCFullYear() + YEARS_AHEAD_MAX);
   if (endMs <= nowMs) throw new OperatingError('EINVAL', `${text} is not in the future`, { hint: `It is now ${formatMoment(nowMs)}.` });
