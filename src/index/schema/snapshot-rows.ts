@@ -2,6 +2,7 @@
  * The rows of snapshots. A snapshot stores nothing when it is taken. The first later change saves what it replaces: an entire row for names,
  * inodes, links and attributes, and a range of bytes for file contents. README.md has the layout and the rules.
  */
+import { Buffer } from 'node:buffer';
 import type { Time } from '../../base/async/clock.js';
 import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
 import type { Range, Row } from '../api/index-store.js';

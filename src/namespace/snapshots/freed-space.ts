@@ -2,6 +2,7 @@
  * Computes what deleting one snapshot would free: the inline data that no older snapshot needs, and the blobs to which nothing else refers.
  * A blob of which a file still uses a part does not count, although repacking may free the rest later.
  */
+import { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
 import type { BlobId } from '../../base/data/ids.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';

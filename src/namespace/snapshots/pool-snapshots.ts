@@ -1,4 +1,5 @@
 /** The snapshots of one pool. This file creates, holds and deletes them, and connects the other parts of this folder. */
+import { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
 import { ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import type { Background } from '../../base/async/background.js';

@@ -1,4 +1,5 @@
 /** Serves the files of one snapshot. It shares the cache, the locations and the pins of blobs with the readers of the live tree (I5). */
+import { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
 import { NAME_BYTES_MAX } from '../../base/limits.js';

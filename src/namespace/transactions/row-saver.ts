@@ -2,6 +2,7 @@
  * Saves the rows that one transaction replaces, for the newest snapshot. A row is saved only once for each snapshot, and not at all if its
  * inode is younger than the snapshot. Older snapshots share it, unless they have a saved row of their own.
  */
+import { Buffer } from 'node:buffer';
 import { DecodeError } from '../../base/data/bytes.js';
 import { OperatingError } from '../../base/errors.js';
 import type { IndexStore, Transaction } from '../../index/api/index-store.js';

@@ -1,4 +1,5 @@
 /** The committed snapshots of a pool, in memory. Transactions ask it whether, and for which snapshot, they must save what they replace. */
+import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
 import { DecodeError } from '../../base/data/bytes.js';
 import type { IndexStore, Row } from '../../index/api/index-store.js';

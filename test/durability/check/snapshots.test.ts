@@ -4,6 +4,7 @@ import { must } from '../../../src/base/assert.js';
 import { systemClock } from '../../../src/base/async/clock.js';
 import { pathsOfBlobs } from '../../../src/daemon/jobs/blob-paths.js';
 import { check, repair } from '../../../src/durability/check/check.js';
+import { RULES } from '../../../src/durability/check/finding.js';
 import { tableRange, TABLES } from '../../../src/index/schema/tables.js';
 import { MetadataStore } from '../../../src/namespace/transactions/metadata-store.js';
 import { checkRows } from '../../namespace/check.js';
@@ -31,6 +32,8 @@ async function removeRow({ index }: Pool, table: keyof typeof TABLES): Promise<v
 
 const damage = ({ index }: Pool, table: keyof typeof TABLES) => damageRow(index, tableRange(TABLES[table], 1));
 
+const seenCodes = new Set<string>();
+
 for (const table of ['snapshot', 'snapshotTotals', 'savedRange', 'change'] as const)
   for (const harm of [damage, removeRow])
     void t.test(`${harm.name}: ${table}`, async (test) => {
@@ -40,6 +43,7 @@ for (const table of ['snapshot', 'snapshotTotals', 'savedRange', 'change'] as co
       await metadataStore.load();
       const report = await repair({ index: pool.index, clock: systemClock, metadataStore });
       test.ok(report.before.total > 0);
+      for (const { code } of report.repaired) seenCodes.add(code);
       test.same(report.after.findings, []);
 
       const next = await openPool(test, { storage: pool.storage, entries: pool.log.entries, epoch: 2 });
@@ -78,6 +82,14 @@ void t.test('an entry whose inode was not saved is reported', async (test) => {
   );
   await pool.index.transact((tx) => tx.delete(key));
   test.same((await check({ index: pool.index, clock: systemClock })).counts, { 'snapshot-entry': 1, 'snapshot-change': 1 });
+  seenCodes.add('snapshot-entry');
+});
+
+void t.test('every rule of snapshots has a case', async (test) => {
+  test.same(
+    Object.keys(RULES).filter((code) => code.startsWith('snapshot-') && !seenCodes.has(code)),
+    [],
+  );
 });
 
 void t.test('damaged data is named by its path in the snapshot, and in the live tree only if that still has it', async (test) => {
