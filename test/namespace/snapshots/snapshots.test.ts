@@ -5,7 +5,20 @@ import { systemClock } from '../../../src/base/async/clock.js';
 import { changedInode } from '../../../src/index/schema/inode-row.js';
 import type { Difference } from '../../../src/namespace/api/snapshots.js';
 import { checkRows } from '../check.js';
-import { codeOf, collect, countScanned, O_RDWR, openPool, pattern, ROOT, root, rowsByTable, writeFile, type Pool } from '../fixture.js';
+import {
+  codeOf,
+  collect,
+  countScanned,
+  O_RDWR,
+  openPool,
+  pattern,
+  ROOT,
+  root,
+  rowsByTable,
+  until,
+  writeFile,
+  type Pool,
+} from '../fixture.js';
 import { MemoryStorage } from '../memory-storage.js';
 import { BucketRig } from '../objects/fixture.js';
 import { asCopied, bytesOf, readLive, readSnapshot } from './trees.js';
@@ -268,4 +281,29 @@ void t.test('a restore into a versioned bucket keeps the version that it replace
   test.same((await Promise.all(['key', 'link', 'locked'].map((key) => rig.get(key)))).map(String), ['first', 'first', 'second']);
   test.equal((await rowsByTable(rig.pool.index)).get('V')?.length, 3);
   await checkRows(rig.pool.index);
+});
+
+void t.test('a file with many saved ranges changes while they move to the older snapshot', async (test) => {
+  const pool = await openPool(test);
+  const { namespace } = pool;
+  const { snapshots } = namespace;
+  const content = pattern(5000, 1);
+  const ino = await writeFile(namespace, ROOT, 'file', content);
+  const older = await snapshots.create('older');
+  await snapshots.create('newer');
+  await write(
+    pool,
+    ino,
+    Array.from({ length: 2000 }, (_, at) => [2 * at, Buffer.of(0)]),
+  );
+  const deleted = snapshots.delete('newer');
+  await until(() => snapshots.deleting > 0);
+  await write(pool, ino, [[3990, pattern(20, 2)]]);
+  test.equal(snapshots.deleting, 1, 'the last ranges had not moved yet');
+  await deleted;
+  await snapshots.released();
+  test.same(await bytesOf(snapshots.tree(older), ino), content);
+  // Each step of this truncation must get past the ranges that are already saved.
+  await namespace.setattr(ino, { size: 1 }, root);
+  test.same(await bytesOf(snapshots.tree(older), ino), content);
 });
