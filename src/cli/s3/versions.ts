@@ -19,7 +19,7 @@ it are listed. A restored version becomes a new version, so nothing is lost.
 
 Example:
   ostraka versions /srv/photos/docs/plan.odt
-  ostraka versions /srv/photos/docs/plan.odt --restore 00065f3a9c1e4b20
+  ostraka versions /srv/photos/docs/plan.odt --restore 00000000000004d2
   ostraka versions /srv/photos/docs/plan.odt --restore null --to ~/old.odt
 `;
 
@@ -27,6 +27,7 @@ interface Options {
   readonly restore?: string;
   readonly to?: string;
   readonly delete?: string;
+  readonly bypassGovernance?: boolean;
 }
 
 type VersionName = ObjectPlace & { readonly id: string };
@@ -39,10 +40,12 @@ export function addVersions(program: Command, { folders, output }: Context): voi
     .option('--restore <ID>', 'make a copy of this version the current one')
     .option('--to <PATH>', 'with --restore: write the version to this new file or into this directory, and leave FILE as it is')
     .addOption(new Option('--delete <ID>', 'delete this version or delete marker permanently').conflicts('restore'))
+    .option('--bypass-governance', 'with --delete: delete a version that is retained in governance mode')
     .option('--json', 'print JSON')
     .addHelpText('after', HELP)
-    .action(async (file: string, { restore, to, delete: removed }: Options, command: Command) => {
+    .action(async (file: string, { restore, to, delete: removed, bypassGovernance = false }: Options, command: Command) => {
       if (to !== undefined && restore === undefined) command.error("error: option '--to <PATH>' needs option '--restore <ID>'");
+      if (bypassGovernance && removed === undefined) command.error("error: option '--bypass-governance' needs option '--delete <ID>'");
       const { directory, rest } = await splitPath(file);
       await withPath(folders, directory, async (client, { pool, ino }) => {
         const place = (await client.request({ verb: 'version-locate', ino, rest })) as ObjectPlace;
@@ -56,7 +59,7 @@ export function addVersions(program: Command, { folders, output }: Context): voi
           output.line(`Restored version ${restore} of ${file} as the new version ${version.id}.`);
           output.result({ ...subject, restored: restore, version });
         } else if (removed !== undefined) {
-          await client.request({ verb: 'version-delete', ...place, id: removed });
+          await client.request({ verb: 'version-delete', ...place, id: removed, bypassGovernance });
           output.line(`Deleted version ${removed} of ${file}.`);
           output.result({ ...subject, deleted: removed });
         } else {

@@ -152,7 +152,7 @@ export const requestSchema = v.variant('verb', [
   /** Makes a copy of a version the current one. → VersionReport of the copy */
   v.strictObject({ verb: v.literal('version-restore'), ...objectFields, id: v.string() }),
   /** → {} */
-  v.strictObject({ verb: v.literal('version-delete'), ...objectFields, id: v.string() }),
+  v.strictObject({ verb: v.literal('version-delete'), ...objectFields, id: v.string(), bypassGovernance: v.boolean() }),
   /** Takes a snapshot. The default name is the time. → SnapshotReport */
   v.strictObject({ verb: v.literal('snapshot-create'), name: v.optional(v.string()) }),
   /** Holds a snapshot until a time in seconds since 1970. → SnapshotReport */

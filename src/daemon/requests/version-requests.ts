@@ -25,7 +25,8 @@ export async function handleVersionRequest(pool: Pool, request: Request<`version
   if (request.verb === 'version-list') return list(store, bucket, request);
   const { key } = request;
   const version = await existingVersion(store, bucket, request);
-  if (request.verb === 'version-delete') return store.delete(bucket, key, { version }).then(() => ({}));
+  if (request.verb === 'version-delete')
+    return store.delete(bucket, key, { version, bypassGovernance: request.bypassGovernance }).then(() => ({}));
   if (request.verb === 'version-read') return read(store, bucket, version, request);
   const restored = await store.versions.restore(bucket, key, version);
   if (restored === undefined) throw noContent(request.id);

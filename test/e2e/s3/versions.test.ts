@@ -44,6 +44,8 @@ t.test('the operator locks a bucket', async (t) => {
   const { VersionId = '' } = await client.send(new PutObjectCommand({ Bucket: 'docs', Key: 'locked', Body: 'x' }));
   t.match((await pool.ostraka(['versions', pool.at('docs')])).stdout, new RegExp(`${VersionId} +locked [^]*governance until`));
   t.match(await refused('versions', pool.at('docs/locked'), '--delete', VersionId), { stderr: /retained in governance mode/ });
+  await pool.ostraka(['versions', pool.at('docs/locked'), '--delete', VersionId, '--bypass-governance']);
+  t.notOk(await exists(pool.at('docs/locked')));
 });
 
 t.test('long lists, odd keys and sparse files', { skip: longOnly }, async (t) => {
