@@ -217,15 +217,13 @@ async function dropFirstExtents(change: MetadataTransaction, content: ContentId)
 /** Deletes the extended attributes of a removed inode. If a snapshot needs more than one step can save, a garbage row stands for the rest. */
 export async function dropXattrs(change: MetadataTransaction, ino: number): Promise<boolean> {
   const garbage = garbageKey(ino, XATTRS_GENERATION);
-  let savedBytes = 0;
   for await (const rows of pages(change, xattrRange(ino)))
     for (const { key, value } of rows) {
-      if (savedBytes > 0 && savedBytes + change.entryBytes > CHANGE_STEP_BYTES) {
+      if (change.isInSnapshot(ino) && change.entryBytes > CHANGE_STEP_BYTES) {
         change.put(garbage, encodeNumber(0));
         return false;
       }
-      change.delete(key);
-      if (change.isInSnapshot(ino)) savedBytes += value.length;
+      change.delete(key, value.length);
     }
   return true;
 }

@@ -112,8 +112,9 @@ export async function unsavedIn(
     // The ranges of a later snapshot that is being deleted serve this one, until they are moved to it.
     for (const holder of [id, ...snapshots.deleted.flatMap((each) => (each.id > id && each.id < below ? each.id : []))]) {
       const saved = await savedIn(from, content, holder, { start, end: reached });
-      ({ reached } = saved);
-      left = without(clipped(left, start, reached), saved.spans);
+      left = without(clipped(left, start, saved.reached), saved.spans);
+      reached = left[CHANGE_STEP_ROWS]?.start ?? saved.reached;
+      left = left.slice(0, CHANGE_STEP_ROWS);
     }
     spans.push(...left);
     if (reached < end) return { spans, reached };

@@ -36,7 +36,17 @@ export interface RestoreParts extends CopierParts {
 }
 
 /** These concern one path, so the restore continues with the next. */
-const PATH_ERRORS: ReadonlySet<ErrnoName> = new Set(['EPERM', 'EISDIR', 'ENOTDIR', 'ENOENT', 'EEXIST', 'EILSEQ', 'EINVAL', 'ENAMETOOLONG']);
+const PATH_ERRORS: ReadonlySet<ErrnoName> = new Set([
+  'EPERM',
+  'EISDIR',
+  'ENOTDIR',
+  'ENOENT',
+  'EEXIST',
+  'EILSEQ',
+  'EINVAL',
+  'ENAMETOOLONG',
+  'EDQUOT',
+]);
 /** The steps between two yields. */
 const YIELD_STEPS = 8;
 
@@ -112,7 +122,8 @@ export class Restore {
   async #step<T>(body: (change: MetadataTransaction, now: Time) => Promise<T>): Promise<T> {
     const { metadataStore, changes, writeBack } = this.parts;
     await this.#pause();
-    await writeBack.room();
+    // A restore stores no blob, and may be what frees space on a pool that overwrites have filled.
+    if (!metadataStore.snapshots.indexHasRoom()) await writeBack.room();
     return changes.commit((change, now) => {
       checkLive(metadataStore, this.snapshot);
       return body(change, now);
@@ -140,7 +151,11 @@ export class Restore {
     for await (const entry of this.#paths.entries(source.ino)) {
       const place = { parent: ino, name: entry.name, path: [...path, entry.name] };
       const row = await this.#source(entry.ino);
-      await this.#trying(place.path, () => this.#restore(row, place));
+      await this.#trying(place.path, async () => {
+        // The entry would hide the mount's own directory, and with it the snapshots.
+        if (ino === ROOT_INO && source.ino !== ROOT_INO && entry.name === CONTROL_NAME) refuse('EINVAL', 'the name is reserved');
+        await this.#restore(row, place);
+      });
     }
     // A deletion of the snapshot may have shortened the listing.
     checkLive(this.parts.metadataStore, this.snapshot);
@@ -181,8 +196,11 @@ export class Restore {
 
   /** Returns true if the inode itself is still in the live tree, as the snapshot shows it. */
   async #isUnchanged(source: InodeRow): Promise<boolean> {
+    const { activeInodes, changes } = this.parts;
+    if (activeInodes.get(source.ino)?.openForWriting === true) await changes.flushKernel?.(source.ino);
+    if (activeInodes.get(source.ino)?.top !== undefined) return false;
     const row = await this.#live.inode(source.ino);
-    if (row === undefined || this.parts.activeInodes.get(row.ino)?.top !== undefined) return false;
+    if (row === undefined) return false;
     return !(await hasChanged({ state: this.#paths.state, row: source }, { state: this.#live, row }));
   }
 

@@ -144,16 +144,19 @@ export class MetadataTransaction implements Transaction {
     this.#tx.put(key, value);
   }
 
-  /** Deletes one row; see `put`. */
-  delete(key: Uint8Array): void {
-    this.#save(key);
+  /**
+   * Deletes one row; see `put`.
+   * @param valueBytes the size of a large row, which counts in `entryBytes` if a snapshot may save it
+   */
+  delete(key: Uint8Array, valueBytes = 0): void {
+    this.#save(key, valueBytes);
     if (this.writtenKeys !== undefined && LOCKED_TABLES.has(key[0])) this.writtenKeys.push({ key, isDeleted: true });
     this.#tx.delete(key);
   }
 
-  #save(key: Uint8Array): void {
+  #save(key: Uint8Array, valueBytes = 0): void {
     const { newestId } = this.snapshots;
-    if (newestId > 0 && mayShow(newestId, key)) (this.#saver ??= new RowSaver(newestId)).add(key);
+    if (newestId > 0 && mayShow(newestId, key)) (this.#saver ??= new RowSaver(newestId)).add(key, valueBytes);
   }
 
   /** Returns true if a snapshot may show this inode, so that its bytes must be saved before they are dropped (I12). */

@@ -34,10 +34,10 @@ export class RowSaver {
   constructor(private readonly id: number) {}
 
   /** Records that the transaction writes or deletes this row. */
-  add(key: Uint8Array): void {
+  add(key: Uint8Array, valueBytes: number): void {
     const own = Buffer.from(key.buffer, key.byteOffset, key.length);
     const { size } = this.#keys;
-    if (this.#keys.set(own.toString('latin1'), own).size > size) this.entryBytes += SAVED_ROW_BYTES + 3 * key.length;
+    if (this.#keys.set(own.toString('latin1'), own).size > size) this.entryBytes += SAVED_ROW_BYTES + 3 * key.length + valueBytes;
   }
 
   /**
