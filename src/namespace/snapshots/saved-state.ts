@@ -26,6 +26,8 @@ const SAVED_ROWS_MIN = 32;
 const EXTENT_ROWS = 32;
 /** The ranges of a content that one call pieces together. */
 const PIECES_MAX = 256;
+/** The snapshots whose saved ranges are examined between two yields. */
+const YIELD_SNAPSHOTS = 64;
 
 /** Extents in order, cut to the range that was asked for. The list is complete up to `end`, which is past the start of that range. */
 export interface Extents {
@@ -129,9 +131,10 @@ export class SavedState {
     let { end } = range;
     let left: Span[] = [range];
     const found: Extent[] = [];
-    for (let id = this.id; ; id++) {
+    for (let id = this.id, examined = 1; ; id++, examined++) {
       const [first, last] = [left[0], left.at(-1)];
       if (first === undefined || last === undefined) break;
+      if (examined % YIELD_SNAPSHOTS === 0) await this.clock.yield();
       const wanted = { start: first.start, end: last.end };
       if (id < Infinity) id = await this.firstSaving(content, id);
       const saved = id === Infinity ? { spans: [wanted], reached: wanted.end } : await savedIn(source, content, id, wanted);

@@ -92,7 +92,13 @@ export class SnapshotSet {
 
   /** Returns the id of the last live snapshot up to `id`, or 0. */
   upTo(id: number): number {
-    return this.live.findLast((each) => each.id <= id)?.id ?? 0;
+    let [low, high] = [0, this.live.length];
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if ((this.live[middle]?.id ?? Infinity) <= id) low = middle + 1;
+      else high = middle;
+    }
+    return this.live[low - 1]?.id ?? 0;
   }
 
   /** Returns the id of the first live snapshot after `id`, or Infinity. */

@@ -1,8 +1,9 @@
-/** Tests snapshots where they meet quotas, a full pool, open files, reserved names and the size of a log entry. */
+/** Tests snapshots where they meet quotas, a full pool, open files, reserved names and the bounds of a step. */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { CHANGE_STEP_ROWS } from '../../../src/base/limits.js';
 import { unsavedIn } from '../../../src/namespace/content/saved-ranges.js';
+import { SavedState } from '../../../src/namespace/snapshots/saved-state.js';
 import { checkRows } from '../check.js';
 import { codeOf, collect, contentOf, O_RDWR, openPool, pattern, ROOT, root, writeFile } from '../fixture.js';
 import { BucketRig } from '../objects/fixture.js';
@@ -77,6 +78,22 @@ void t.test('S3 removes a key whose directories have large extended attributes',
   await collect(rig.pool);
   test.same(await readSnapshot(namespace, 'one'), before);
   await checkRows(rig.pool.index);
+});
+
+void t.test('a read through the saved ranges of many snapshots yields', async (test) => {
+  const { namespace, index } = await openPool(test);
+  const ino = await writeFile(namespace, ROOT, 'file', pattern(100, 1));
+  const oldest = await namespace.snapshots.create('oldest');
+  const handle = await namespace.open(ino, O_RDWR, root);
+  for (let at = 0; at < 130; at++) {
+    await namespace.snapshots.create(`${at}`);
+    await namespace.write(ino, handle, 0, Buffer.of(at), root);
+    await namespace.flush(ino, handle);
+  }
+  await namespace.release(ino, handle);
+  let yields = 0;
+  await new SavedState(index, oldest.id, { yield: async () => void yields++ }).extents({ ino, generation: 0 }, { start: 0, end: 100 });
+  test.equal(yields, 2);
 });
 
 void t.test('the gaps between the ranges of snapshots that are being deleted are saved in steps', async (test) => {
