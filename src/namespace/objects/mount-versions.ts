@@ -96,7 +96,7 @@ export class MountVersions implements VersionKeeper {
   }
 
   /** Records that a client learns the id of this file's version, which must therefore stay. The caller holds the lock. */
-  shown({ ino }: InodeRow): void {
+  shown({ ino }: Pick<InodeRow, 'ino'>): void {
     this.#newFiles.delete(ino);
     this.#options.activeInodes.get(ino)?.endVersion();
   }
@@ -280,7 +280,7 @@ export class MountVersions implements VersionKeeper {
     if (row === undefined || key === undefined) return;
     const at = { change, now, bucket: place.bucket, key };
     const target = names.find((name) => name.after?.ino === row.ino)?.place;
-    const isTraceless = target === undefined ? this.#isBlank(row) : this.#isTemporary(row, place, target);
+    const isTraceless = target === undefined ? this.#isBlank(row) : this.#isTemporary(row, place, target, now);
     if (!isTraceless && isKept(at.bucket, row)) {
       if (isDirectory(row.mode)) this.#history.keep(at, await fileOfDirectory(change, metadataStore.index, row));
       else this.#history.keep(at, target === undefined ? row : await this.#copyOf(change, row));
@@ -293,9 +293,12 @@ export class MountVersions implements VersionKeeper {
    * Returns true if a renamed file need not leave a version under its old name. That is so for a version that is still being written, and
    * for a new file, such as rsync's temporary one. A name that only gains a suffix is that of a backup, as editors make them.
    */
-  #isTemporary({ ino }: InodeRow, from: Place, to: Place): boolean {
-    if (this.#options.activeInodes.get(ino)?.writesVersion === true) return true;
-    return this.#newFiles.has(ino) && !to.names.join('/').startsWith(from.names.join('/'));
+  #isTemporary(row: InodeRow, from: Place, to: Place, now: Time): boolean {
+    // The new name gets today's default retention, which must not replace a stricter one.
+    if (isWeaker(withSoftRetention(row, to.bucket, now), row)) return false;
+    const active = this.#options.activeInodes.get(row.ino);
+    if (active?.writesVersion === true && active.openForWriting) return true;
+    return this.#newFiles.has(row.ino) && !to.names.join('/').startsWith(from.names.join('/'));
   }
 }
 
@@ -306,6 +309,11 @@ async function withAttributesOf(change: MetadataTransaction, copy: InodeRow, ope
   // The mode must agree with the copied ACL.
   const { mode } = (await change.get(xattrKey(copy.ino, ACCESS_ACL))) === undefined ? opened : copy;
   return changedInode(copy, { mode, uid, gid, atime, mtime });
+}
+
+/** Returns true if the first row's retention ends earlier than the second's, or lacks its compliance mode. */
+function isWeaker(a: InodeRow, b: InodeRow): boolean {
+  return a.lockedUntilMs < b.lockedUntilMs || (b.flags & ~a.flags & INODE_COMPLIANCE) !== 0;
 }
 
 /** The retention belongs to the content that is kept. */

@@ -149,6 +149,8 @@ export class VersionStore implements api.Versions {
       }
       const latest = current === undefined ? await newestOlder(index, directory, key) : undefined;
       for (const row of versioning === undefined ? [] : await this.#olderRows(directory, key, below, limit)) {
+        // An older version can become the current one again.
+        mountVersions.shown(row);
         const shown = markerOf(row) ?? { ...summaryOf(key, await inodeOfVersion(metadataStore, row)), isMarker: false as const };
         found.push({ ...shown, isLatest: row.version === latest?.version });
       }

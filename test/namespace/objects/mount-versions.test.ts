@@ -190,6 +190,40 @@ t.test('a default retention protects what the mount writes, and lets the mount c
   await checkRows(rig.s3.pool.index);
 });
 
+t.test('a new file that was listed as an older version keeps its id when it is current again and is renamed', async (t) => {
+  const rig = await VersionRig.open(t);
+  await rig.write('f', 'one');
+  await rig.unlink('f');
+  const [marker, listed] = await rig.ids('f');
+  await rig.store.delete(rig.bucket, 'f', { version: marker });
+  await rig.rename('f', 'g');
+  t.equal(await rig.read('f', must(listed, 'it has two')), 'one');
+});
+
+t.test('a rename keeps what a truncation by name has left, although a reader has the file open', async (t) => {
+  const rig = await VersionRig.open(t);
+  await rig.s3.put('f', 'one');
+  const reader = await rig.openFile('f', 0);
+  await rig.namespace.setattr(reader.ino, { size: 2 }, root);
+  await rig.rename('f', 'g');
+  await rig.close(reader);
+  t.same(await rig.history('f'), [MARKER, 'on', 'one']);
+});
+
+t.test('a rename cannot weaken the default retention that a new file got', async (t) => {
+  const defaultRetention = { mode: 'compliance', count: 2, unit: 'days' } as const;
+  const rig = await VersionRig.open(t, { state: 'enabled', objectLock: true, defaultRetention });
+  const weaker = { f: { ...defaultRetention, count: 1 }, g: { ...defaultRetention, mode: 'governance' } } as const;
+  for (const key of Object.keys(weaker)) await rig.write(key, 'one');
+  for (const [key, next] of Object.entries(weaker)) {
+    await rig.store.buckets.setVersioning(rig.bucket, { defaultRetention: next });
+    await rig.rename(key, `new-${key}`);
+    t.same(await rig.history(key), [MARKER, 'one']);
+    const { retention } = must(await rig.store.head(rig.bucket, key, (await rig.ids(key))[1]), 'it is kept').lock;
+    t.ok(retention?.mode === 'compliance' && retention.untilMs > Date.now() + 86_400_000, key);
+  }
+});
+
 t.test('snapshots and versions are independent, and a restore from a snapshot is a new version', async (t) => {
   const rig = await VersionRig.open(t);
   const { snapshots } = rig.namespace;
