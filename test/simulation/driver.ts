@@ -2,12 +2,13 @@
 import { onBug, reportedBug } from '../../src/base/bugs.js';
 import { must } from '../../src/base/assert.js';
 import { OperatingError } from '../../src/base/errors.js';
-import { seededRandom } from '../../src/base/async/clock.js';
+import { seededRandom, type Random } from '../../src/base/async/clock.js';
 import type { CheckResult } from '../../src/daemon/jobs/check-job.js';
 import { Calm } from './calm.js';
 import { Client } from './clients/client.js';
 import { ObjectClient } from './clients/object-client.js';
 import { SnapshotClient } from './clients/snapshot-client.js';
+import { VersionClient } from './clients/version-client.js';
 import { Faults } from './world/faults.js';
 import { removeGhosts, writeOn } from './clients/stale-process.js';
 import { describeStep, type History, type Step } from './history.js';
@@ -23,6 +24,8 @@ const PATIENCE_MS = 100;
 /** Changes of members that a takeover may meet. */
 const TAKEOVERS_MAX = 5;
 const READ_ALL_MS = 10 * 60_000;
+
+type OtherClient = ObjectClient | SnapshotClient | VersionClient;
 
 export interface Result {
   /** Two runs of one history have the same. */
@@ -41,11 +44,13 @@ export async function run(history: History, mutation: Mutation = {}): Promise<Re
   let error: Error | undefined;
   // A programmer error fails the history even if the pool catches it.
   onBug(() => undefined);
+  const unpatch = mutation.patch?.();
   try {
     await driver.run();
   } catch (thrown) {
     error = asError(thrown);
   }
+  unpatch?.();
   error = reportedBug() ?? error;
   onBug(undefined);
   const { world, clients, lines } = driver;
@@ -66,7 +71,7 @@ class Driver {
   readonly operator: Operator;
   readonly clients: Client[];
   /** The clients that only some histories have. */
-  readonly #others: (ObjectClient | SnapshotClient)[] = [];
+  readonly #others: OtherClient[] = [];
   readonly lines: string[] = [];
   /** What went wrong in the background. */
   #failure: Error | undefined;
@@ -87,6 +92,7 @@ class Driver {
     const kinds = new Set(history.steps.map(({ kind }) => kind));
     if (kinds.has('objects')) this.#others.push(new ObjectClient(this.world, 'bucket'));
     if (kinds.has('snapshots')) this.#others.push(new SnapshotClient(this.world, this.clients));
+    if (kinds.has('versions')) this.#others.push(new VersionClient(this.world, history.bucket ?? 'versioned'));
   }
 
   async run(): Promise<void> {
@@ -115,7 +121,7 @@ class Driver {
     await world.within(Promise.all(this.clients.map(action)), READ_ALL_MS, 'what all clients do');
   }
 
-  async #allOthers(action: (client: ObjectClient | SnapshotClient) => Promise<void>): Promise<void> {
+  async #allOthers(action: (client: OtherClient) => Promise<void>): Promise<void> {
     for (const client of this.#others) await this.world.within(action(client), READ_ALL_MS, `what the client "${client.name}" does`);
   }
 
@@ -147,20 +153,12 @@ class Driver {
         await world.time.pass(step.afterMs);
         return;
       }
-      case 'objects': {
-        const client = this.#others.find((each) => each instanceof ObjectClient);
-        if (client === undefined || client.busy !== undefined || world.process?.pool === undefined) return;
-        this.#say(describeStep(step));
-        client.start(seededRandom(step.seed));
-        return world.time.pass(step.afterMs);
-      }
-      case 'snapshots': {
-        const client = this.#others.find((each) => each instanceof SnapshotClient);
-        if (client === undefined || client.busy !== undefined || world.process?.pool === undefined) return;
-        this.#say(describeStep(step));
-        client.start(step.operation, seededRandom(step.seed));
-        return world.time.pass(step.afterMs);
-      }
+      case 'objects':
+        return this.#startOther(step, ObjectClient, (client, random) => client.start(random));
+      case 'snapshots':
+        return this.#startOther(step, SnapshotClient, (client, random) => client.start(step.operation, random));
+      case 'versions':
+        return this.#startOther(step, VersionClient, (client, random) => client.start(step.operation, random));
       case 'fault': {
         await this.faults.prepare(step.fault, step.seed);
         const done = this.faults.deal(step.fault, step.seed);
@@ -198,6 +196,19 @@ class Driver {
         this.#say(describeStep(step));
         return this.#calm();
     }
+  }
+
+  /** Skips the step if its client is busy. */
+  async #startOther<T extends OtherClient>(
+    step: Extract<Step, { kind: 'objects' | 'snapshots' | 'versions' }>,
+    type: new (...parameters: never[]) => T,
+    start: (client: T, random: Random) => void,
+  ): Promise<void> {
+    const client = this.#others.find((each): each is T => each instanceof type);
+    if (client === undefined || client.busy !== undefined || this.world.process?.pool === undefined) return;
+    this.#say(describeStep(step));
+    start(client, seededRandom(step.seed));
+    await this.world.time.pass(step.afterMs);
   }
 
   /** Starts a repack. A crash meanwhile leaves it half done. */
@@ -370,7 +381,7 @@ class Driver {
     await this.#restart();
     await this.#calm();
     const rows = must(world.process?.working, 'it is open').rows();
-    for (const table of ['b', 'e', 'r', 'p', 'u', 'z', 'x', 'B', 'E', 'L', 'M', 'O', 'P', 'C', 'K', 'N', 'S', 'T'])
+    for (const table of ['b', 'e', 'r', 'p', 'u', 'z', 'x', 'B', 'E', 'L', 'M', 'O', 'P', 'C', 'K', 'N', 'S', 'T', 'V', 'W', 'X'])
       expect(!has(rows, table), 'I10 stranded space', `rows are left in table ${table}`);
     await this.#calmer.reachEmptiness();
     this.operator.countRuns();

@@ -9,6 +9,7 @@ import { faultWeights, type Fault } from './world/faults.js';
 import type { DiskChangeName, JobName } from './operator.js';
 import type { JobAction } from '../../src/daemon/jobs/jobs.js';
 import type { SnapshotOperation } from './clients/snapshot-client.js';
+import { versionWeights, type BucketKind, type VersionOperation } from './clients/version-client.js';
 import type { Shape } from './world/world.js';
 
 export type Step =
@@ -17,6 +18,7 @@ export type Step =
   /** One operation of the S3 client. */
   | { readonly kind: 'objects'; readonly seed: number; readonly afterMs: number }
   | { readonly kind: 'snapshots'; readonly operation: SnapshotOperation; readonly seed: number; readonly afterMs: number }
+  | { readonly kind: 'versions'; readonly operation: VersionOperation; readonly seed: number; readonly afterMs: number }
   | { readonly kind: 'fault'; readonly fault: Fault; readonly seed: number }
   /** The daemon dies, or the power goes, and takes disks with it for a while; so it does again while it recovers, after so many ms each. */
   | {
@@ -49,6 +51,8 @@ export interface History {
   readonly shape: Shape;
   readonly clients: number;
   readonly steps: readonly Step[];
+  /** The bucket for the steps on versions. By default it is versioned. */
+  readonly bucket?: BucketKind;
 }
 
 export const STEPS = 120;
@@ -155,7 +159,26 @@ export function historyOf(seed: number, steps = isLong(seed) ? LONG_STEPS : STEP
         made.push({ kind: 'operation', client, operation: 'save', seed: random.below(2 ** 31), afterMs: 10 + random.below(50) });
     made.push(next);
   }
-  return { seed, shape, clients, steps: withSnapshots(seed, withObjects(seed, withPieces(seed, withQuotas(seed, made)))) };
+  return withVersions({ seed, shape, clients, steps: withSnapshots(seed, withObjects(seed, withPieces(seed, withQuotas(seed, made)))) });
+}
+
+const bucketWeights: readonly (readonly [BucketKind, number])[] = [
+  ['unversioned', 1],
+  ['versioned', 2],
+  ['locked', 3],
+];
+
+/** In every third history, adds operations on versions and locks. One comes just before each crash, and each change of disks. */
+function withVersions(history: History): History {
+  const random = seededRandom(Math.imul(history.seed, 0x61c88647) ^ 0x3c6ef372);
+  if (random.below(3) !== 0) return history;
+  const bucket = weighted(random, bucketWeights);
+  const steps = history.steps.flatMap((each): readonly Step[] => {
+    if (each.kind === 'operation' && random.below(isLong(history.seed) ? 8 : 2) !== 0) return [each];
+    const afterMs = random.below(random.below(2) === 0 ? 10 : 100);
+    return [{ kind: 'versions', operation: weighted(random, versionWeights), seed: random.below(2 ** 31), afterMs }, each];
+  });
+  return { ...history, steps, bucket };
 }
 
 const snapshotWeights: readonly (readonly [SnapshotOperation, number])[] = [
@@ -229,6 +252,8 @@ function step(random: Random, kind: Step['kind'], clients: number): Step {
       return { kind, seed, afterMs: pause(random) };
     case 'snapshots':
       return { kind, operation: weighted(random, snapshotWeights), seed, afterMs: pause(random) };
+    case 'versions':
+      return { kind, operation: weighted(random, versionWeights), seed, afterMs: pause(random) };
     case 'fault':
       return { kind, fault: weighted(random, faultWeights), seed };
     case 'crash': {
@@ -292,7 +317,8 @@ export function describeStep(step: Step): string {
     case 'objects':
       return `S3 client (${step.seed}), then ${step.afterMs} ms`;
     case 'snapshots':
-      return `snapshots: ${step.operation} (${step.seed}), then ${step.afterMs} ms`;
+    case 'versions':
+      return `${step.kind}: ${step.operation} (${step.seed}), then ${step.afterMs} ms`;
     case 'fault':
       return `fault: ${step.fault} (${step.seed})`;
     case 'crash':

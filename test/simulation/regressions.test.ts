@@ -85,6 +85,6 @@ for (const [name, history] of Object.entries(histories))
 void t.test('a file is judged while a copy into it is under way', async (test) => {
   const history = historyOf(3315697035);
   // Further clients would change the timing.
-  const steps = history.steps.filter(({ kind }) => kind !== 'snapshots');
+  const steps = history.steps.filter(({ kind }) => kind !== 'snapshots' && kind !== 'versions');
   test.equal((await run({ ...history, steps })).error?.message, undefined);
 });

@@ -8,7 +8,7 @@ import { byTier } from '../../support/tier.js';
 import { faultyEncoder } from './digest-mutations.js';
 import { run } from '../driver.js';
 import { mutations, slowReads } from './mutations.js';
-import { cutsOnceDurable, profiles, type Profile } from './profiles.js';
+import { cutsOnceDurable, onVersions, profiles, type Profile } from './profiles.js';
 import { Violation, type Rule } from '../violation.js';
 import type { Mutation } from './mutation.js';
 
@@ -32,6 +32,9 @@ const believesCopy = [
 ] as const;
 
 const ofSnapshots = (text: RegExp): Expected => ({ invariant: 'I12', profile: profiles.snapshots, caught: [['I12 history', text]] });
+
+const ofVersions = (profile: Profile, text: RegExp): Expected => ({ invariant: 'I12', profile, caught: [['I12 history', text]] });
+const lostVersion = /was shown, and is lost|has the versions/;
 
 const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
   'write a place once': { invariant: 'I1', profile: profiles.rot, from: 9, caught: [['I1 written once', /is written, after/]] },
@@ -140,6 +143,33 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
     profile: profiles.cutsAfterSnapshots,
     caught: [['I4 prefix', /acknowledged snapshot/]],
   },
+  'keep a version at a PUT': ofVersions(onVersions('versioned', [], ['put', 'put']), lostVersion),
+  'keep a version at an unlink': ofVersions(onVersions('versioned', [], ['put', 'unlink']), lostVersion),
+  'keep versions at a rename': ofVersions(onVersions('versioned', ['put'], ['rename']), lostVersion),
+  'keep a version at an overwrite': ofVersions(onVersions('versioned', ['put'], ['truncate']), lostVersion),
+  'copy an older version before a descriptor changes it': ofVersions(
+    onVersions('versioned', [], ['put', 'writeAmidOthers']),
+    /has the versions|has other bytes/,
+  ),
+  'end a version that is shown': ofVersions(onVersions('versioned', [], ['write', 'list', 'rename']), lostVersion),
+  'begin a version at each open': ofVersions(onVersions('versioned', ['put'], ['writeAmidOthers']), lostVersion),
+  'show an id when it is durable': ofVersions(onVersions('versioned', [], ['write', 'list'], true), /was shown, and is lost/),
+  'answer when a version is durable': ofVersions(onVersions('versioned', [], ['put'], true), /was shown, and is lost/),
+  'free a deleted version': { invariant: 'I10', profile: onVersions('versioned', [], ['put']), caught: [['rows', /has no name/]] },
+  'guard locks in each transaction': ofVersions(onVersions('locked', ['configure'], ['put', 'unlink']), /unlink succeeds despite a lock/),
+  'check the lock before a permanent removal': ofVersions(
+    onVersions('locked', ['configure'], ['write', 'deleteVersion']),
+    /delete version succeeds despite a lock/,
+  ),
+  'require the bypass for governance mode': ofVersions(
+    onVersions('locked', ['configure'], ['put', 'deleteVersion']),
+    /delete version succeeds despite a lock/,
+  ),
+  'end a retention on time': ofVersions(onVersions('locked', [], ['put', 'lock']), /is refused without a lock in force/),
+  'commit a write before its file is locked': ofVersions(
+    onVersions('locked', [], ['put', 'interruptWrite']),
+    /lock during a write is refused/,
+  ),
   'compare parity with data': { invariant: 'I8', profile: profiles.wrongParity, caught: [['heal', /does not match its digest/]] },
   'scrub the replicas': {
     invariant: 'I8',

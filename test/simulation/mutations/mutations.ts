@@ -24,6 +24,7 @@ import { digestMutations } from './digest-mutations.js';
 import { over, onFiles } from '../world/override.js';
 import type { Mutation } from './mutation.js';
 import { snapshotMutations } from './snapshot-mutations.js';
+import { versionMutations } from './version-mutations.js';
 
 async function quorum(name: Parameters<typeof mutant>[0]): Promise<Mutation> {
   return { openQuorumLog: (await mutant(name)).openQuorumLog };
@@ -243,4 +244,5 @@ export const mutations = {
     storage: (storage) => over(storage, { rebuild: async (location) => ({ location, missing: [] }) }),
   },
   ...snapshotMutations,
+  ...versionMutations,
 } satisfies Readonly<Record<string, Mutation>>;

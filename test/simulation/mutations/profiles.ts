@@ -5,6 +5,7 @@
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';
 import type { Operation } from '../clients/client.js';
 import type { SnapshotOperation } from '../clients/snapshot-client.js';
+import type { BucketKind, VersionOperation } from '../clients/version-client.js';
 import type { Fault } from '../world/faults.js';
 import type { History, Step } from '../history.js';
 import type { Shape } from '../world/world.js';
@@ -31,6 +32,12 @@ class Script {
 
   snapshot(operation: SnapshotOperation, thenMs: number): this {
     this.steps.push({ kind: 'snapshots', operation, seed: this.#seed(), afterMs: thenMs });
+    return this;
+  }
+
+  /** Operations on the versioned bucket, each with enough time to end. */
+  versions(...operations: VersionOperation[]): this {
+    for (const operation of operations) this.steps.push({ kind: 'versions', operation, seed: this.#seed(), afterMs: 80 });
     return this;
   }
 
@@ -97,6 +104,19 @@ export function cutsOnceDurable(how: 'write' | 'save', losses: number, other: Pa
       if (losses > 0) script.calm();
     });
   }, other);
+}
+
+/** Repeats operations on a versioned bucket, and then compares it with the model. */
+export function onVersions(bucket: BucketKind, first: VersionOperation[], repeated: VersionOperation[], cutsPower = false): Profile {
+  const history = profile((script) => {
+    script.versions(...first);
+    times(4, () => {
+      script.versions(...repeated);
+      if (cutsPower) script.powerCut();
+    });
+    script.versions('read');
+  });
+  return (seed) => ({ ...history(seed), bucket });
 }
 
 export const profiles = {

@@ -1,0 +1,94 @@
+/** The mutations that remove a defence of versions or locks. */
+import { INODE_HIDDEN } from '../../../src/index/schema/inode-row.js';
+import { LockedFiles } from '../../../src/namespace/files/locked-files.js';
+import { ActiveInode } from '../../../src/namespace/inodes/active-inode.js';
+import { History } from '../../../src/namespace/objects/history.js';
+import { MountVersions } from '../../../src/namespace/objects/mount-versions.js';
+import { ObjectChanges } from '../../../src/namespace/objects/object-changes.js';
+import type { MetadataTransaction } from '../../../src/namespace/transactions/metadata-transaction.js';
+import { over } from '../world/override.js';
+import type { Mutation } from './mutation.js';
+
+/** Replaces a method of a class for one history. */
+function replacing<T extends object, K extends keyof T>(prototype: T, name: K, replacement: (original: T[K]) => T[K]): Mutation {
+  return {
+    patch: () => {
+      const original = prototype[name];
+      prototype[name] = replacement(original);
+      return () => {
+        prototype[name] = original;
+      };
+    },
+  };
+}
+
+/** Keeps no versions for the transactions of the mount that match. */
+function unversioned(matches: (change: MetadataTransaction) => boolean): Mutation {
+  return replacing(
+    MountVersions.prototype,
+    'finish',
+    (finish) =>
+      function (this: MountVersions, change, unlinked) {
+        return finish.call(
+          this,
+          matches(change) ? over(change, { names: new Map(), inodes: new Map([[0, undefined]]) }) : change,
+          unlinked,
+        );
+      },
+  );
+}
+
+const namesOf = ({ names }: MetadataTransaction): string => [...names.values()].map(({ row }) => (row === undefined ? '-' : '+')).join('');
+const changesHidden = ({ inodes }: MetadataTransaction): boolean => [...inodes.values()].some((row) => row && row.flags & INODE_HIDDEN);
+
+export const versionMutations = {
+  'keep a version at a PUT': replacing(
+    History.prototype,
+    'retire',
+    (retire) =>
+      function (this: History, at, row) {
+        return retire.call(this, { ...at, bucket: over(at.bucket, { versioning: 'suspended' }) }, { ...row, version: 0 });
+      },
+  ),
+  'keep a version at an unlink': unversioned((change) => namesOf(change) === '-'),
+  'keep versions at a rename': unversioned((change) => namesOf(change).length === 2),
+  'keep a version at an overwrite': unversioned((change) => namesOf(change) === '' && !changesHidden(change)),
+  'copy an older version before a descriptor changes it': unversioned((change) => namesOf(change) === '' && changesHidden(change)),
+  'end a version that is shown': replacing(MountVersions.prototype, 'shown', () => () => undefined),
+  'begin a version at each open': replacing(ActiveInode.prototype, 'endVersion', () => () => undefined),
+  'show an id when it is durable': replacing(MountVersions.prototype, 'settled', () => async () => undefined),
+  'answer when a version is durable': replacing(ObjectChanges.prototype, 'settled', () => async () => undefined),
+  'free a deleted version': replacing(History.prototype, 'destroy', () => async () => undefined),
+  'guard locks in each transaction': {
+    namespace: (namespace) => {
+      Object.assign(namespace.metadataStore, { guardLocks: () => undefined });
+      return namespace;
+    },
+  },
+  // The guard would stop the removal too, except under a default retention of the mount.
+  'check the lock before a permanent removal': replacing(
+    History.prototype,
+    'destroy',
+    (destroy) =>
+      function (this: History, at, row, bypass) {
+        return destroy.call(this, { ...at, now: { seconds: 2 ** 32, nanoseconds: 0 } }, row, bypass);
+      },
+  ),
+  'require the bypass for governance mode': replacing(
+    History.prototype,
+    'destroy',
+    (destroy) =>
+      function (this: History, at, row) {
+        return destroy.call(this, at, row, true);
+      },
+  ),
+  'end a retention on time': replacing(
+    History.prototype,
+    'destroy',
+    (destroy) =>
+      function (this: History, at, row, bypass) {
+        return destroy.call(this, { ...at, now: { ...at.now, seconds: at.now.seconds - 1 } }, row, bypass);
+      },
+  ),
+  'commit a write before its file is locked': replacing(LockedFiles.prototype, 'needsFlush', () => () => false),
+} satisfies Readonly<Record<string, Mutation>>;
