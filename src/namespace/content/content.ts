@@ -253,6 +253,8 @@ export async function cutStep(change: MetadataTransaction, ino: number, offset: 
   if (row === undefined) return true;
   const begun = row.size > offset ? undefined : await change.get(garbageKey(ino, row.generation));
   const { droppedBytes, reached } = await cutContent(change, row, Math.max(offset, begun === undefined ? 0 : decodeNumber(begun)));
+  // A step may save nothing but holes. It is still a change of content, which a full index does not refuse.
+  change.touch(ino);
   const done = reached === Infinity;
   if (done) change.delete(garbageKey(ino, row.generation));
   else change.put(garbageKey(ino, row.generation), encodeNumber(reached));

@@ -46,6 +46,7 @@ const PATH_ERRORS: ReadonlySet<ErrnoName> = new Set([
   'EINVAL',
   'ENAMETOOLONG',
   'EDQUOT',
+  'EIO',
 ]);
 /** The steps between two yields. */
 const YIELD_STEPS = 8;
@@ -150,11 +151,10 @@ export class Restore {
     await this.#trying(path, () => this.#copyAttributes(source, ino));
     for await (const entry of this.#paths.entries(source.ino)) {
       const place = { parent: ino, name: entry.name, path: [...path, entry.name] };
-      const row = await this.#source(entry.ino);
       await this.#trying(place.path, async () => {
         // The entry would hide the mount's own directory, and with it the snapshots.
         if (ino === ROOT_INO && source.ino !== ROOT_INO && entry.name === CONTROL_NAME) refuse('EINVAL', 'the name is reserved');
-        await this.#restore(row, place);
+        await this.#restore(await this.#source(entry.ino), place);
       });
     }
     // A deletion of the snapshot may have shortened the listing.

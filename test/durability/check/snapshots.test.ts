@@ -57,21 +57,26 @@ for (const table of ['snapshot', 'snapshotTotals', 'savedRange', 'change'] as co
       test.equal(next.namespace.snapshots.savedBytes, 0);
     });
 
-void t.test('a damaged saved inode is reported, and blocks neither its file nor the deletion of the snapshot', async (test) => {
-  const { pool, ino } = await poolWithSnapshot(test);
-  const rows = await pool.index.scan(tableRange(TABLES.savedRow, 100));
-  const { key } = must(
-    rows.find((row) => row.key[1] === TABLES.inode && row.key[3] === ino),
-    'the saved inode',
-  );
-  await damageRow(pool.index, { ...tableRange(TABLES.savedRow, 1), start: key });
-  test.same((await check({ index: pool.index, clock: systemClock })).counts, { 'row-damaged': 1 });
-  const next = await openPool(test, { storage: pool.storage, entries: pool.log.entries, epoch: 2 });
-  await next.namespace.setattr(ino, { size: 5 }, root);
-  await next.namespace.snapshots.delete('one');
-  await next.namespace.snapshots.released();
-  await checkRows(next.index);
-});
+void t.test(
+  'a damaged saved inode is reported, and blocks neither its file, nor a restore of the others, nor the deletion',
+  async (test) => {
+    const { pool, ino } = await poolWithSnapshot(test);
+    const rows = await pool.index.scan(tableRange(TABLES.savedRow, 100));
+    const { key } = must(
+      rows.find((row) => row.key[1] === TABLES.inode && row.key[3] === ino),
+      'the saved inode',
+    );
+    await damageRow(pool.index, { ...tableRange(TABLES.savedRow, 1), start: key });
+    test.same((await check({ index: pool.index, clock: systemClock })).counts, { 'row-damaged': 1 });
+    const next = await openPool(test, { storage: pool.storage, entries: pool.log.entries, epoch: 2 });
+    await next.namespace.setattr(ino, { size: 5 }, root);
+    const { snapshots } = next.namespace;
+    test.match(await snapshots.restore(must(snapshots.get('one'), 'one'), [], []), { files: 1, failed: 1 });
+    await next.namespace.snapshots.delete('one');
+    await next.namespace.snapshots.released();
+    await checkRows(next.index);
+  },
+);
 
 void t.test('an entry whose inode was not saved is reported', async (test) => {
   const { pool, ino } = await poolWithSnapshot(test);
