@@ -33,6 +33,8 @@ export class Watch {
   readonly #written = new WeakMap<SimulatedMedium, Map<string, Written[]>>();
   /** The process that declared a disk offline or found one full, whatever happened to that disk later. */
   #excused: PoolProcess | undefined;
+  /** The shards that a row has lacked, as BLOB/SHARD. A drain may rewrite such a row after the offline disk has left the pool. */
+  readonly #lacked = new Set<string>();
 
   #broken(rule: Rule, message: string): void {
     this.failure ??= new Violation(rule, message);
@@ -97,10 +99,11 @@ export class Watch {
     visitWrites(entry.payload, (key, value) => {
       if (value === undefined) return;
       if (key[0] === TABLES.diskOut) this.#excused = process;
-      if (key[0] !== TABLES.blob || this.#excused === process) return;
+      if (key[0] !== TABLES.blob) return;
       const location = decodeLocation(decodeLocationRow(value));
-      const missing = missingShards(location);
-      if (missing.length === 0) return;
+      const missing = missingShards(location).filter((shard) => !this.#lacked.has(`${location.blob}/${shard}`));
+      for (const shard of missing) this.#lacked.add(`${location.blob}/${shard}`);
+      if (missing.length === 0 || this.#excused === process) return;
       const table = TABLES.diskOut.toString(16);
       for (const each of rows().keys()) if (each.startsWith(table)) return;
       this.#broken(
