@@ -166,7 +166,7 @@ fd = os.open(sys.argv[1], os.O_RDONLY)
 print(struct.unpack('i', fcntl.ioctl(fd, 2, bytes(4)))[0])
 print(fcntl.ioctl(fd, 0x801c581f, bytes(28)) == bytes(28))
 fcntl.ioctl(fd, 0x401c5820, bytes(28))
-for command, data in [(0x401c5820, b'\\x08' + bytes(27)), (0x5411, bytes(4))]:
+for command, data in [(0x401c5820, b'\\x80' + bytes(27)), (0x5411, bytes(4))]:
     try:
         fcntl.ioctl(fd, command, data)
     except OSError as error:
