@@ -8,7 +8,7 @@ import type { PoolNamespace } from '../../../src/namespace/pool-namespace.js';
 import { codeOf, O_RDONLY, ROOT, root } from '../fixture.js';
 
 export interface File {
-  readonly attributes: Omit<Attributes, 'fleeting'>;
+  readonly attributes: Attributes;
   readonly xattrs: Record<string, string>;
   /** A digest of a file's bytes, the target of a link, or the names of a directory in order. */
   readonly content: string;
@@ -59,7 +59,7 @@ async function layoutOf(tree: SnapshotTree, { ino, size }: Attributes): Promise<
 
 const digest = (bytes: Uint8Array): string => createHash('md5').update(bytes).digest('hex');
 
-async function readInto(found: Tree, tree: SnapshotTree, { fleeting: _, ...attributes }: Attributes, path: string): Promise<void> {
+async function readInto(found: Tree, tree: SnapshotTree, attributes: Attributes, path: string): Promise<void> {
   const { ino, mode } = attributes;
   const xattrs: Record<string, string> = {};
   for (const name of await tree.listxattr(ino)) xattrs[name] = digest(must(await tree.getxattr(ino, name), name));
@@ -93,7 +93,8 @@ export function asCopied(tree: Tree): unknown[] {
   return [...tree]
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .map(([path, { attributes, content, ...file }]) => {
-      const { ino, ctime: _, ...kept } = attributes;
+      const { ino } = attributes;
+      const kept = { ...attributes, ino: 0, ctime: 0 };
       if (!firstPaths.has(ino)) firstPaths.set(ino, path);
       return { path, same: firstPaths.get(ino), ...kept, ...file, content: isDirectory(kept.mode) ? '' : content };
     });
