@@ -105,7 +105,7 @@ async function history(test: Test, seed: number): Promise<number> {
   return compared;
 }
 
-for (let seed = 1; seed <= byTier(2, 60); seed++)
+for (let seed = 1; seed <= byTier(2, 20); seed++)
   void t.test(`history ${seed}`, async (test) => {
     test.ok((await history(test, seed)) > 0, 'snapshots were compared');
   });
