@@ -76,3 +76,8 @@ export function formatMoment(ms: number): string {
   const zone = `${offset < 0 ? '-' : '+'}${new Date(Math.abs(offset) * 60_000).toISOString().slice(11, 16)}`;
   return `${local} ${offset === 0 ? 'UTC' : zone}`;
 }
+
+/** Formats a time in seconds since 1970 as in 2031-05-17T14:30:00Z. */
+export function isoTime(seconds: number): string {
+  return new Date(seconds * 1000).toISOString().replace('.000', '');
+}

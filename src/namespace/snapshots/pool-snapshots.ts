@@ -4,6 +4,7 @@ import type { Clock } from '../../base/async/clock.js';
 import { ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import type { Background } from '../../base/async/background.js';
 import { NAME_BYTES_MAX } from '../../base/limits.js';
+import { isoTime } from '../../base/values/moment.js';
 import { encodeSnapshot, snapshotKey } from '../../index/schema/snapshot-rows.js';
 import type * as api from '../api/snapshots.js';
 import type { Space } from '../content/space.js';
@@ -39,8 +40,6 @@ function checkName(name: string): void {
     hint: `Use 1 to ${NAME_BYTES_MAX} bytes without slashes or control characters. Do not begin with a dot, a hyphen or a space.`,
   });
 }
-
-const timeOf = (seconds: number): string => new Date(seconds * 1000).toISOString().replace('.000', '');
 
 export class PoolSnapshots implements api.SnapshotStore {
   onChange: api.SnapshotStore['onChange'];
@@ -131,7 +130,7 @@ export class PoolSnapshots implements api.SnapshotStore {
     await this.#announced('deleted', () => {
       const snapshot = this.#existing(name);
       if (snapshot.heldUntilSeconds > this.#options.clock.now().seconds)
-        refuse('EPERM', `the snapshot "${name}" is held until ${timeOf(snapshot.heldUntilSeconds)}`);
+        refuse('EPERM', `the snapshot "${name}" is held until ${isoTime(snapshot.heldUntilSeconds)}`);
       return { ...snapshot, deleted: true };
     });
   }
@@ -141,7 +140,7 @@ export class PoolSnapshots implements api.SnapshotStore {
     return this.#options.changes.run(async (change) => {
       const snapshot = this.#existing(name);
       if (untilSeconds < snapshot.heldUntilSeconds)
-        refuse('EPERM', `the snapshot "${name}" is held until ${timeOf(snapshot.heldUntilSeconds)}, and a hold cannot be shortened`);
+        refuse('EPERM', `the snapshot "${name}" is held until ${isoTime(snapshot.heldUntilSeconds)}, and a hold cannot be shortened`);
       return this.#put(change, { ...snapshot, heldUntilSeconds: untilSeconds });
     });
   }

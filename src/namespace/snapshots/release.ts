@@ -21,21 +21,14 @@ import {
   type SavedRange,
 } from '../../index/schema/snapshot-rows.js';
 import { TABLES } from '../../index/schema/tables.js';
-import { overlapping, withinBudget, type ContentId } from '../content/content.js';
+import { overlapping, withinBudget } from '../content/content.js';
 import { clipped, dropSavedExtent, putSavedExtent, savedContent, saveRanges, slices, unsavedIn } from '../content/saved-ranges.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { mayShow } from '../transactions/row-saver.js';
-import type { Source } from './saved-state.js';
 
 /** The saved rows or ranges that one transaction handles. Each takes several reads. */
 const STEP_ITEMS = CHANGE_STEP_ROWS / 2;
-
-/** Returns the first saved ranges of a content for one snapshot, from an offset on. */
-export async function savedRangesOf(from: Source, content: ContentId, id: number, start: number, limit: number): Promise<SavedRange[]> {
-  const range = { start: savedRangeKey({ ...content, id, start }), end: savedRangeKey({ ...content, id: id + 1, start: 0 }), limit };
-  return (await from.scan(range)).map(decodeSavedRange);
-}
 
 export class SnapshotRelease {
   /** The key in the table of changes at which the work on a snapshot continues. The rows before it stay. */
@@ -104,14 +97,15 @@ async function releaseRanges(
   budget: { items: number },
 ): Promise<boolean> {
   const content = parseContentKey(key);
+  const firstKeyOf = (snapshot: number): Buffer => savedRangeKey({ ...content, id: snapshot, start: 0 });
   for (; budget.items > 0 && change.entryBytes <= CHANGE_STEP_BYTES; budget.items--) {
-    const [range] = await savedRangesOf(change, content, id, 0, 1);
-    if (range === undefined) {
+    const [row] = await change.scan({ start: firstKeyOf(id), end: firstKeyOf(id + 1), limit: 1 });
+    if (row === undefined) {
       change.delete(savedPackableKey(content.ino, savedContent(content.ino, id).generation));
       change.delete(listedAs);
       return true;
     }
-    await releaseRange(change, range);
+    await releaseRange(change, decodeSavedRange(row));
   }
   return false;
 }

@@ -36,7 +36,7 @@ export interface Extents {
 }
 
 /** Returns the first extents in a range of a content. */
-export async function extentsIn(from: Source, { ino, generation }: ContentId, { start, end }: Span): Promise<Extents> {
+async function extentsIn(from: Source, { ino, generation }: ContentId, { start, end }: Span): Promise<Extents> {
   const before = start === 0 ? [] : await from.scan(extentRange(ino, generation, 0, start, 1, true));
   const rows = await from.scan(extentRange(ino, generation, start, end, EXTENT_ROWS));
   return limited(slices([...before, ...rows].map(extentOfRow), [{ start, end }]), rows.length < EXTENT_ROWS ? end : undefined);

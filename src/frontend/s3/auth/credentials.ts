@@ -1,6 +1,7 @@
 /** What both signature versions need: the lookup of an access key, the check of a request's time, and the comparison of signatures. */
 import { Buffer } from 'node:buffer';
 import { timingSafeEqual } from 'node:crypto';
+import { isoTime } from '../../../base/values/moment.js';
 import type { Accounts, User } from '../../../namespace/api/object-store.js';
 import { S3Error } from '../protocol/errors.js';
 import { CLOCK_SKEW_SECONDS_MAX } from '../protocol/limits.js';
@@ -27,10 +28,6 @@ export function findKey(accounts: Directory, id: string): { readonly secret: str
 export function sameSignature(expected: string, provided: string): boolean {
   const [a, b] = [Buffer.from(expected), Buffer.from(provided)];
   return a.length === b.length && timingSafeEqual(a, b);
-}
-
-export function isoTime(seconds: number): string {
-  return new Date(seconds * 1000).toISOString().replace('.000', '');
 }
 
 /** Returns the seconds since 1970 of a time such as 20130524T000000Z, or NaN. */

@@ -2,20 +2,12 @@
 import { createHmac, hash } from 'node:crypto';
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
+import { isoTime } from '../../../base/values/moment.js';
 import type { User } from '../../../namespace/api/object-store.js';
 import { S3Error } from '../protocol/errors.js';
 import { CLOCK_SKEW_SECONDS_MAX, PRESIGNED_SECONDS_MAX, SIGNING_KEYS_KEPT } from '../protocol/limits.js';
 import { percentEncode, percentEncodePath } from '../protocol/target.js';
-import {
-  expired,
-  findKey,
-  isoTime,
-  parseCompactTime,
-  requestTime,
-  sameSignature,
-  type Directory,
-  type SignedRequest,
-} from './credentials.js';
+import { expired, findKey, parseCompactTime, requestTime, sameSignature, type Directory, type SignedRequest } from './credentials.js';
 
 export const V4_ALGORITHM = 'AWS4-HMAC-SHA256';
 /** The parameters of a presigned URL's signature. */
