@@ -26,6 +26,7 @@ interface EnableArguments {
   readonly domain?: string;
   readonly region: string;
   readonly signatureV2?: boolean;
+  readonly blockPublicAccess?: boolean;
 }
 
 const ENABLE_HELP = `
@@ -51,6 +52,7 @@ export function addS3(program: Command, context: Context): void {
     .option('--domain <NAME>', 'also accept requests to the host BUCKET.NAME')
     .option('--region <NAME>', 'the region', DEFAULT_REGION)
     .option('--signature-v2', 'also accept the obsolete Signature Version 2')
+    .option('--block-public-access', 'refuse and ignore public ACLs and bucket policies in all buckets')
     .option('--json', 'print JSON')
     .addHelpText('after', ENABLE_HELP)
     .action((name: string, options: EnableArguments) => enable(context, name, settingsOf(options)));
@@ -66,7 +68,7 @@ export function addS3(program: Command, context: Context): void {
     });
 }
 
-function settingsOf({ listen, cert, key, domain, region, signatureV2 = false }: EnableArguments): S3Settings {
+function settingsOf({ listen, cert, key, domain, region, signatureV2 = false, blockPublicAccess }: EnableArguments): S3Settings {
   if ((cert === undefined) !== (key === undefined))
     throw new OperatingError('EINVAL', '--cert and --key must be given together', { hint: 'If one file holds both, give it twice.' });
   return {
@@ -75,6 +77,7 @@ function settingsOf({ listen, cert, key, domain, region, signatureV2 = false }: 
     ...(domain !== undefined && { domain: parseDomain(domain) }),
     region: parseRegion(region),
     signatureV2,
+    ...(blockPublicAccess === true && { blockPublicAccess }),
   };
 }
 

@@ -31,6 +31,7 @@ export const s3SettingsSchema = v.strictObject({
   domain: v.optional(v.pipe(v.string(), v.check(isHostName, 'not a host name'))),
   region: v.pipe(v.string(), v.regex(REGION)),
   signatureV2: v.boolean(),
+  blockPublicAccess: v.optional(v.boolean()),
 });
 
 export type S3Settings = v.InferOutput<typeof s3SettingsSchema>;

@@ -15,6 +15,7 @@ export interface S3Report {
   readonly domain: string | null;
   readonly region: string;
   readonly signature_v2: boolean;
+  readonly block_public_access: boolean;
 }
 
 /** Returns null if S3 is not enabled. */
@@ -30,6 +31,7 @@ export function s3Report(settings: S3Settings | undefined, endpoint?: string, er
     domain: domain ?? null,
     region,
     signature_v2: signatureV2,
+    block_public_access: settings.blockPublicAccess ?? false,
   };
 }
 

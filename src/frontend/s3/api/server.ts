@@ -15,6 +15,8 @@ export interface S3ServerOptions {
   readonly region: string;
   /** Whether Signature Version 2 is accepted. */
   readonly signatureV2: boolean;
+  /** Whether public ACLs and bucket policies are refused and ignored in all buckets. */
+  readonly blockPublicAccess?: boolean | undefined;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
