@@ -1,5 +1,6 @@
 /** What an operation receives and returns. The server has authenticated the request and decoded its target before an operation runs. */
 import type { User } from '../../../namespace/api/object-store.js';
+import type { Client, Identity, RequestNotes, Signature } from './caller.js';
 
 export const CHECKSUM_ALGORITHMS = ['CRC32', 'CRC32C', 'CRC64NVME', 'SHA1', 'SHA256'] as const;
 export type ChecksumAlgorithm = (typeof CHECKSUM_ALGORITHMS)[number];
@@ -46,6 +47,11 @@ export interface S3Request {
   readonly headers: ReadonlyMap<string, string>;
   /** The scheme and host at which the client reached the server, and the bucket's path if that is not in the host name. */
   readonly bucketUrl: string;
+  /** Both are undefined for an anonymous request. */
+  readonly identity: Identity | undefined;
+  readonly signature: Signature | undefined;
+  readonly client: Client;
+  readonly notes: RequestNotes;
   readonly user: User;
   readonly body: Body;
 }

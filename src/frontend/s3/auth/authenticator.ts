@@ -1,9 +1,8 @@
 /** Finds out how a request is signed, and which user has signed it. */
 import type { Clock } from '../../../base/async/clock.js';
-import type { User } from '../../../namespace/api/object-store.js';
 import { S3Error } from '../protocol/errors.js';
 import { asBytes } from '../protocol/target.js';
-import type { Directory, SignedRequest } from './credentials.js';
+import type { Directory, Signed, SignedRequest } from './credentials.js';
 import { SignatureV2, V2_PARAMETERS } from './signature-v2.js';
 import { SignatureV4, V4_ALGORITHM, V4_PARAMETERS, type Verified } from './signature-v4.js';
 
@@ -19,7 +18,7 @@ export interface AuthenticatorOptions {
   readonly clock: Pick<Clock, 'now'>;
 }
 
-function moveParameters({ target, headers: sent }: SignedRequest, signature: readonly string[]): Omit<Authenticated, 'user'> {
+function moveParameters({ target, headers: sent }: SignedRequest, signature: readonly string[]): Pick<Authenticated, 'query' | 'headers'> {
   const [query, headers] = [new Map<string, string>(), new Map(sent)];
   for (const [name, value] of target.query) {
     const header = name.toLowerCase();
@@ -65,7 +64,7 @@ export class Authenticator {
    * @param fields with names in lower case
    * @throws S3Error
    */
-  authenticateForm(fields: ReadonlyMap<string, string>): User {
+  authenticateForm(fields: ReadonlyMap<string, string>): Signed {
     const v4 = fields.has('x-amz-signature') || fields.has('x-amz-credential');
     const policy = fields.get('policy');
     if (!v4 && !fields.has('signature') && !fields.has('awsaccesskeyid')) throw new S3Error('AccessDenied', 'The form is not signed.');
@@ -83,14 +82,14 @@ export class Authenticator {
     if (Number(authorization !== '') + Number(queryV4) + Number(queryV2) > 1)
       throw new S3Error('InvalidArgument', 'A request may be signed in only one way.');
     if (authorization.startsWith(`${V4_ALGORITHM} `)) {
-      const { user, chunks } = this.#v4.verifyHeader(request, authorization, now);
-      return { user, chunks, query, headers };
+      const { identity, signature, chunks } = this.#v4.verifyHeader(request, authorization, now);
+      return { identity, signature, chunks, query, headers };
     }
     if (queryV4) return { ...this.#v4.verifyQuery(request, now), ...moveParameters(request, V4_PARAMETERS) };
-    if (authorization.startsWith('AWS ')) return { user: this.#allowedV2().verifyHeader(request, authorization, now), query, headers };
+    if (authorization.startsWith('AWS ')) return { ...this.#allowedV2().verifyHeader(request, authorization, now), query, headers };
     if (queryV2) {
       const moved = moveParameters(request, V2_PARAMETERS);
-      return { user: this.#allowedV2().verifyQuery({ ...request, headers: moved.headers }, now), ...moved };
+      return { ...this.#allowedV2().verifyQuery({ ...request, headers: moved.headers }, now), ...moved };
     }
     if (authorization !== '') throw new S3Error('InvalidArgument', 'Unsupported Authorization Type');
     throw new S3Error('AccessDenied', 'The request is not signed.');

@@ -2,7 +2,8 @@
 import { Buffer } from 'node:buffer';
 import { timingSafeEqual } from 'node:crypto';
 import { isoTime } from '../../../base/values/moment.js';
-import type { Accounts, User } from '../../../namespace/api/object-store.js';
+import type { Accounts } from '../../../namespace/api/object-store.js';
+import type { Identity, Signature } from '../api/caller.js';
 import { S3Error } from '../protocol/errors.js';
 import { CLOCK_SKEW_SECONDS_MAX } from '../protocol/limits.js';
 import type { Target } from '../protocol/target.js';
@@ -14,14 +15,20 @@ export interface SignedRequest {
   readonly headers: ReadonlyMap<string, string>;
 }
 
+/** The result of a successful verification. */
+export interface Signed {
+  readonly identity: Identity;
+  readonly signature: Signature;
+}
+
 export type Directory = Pick<Accounts, 'accessKey' | 'user'>;
 
 /** Every request looks its key up again, so a deleted key stops working at once. @throws S3Error InvalidAccessKeyId */
-export function findKey(accounts: Directory, id: string): { readonly secret: string; readonly user: User } {
+export function findKey(accounts: Directory, id: string): { readonly secret: string; readonly identity: Identity } {
   const key = accounts.accessKey(id);
   const user = key && accounts.user(key.user);
   if (key === undefined || user === undefined) throw new S3Error('InvalidAccessKeyId', undefined, { fields: { AWSAccessKeyId: id } });
-  return { secret: key.secret, user };
+  return { secret: key.secret, identity: { user, keyId: id } };
 }
 
 /** Compares in a time that does not depend on where the signatures differ. */

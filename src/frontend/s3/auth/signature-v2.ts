@@ -1,23 +1,23 @@
 /** Verifies Signature Version 2: in the Authorization header, in a presigned URL and in a form. */
 import { createHmac } from 'node:crypto';
-import type { User } from '../../../namespace/api/object-store.js';
+import type { Identity } from '../api/caller.js';
 import { S3Error } from '../protocol/errors.js';
 import { asBytes, type Target } from '../protocol/target.js';
-import { expired, findKey, requestTime, sameSignature, type Directory, type SignedRequest } from './credentials.js';
+import { expired, findKey, requestTime, sameSignature, type Directory, type Signed, type SignedRequest } from './credentials.js';
 
 /** The parameters of a presigned URL's signature. */
 export const V2_PARAMETERS = ['AWSAccessKeyId', 'Expires', 'Signature'];
 
 /**
- * The only query parameters that this version signs, in order. Most clients do not sign `legal-hold` and `retention`, and are refused.
- * Otherwise the presigned URL for an upload could change the object's lock too.
+ * The only query parameters that this version signs, in order. Most clients do not sign `legal-hold`, `retention`, `ownershipControls` and
+ * `publicAccessBlock`, and are refused. Otherwise the presigned URL for an upload could change the object's lock too, for example.
  */
 const SUBRESOURCES = [
   ...['accelerate', 'acl', 'analytics', 'cors', 'delete', 'inventory', 'legal-hold', 'lifecycle', 'location', 'logging', 'metrics'],
-  ...['notification', 'object-lock', 'partNumber', 'policy', 'replication', 'requestPayment', 'response-cache-control'],
-  ...['response-content-disposition', 'response-content-encoding', 'response-content-language', 'response-content-type'],
-  ...['response-expires', 'restore', 'retention', 'select', 'select-type', 'tagging', 'torrent', 'uploadId', 'uploads', 'versionId'],
-  ...['versioning', 'versions', 'website'],
+  ...['notification', 'object-lock', 'ownershipControls', 'partNumber', 'policy', 'publicAccessBlock', 'replication', 'requestPayment'],
+  ...['response-cache-control', 'response-content-disposition', 'response-content-encoding', 'response-content-language'],
+  ...['response-content-type', 'response-expires', 'restore', 'retention', 'select', 'select-type', 'tagging', 'torrent', 'uploadId'],
+  ...['uploads', 'versionId', 'versioning', 'versions', 'website'],
 ];
 
 /** Returns the forms in which clients sign a target. A bucket is signed with or without a final slash. */
@@ -32,34 +32,36 @@ function resources({ rawPath, bucket, key, virtualHost, query }: Target): string
 export class SignatureV2 {
   constructor(private readonly accounts: Directory) {}
 
-  verifyHeader(request: SignedRequest, authorization: string, now: number): User {
+  verifyHeader(request: SignedRequest, authorization: string, now: number): Signed {
     const [, id, signature] = /^AWS ([^:]+):(.+)$/.exec(authorization) ?? [];
     if (id === undefined || signature === undefined)
       throw new S3Error('InvalidArgument', 'The Authorization header must have the form "AWS KEY:SIGNATURE".');
     const { headers } = request;
-    requestTime(headers, now);
+    const seconds = requestTime(headers, now);
     const date = headers.get('date') ?? '';
     // The specification leaves the Date line empty if there is an x-amz-date, but botocore fills it in.
-    return this.#verify(request, id, signature, headers.has('x-amz-date') ? ['', date] : [date]);
+    const identity = this.#verify(request, id, signature, headers.has('x-amz-date') ? ['', date] : [date]);
+    return { identity, signature: { version: 'AWS', type: 'REST-HEADER', seconds } };
   }
 
   /** The request's headers must include the `x-amz-…` parameters of its query. */
-  verifyQuery(request: SignedRequest, now: number): User {
+  verifyQuery(request: SignedRequest, now: number): Signed {
     const [id, expires = '', signature] = V2_PARAMETERS.map((name) => request.target.query.get(name));
     if (id === undefined || signature === undefined || !/^-?\d+$/.test(expires))
       throw new S3Error('AccessDenied', `A presigned URL needs the parameters ${V2_PARAMETERS.join(', ')}.`);
     if (now >= Number(expires)) throw expired(now);
-    return this.#verify(request, id, signature, [expires]);
+    const identity = this.#verify(request, id, signature, [expires]);
+    return { identity, signature: { version: 'AWS', type: 'REST-QUERY-STRING', seconds: undefined } };
   }
 
   /** @param fields those of a POST form, with names in lower case */
-  verifyForm(fields: ReadonlyMap<string, string>, policy: string): User {
+  verifyForm(fields: ReadonlyMap<string, string>, policy: string): Signed {
     const [id, signature] = [fields.get('awsaccesskeyid'), fields.get('signature')];
     if (id === undefined || signature === undefined) throw new S3Error('InvalidArgument', 'The form needs AWSAccessKeyId and signature.');
-    return this.#match(id, signature, [asBytes(policy)]);
+    return { identity: this.#match(id, signature, [asBytes(policy)]), signature: { version: 'AWS', type: 'POST', seconds: undefined } };
   }
 
-  #verify({ method, target, headers }: SignedRequest, id: string, signature: string, dates: readonly string[]): User {
+  #verify({ method, target, headers }: SignedRequest, id: string, signature: string, dates: readonly string[]): Identity {
     const names = [...headers.keys()].filter((name) => name.startsWith('x-amz-')).sort();
     const amz = names.map((name) => `${name}:${headers.get(name)}\n`).join('');
     const start = `${method}\n${headers.get('content-md5') ?? ''}\n${headers.get('content-type') ?? ''}\n`;
@@ -67,9 +69,9 @@ export class SignatureV2 {
     return this.#match(id, signature, texts);
   }
 
-  #match(id: string, signature: string, texts: readonly string[]): User {
-    const { secret, user } = findKey(this.accounts, id);
-    if (texts.some((text) => sameSignature(createHmac('sha1', secret).update(text, 'latin1').digest('base64'), signature))) return user;
+  #match(id: string, signature: string, texts: readonly string[]): Identity {
+    const { secret, identity } = findKey(this.accounts, id);
+    if (texts.some((text) => sameSignature(createHmac('sha1', secret).update(text, 'latin1').digest('base64'), signature))) return identity;
     throw new S3Error('SignatureDoesNotMatch', undefined, { fields: { AWSAccessKeyId: id, StringToSign: texts[0] } });
   }
 }

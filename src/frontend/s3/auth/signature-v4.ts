@@ -3,11 +3,20 @@ import { createHmac, hash } from 'node:crypto';
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
 import { isoTime } from '../../../base/values/moment.js';
-import type { User } from '../../../namespace/api/object-store.js';
+import type { Identity, Signature } from '../api/caller.js';
 import { S3Error } from '../protocol/errors.js';
 import { CLOCK_SKEW_SECONDS_MAX, PRESIGNED_SECONDS_MAX, SIGNING_KEYS_KEPT } from '../protocol/limits.js';
 import { percentEncode, percentEncodePath } from '../protocol/target.js';
-import { expired, findKey, parseCompactTime, requestTime, sameSignature, type Directory, type SignedRequest } from './credentials.js';
+import {
+  expired,
+  findKey,
+  parseCompactTime,
+  requestTime,
+  sameSignature,
+  type Directory,
+  type Signed,
+  type SignedRequest,
+} from './credentials.js';
 
 export const V4_ALGORITHM = 'AWS4-HMAC-SHA256';
 /** The parameters of a presigned URL's signature. */
@@ -47,8 +56,7 @@ export class ChunkSignatures {
   }
 }
 
-export interface Verified {
-  readonly user: User;
+export interface Verified extends Signed {
   readonly chunks?: ChunkSignatures;
 }
 
@@ -58,6 +66,7 @@ interface Claim {
   /** Such as 20130524T000000Z. */
   readonly time: string;
   readonly signature: string;
+  readonly described: Signature;
   readonly malformed: (reason: string, region?: string) => S3Error;
 }
 
@@ -122,7 +131,8 @@ export class SignatureV4 {
     const time = /^\d{8}T\d{6}Z$/.test(sent) ? sent : isoTime(seconds).replace(/[-:]/g, '');
     const payload = request.headers.get('x-amz-content-sha256');
     if (payload === undefined) throw new S3Error('InvalidRequest', 'Missing required header for this request: x-amz-content-sha256');
-    return this.#verify(request, { credential, time, signature, malformed: malformedHeader }, signedHeaders, payload);
+    const described = { version: V4_ALGORITHM, type: 'REST-HEADER', seconds } as const;
+    return this.#verify(request, { credential, time, signature, described, malformed: malformedHeader }, signedHeaders, payload);
   }
 
   verifyQuery(request: SignedRequest, now: number): Verified {
@@ -140,11 +150,12 @@ export class SignatureV4 {
     if (start > now + CLOCK_SKEW_SECONDS_MAX) throw new S3Error('AccessDenied', 'Request is not valid yet');
     if (Number(expires) <= 0 || now >= start + Number(expires)) throw expired(now);
     const payload = query.get('X-Amz-Content-Sha256') ?? request.headers.get('x-amz-content-sha256') ?? 'UNSIGNED-PAYLOAD';
-    return this.#verify(request, { credential, time, signature, malformed: malformedQuery }, signedHeaders, payload);
+    const described = { version: V4_ALGORITHM, type: 'REST-QUERY-STRING', seconds: start } as const;
+    return this.#verify(request, { credential, time, signature, described, malformed: malformedQuery }, signedHeaders, payload);
   }
 
   /** @param fields those of a POST form, with names in lower case */
-  verifyForm(fields: ReadonlyMap<string, string>, policy: string): User {
+  verifyForm(fields: ReadonlyMap<string, string>, policy: string): Signed {
     const [algorithm, credential, time, signature] = ['algorithm', 'credential', 'date', 'signature'].map((name) =>
       fields.get(`x-amz-${name}`),
     );
@@ -153,14 +164,15 @@ export class SignatureV4 {
         'InvalidArgument',
         `The form needs x-amz-algorithm (${V4_ALGORITHM}), x-amz-credential, x-amz-date and x-amz-signature.`,
       );
-    const { user, key } = this.#signingKey({ credential, time, signature, malformed: malformedForm }, false);
+    const described = { version: V4_ALGORITHM, type: 'POST', seconds: parseCompactTime(time) || undefined } as const;
+    const { identity, key } = this.#signingKey({ credential, time, signature, described, malformed: malformedForm }, false);
     if (!sameSignature(sign(key, policy), signature)) throw new S3Error('SignatureDoesNotMatch');
-    return user;
+    return { identity, signature: described };
   }
 
   #verify(request: SignedRequest, claim: Claim, signedHeaders: string, payload: string): Verified {
     const { method, target, headers } = request;
-    const { user, key, id, scope } = this.#signingKey(claim, findsRegion(request));
+    const { identity, key, id, scope } = this.#signingKey(claim, findsRegion(request));
     const rest = `${canonicalQuery(target.query)}\n${canonicalHeaders(headers, signedHeaders)}\n${signedHeaders}\n${payload}`;
     const timeAndScope = `${claim.time}\n${scope}`;
     const canonical = (path: string): string => `${method}\n${path}\n${rest}`;
@@ -168,13 +180,13 @@ export class SignatureV4 {
     const matches = (path: string): boolean => sameSignature(sign(key, toSign(path)), claim.signature);
     // Some clients sign the path as they send it, and others its standard encoding. Both decode to the same key.
     if (matches(target.rawPath) || matches(percentEncodePath(target.path)))
-      return { user, chunks: new ChunkSignatures(key, timeAndScope, claim.signature) };
+      return { identity, signature: claim.described, chunks: new ChunkSignatures(key, timeAndScope, claim.signature) };
     const path = percentEncodePath(target.path);
     const fields = { AWSAccessKeyId: id, StringToSign: toSign(path), CanonicalRequest: canonical(path) };
     throw new S3Error('SignatureDoesNotMatch', undefined, { fields });
   }
 
-  #signingKey({ credential, time, malformed }: Claim, anyBucket: boolean): { user: User; key: Buffer; id: string; scope: string } {
+  #signingKey({ credential, time, malformed }: Claim, anyBucket: boolean): { identity: Identity; key: Buffer; id: string; scope: string } {
     const parts = credential.split('/');
     const [id = '', date = '', region = '', service, terminator] = parts;
     if (parts.length !== 5 || terminator !== 'aws4_request') throw malformed('the credential must be KEY/YYYYMMDD/REGION/s3/aws4_request.');
@@ -182,13 +194,13 @@ export class SignatureV4 {
     if (service !== 's3') throw malformed("the credential's service must be 's3'.");
     if (region !== this.region && !(anyBucket && region === 'us-east-1'))
       throw malformed(`the region '${region}' is wrong; expecting '${this.region}'`, this.region);
-    const { secret, user } = findKey(this.accounts, id);
+    const { secret, identity } = findKey(this.accounts, id);
     let cached = this.#keys.get(credential);
     if (cached?.secret !== secret) {
       let key = Buffer.from(`AWS4${secret}`);
       for (const part of parts.slice(1)) key = createHmac('sha256', key).update(part).digest();
       this.#keys.set(credential, (cached = { secret, key }));
     }
-    return { user, key: cached.key, id, scope: credential.slice(id.length + 1) };
+    return { identity, key: cached.key, id, scope: credential.slice(id.length + 1) };
   }
 }

@@ -1,7 +1,7 @@
 /** PostObject, the upload from a browser's form. It checks the form, and then runs as a PutObject of the user who signed the policy. */
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
-import type { Handler, S3Response } from '../api/exchange.js';
+import type { Handler, S3Request, S3Response } from '../api/exchange.js';
 import type { Authenticator } from '../auth/authenticator.js';
 import type { SignedRequest } from '../auth/credentials.js';
 import { VerifiedBody, type BodyResources, type Source } from '../body/verified-body.js';
@@ -92,17 +92,38 @@ function success(fields: Fields, stored: S3Response, bucket: string, key: string
   return { status: 201, headers, xml: XML_DECLARATION + group('PostResponse', ...parts) };
 }
 
-export async function postObject(context: FormContext, request: SignedRequest, source: Source, bucketUrl: string): Promise<S3Response> {
+export async function postObject(
+  context: FormContext,
+  request: SignedRequest,
+  source: Source,
+  { bucketUrl, client, notes }: Pick<S3Request, 'bucketUrl' | 'client' | 'notes'>,
+): Promise<S3Response> {
   const { authenticator, resources, handler, clock } = context;
   const { bucket } = request.target;
+  notes.operation = 'PostObject';
   const form = await FormReader.open(source, request.headers.get('content-type') ?? '', clock);
-  const user = authenticator.authenticateForm(form.fields);
+  const { identity, signature } = authenticator.authenticateForm(form.fields);
+  notes.identity = identity;
   const fields = fieldsOf(form, bucket);
   const key = fields.get('key') ?? '';
+  notes.key = key;
   if (key === '') throw new S3Error('InvalidArgument', 'The form needs a field named "key" before its file.');
   const range = checkPolicy(fields, clock.now().seconds);
   const headers = await headersOf(fields, clock);
   const body = new VerifiedBody(resources, withinRange(form, range), headers);
-  const stored = await handler({ method: 'PUT', bucket, key, query: new Map(), headers, bucketUrl, user, body });
+  const stored = await handler({
+    method: 'PUT',
+    bucket,
+    key,
+    query: new Map(),
+    headers,
+    bucketUrl,
+    identity,
+    signature,
+    client,
+    notes,
+    user: identity.user,
+    body,
+  });
   return success(fields, stored, bucket, key, `${bucketUrl}/${percentEncodePath(key)}`);
 }

@@ -1,8 +1,11 @@
 /** Takes one request from its headers to its response: decodes the target, authenticates, runs the operation and reports failures. */
 import { Buffer } from 'node:buffer';
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { Socket } from 'node:net';
+import type { TLSSocket } from 'node:tls';
 import type { Clock } from '../../../base/async/clock.js';
 import { ignoreFailure } from '../../../base/errors.js';
+import type { Client, RequestNotes } from '../api/caller.js';
 import type { Handler, S3Response } from '../api/exchange.js';
 import type { S3ServerOptions } from '../api/server.js';
 import { Authenticator } from '../auth/authenticator.js';
@@ -17,6 +20,13 @@ import { parseTarget, percentEncode } from '../protocol/target.js';
 import type { Connection } from './connections.js';
 import { Incoming } from './incoming.js';
 import { Outgoing, errorDocument } from './outgoing.js';
+
+function clientOf(socket: Socket | TLSSocket): Client {
+  const address = (socket.remoteAddress ?? '::').replace(/^::ffff:(?=\d+\.)/, '');
+  return 'encrypted' in socket
+    ? { address, secure: true, tlsVersion: socket.getProtocol()?.replace('TLSv', '') }
+    : { address, secure: false };
+}
 
 export class Dispatcher {
   /** Once this is set, every response closes its connection. */
@@ -50,6 +60,8 @@ export class Dispatcher {
     outgoing.addHeaders({ 'x-amz-request-id': id, Server: 'Ostraka' });
     const { method = '', url = '' } = request;
     const { headers } = incoming;
+    const client = clientOf(connection.socket);
+    const notes: RequestNotes = {};
     let path: string | undefined;
     let answer: S3Response | undefined;
     try {
@@ -59,7 +71,7 @@ export class Dispatcher {
       if (method === 'OPTIONS') answer = preflight(bucket, headers);
       else {
         outgoing.addHeaders(corsHeaders(bucket, method, headers));
-        answer = await this.#answer({ method, target, headers }, incoming);
+        answer = await this.#answer({ method, target, headers }, incoming, client, notes);
       }
       await outgoing.send(answer);
     } catch (thrown) {
@@ -73,18 +85,19 @@ export class Dispatcher {
     }
   }
 
-  #answer(request: SignedRequest, incoming: Incoming): Promise<S3Response> {
+  #answer(request: SignedRequest, incoming: Incoming, client: Client, notes: RequestNotes): Promise<S3Response> {
     const { method, target } = request;
     const { bucket, key } = target;
     const origin = `${this.options.tls === undefined ? 'http' : 'https'}://${request.headers.get('host') ?? ''}`;
     const bucketUrl = target.virtualHost || bucket === '' ? origin : `${origin}/${percentEncode(bucket)}`;
     if (isFormUpload(request)) {
       const context = { authenticator: this.#authenticator, resources: this.#resources, handler: this.handler, clock: this.clock };
-      return postObject(context, request, incoming, bucketUrl);
+      return postObject(context, request, incoming, { bucketUrl, client, notes });
     }
-    const { user, query, headers, chunks } = this.#authenticator.authenticate(request);
+    const { identity, signature, query, headers, chunks } = this.#authenticator.authenticate(request);
+    notes.identity = identity;
     const body = new VerifiedBody(this.#resources, incoming, headers, chunks);
-    return this.handler({ method, bucket, key, query, headers, bucketUrl, user, body });
+    return this.handler({ method, bucket, key, query, headers, bucketUrl, identity, signature, client, notes, user: identity.user, body });
   }
 
   /** The query is never logged, since it may hold a signature. */

@@ -10,7 +10,7 @@ import { EXAMPLES, authenticate, type Example } from './examples.js';
 
 function outcome(...args: Parameters<typeof authenticate>): string {
   try {
-    return authenticate(...args).user.name;
+    return authenticate(...args).identity.user.name;
   } catch (error) {
     if (error instanceof S3Error) return error.s3Code;
     throw error;

@@ -68,6 +68,7 @@ t.test('no request causes a programmer error', async (t) => {
           : `<CompleteMultipartUpload><Part><PartNumber>${often('1')}</PartNumber><ETag>${often(digests.md5)}</ETag></Part></CompleteMultipartUpload>`;
     const request: S3Request = {
       ...{ method, query, headers, bucketUrl: url.origin, user: { name: 'main', admin: false, ...owner } },
+      ...{ identity: undefined, signature: undefined, client: { address: '127.0.0.1', secure: false }, notes: {} },
       bucket: url.pathname.split('/')[1] ?? '',
       key: target.includes('KEY') ? often('a') || 'a' : '',
       body: {

@@ -1,0 +1,55 @@
+/** Describes the sender of a request, and what the server has learnt about the request while it ran. */
+import type { User } from '../../../namespace/api/object-store.js';
+
+/** Temporary credentials. */
+export interface Session {
+  /** The temporary access key. */
+  readonly keyId: string;
+  readonly issuedSeconds: number;
+  /** The assumed role, and the name that the client gave the session. Its policies replace those of the user. */
+  readonly role: { readonly name: string; readonly session: string } | undefined;
+  /** If there are any, one of these documents must allow a request too. */
+  readonly policies: readonly string[];
+}
+
+/** The signer of a request. */
+export interface Identity {
+  readonly user: User;
+  /** The permanent access key that has signed the request, or that has obtained its session. */
+  readonly keyId: string;
+  readonly session?: Session | undefined;
+}
+
+/** How a request is signed, in the terms of the policy language. */
+export interface Signature {
+  readonly version: 'AWS4-HMAC-SHA256' | 'AWS';
+  readonly type: 'REST-HEADER' | 'REST-QUERY-STRING' | 'POST';
+  /** The time of signing. A URL or form with Signature Version 2 has none. */
+  readonly seconds: number | undefined;
+}
+
+/** The other end of a request. */
+export interface Client {
+  /** An IPv4 or IPv6 address. An IPv4 address is never in its IPv6 form. */
+  readonly address: string;
+  /** True if the client uses TLS. */
+  readonly secure: boolean;
+  /** Such as "1.3". It is unknown behind a proxy. */
+  readonly tlsVersion?: string | undefined;
+}
+
+/** What the audit log records besides the request's target and result. Each step of a request fills in what it knows. */
+export interface RequestNotes {
+  /** It is set only after the signature was verified. */
+  identity?: Identity | undefined;
+  /** Such as "GetObject". */
+  operation?: string;
+  /** The key of a form, which is not in the URL. */
+  key?: string;
+  /** The source of a copy, as BUCKET/KEY. */
+  source?: string;
+  /** The keys of a DeleteObjects, each with the code of its error if it has one. */
+  deletions?: readonly { readonly key: string; readonly version: string | undefined; readonly error: string | undefined }[];
+  /** Why access was denied. The client is not told, because it may reveal a policy or whether a key exists. */
+  refusal?: string;
+}
