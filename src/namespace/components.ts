@@ -109,7 +109,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const activity = new Activity(clock);
   const { beforeFeature = (): Promise<void> => Promise.resolve() } = options;
   const parts = { activeInodes, activity, writeBack, packer, fetcher, pins, directories, xattrs };
-  const objects = new PoolObjects({ ...common, ...parts, lockedFiles, stopped, checkWritable, beforeFeature });
+  const objects = new PoolObjects({ ...common, ...parts, random: options.random, lockedFiles, stopped, checkWritable, beforeFeature });
   const scheduler = new CommitScheduler(writeBack, committer, budget, background, clock, settings);
   return {
     objects,

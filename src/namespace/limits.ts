@@ -112,8 +112,27 @@ export const DIRECTORY_DEPTH_MAX = 65_536;
 export const BUCKETS_MAX = 10_000;
 /** The size of a bucket's row. It has room for the CORS rules and tags that Amazon S3 allows. */
 export const BUCKET_SETTINGS_BYTES_MAX = 160 * KiB;
-/** The access keys of a pool, and separately its users. All rows stay in memory. */
-export const ACCESS_KEYS_MAX = 10_000;
+/** All accounts stay in memory, and a request evaluates every policy of its user and of the user's groups. */
+export const ACCOUNT_LIMITS = {
+  users: 10_000,
+  /** Users, and the reserved names of deleted users. */
+  userNames: 100_000,
+  keys: 10_000,
+  groups: 1000,
+  roles: 1000,
+  policies: 1000,
+  policyBytes: 20 * KiB,
+  allPolicyBytes: 2 * MiB,
+  /** The policies of one user, group or role. This and the next are the defaults of IAM. */
+  attachedPolicies: 10,
+  groupsOfUser: 10,
+  /** The last three bound the transaction that deletes a user, which rewrites each role that trusts it. */
+  keysOfUser: 100,
+  trustedByRole: 50,
+  rolesOfUser: 50,
+} as const;
+/** The range and the default of a role's longest session. STS issues no shorter or longer one. */
+export const ROLE_SESSION_SECONDS = { min: 900, default: 3600, max: 12 * 3600 } as const;
 /** The content headers, user metadata and tags of one object. */
 export const METADATA_BYTES_MAX = 48 * KiB;
 /** The uploads that collect blobs at one time. More get EAGAIN. */

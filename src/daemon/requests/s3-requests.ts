@@ -5,8 +5,9 @@ import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
 import { BYPASS_SETTING, bypassOf, type Bypass } from '../../frontend/s3/api/object-lock.js';
 import { ROOT_INO } from '../../index/schema/inode-row.js';
+import type { AccessKey, Accounts } from '../../namespace/api/accounts.js';
 import { isDirectory } from '../../namespace/api/modes.js';
-import { ObjectError, type AccessKey, type Accounts, type Bucket, type Owner } from '../../namespace/api/object-store.js';
+import { ObjectError, type Bucket, type Owner } from '../../namespace/api/object-store.js';
 import { ownUid } from '../config/folders.js';
 import type { ControlRequest, VersioningRequest } from '../control/control-protocol.js';
 import type { BucketReport, KeyReport, NewKeyReport, Page } from '../control/s3-report.js';
@@ -39,9 +40,7 @@ export async function handleS3Request(pool: Pool, request: Request<`key-${string
       return { items: items.map((key) => keyReport(accounts, key)), next };
     }
     case 'key-delete': {
-      const key = accounts.accessKey(request.id);
-      await accounts.deleteKey(request.id);
-      return keyReport(accounts, must(key, 'a key that was deleted existed'));
+      return keyReport(accounts, await accounts.edit((edit) => edit.deleteKey(request.id)));
     }
     case 'bucket-create':
       return createBucket(pool, request);
@@ -72,10 +71,10 @@ function randomText(characters: number): string {
 }
 
 async function createKey(accounts: Accounts, request: Request<'key-create'>): Promise<NewKeyReport> {
-  const before = accounts.user(request.user) ?? { admin: false, ...defaultOwner() };
-  const { user: name, admin = before.admin, uid = before.uid, gid = before.gid } = request;
+  const before = accounts.user(request.user) ?? { policies: ['own-buckets'], ...defaultOwner() };
+  const { user: name, admin = before.policies.includes('admin'), uid = before.uid, gid = before.gid } = request;
   const key = await accounts.addKey(
-    { name, admin, uid, gid },
+    { name, uid, gid, policies: [admin ? 'admin' : 'own-buckets'], groups: [], disabled: false },
     { id: randomText(KEY_ID_CHARACTERS), secret: randomText(SECRET_CHARACTERS) },
   );
   return { ...keyReport(accounts, key), secret_key: key.secret };
@@ -83,8 +82,8 @@ async function createKey(accounts: Accounts, request: Request<'key-create'>): Pr
 
 /** A key whose user's row is damaged is still listed, so that it can be deleted. */
 function keyReport(accounts: Accounts, { id, user, createdSeconds }: AccessKey): KeyReport {
-  const { admin, uid, gid } = accounts.user(user) ?? { admin: false, ...defaultOwner() };
-  return { access_key: id, user, admin, uid, gid, created_at: createdSeconds };
+  const { policies, uid, gid } = accounts.user(user) ?? { policies: ['own-buckets'], ...defaultOwner() };
+  return { access_key: id, user, admin: policies.includes('admin'), uid, gid, created_at: createdSeconds };
 }
 
 async function createBucket(pool: Pool, request: Request<'bucket-create'>): Promise<BucketReport> {

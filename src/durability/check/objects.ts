@@ -1,5 +1,6 @@
 /** Checks the rows of the S3 API: buckets, access keys, the checksums of objects, and multipart uploads. No repair changes a file. */
-import { accessKeyKey, bucketKey, decodeAccessKey, decodeBucket, userKey } from '../../index/schema/bucket-rows.js';
+import { accessKeyKey, decodeAccessKey, userKey } from '../../index/schema/account-rows.js';
+import { bucketKey, decodeBucket } from '../../index/schema/bucket-rows.js';
 import { decodePart, decodeUpload, endedUploadKey, objectKey, objectPartsKey, partKey, uploadKey } from '../../index/schema/object-rows.js';
 import { parseNumberKey, TABLES } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';

@@ -8,11 +8,12 @@ import type { Location } from '../../base/data/location.js';
 import { KiB } from '../../base/limits.js';
 import type { IndexView, Range, Row } from '../../index/api/index-store.js';
 import { keyAfter, KeyReader } from '../../index/kv/keys.js';
+import { decodeAccessKey, decodeUser, decodeDeletedUser, decodeGroup, decodePolicy, decodeRole } from '../../index/schema/account-rows.js';
 import { decodeEndangered, decodeLocationRow, decodeReferences } from '../../index/schema/blob-rows.js';
 import { decodeBytes, decodeDirent, decodeOrder, type DirentRow, type OrderRow } from '../../index/schema/dirent-row.js';
 import { decodeExtent, type Extent } from '../../index/schema/extent-row.js';
 import { decodeInode, type InodeRow } from '../../index/schema/inode-row.js';
-import { decodeAccessKey, decodeBucket, decodeUser } from '../../index/schema/bucket-rows.js';
+import { decodeBucket } from '../../index/schema/bucket-rows.js';
 import { parseLockedEntryKey } from '../../index/schema/lock-rows.js';
 import { decodeObject, decodeObjectParts, decodePart, decodeUpload } from '../../index/schema/object-rows.js';
 import { decodeQuota } from '../../index/schema/quota-row.js';
@@ -201,6 +202,10 @@ export const DECODERS: ReadonlyMap<number, Decode> = new Map<number, Decode>([
   [TABLES.accessKey, decodeAccessKey],
   [TABLES.bucket, decodeBucket],
   [TABLES.user, decodeUser],
+  [TABLES.deletedUser, decodeDeletedUser],
+  [TABLES.group, decodeGroup],
+  [TABLES.role, decodeRole],
+  [TABLES.policy, decodePolicy],
   [TABLES.object, ({ key, value }) => [parseNumberKey(key), decodeObject(value)]],
   [TABLES.objectParts, ({ key, value }) => [parseNumberKey(key), decodeObjectParts(value)]],
   [TABLES.upload, decodeUpload],

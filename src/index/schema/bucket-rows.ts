@@ -1,4 +1,4 @@
-/** The rows of S3 buckets, users and access keys. Each is keyed by its name, which is ASCII. */
+/** The rows of S3 buckets. Each is keyed by its name, which is ASCII. */
 import { ByteReader, ByteWriter } from '../../base/data/bytes.js';
 import type { Row } from '../api/index-store.js';
 import { KeyReader, keyOf } from '../kv/keys.js';
@@ -33,24 +33,7 @@ export interface BucketRow {
   readonly defaultRetention?: DefaultRetention;
 }
 
-export interface UserRow {
-  readonly name: string;
-  readonly admin: boolean;
-  readonly uid: number;
-  readonly gid: number;
-}
-
-export interface AccessKeyRow {
-  readonly id: string;
-  /** Signature Version 4 needs the secret itself, so a hash of it would not do. */
-  readonly secret: string;
-  readonly user: string;
-  readonly createdSeconds: number;
-}
-
 export const bucketKey = (name: string): Buffer => keyOf(TABLES.bucket).restText(name).end();
-export const userKey = (name: string): Buffer => keyOf(TABLES.user).restText(name).end();
-export const accessKeyKey = (id: string): Buffer => keyOf(TABLES.accessKey).restText(id).end();
 
 /** Decodes a value that begins with the version. @throws DecodeError */
 export function decodeRow<T>(value: Uint8Array, what: string, read: (reader: ByteReader) => T): T {
@@ -122,25 +105,4 @@ export function decodeBucket({ key, value }: Row): BucketRow {
     const files = (flags & HAS_FILE_OWNER) === 0 ? undefined : { uid: reader.varint(), gid: reader.varint() };
     return { ...head, madeDirectory: (flags & MADE_DIRECTORY) !== 0, files, ...getVersioning(reader, flags), settings: getMap(reader) };
   });
-}
-
-export function encodeUser({ admin, uid, gid }: UserRow): Buffer {
-  writer.reset().u8(VERSION);
-  return writer.u8(Number(admin)).varint(uid).varint(gid).copy();
-}
-
-/** @throws DecodeError */
-export function decodeUser({ key, value }: Row): UserRow {
-  const name = new KeyReader(key).restText();
-  return decodeRow(value, 'user', (reader) => ({ name, admin: reader.u8() === 1, uid: reader.varint(), gid: reader.varint() }));
-}
-
-export function encodeAccessKey({ secret, user, createdSeconds }: AccessKeyRow): Buffer {
-  return writer.reset().u8(VERSION).text(secret).text(user).varint(createdSeconds).copy();
-}
-
-/** @throws DecodeError */
-export function decodeAccessKey({ key, value }: Row): AccessKeyRow {
-  const id = new KeyReader(key).restText();
-  return decodeRow(value, 'access key', (reader) => ({ id, secret: reader.text(), user: reader.text(), createdSeconds: reader.varint() }));
 }

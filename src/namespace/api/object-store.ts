@@ -8,15 +8,14 @@
  */
 import type { Time } from '../../base/async/clock.js';
 import { OperatingError, type ErrnoName } from '../../base/errors.js';
-import type { AccessKeyRow, BucketRow, DefaultRetention, UserRow } from '../../index/schema/bucket-rows.js';
+import type { BucketRow, DefaultRetention } from '../../index/schema/bucket-rows.js';
 import type { Checksum, Metadata, ObjectPart } from '../../index/schema/object-rows.js';
+import type { Accounts, User } from './accounts.js';
 import type { Lock, LockChange } from './locks.js';
 import type { Ino } from './namespace.js';
 
 export type { Checksum, DefaultRetention, Metadata, ObjectPart };
 export type Bucket = BucketRow;
-export type User = UserRow;
-export type AccessKey = AccessKeyRow;
 
 /**
  * Identifies a version or a delete marker of a key. 0 is the null version, which is all that a bucket without versioning has. Other ids are
@@ -293,17 +292,6 @@ export interface Buckets {
    * @throws ObjectError InvalidBucketState, also if a file of the bucket has several hard links
    */
   setVersioning(bucket: Bucket, change: VersioningChange): Promise<Bucket>;
-}
-
-export interface Accounts {
-  user(name: string): User | undefined;
-  users(): User[];
-  accessKey(id: string): AccessKey | undefined;
-  accessKeys(): AccessKey[];
-  /** Adds an access key, and creates or replaces its user in the same transaction. @throws OperatingError EEXIST, ENOSPC */
-  addKey(user: User, key: Pick<AccessKey, 'id' | 'secret'>): Promise<AccessKey>;
-  /** The user stays, and keeps its buckets. @throws OperatingError ENOENT */
-  deleteKey(id: string): Promise<void>;
 }
 
 /** What the kernel may have cached wrongly after a change through the object store. */

@@ -1,14 +1,14 @@
 /** The object store of one pool. It implements the operations on single keys, and connects the other parts of this folder. */
 import type { Background } from '../../base/async/background.js';
-import type { Clock } from '../../base/async/clock.js';
+import type { Clock, Random } from '../../base/async/clock.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
-import type { Row } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
-import { decodeAccessKey, decodeBucket, decodeUser } from '../../index/schema/bucket-rows.js';
+import { decodeBucket } from '../../index/schema/bucket-rows.js';
 import { changedInode, type InodeRow } from '../../index/schema/inode-row.js';
 import { decodeObject, objectKey } from '../../index/schema/object-rows.js';
 import { tableRange, TABLES } from '../../index/schema/tables.js';
 import type { Storage } from '../../storage/api/storage.js';
+import { AccountStore } from '../accounts/account-store.js';
 import { lockOf } from '../api/locks.js';
 import type * as api from '../api/object-store.js';
 import type { LockedFiles } from '../files/locked-files.js';
@@ -16,7 +16,6 @@ import { allowDespiteLock } from '../transactions/lock-changes.js';
 import { overQuota } from '../transactions/quotas.js';
 import type { Directories } from '../tree/directories.js';
 import type { Xattrs } from '../tree/xattrs.js';
-import { AccountStore } from './account-store.js';
 import { BucketStore } from './bucket-store.js';
 import { ContentDraft, sealed, type DraftOptions } from './content-draft.js';
 import { DraftBuffers } from './draft-buffers.js';
@@ -38,6 +37,7 @@ export type PoolObjectsOptions = Omit<DraftOptions, 'buffers'> &
   Omit<ObjectChangesOptions, 'now'> & {
     readonly storage: Storage;
     readonly clock: Clock;
+    readonly random: Random;
     readonly directories: Directories;
     readonly xattrs: Xattrs;
     readonly lockedFiles: LockedFiles;
@@ -64,26 +64,22 @@ export class PoolObjects implements api.ObjectStore {
     this.changes = new ObjectChanges({ ...options, now: () => clock.now() });
     const parts = { ...this.#options, changes: this.changes, tree: this.#tree, mountVersions: this.#mountVersions };
     this.versions = new VersionStore(parts);
-    this.accounts = new AccountStore(this.changes);
+    this.accounts = new AccountStore({ ...options, transact: (body) => this.changes.first('s3', body) });
     this.uploads = new Multipart(parts);
     this.buckets = new BucketStore({ ...parts, uploads: this.uploads });
   }
 
-  /** Reads the buckets, users and access keys. It must be called before any change of the namespace. */
+  /** Reads the buckets and the accounts. It must be called before any change of the namespace. */
   async load(): Promise<void> {
     const { metadataStore, clock } = this.#options;
-    const load = async (table: 'bucket' | 'user' | 'accessKey', remember: (row: Row) => void): Promise<void> => {
-      for await (const rows of pages(metadataStore.index, tableRange(TABLES[table], CHANGE_STEP_ROWS), clock))
-        for (const row of rows)
-          try {
-            remember(row);
-          } catch (error) {
-            metadataStore.skipDamaged('a bucket, user or access key', error);
-          }
-    };
-    await load('bucket', (row) => this.buckets.remember(decodeBucket(row)));
-    await load('user', (row) => this.accounts.rememberUser(decodeUser(row)));
-    await load('accessKey', (row) => this.accounts.rememberKey(decodeAccessKey(row)));
+    for await (const rows of pages(metadataStore.index, tableRange(TABLES.bucket, CHANGE_STEP_ROWS), clock))
+      for (const row of rows)
+        try {
+          this.buckets.remember(decodeBucket(row));
+        } catch (error) {
+          metadataStore.skipDamaged('a bucket', error);
+        }
+    await this.accounts.load();
     if (metadataStore.buckets.size > 0) metadataStore.features.add('s3');
   }
 

@@ -1,5 +1,6 @@
 /** Defines the cases of check.test.ts for damaged rows of the S3 API. */
 import type { Transaction } from '../../../src/index/api/index-store.js';
+import * as accounts from '../../../src/index/schema/account-rows.js';
 import * as buckets from '../../../src/index/schema/bucket-rows.js';
 import * as objects from '../../../src/index/schema/object-rows.js';
 import { inos, type Case } from './check-pool.js';
@@ -27,8 +28,8 @@ function putPart(tx: Transaction, ino: number): void {
 
 const damaged = {
   bucket: buckets.bucketKey('photos'),
-  user: buckets.userKey('main'),
-  'access key': buckets.accessKeyKey('KEY'),
+  user: accounts.userKey('main'),
+  'access key': accounts.accessKeyKey('KEY'),
   upload: objects.uploadKey(inos.folder, 'k', UPLOAD),
   part: objects.partKey(UPLOAD, 1),
   'ended upload': objects.endedUploadKey(UPLOAD),
@@ -47,7 +48,18 @@ export const objectCases: readonly Case[] = [
     code: 'key-stray',
     name: 'an access key without a user',
     break: async (tx) =>
-      tx.put(buckets.accessKeyKey('KEY'), buckets.encodeAccessKey({ id: 'KEY', secret: 's', user: 'main', createdSeconds: 1 })),
+      tx.put(
+        accounts.accessKeyKey('KEY'),
+        accounts.encodeAccessKey({
+          id: 'KEY',
+          secret: 's',
+          user: 'main',
+          createdSeconds: 1,
+          disabled: false,
+          expiresSeconds: undefined,
+          tokenSecret: '',
+        }),
+      ),
   },
   {
     code: 'object-stray',

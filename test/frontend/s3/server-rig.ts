@@ -21,7 +21,7 @@ process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED = 'true';
 
 /** The example key of the AWS documentation. */
 export const KEY = { id: 'AKIAIOSFODNN7EXAMPLE', secret: 'wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY' };
-export const USER = { name: 'main', admin: false, uid: 1000, gid: 100 };
+export const USER = { name: 'main', policies: ['own-buckets'], groups: [], disabled: false, uid: 1000, gid: 100 };
 
 export type Headers = Readonly<Record<string, string>>;
 

@@ -5,6 +5,7 @@ import t from 'tap';
 import { DecodeError } from '../../../src/base/data/bytes.js';
 import { seededRandom } from '../../../src/base/async/clock.js';
 import { packageRoot } from '../../../src/base/package-root.js';
+import * as accounts from '../../../src/index/schema/account-rows.js';
 import * as blob from '../../../src/index/schema/blob-rows.js';
 import * as dirent from '../../../src/index/schema/dirent-row.js';
 import { decodeExtent, encodeExtent, sliceExtent, type Extent } from '../../../src/index/schema/extent-row.js';
@@ -85,8 +86,11 @@ const ended: job.JobRunRow = {
 const object: InodeRow = { ...file, changes: 2, etag: 'd41d8cd98f00b204e9800998ecf8427e-2' };
 const settings = new Map([['tags', 'a=b']]);
 const bucket = { name: 'photos', directory: 9, owner: 'main', createdSeconds: 5, madeDirectory: true, files: { uid: 1, gid: 2 }, settings };
-const user = { name: 'main', admin: true, uid: 1000, gid: 100 };
-const accessKey = { id: 'KEY', secret: 'secret', user: 'main', createdSeconds: 6 };
+const user = { name: 'main', uid: 1000, gid: 100, policies: ['admin', 'p'], groups: ['g'], disabled: true };
+const group = { name: 'g', policies: ['p'] };
+const role = { ...group, name: 'r', id: 'ID', trustedUsers: ['main'], trustedGroups: ['g'], sessionSecondsMax: 900, createdSeconds: 7 };
+const policy = { name: 'p', document: '{}' };
+const accessKey = { id: 'KEY', secret: 'secret', user: 'main', createdSeconds: 6, disabled: true, expiresSeconds: 9, tokenSecret: 't' };
 const checksummed = { upload: 299, checksum: { algorithm: 'CRC32', type: 'COMPOSITE', value: 'AAAAAA==-2' } };
 const checksumKind = { checksumAlgorithm: 'CRC32', checksumType: 'COMPOSITE' };
 const multipart = { bucket: 9, key: 'a\0\xc3\xa4', id: 299, initiator: 'main', created: file.atime, ...checksumKind, metadata: settings };
@@ -130,8 +134,14 @@ const rows: Record<string, [Buffer, Buffer]> = {
   inodeLockedWithoutBirth: [keys.inodeKey(300), encodeInode({ ...locked, btime: undefined })],
   lockedEntry: [lockedEntryKey({ directory: 9, untilMs: locked.lockedUntilMs, ino: 300 }), work.encodeNumber(0)],
   bucket: [buckets.bucketKey(bucket.name), buckets.encodeBucket(bucket)],
-  user: [buckets.userKey(user.name), buckets.encodeUser(user)],
-  accessKey: [buckets.accessKeyKey(accessKey.id), buckets.encodeAccessKey(accessKey)],
+  user: [accounts.userKey(user.name), Buffer.from('0101e80764', 'hex')],
+  accessKey: [accounts.accessKeyKey(accessKey.id), Buffer.from('0106736563726574046d61696e06', 'hex')],
+  userWithPolicies: [accounts.userKey(user.name), accounts.encodeUser(user)],
+  accessKeyWithState: [accounts.accessKeyKey(accessKey.id), accounts.encodeAccessKey(accessKey)],
+  deletedUser: [accounts.deletedUserKey(user.name), accounts.encodeDeletedUser()],
+  group: [accounts.groupKey(group.name), accounts.encodeGroup(group)],
+  role: [accounts.roleKey(role.name), accounts.encodeRole(role)],
+  policy: [accounts.policyKey(policy.name), accounts.encodePolicy(policy)],
   object: [objects.objectKey(300), objects.encodeObject(checksummed)],
   objectParts: [objects.objectPartsKey(300), objects.encodeObjectParts([part])],
   multipartUpload: [objects.uploadKey(9, multipart.key, 299), objects.encodeUpload(multipart)],
@@ -159,8 +169,19 @@ t.test('the rows of the S3 API read back', async (test) => {
   test.same(decodeInode(300, row('inodeOfObject').value), object);
   test.same(decodeInode(300, row('inodeOfObjectWithoutBirth').value), { ...old, changes: 300 });
   test.same(
-    [buckets.decodeBucket(row('bucket')), buckets.decodeUser(row('user')), buckets.decodeAccessKey(row('accessKey'))],
+    [
+      buckets.decodeBucket(row('bucket')),
+      accounts.decodeUser(row('userWithPolicies')),
+      accounts.decodeAccessKey(row('accessKeyWithState')),
+    ],
     [bucket, user, accessKey],
+  );
+  test.same(accounts.decodeUser(row('user')), { ...user, policies: ['admin'], groups: [], disabled: false });
+  test.same(accounts.decodeUser({ ...row('user'), value: Buffer.from([1, 0, 7, 8]) }).policies, ['own-buckets']);
+  test.same(accounts.decodeAccessKey(row('accessKey')), { ...accessKey, disabled: false, expiresSeconds: undefined, tokenSecret: '' });
+  test.same(
+    [accounts.decodeGroup(row('group')), accounts.decodeRole(row('role')), accounts.decodePolicy(row('policy'))],
+    [group, role, policy],
   );
   test.same([objects.decodeUpload(row('multipartUpload')), objects.decodePart(row('multipartPart'))], [multipart, part]);
   test.same([buckets.decodeBucket(row('lockedBucket')), objects.decodeUpload(row('lockedUpload'))], [lockedBucket, lockedUpload]);

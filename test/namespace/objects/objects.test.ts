@@ -174,9 +174,9 @@ t.test('buckets do not nest, and the mount cannot remove their directories', asy
 
 t.test('buckets, users and keys are there after a restart', async (t) => {
   const rig = await BucketRig.open(t);
-  const user = { name: 'main', admin: true, ...owner };
+  const user = { name: 'main', policies: ['admin'], groups: [], disabled: false, ...owner };
   for (const id of ['KEPT', 'DELETED']) await rig.store.accounts.addKey(user, { id, secret: 's' });
-  await rig.store.accounts.deleteKey('DELETED');
+  await rig.store.accounts.edit((edit) => edit.deleteKey('DELETED'));
   await rig.store.buckets.configure(rig.bucket, 'cors', '[]');
   const { store, bucket } = await BucketRig.open(t, { entries: rig.pool.log.entries, epoch: 2 });
   t.same([store.accounts.users(), store.accounts.accessKeys().map(({ id }) => id)], [[user], ['KEPT']]);

@@ -1,5 +1,5 @@
 /** What an operation receives and returns. The server has authenticated the request and decoded its target before an operation runs. */
-import type { User } from '../../../namespace/api/object-store.js';
+import type { User } from '../../../namespace/api/accounts.js';
 import type { Client, Identity, RequestNotes, Signature } from './caller.js';
 
 export const CHECKSUM_ALGORITHMS = ['CRC32', 'CRC32C', 'CRC64NVME', 'SHA1', 'SHA256'] as const;

@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { timingSafeEqual } from 'node:crypto';
 import { isoTime } from '../../../base/values/moment.js';
-import type { Accounts } from '../../../namespace/api/object-store.js';
+import type { Accounts } from '../../../namespace/api/accounts.js';
 import type { Identity, Signature } from '../api/caller.js';
 import { S3Error } from '../protocol/errors.js';
 import { CLOCK_SKEW_SECONDS_MAX } from '../protocol/limits.js';

@@ -1,11 +1,12 @@
 /** Decides which buckets a user may reach, and whose locks the user may weaken. No other file makes these decisions. */
-import type { Bucket, ObjectStore, User } from '../../../namespace/api/object-store.js';
+import type { User } from '../../../namespace/api/accounts.js';
+import type { Bucket, ObjectStore } from '../../../namespace/api/object-store.js';
 import type { S3Request } from '../api/exchange.js';
 import { bypassOf } from '../api/object-lock.js';
 import { S3Error } from '../protocol/errors.js';
 
 export function mayReach(user: User, bucket: Bucket): boolean {
-  return user.admin || bucket.owner === user.name;
+  return user.policies.includes('admin') || bucket.owner === user.name;
 }
 
 /**
@@ -22,7 +23,7 @@ export function reachBucket(store: ObjectStore, user: User, name: string, expect
 
 /** A lock in a bucket without Object Lock was set through the mount, and is not the owner's to weaken. */
 function mayWeakenLocks(user: User, bucket: Bucket): boolean {
-  return user.admin || (bucket.objectLock === true && bypassOf(bucket) === 'owner');
+  return user.policies.includes('admin') || (bucket.objectLock === true && bypassOf(bucket) === 'owner');
 }
 
 /** @throws S3Error AccessDenied */

@@ -78,7 +78,10 @@ export const EXAMPLES = {
 
 export function authenticate(example: Example, { region = 'us-east-1', signatureV2 = true } = {}): Authenticated {
   const accounts = {
-    accessKey: (id: string) => (id === KEY.id ? { ...KEY, user: USER.name, createdSeconds: 0 } : undefined),
+    accessKey: (id: string) =>
+      id === KEY.id
+        ? { ...KEY, user: USER.name, createdSeconds: 0, disabled: false, expiresSeconds: undefined, tokenSecret: '' }
+        : undefined,
     user: () => USER,
   };
   const clock = { now: () => ({ seconds: example.seconds, nanoseconds: 0 }) };

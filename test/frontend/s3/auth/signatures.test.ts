@@ -108,7 +108,7 @@ t.test('the AWS SDK', async (t) => {
   t.equal((await rig.signed('GET', '/photos', { 'x-amz-security-token': 'a' })).outcome, 'InvalidToken');
 
   const { accounts } = rig.objects.store;
-  await accounts.deleteKey(KEY.id);
+  await accounts.edit((edit) => edit.deleteKey(KEY.id));
   t.equal((await rig.send('GET', download)).outcome, 'InvalidAccessKeyId', 'a deleted key stops working at once');
   await accounts.addKey(USER, { id: KEY.id, secret: 'x'.repeat(40) });
   t.equal((await rig.send('GET', download)).outcome, 'SignatureDoesNotMatch', 'the cached signing key is not used for a new secret');

@@ -50,7 +50,10 @@ export class ServedRig {
     const client = async (name: string): Promise<S3> => {
       const credentials = { accessKeyId: name.toUpperCase().padEnd(20, 'X'), secretAccessKey: `secret of ${name}` };
       const key = { id: credentials.accessKeyId, secret: credentials.secretAccessKey };
-      await objects.store.accounts.addKey({ name, admin: name === 'admin', ...owner }, key);
+      await objects.store.accounts.addKey(
+        { name, policies: [name === 'admin' ? 'admin' : 'own-buckets'], groups: [], disabled: false, ...owner },
+        key,
+      );
       const s3 = new S3({ endpoint: server.url, region, credentials, forcePathStyle: true, maxAttempts: 1, defaultsMode: 'legacy' });
       closing.push(() => {
         s3.destroy();

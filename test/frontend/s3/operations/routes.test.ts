@@ -67,7 +67,13 @@ t.test('no request causes a programmer error', async (t) => {
           ? `<Retention><Mode>${often('GOVERNANCE')}</Mode><RetainUntilDate>${often('9000-01-01T00:00:00Z')}</RetainUntilDate></Retention>`
           : `<CompleteMultipartUpload><Part><PartNumber>${often('1')}</PartNumber><ETag>${often(digests.md5)}</ETag></Part></CompleteMultipartUpload>`;
     const request: S3Request = {
-      ...{ method, query, headers, bucketUrl: url.origin, user: { name: 'main', admin: false, ...owner } },
+      ...{
+        method,
+        query,
+        headers,
+        bucketUrl: url.origin,
+        user: { name: 'main', policies: ['own-buckets'], groups: [], disabled: false, ...owner },
+      },
       ...{ identity: undefined, signature: undefined, client: { address: '127.0.0.1', secure: false }, notes: {} },
       bucket: url.pathname.split('/')[1] ?? '',
       key: target.includes('KEY') ? often('a') || 'a' : '',

@@ -1,0 +1,85 @@
+/**
+ * Loads the accounts and commits their changes. All rows stay in memory, because every request needs several.
+ *
+ * A damaged row never widens access. A damaged user is disabled. A damaged group or policy is missing, so the front end refuses the users
+ * and roles that refer to it. A damaged role or key does not exist.
+ */
+import type { Clock, Time } from '../../base/async/clock.js';
+import { CHANGE_STEP_ROWS } from '../../base/limits.js';
+import type { Row } from '../../index/api/index-store.js';
+import { pages } from '../../index/kv/pages.js';
+import * as rows from '../../index/schema/account-rows.js';
+import { tableRange, TABLES } from '../../index/schema/tables.js';
+import type { AccessKey, AccountEdit, Accounts, User } from '../api/accounts.js';
+import type { MetadataStore } from '../transactions/metadata-store.js';
+import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import { Tables, TableView } from './account-tables.js';
+import { AccountTransaction, type AccountContext } from './account-transaction.js';
+
+/** The uid of "nobody" and the gid of "nogroup". */
+export const UNPRIVILEGED_ID = 65_534;
+
+/** Replaces a user whose row is damaged. It keeps the name, the keys and the buckets until the operator decides about them. */
+export function lostUser(name: string): User {
+  return { name, uid: UNPRIVILEGED_ID, gid: UNPRIVILEGED_ID, policies: [], groups: [], disabled: true };
+}
+
+export interface AccountStoreOptions extends Pick<AccountContext, 'random'> {
+  readonly metadataStore: MetadataStore;
+  readonly clock: Clock;
+  /** Runs a transaction that needs the feature `s3`, and waits until it is durable. */
+  readonly transact: <T>(body: (change: MetadataTransaction, now: Time) => Promise<T>) => Promise<T>;
+}
+
+export class AccountStore extends TableView<Tables> implements Accounts {
+  revision = 0;
+
+  constructor(private readonly options: AccountStoreOptions) {
+    super(new Tables());
+  }
+
+  async load(): Promise<void> {
+    const { users, deletedUsers, groups, roles, policies, keys } = this.tables;
+    await this.#load('user', users, rows.decodeUser, lostUser);
+    await this.#load('deletedUser', deletedUsers, rows.decodeDeletedUser, (name) => ({ name }));
+    await this.#load('group', groups, rows.decodeGroup);
+    await this.#load('role', roles, rows.decodeRole);
+    await this.#load('policy', policies, rows.decodePolicy);
+    await this.#load('accessKey', keys, rows.decodeAccessKey);
+  }
+
+  async #load<T>(table: keyof typeof TABLES, into: Map<string, T>, decode: (row: Row) => T, lost?: (name: string) => T): Promise<void> {
+    const { metadataStore, clock } = this.options;
+    for await (const page of pages(metadataStore.index, tableRange(TABLES[table], CHANGE_STEP_ROWS), clock))
+      for (const row of page) {
+        const name = rows.parseAccountKey(row.key);
+        try {
+          into.set(name, decode(row));
+        } catch (error) {
+          metadataStore.skipDamaged('a user, group, role, policy or access key', error);
+          if (lost !== undefined) into.set(name, lost(name));
+        }
+      }
+  }
+
+  async edit<T>(body: (edit: AccountEdit) => T): Promise<T> {
+    const { metadataStore, clock, random, transact } = this.options;
+    const begin = (now: Time): AccountTransaction =>
+      new AccountTransaction(this.tables, { random, buckets: metadataStore.buckets }, now.seconds);
+    // A change that is refused must not give the pool a feature, which would lock out earlier releases.
+    if (!metadataStore.features.has('s3')) body(begin(clock.now()));
+    return transact(async (change, now) => {
+      const edit = begin(now);
+      const result = body(edit);
+      edit.write(change);
+      change.onCommit(() => {
+        this.revision++;
+      });
+      return result;
+    });
+  }
+
+  addKey(user: User, { id, secret }: Pick<AccessKey, 'id' | 'secret'>): Promise<AccessKey> {
+    return this.edit((edit) => edit.addKey({ id, secret, user: edit.putUser(user).name }));
+  }
+}

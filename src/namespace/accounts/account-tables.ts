@@ -1,0 +1,116 @@
+/** The account tables in memory: the committed rows, and a transaction's changes on top of them. */
+import * as rows from '../../index/schema/account-rows.js';
+import type { AccessKey, AccountView, Group, Role, StoredPolicy, User } from '../api/accounts.js';
+import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+
+export class Tables {
+  readonly users = new Map<string, User>();
+  readonly deletedUsers = new Map<string, rows.DeletedUserRow>();
+  readonly groups = new Map<string, Group>();
+  readonly roles = new Map<string, Role>();
+  readonly policies = new Map<string, StoredPolicy>();
+  readonly keys = new Map<string, AccessKey>();
+}
+
+class StagedTable<T> {
+  /** The value is undefined for a deleted row. */
+  readonly #changes = new Map<string, T | undefined>();
+
+  constructor(
+    private readonly committed: Map<string, T>,
+    private readonly keyOf: (name: string) => Buffer,
+    private readonly encode: (row: T) => Buffer,
+  ) {}
+
+  get size(): number {
+    let { size } = this.committed;
+    for (const [name, row] of this.#changes) size += Number(row !== undefined) - Number(this.committed.has(name));
+    return size;
+  }
+
+  get(name: string): T | undefined {
+    return this.#changes.has(name) ? this.#changes.get(name) : this.committed.get(name);
+  }
+
+  *values(): Generator<T> {
+    for (const [name, row] of this.committed) if (!this.#changes.has(name)) yield row;
+    for (const row of this.#changes.values()) if (row !== undefined) yield row;
+  }
+
+  set(name: string, row: T): T {
+    this.#changes.set(name, row);
+    return row;
+  }
+
+  delete(name: string): void {
+    this.#changes.set(name, undefined);
+  }
+
+  write(change: MetadataTransaction): void {
+    for (const [name, row] of this.#changes)
+      if (row === undefined) change.delete(this.keyOf(name));
+      else change.put(this.keyOf(name), this.encode(row));
+    change.onCommit(() => {
+      for (const [name, row] of this.#changes)
+        if (row === undefined) this.committed.delete(name);
+        else this.committed.set(name, row);
+    });
+  }
+}
+
+export type StagedTables = { readonly [Name in keyof Tables]: StagedTable<NonNullable<ReturnType<Tables[Name]['get']>>> };
+
+export function stage(tables: Tables): StagedTables {
+  return {
+    users: new StagedTable(tables.users, rows.userKey, rows.encodeUser),
+    deletedUsers: new StagedTable(tables.deletedUsers, rows.deletedUserKey, rows.encodeDeletedUser),
+    groups: new StagedTable(tables.groups, rows.groupKey, rows.encodeGroup),
+    roles: new StagedTable(tables.roles, rows.roleKey, rows.encodeRole),
+    policies: new StagedTable(tables.policies, rows.policyKey, rows.encodePolicy),
+    keys: new StagedTable(tables.keys, rows.accessKeyKey, rows.encodeAccessKey),
+  };
+}
+
+export class TableView<T extends Tables | StagedTables> implements AccountView {
+  constructor(protected readonly tables: T) {}
+
+  user(name: string): User | undefined {
+    return this.tables.users.get(name);
+  }
+
+  users(): User[] {
+    return [...this.tables.users.values()];
+  }
+
+  group(name: string): Group | undefined {
+    return this.tables.groups.get(name);
+  }
+
+  groups(): Group[] {
+    return [...this.tables.groups.values()];
+  }
+
+  role(name: string): Role | undefined {
+    return this.tables.roles.get(name);
+  }
+
+  roles(): Role[] {
+    return [...this.tables.roles.values()];
+  }
+
+  policy(name: string): StoredPolicy | undefined {
+    return this.tables.policies.get(name);
+  }
+
+  policies(): StoredPolicy[] {
+    return [...this.tables.policies.values()];
+  }
+
+  accessKey(id: string): AccessKey | undefined {
+    return this.tables.keys.get(id);
+  }
+
+  accessKeys(): AccessKey[] {
+    return [...this.tables.keys.values()];
+  }
+}

@@ -1,0 +1,234 @@
+/**
+ * The rules for changing accounts: valid names, valid references and the limits. Only references that a change adds are checked, so that
+ * the operator can correct a row that refers to something which was lost.
+ */
+import type { Random } from '../../base/async/clock.js';
+import { OperatingError, refuse } from '../../base/errors.js';
+import {
+  BUILT_IN_POLICY_NAMES,
+  type AccessKey,
+  type AccountEdit,
+  type Group,
+  type Role,
+  type StoredPolicy,
+  type User,
+} from '../api/accounts.js';
+import type { Bucket } from '../api/object-store.js';
+import { ACCOUNT_LIMITS as MAX, ROLE_SESSION_SECONDS } from '../limits.js';
+import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import { stage, TableView, type StagedTables, type Tables } from './account-tables.js';
+import { groupNamed, hasPolicy, keysOfUser, keyWithId, noSuch, referrers, roleNamed, userNamed, type AccountKind } from './references.js';
+
+/** The rule of IAM for the names of users and roles. */
+const NAME = /^[\w+=,.@-]{1,64}$/;
+const KEY_ID = /^\w{3,128}$/;
+const TOKEN_SECRET_BYTES = 32;
+const ROLE_ID_BYTES = 8;
+/** An error message lists this many names of one kind. */
+const NAMES_SHOWN = 5;
+
+export interface AccountContext {
+  readonly random: Random;
+  readonly buckets: ReadonlyMap<number, Bucket>;
+}
+
+function checkName(kind: AccountKind, name: string): void {
+  if (!NAME.test(name)) refuse('EINVAL', `a ${kind} name has 1 to 64 letters, digits and characters of "+=,.@_-"`);
+}
+
+function checkLimit(count: number, limit: number, holder: string, items: string): void {
+  if (count > limit) refuse('ENOSPC', `${holder} can have at most ${limit} ${items}`);
+}
+
+function checkNotBuiltIn(name: string): void {
+  if (BUILT_IN_POLICY_NAMES.includes(name)) refuse('EINVAL', `the policy "${name}" is built in, and cannot be replaced or deleted`);
+}
+
+/** @param users the names of what refers to the item, by their kind */
+function checkUnused(problem: string, users: Record<string, readonly string[]>, hint: string): void {
+  const parts = Object.entries(users).flatMap(([kind, names]) => {
+    const shown = names.slice(0, NAMES_SHOWN).map((name) => `"${name}"`);
+    const more = names.length > NAMES_SHOWN ? ` and ${names.length - NAMES_SHOWN} more` : '';
+    return names.length === 0 ? [] : [`${kind}${names.length === 1 ? '' : 's'} ${shown.join(', ')}${more}`];
+  });
+  if (parts.length > 0) throw new OperatingError('EBUSY', `${problem} ${parts.join('; ')}`, { hint });
+}
+
+export class AccountTransaction extends TableView<StagedTables> implements AccountEdit {
+  constructor(
+    committed: Tables,
+    private readonly context: AccountContext,
+    readonly nowSeconds: number,
+  ) {
+    super(stage(committed));
+  }
+
+  write(change: MetadataTransaction): void {
+    for (const table of Object.values(this.tables)) table.write(change);
+  }
+
+  /** Returns the names sorted and without duplicates, after checking those that are not in `before`. */
+  #references(kind: 'user' | 'group' | 'policy', names: readonly string[], before: readonly string[] = []): string[] {
+    for (const name of names)
+      if (!before.includes(name) && !(kind === 'policy' ? hasPolicy(this, name) : this[kind](name) !== undefined)) noSuch(kind, name);
+    return [...new Set(names)].sort();
+  }
+
+  #policies(holder: string, names: readonly string[], before: readonly string[] | undefined): string[] {
+    const policies = this.#references('policy', names, before);
+    checkLimit(policies.length, MAX.attachedPolicies, holder, 'policies attached');
+    return policies;
+  }
+
+  putUser(user: User, reuseName = false): User {
+    const { name } = user;
+    const before = this.user(name);
+    if (before === undefined) this.#claimUserName(name, reuseName);
+    const groups = this.#references('group', user.groups, before?.groups);
+    checkLimit(groups.length, MAX.groupsOfUser, `the user "${name}"`, 'groups');
+    return this.tables.users.set(name, {
+      ...user,
+      groups,
+      policies: this.#policies(`the user "${name}"`, user.policies, before?.policies),
+    });
+  }
+
+  #claimUserName(name: string, reuseName: boolean): void {
+    const { users, deletedUsers } = this.tables;
+    checkName('user', name);
+    if (deletedUsers.get(name) !== undefined) {
+      if (!reuseName)
+        throw new OperatingError('EEXIST', `"${name}" is the name of a deleted user, and ACLs and policies may still grant access to it`, {
+          hint: 'Choose another name, or add --reuse-name to give the new user that access.',
+        });
+      deletedUsers.delete(name);
+    }
+    checkLimit(users.size + 1, MAX.users, 'a pool', 'users');
+    // The limit applies here, so that deleting a user never fails for lack of room.
+    checkLimit(users.size + deletedUsers.size + 1, MAX.userNames, 'a pool', 'names of present and deleted users');
+    // If the row of an earlier user was lost, its keys must not become valid again.
+    this.#dropReferencesTo(name);
+  }
+
+  #dropReferencesTo(user: string): void {
+    for (const { id } of keysOfUser(this, user)) this.tables.keys.delete(id);
+    for (const role of this.roles())
+      if (role.trustedUsers.includes(user))
+        this.tables.roles.set(role.name, { ...role, trustedUsers: role.trustedUsers.filter((name) => name !== user) });
+  }
+
+  deleteUser(name: string): void {
+    userNamed(this, name);
+    const owned = [...this.context.buckets.values()].filter(({ owner }) => owner === name).map((bucket) => bucket.name);
+    const hint =
+      'Delete the buckets, or give them to another user with "ostraka bucket set --owner". "ostraka user disable" works at once.';
+    checkUnused(`the user "${name}" owns the`, { bucket: owned.sort() }, hint);
+    this.#dropReferencesTo(name);
+    this.tables.users.delete(name);
+    this.tables.deletedUsers.set(name, { name });
+  }
+
+  putGroup({ name, policies }: Group): Group {
+    const before = this.group(name);
+    if (before === undefined) {
+      checkName('group', name);
+      checkLimit(this.tables.groups.size + 1, MAX.groups, 'a pool', 'groups');
+    }
+    return this.tables.groups.set(name, { name, policies: this.#policies(`the group "${name}"`, policies, before?.policies) });
+  }
+
+  deleteGroup(name: string): void {
+    groupNamed(this, name);
+    checkUnused(
+      `the group "${name}" is in use by`,
+      { user: referrers(this.users(), 'groups', name), role: referrers(this.roles(), 'trustedGroups', name) },
+      'First remove its members with "ostraka group remove", and the trust of roles with "ostraka role set --untrust-group".',
+    );
+    this.tables.groups.delete(name);
+  }
+
+  putRole(role: Omit<Role, 'id' | 'createdSeconds'>): Role {
+    const { name, sessionSecondsMax } = role;
+    const holder = `the role "${name}"`;
+    const before = this.role(name);
+    if (before === undefined) {
+      checkName('role', name);
+      checkLimit(this.tables.roles.size + 1, MAX.roles, 'a pool', 'roles');
+    }
+    if (
+      !Number.isInteger(sessionSecondsMax) ||
+      sessionSecondsMax < ROLE_SESSION_SECONDS.min ||
+      sessionSecondsMax > ROLE_SESSION_SECONDS.max
+    )
+      refuse('EINVAL', 'the longest session of a role must be between 15 minutes and 12 hours');
+    const trustedUsers = this.#references('user', role.trustedUsers, before?.trustedUsers);
+    const trustedGroups = this.#references('group', role.trustedGroups, before?.trustedGroups);
+    checkLimit(trustedUsers.length + trustedGroups.length, MAX.trustedByRole, holder, 'trusted users and groups');
+    const others = this.roles().filter((other) => other.name !== name);
+    for (const user of trustedUsers)
+      checkLimit(referrers(others, 'trustedUsers', user).length + 1, MAX.rolesOfUser, `the user "${user}"`, 'roles that trust it by name');
+    return this.tables.roles.set(name, {
+      name,
+      id: before?.id ?? `AROA${this.#randomHex(ROLE_ID_BYTES).toUpperCase()}`,
+      policies: this.#policies(holder, role.policies, before?.policies),
+      trustedUsers,
+      trustedGroups,
+      sessionSecondsMax,
+      createdSeconds: before?.createdSeconds ?? this.nowSeconds,
+    });
+  }
+
+  deleteRole(name: string): void {
+    roleNamed(this, name);
+    this.tables.roles.delete(name);
+  }
+
+  putPolicy({ name, document }: StoredPolicy): StoredPolicy {
+    checkName('policy', name);
+    checkNotBuiltIn(name);
+    checkLimit(Buffer.byteLength(document), MAX.policyBytes, 'a policy', 'bytes');
+    const policy = this.tables.policies.set(name, { name, document });
+    const all = this.policies();
+    checkLimit(all.length, MAX.policies, 'a pool', 'policies');
+    const bytes = all.reduce((sum, each) => sum + Buffer.byteLength(each.document), 0);
+    checkLimit(bytes, MAX.allPolicyBytes, 'a pool', 'bytes of policies');
+    return policy;
+  }
+
+  deletePolicy(name: string): void {
+    checkNotBuiltIn(name);
+    if (this.policy(name) === undefined) noSuch('policy', name);
+    const holders = (all: readonly Group[]): string[] => referrers(all, 'policies', name);
+    checkUnused(
+      `the policy "${name}" is attached to`,
+      { user: holders(this.users()), group: holders(this.groups()), role: holders(this.roles()) },
+      'First detach it with "ostraka policy detach".',
+    );
+    this.tables.policies.delete(name);
+  }
+
+  addKey({ id, secret, user, expiresSeconds }: Parameters<AccountEdit['addKey']>[0]): AccessKey {
+    if (!KEY_ID.test(id)) refuse('EINVAL', 'an access key has 3 to 128 letters and digits');
+    if (this.accessKey(id) !== undefined) refuse('EEXIST', `the access key ${id} exists`);
+    userNamed(this, user);
+    const counted = 'access keys, including disabled and expired ones';
+    checkLimit(keysOfUser(this, user).length + 1, MAX.keysOfUser, `the user "${user}"`, counted);
+    checkLimit(this.tables.keys.size + 1, MAX.keys, 'a pool', counted);
+    const tokenSecret = this.#randomHex(TOKEN_SECRET_BYTES);
+    return this.tables.keys.set(id, { id, secret, user, createdSeconds: this.nowSeconds, disabled: false, expiresSeconds, tokenSecret });
+  }
+
+  changeKey(id: string, change: Parameters<AccountEdit['changeKey']>[1]): AccessKey {
+    return this.tables.keys.set(id, { ...keyWithId(this, id), ...change });
+  }
+
+  deleteKey(id: string): AccessKey {
+    const key = keyWithId(this, id);
+    this.tables.keys.delete(id);
+    return key;
+  }
+
+  #randomHex(bytes: number): string {
+    return Buffer.from(this.context.random.bytes(bytes)).toString('hex');
+  }
+}

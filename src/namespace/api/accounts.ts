@@ -1,0 +1,66 @@
+/**
+ * The users, groups, roles, stored policies and access keys of the S3 API. Reads are synchronous, and return immutable objects that a
+ * change replaces. The store keeps the references between them valid, but does not interpret policies.
+ */
+import type { AccessKeyRow, GroupRow, PolicyRow, RoleRow, UserRow } from '../../index/schema/account-rows.js';
+
+export type User = UserRow;
+export type Group = GroupRow;
+export type Role = RoleRow;
+export type StoredPolicy = PolicyRow;
+export type AccessKey = AccessKeyRow;
+
+/** These policies can be attached although they have no row. The S3 front end has their documents. */
+export const BUILT_IN_POLICY_NAMES: readonly string[] = ['admin', 'own-buckets', 'read-only', 'read-write', 'write-only'];
+
+/** Lists are in no particular order. After damage to the index, a name in a row may refer to nothing. */
+export interface AccountView {
+  user(name: string): User | undefined;
+  users(): User[];
+  group(name: string): Group | undefined;
+  groups(): Group[];
+  role(name: string): Role | undefined;
+  roles(): Role[];
+  /** Built-in policies are not stored. */
+  policy(name: string): StoredPolicy | undefined;
+  policies(): StoredPolicy[];
+  accessKey(id: string): AccessKey | undefined;
+  accessKeys(): AccessKey[];
+}
+
+/**
+ * One transaction, whose reads include its own changes. A `put` method creates or replaces. The methods throw an `OperatingError`: EINVAL
+ * for a bad name or value, ENOENT for a name that refers to nothing, EBUSY for deleting what is in use, and ENOSPC at a limit.
+ */
+export interface AccountEdit extends AccountView {
+  readonly nowSeconds: number;
+  /** @throws OperatingError EEXIST if the name is that of a deleted user, unless `reuseName` is true */
+  putUser(user: User, reuseName?: boolean): User;
+  /** Also deletes the user's keys, and removes the user from the roles that trust it. The user must own no bucket. */
+  deleteUser(name: string): void;
+  putGroup(group: Group): Group;
+  deleteGroup(name: string): void;
+  /** A role that is replaced keeps its id and its creation time. */
+  putRole(role: Omit<Role, 'id' | 'createdSeconds'>): Role;
+  deleteRole(name: string): void;
+  /** The caller has validated the document. */
+  putPolicy(policy: StoredPolicy): StoredPolicy;
+  deletePolicy(name: string): void;
+  /** @throws OperatingError EEXIST */
+  addKey(key: Pick<AccessKey, 'id' | 'secret' | 'user'> & Partial<Pick<AccessKey, 'expiresSeconds'>>): AccessKey;
+  changeKey(id: string, change: Partial<Pick<AccessKey, 'disabled' | 'expiresSeconds'>>): AccessKey;
+  /** Returns the deleted key. */
+  deleteKey(id: string): AccessKey;
+}
+
+export interface Accounts extends AccountView {
+  /** Changes with every committed change, so that a cache can tell when it is outdated. */
+  readonly revision: number;
+  /**
+   * Runs `body` as one transaction, and resolves when that is durable. Nothing changes if it throws. It may run more than once, and must
+   * have no other effect.
+   */
+  edit<T>(body: (edit: AccountEdit) => T): Promise<T>;
+  /** Adds an access key, and creates or replaces its user in the same transaction. */
+  addKey(user: User, key: Pick<AccessKey, 'id' | 'secret'>): Promise<AccessKey>;
+}
