@@ -1,0 +1,74 @@
+/** Compiles the Condition element of a statement, with the rules for missing keys and for keys with several values. */
+import { quoted } from './errors.js';
+import { listOf, membersOf } from './json.js';
+import type { ConditionKey, KeyReference } from './keys.js';
+import { OPERATORS, parseBoolean } from './operators.js';
+import { valueOf, type Evaluation } from './question.js';
+import { LOOKUP_STEPS, parseKey, type Scope } from './templates.js';
+
+/** One operator applied to one key. */
+export interface Condition {
+  /** The operator as it is written, with its prefix and suffix. */
+  readonly operator: string;
+  readonly key: ConditionKey;
+  readonly values: readonly string[];
+  readonly holds: (evaluation: Evaluation) => boolean;
+}
+
+type Compile = (reference: KeyReference, values: readonly string[], scope: Scope) => Condition['holds'];
+
+/** Returns undefined for a missing key. An empty list counts as missing. */
+function lookUp(evaluation: Evaluation, reference: KeyReference): string | readonly string[] | undefined {
+  evaluation.stepsLeft -= LOOKUP_STEPS;
+  const actual = valueOf(evaluation, reference);
+  return typeof actual === 'object' && actual.length === 0 ? undefined : actual;
+}
+
+const compileNull: Compile = (reference, values, scope) => {
+  const wanted = new Set(values.map((value) => parseBoolean(value, scope)));
+  return (evaluation) => wanted.has(lookUp(evaluation, reference) === undefined);
+};
+
+function compilerOf(name: string): Compile | undefined {
+  if (name === 'Null') return compileNull;
+  const [, prefix, base = '', ifExists] = /^(?:(ForAllValues|ForAnyValue):)?(\w+?)(IfExists)?$/.exec(name) ?? [];
+  const operator = OPERATORS.get(base);
+  if (operator === undefined) return undefined;
+  const { compile, negated } = operator;
+  // Without a prefix, an operator needs one value that matches, and its negation needs all values to differ.
+  const needsAll = prefix === undefined ? negated : prefix === 'ForAllValues';
+  const whenMissing = needsAll || ifExists !== undefined;
+  return (reference, values, scope) => {
+    const matches = compile(values, scope);
+    return (evaluation) => {
+      const actual = lookUp(evaluation, reference);
+      if (actual === undefined) return whenMissing;
+      if (typeof actual === 'string') return matches(actual, evaluation) !== negated;
+      const holdsFor = (text: string): boolean => matches(text, evaluation) !== negated;
+      return needsAll ? actual.every(holdsFor) : actual.some(holdsFor);
+    };
+  };
+}
+
+function textsOf(value: unknown, { refuse }: Scope): string[] {
+  return listOf(value, refuse).map((item) =>
+    typeof item === 'string' || typeof item === 'number' || typeof item === 'boolean'
+      ? String(item)
+      : refuse('expected a string, a number, a boolean or a list of them'),
+  );
+}
+
+export function parseConditions(element: unknown, scope: Scope): Condition[] {
+  const within = (place: string): Scope => ({ ...scope, refuse: (problem) => scope.refuse(`${place}: ${problem}`) });
+  return [...membersOf(element, scope.refuse)].flatMap(([operator, block]) => {
+    const compile = compilerOf(operator) ?? scope.refuse(`the operator ${quoted(operator)} is not supported`);
+    const keys = membersOf(block, within(operator).refuse);
+    if (keys.size === 0) scope.refuse(`${operator} has no condition key`);
+    return [...keys].map(([name, value]) => {
+      const reference = parseKey(name, scope);
+      const inner = within(`${operator} of ${quoted(name)}`);
+      const values = textsOf(value, inner);
+      return { operator, key: reference.key, values, holds: compile(reference, values, inner) };
+    });
+  });
+}

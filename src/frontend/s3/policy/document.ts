@@ -1,0 +1,149 @@
+/** Parses a policy and compiles it for `evaluate`. Whatever the evaluator would not understand is refused here, by name. */
+import { printable } from '../../../base/printable.js';
+import { actionNamed, ACTIONS, FOREIGN_ACTIONS, type Action } from './actions.js';
+import { parseConditions, type Condition } from './conditions.js';
+import { PolicyError, quoted, type Refuse } from './errors.js';
+import { listOf, membersOf, parseJson, stringsOf } from './json.js';
+import { REPLACING_ACTIONS, seesExistingTags, type ConditionKey } from './keys.js';
+import { ACTION_PATTERNS_MAX, POLICY_BYTES_MAX, SESSION_POLICY_CHARS_MAX } from './limits.js';
+import { parsePrincipals, type Principals } from './principals.js';
+import { parseResources } from './resources.js';
+import type { Scope, TextTest } from './templates.js';
+import { matchesShortText, parseWildcards } from './wildcards.js';
+
+export { PolicyError };
+
+export type PolicyUse = { readonly kind: 'identity' } | { readonly kind: 'session' } | { readonly kind: 'bucket'; readonly bucket: string };
+
+export interface Statement {
+  readonly effect: 'Allow' | 'Deny';
+  readonly sid: string | undefined;
+  /** Its position in the policy, from 1. */
+  readonly number: number;
+  /** Only a bucket policy has principals. */
+  readonly principals: Principals | undefined;
+  readonly notPrincipal: boolean;
+  /** The actions to which it applies, with wildcards and NotAction expanded. */
+  readonly actions: ReadonlySet<Action>;
+  readonly listsResource: TextTest;
+  readonly notResource: boolean;
+  readonly conditions: readonly Condition[];
+}
+
+export interface Policy {
+  readonly statements: readonly Statement[];
+}
+
+/** The state of the parser for one policy. */
+interface Parsing {
+  readonly bucket: string | undefined;
+  readonly hasVariables: boolean;
+  /** The actions of each pattern with wildcards that has occurred. */
+  readonly expansions: Map<string, readonly Action[]>;
+}
+
+/** An element that has a Not form. */
+interface Element {
+  readonly value: unknown;
+  readonly negated: boolean;
+  readonly refuse: Refuse;
+}
+
+const ELEMENTS = ['Sid', 'Effect', 'Principal', 'NotPrincipal', 'Action', 'NotAction', 'Resource', 'NotResource', 'Condition'];
+const LOWER_CASE_ACTIONS = ACTIONS.map((action) => ({ action, name: action.toLowerCase() }));
+const LOWER_CASE_FOREIGN = FOREIGN_ACTIONS.map((name) => name.toLowerCase());
+
+function refuser(place: string): Refuse {
+  return (problem) => {
+    throw new PolicyError(`${place}: ${problem}`);
+  };
+}
+
+function expandAction(text: string, { bucket, expansions }: Parsing, refuse: Refuse): readonly Action[] {
+  if (text === '*') return ACTIONS;
+  const lower = text.toLowerCase();
+  if (bucket !== undefined && !lower.startsWith('s3:')) refuse(`${quoted(text)} is not an action of S3`);
+  const known = actionNamed(lower);
+  if (known !== undefined) return [known];
+  if (!/[*?]/.test(lower)) return LOWER_CASE_FOREIGN.includes(lower) ? [] : refuse(`${quoted(text)} is not a known action`);
+  const earlier = expansions.get(lower);
+  if (earlier !== undefined) return earlier;
+  if (expansions.size === ACTION_PATTERNS_MAX) refuse(`a policy may have at most ${ACTION_PATTERNS_MAX} different actions with wildcards`);
+  const pattern = parseWildcards(lower);
+  const actions = LOWER_CASE_ACTIONS.filter(({ name }) => matchesShortText(pattern, name)).map(({ action }) => action);
+  if (actions.length === 0 && !LOWER_CASE_FOREIGN.some((name) => matchesShortText(pattern, name)))
+    refuse(`${quoted(text)} matches no known action`);
+  expansions.set(lower, actions);
+  return actions;
+}
+
+function parseActions({ value, negated, refuse }: Element, parsing: Parsing): Set<Action> {
+  const listed = new Set([...new Set(stringsOf(value, refuse))].flatMap((text) => expandAction(text, parsing, refuse)));
+  return negated ? new Set(ACTIONS.filter((action) => !listed.has(action))) : listed;
+}
+
+/** A Deny on a tag that is never seen would only seem to protect the object. */
+function checkExistingTags({ value, negated, refuse }: Element, actions: ReadonlySet<Action>): void {
+  const named = negated ? [] : stringsOf(value, refuse).map(actionNamed);
+  const blind = REPLACING_ACTIONS.find((action) => named.includes(action));
+  if (blind !== undefined) refuse(`s3:ExistingObjectTag has no value for ${blind}`);
+  if (![...actions].some(seesExistingTags)) refuse('s3:ExistingObjectTag has no value for any of these actions');
+}
+
+function parseSid(sid: unknown, refuse: Refuse): string | undefined {
+  if (sid === undefined || sid === '') return undefined;
+  return typeof sid === 'string' && printable(sid) === sid ? sid : refuse('expected a string of printable characters');
+}
+
+function parseStatement(json: unknown, number: number, parsing: Parsing): Statement {
+  const members = membersOf(json, refuser(`statement ${number}`));
+  const sid = parseSid(members.get('Sid'), refuser(`statement ${number}, Sid`));
+  const place = sid === undefined ? `statement ${number}` : `statement ${number} (${quoted(sid)})`;
+  const refuse: Refuse = refuser(place);
+  membersOf(json, refuse, ELEMENTS);
+  const element = (name: string): Element => {
+    const negated = members.has(`Not${name}`);
+    if (members.has(name) === negated) refuse(negated ? `${name} and Not${name} exclude each other` : `${name} is missing`);
+    const written = negated ? `Not${name}` : name;
+    return { value: members.get(written), negated, refuse: refuser(`${place}, ${written}`) };
+  };
+  const usedKeys = new Set<ConditionKey>();
+  const scope = (refuse: Refuse): Scope => ({ hasVariables: parsing.hasVariables, usedKeys, refuse });
+
+  const effect = members.get('Effect');
+  if (effect !== 'Allow' && effect !== 'Deny') refuse('Effect must be "Allow" or "Deny"');
+
+  const principal = parsing.bucket === undefined ? undefined : element('Principal');
+  const misplaced = principal === undefined ? ['Principal', 'NotPrincipal'].find((name) => members.has(name)) : undefined;
+  if (misplaced !== undefined) refuse(`only a bucket policy may have ${misplaced}`);
+  if (principal?.negated === true && effect === 'Allow') refuse('NotPrincipal needs the Effect "Deny"');
+  const principals = principal && parsePrincipals(principal.value, principal.refuse);
+
+  const action = element('Action');
+  const actions = parseActions(action, parsing);
+  const resource = element('Resource');
+  const listsResource = parseResources(resource.value, parsing.bucket, scope(resource.refuse));
+  const conditions = members.has('Condition') ? parseConditions(members.get('Condition'), scope(refuser(`${place}, Condition`))) : [];
+  if (usedKeys.has('s3:existingobjecttag')) checkExistingTags(action, actions);
+
+  const notPrincipal = principal?.negated === true;
+  return { effect, sid, number, principals, notPrincipal, actions, listsResource, notResource: resource.negated, conditions };
+}
+
+/** @throws PolicyError, whose message names the statement and the element */
+export function parsePolicy(text: string, use: PolicyUse): Policy {
+  if (use.kind === 'session' && text.length > SESSION_POLICY_CHARS_MAX)
+    throw new PolicyError(`a session policy may have at most ${SESSION_POLICY_CHARS_MAX} characters`);
+  if (text.length > POLICY_BYTES_MAX || Buffer.byteLength(text) > POLICY_BYTES_MAX)
+    throw new PolicyError(`a policy may have at most ${POLICY_BYTES_MAX} bytes`);
+  const refuse: Refuse = refuser('the policy');
+  const members = membersOf(parseJson(text), refuse, ['Version', 'Id', 'Statement']);
+  const version = members.get('Version');
+  if (version !== undefined && version !== '2012-10-17' && version !== '2008-10-17') refuse('Version must be "2012-10-17" or "2008-10-17"');
+  if (members.has('Id') && typeof members.get('Id') !== 'string') refuse('Id must be a string');
+  if (!members.has('Statement')) refuse('Statement is missing');
+  const bucket = use.kind === 'bucket' ? use.bucket : undefined;
+  const parsing: Parsing = { bucket, hasVariables: version === '2012-10-17', expansions: new Map() };
+  const statements = listOf(members.get('Statement'), refuser('the policy, Statement'));
+  return { statements: statements.map((statement, i) => parseStatement(statement, i + 1, parsing)) };
+}

@@ -1,0 +1,18 @@
+/** The error for a policy that is refused. */
+import { OperatingError } from '../../../base/errors.js';
+import { printable } from '../../../base/printable.js';
+import { QUOTED_CHARS_MAX } from './limits.js';
+
+export class PolicyError extends OperatingError {
+  constructor(message: string) {
+    super('EINVAL', message);
+  }
+}
+
+/** Throws a `PolicyError` that names the statement and the element which are being parsed. */
+export type Refuse = (problem: string) => never;
+
+/** Quotes a piece of a policy for a message. */
+export function quoted(text: string): string {
+  return `"${printable(text.length > QUOTED_CHARS_MAX ? `${text.slice(0, QUOTED_CHARS_MAX)}…` : text)}"`;
+}

@@ -1,0 +1,83 @@
+/** The condition keys that a policy may use in conditions and variables. */
+import { targetOf, type Action } from './actions.js';
+
+const KEYS = [
+  'aws:currenttime',
+  'aws:epochtime',
+  'aws:sourceip',
+  'aws:securetransport',
+  'aws:useragent',
+  'aws:referer',
+  'aws:username',
+  'aws:userid',
+  'aws:principalarn',
+  'aws:principaltype',
+  'aws:principalaccount',
+  'aws:tokenissuetime',
+  'aws:requestedregion',
+  's3:prefix',
+  's3:delimiter',
+  's3:max-keys',
+  's3:versionid',
+  's3:authtype',
+  's3:signatureversion',
+  's3:signatureage',
+  's3:tlsversion',
+  's3:x-amz-content-sha256',
+  's3:x-amz-acl',
+  's3:x-amz-grant-read',
+  's3:x-amz-grant-write',
+  's3:x-amz-grant-read-acp',
+  's3:x-amz-grant-write-acp',
+  's3:x-amz-grant-full-control',
+  's3:x-amz-object-ownership',
+  's3:x-amz-copy-source',
+  's3:x-amz-metadata-directive',
+  's3:x-amz-storage-class',
+  's3:x-amz-server-side-encryption',
+  's3:x-amz-server-side-encryption-customer-algorithm',
+  's3:x-amz-server-side-encryption-aws-kms-key-id',
+  's3:locationconstraint',
+  's3:if-match',
+  's3:if-none-match',
+  's3:existingobjecttag',
+  's3:requestobjecttag',
+  's3:requestobjecttagkeys',
+  's3:object-lock-mode',
+  's3:object-lock-retain-until-date',
+  's3:object-lock-remaining-retention-days',
+  's3:object-lock-legal-hold',
+  'sts:rolesessionname',
+  'sts:externalid',
+  'ostraka:bucketowner',
+] as const;
+
+export type ConditionKey = (typeof KEYS)[number];
+
+export interface KeyReference {
+  readonly key: ConditionKey;
+  /** The name of a tag for the two keys that take one, and otherwise empty. */
+  readonly tag: string;
+}
+
+const BY_NAME = new Map<string, ConditionKey>(KEYS.map((key) => [key, key]));
+
+/** Parses KEY or KEY/TAG. The key may have any case, and the tag keeps its case. */
+export function parseConditionKey(text: string): KeyReference | undefined {
+  const slash = text.indexOf('/');
+  const key = BY_NAME.get((slash < 0 ? text : text.slice(0, slash)).toLowerCase());
+  if (key === undefined) return undefined;
+  const tag = slash < 0 ? '' : text.slice(slash + 1);
+  const takesTag = key === 's3:existingobjecttag' || key === 's3:requestobjecttag';
+  return (takesTag ? tag !== '' : slash < 0) ? { key, tag } : undefined;
+}
+
+/** These actions replace or remove an object. As on AWS, the tags of that object cannot decide them. */
+export const REPLACING_ACTIONS: readonly Action[] = ['s3:PutObject', 's3:DeleteObject', 's3:DeleteObjectVersion'];
+
+const WITHOUT_EXISTING_TAGS = new Set<Action>([...REPLACING_ACTIONS, 's3:AbortMultipartUpload', 's3:ListMultipartUploadParts']);
+
+/** Returns true if s3:ExistingObjectTag can have a value for this action. */
+export function seesExistingTags(action: Action): boolean {
+  return targetOf(action) === 'object' && !WITHOUT_EXISTING_TAGS.has(action);
+}

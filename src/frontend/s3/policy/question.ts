@@ -1,0 +1,26 @@
+/** What a policy is asked, and the state of one evaluation. */
+import type { Action } from './actions.js';
+import { seesExistingTags, type ConditionKey, type KeyReference } from './keys.js';
+
+export interface Question {
+  readonly action: Action;
+  /** An ARN. An action on the whole service uses `resourceArn('*')`, so that both `*` and `arn:aws:s3:::*` match. */
+  readonly resource: string;
+  /** It is undefined for an anonymous caller. */
+  readonly principal: { readonly user: string } | { readonly role: string; readonly session: string } | undefined;
+  /** Times are in ISO 8601 or epoch seconds, booleans are 'true' or 'false', and addresses are IPv4 or IPv6 text. */
+  value(key: ConditionKey, tag: string): string | readonly string[] | undefined;
+}
+
+/** The work that may still be done. Once it is negative, comparisons stop early and their results mean nothing. */
+export interface Budget {
+  stepsLeft: number;
+}
+
+export interface Evaluation extends Budget {
+  readonly question: Question;
+}
+
+export function valueOf({ question }: Evaluation, { key, tag }: KeyReference): string | readonly string[] | undefined {
+  return key === 's3:existingobjecttag' && !seesExistingTags(question.action) ? undefined : question.value(key, tag);
+}

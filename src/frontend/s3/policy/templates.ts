@@ -1,0 +1,90 @@
+/** Text in a policy that may contain variables, such as `home/${aws:username}/*`. */
+import { quoted, type Refuse } from './errors.js';
+import { parseConditionKey, type ConditionKey, type KeyReference } from './keys.js';
+import { valueOf, type Evaluation } from './question.js';
+import { matchesWildcards, parseWildcards, type Piece } from './wildcards.js';
+
+interface Variable extends KeyReference {
+  readonly fallback: string | undefined;
+}
+
+export type Template = readonly (Piece | Variable)[];
+
+/** What the parser of one element needs to know about its statement. */
+export interface Scope {
+  readonly hasVariables: boolean;
+  /** The parser adds each key that the statement uses. */
+  readonly usedKeys: Set<ConditionKey>;
+  readonly refuse: Refuse;
+}
+
+/** Looking a key up costs about as much as this many comparisons of a character. */
+export const LOOKUP_STEPS = 32;
+
+export function parseKey(text: string, scope: Scope): KeyReference {
+  const reference = parseConditionKey(text) ?? scope.refuse(`the condition key ${quoted(text)} is not supported`);
+  scope.usedKeys.add(reference.key);
+  return reference;
+}
+
+function parseVariable(name: string, fallback: string | undefined, scope: Scope): string | Variable {
+  if (fallback === undefined && /^[*?$]$/.test(name)) return name;
+  const { key, tag } = parseKey(name, scope);
+  if (key === 's3:requestobjecttagkeys') scope.refuse(`${quoted(name)} has several values, so it cannot be a variable`);
+  return { key, tag, fallback };
+}
+
+export function parseTemplate(text: string, syntax: 'wildcards' | 'literal', scope: Scope): Template {
+  const template: (Piece | Variable)[] = [];
+  const variable = /\$\{([^,}]*)(?:, *'([^']*)' *)?\}/y;
+  for (let at = 0; ; at = variable.lastIndex) {
+    const start = scope.hasVariables ? text.indexOf('${', at) : -1;
+    const plain = text.slice(at, start < 0 ? undefined : start);
+    if (plain !== '') template.push(...(syntax === 'wildcards' ? parseWildcards(plain) : [plain]));
+    if (start < 0) return template;
+    variable.lastIndex = start;
+    const [, name = '', fallback] =
+      variable.exec(text) ?? scope.refuse(`${quoted(text)} has a malformed variable; write \${KEY} or \${KEY, 'default'}`);
+    template.push(parseVariable(name.trim(), fallback, scope));
+  }
+}
+
+export function lacksVariables(template: Template): template is readonly Piece[] {
+  return template.every((piece) => typeof piece !== 'object');
+}
+
+/** Replaces each variable by its value as literal text. Returns undefined if a variable has neither a value nor a default. */
+export function resolve(template: Template, evaluation: Evaluation): Piece[] | undefined {
+  const pieces: Piece[] = [];
+  for (const piece of template) {
+    evaluation.stepsLeft -= typeof piece === 'object' ? LOOKUP_STEPS : 2;
+    if (evaluation.stepsLeft < 0) return undefined;
+    if (typeof piece !== 'object') {
+      pieces.push(piece);
+      continue;
+    }
+    const value = valueOf(evaluation, piece);
+    const text = typeof value === 'string' ? value : piece.fallback;
+    if (text === undefined) return undefined;
+    pieces.push(text);
+  }
+  return pieces;
+}
+
+export type TextTest = (text: string, evaluation: Evaluation) => boolean;
+
+/** A template with a variable that has no value matches nothing. */
+export function matcherOf(template: Template): TextTest {
+  if (lacksVariables(template)) return (text, evaluation) => matchesWildcards(template, text, evaluation);
+  return (text, evaluation) => {
+    const pieces = resolve(template, evaluation);
+    return pieces !== undefined && matchesWildcards(pieces, text, evaluation);
+  };
+}
+
+export function anyOf(tests: readonly TextTest[]): TextTest {
+  return (text, evaluation) => {
+    for (const test of tests) if (evaluation.stepsLeft >= 0 && test(text, evaluation)) return true;
+    return false;
+  };
+}
