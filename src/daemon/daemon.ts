@@ -15,6 +15,7 @@ import { must } from '../base/assert.js';
 import { systemClock, type Cancel } from '../base/async/clock.js';
 import { ignoreFailure, isErrno, OperatingError, orElse } from '../base/errors.js';
 import { cleanStaleMount } from '../frontend/fuse/stale-mount.js';
+import { AuditLog } from './audit/audit-log.js';
 import type { ControlRequest } from './control/control-protocol.js';
 import { ControlServer } from './control/control-server.js';
 import { nativeEnvironment } from './pool/environment.js';
@@ -65,6 +66,7 @@ export class Daemon {
   readonly #session: MountSession;
   #pool: Pool | undefined;
   #control: ControlServer | undefined;
+  #audit: AuditLog | undefined;
   #s3: S3Service | undefined;
   #snapshots: SnapshotRequests | undefined;
   #stopping: Promise<void> | undefined;
@@ -97,6 +99,7 @@ export class Daemon {
       measureLoop();
     } catch (error) {
       await this.#close().catch(ignoreFailure);
+      await this.#audit?.close();
       throw error;
     }
   }
@@ -123,14 +126,17 @@ export class Daemon {
     // `openWhenFree` would refuse a waiting mount, but in a takeover that mount is waiting for this daemon.
     const pool = await (this.#session.takesOver ? open() : openWhenFree(folders, definition, open));
     this.#pool = pool;
-    const s3 = (this.#s3 = new S3Service({ folders, definition, store: pool.namespace.objects, log }));
+    const audit = (this.#audit = new AuditLog({ folder: paths.audit, clock: systemClock, log, sizeBytes: () => pool.settings.auditBytes }));
+    const s3 = (this.#s3 = new S3Service({ folders, definition, store: pool.namespace.objects, log, audit }));
     const snapshots = (this.#snapshots = new SnapshotRequests({ pool, clock: systemClock, log, checkRestore: () => this.#checkRestore() }));
     await writePid(folders, definition.name);
     // This process has locked the disks, so a stale mount here or at the last mount point is a dead daemon's.
     for (const path of new Set([mountpoint, definition.lastMountpoint]))
       if (typeof path === 'string' && !this.#session.takesOver && (await cleanStaleMount(path).catch(orElse(0))) > 0)
         log('info', 'the mount of a dead daemon was removed', { path });
-    this.#control = await ControlServer.open(paths.socket, (request, connection) => this.#handle(request, connection));
+    this.#control = await ControlServer.open(paths.socket, (request, connection, caller) =>
+      audit.control.run(request, connection, caller, () => this.#handle(request, connection)),
+    );
     await linkSocket(folders, definition).catch(ignoreFailure);
     this.#stopReachabilityChecks = stayReachable(this.#control, folders, definition.name, log);
     if (mountpoint === undefined) log('info', `open without a mount, for "ostraka ${this.#work}"`, { epoch: pool.log.epoch });
@@ -145,6 +151,7 @@ export class Daemon {
       void mount.closed.then(() => this.#close().catch(ignoreFailure));
     }
     if (!this.#lasting || this.#closing !== undefined || this.handsOver) return;
+    audit.recordStart({ mountpoint, readOnly });
     if (!readOnly) snapshots.scheduler.start();
     // S3 starts after the mount, because its changes must reach the kernel's cache (I11).
     await s3.start();
@@ -181,6 +188,7 @@ export class Daemon {
       ...(!this.#lasting && { work: this.#work }),
       served: this.#served,
       s3: this.#s3,
+      audit: this.#audit,
       snapshots: await this.#snapshots?.status(),
       scheduleFailure: this.#snapshots?.scheduler.failure,
       stateFolder: this.#options.folders.state,
@@ -328,11 +336,14 @@ export class Daemon {
     }
   }
 
-  /** Sends the pending answers and closes the control connections. */
+  /** Completes the audit log, sends the pending answers and closes the control connections. */
   async endControl(): Promise<void> {
     // The FUSE connection ends before umount(2) returns, by seconds on a busy machine. The answer to a stop waits for both.
     await this.#stopping?.catch(ignoreFailure);
+    await this.#audit?.close();
     await this.#control?.close();
+    // An action that the end of its connection has aborted gets its line only now.
+    await this.#audit?.close();
   }
 
   #unmount(lazy: boolean): Promise<void> {

@@ -1,5 +1,5 @@
 /** The daemon's limits, each with the reason for its size. */
-import { MiB, BLOB_BYTES_MAX } from '../base/limits.js';
+import { GiB, MiB, BLOB_BYTES_MAX } from '../base/limits.js';
 
 /** The size of the journal in shared memory: twice the largest burst that one flush takes. It counts as resident memory. */
 export const JOURNAL_BYTES = 4 * MiB;
@@ -60,3 +60,9 @@ export const POOL_FREE_BYTES_MIN = BLOB_BYTES_MAX;
 
 /** The working replica's write-ahead log needs about this much space to grow. */
 export const STATE_FREE_BYTES_MIN = 16 * MiB;
+
+/** The default of the setting `audit-size`. Its share for authenticated requests holds about half a million. */
+export const AUDIT_BYTES_DEFAULT = 256 * MiB;
+/** With this size, the smallest file of the audit log still holds the longest line (audit/limits.ts). */
+export const AUDIT_BYTES_MIN = 8 * MiB;
+export const AUDIT_BYTES_MAX = 1024 * GiB;

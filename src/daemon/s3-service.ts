@@ -7,6 +7,7 @@ import { systemClock, systemRandom, type Cancel } from '../base/async/clock.js';
 import { Mutex } from '../base/async/mutex.js';
 import { asOperatingError, isErrno, OperatingError } from '../base/errors.js';
 import type { Log } from '../base/log.js';
+import type { RequestAudit } from '../frontend/s3/api/audit.js';
 import type { S3Server } from '../frontend/s3/api/server.js';
 import type { ObjectStore } from '../namespace/api/object-store.js';
 import type { Folders } from './config/folders.js';
@@ -30,6 +31,7 @@ export interface S3ServiceOptions {
   readonly definition: PoolDefinition;
   readonly store: ObjectStore;
   readonly log: Log;
+  readonly audit?: RequestAudit | undefined;
 }
 
 export class S3Service {
@@ -116,11 +118,11 @@ export class S3Service {
   }
 
   async #listen(settings: S3Settings): Promise<S3Server> {
-    const { store, log } = this.#options;
+    const { store, log, audit } = this.#options;
     await checkCertificate(settings);
     const { startS3Server } = await import('../frontend/s3/server.js');
     try {
-      return await startS3Server({ ...settings, store, clock: systemClock, random: systemRandom, log });
+      return await startS3Server({ ...settings, store, clock: systemClock, random: systemRandom, log, audit });
     } catch (thrown) {
       const { code: errno, message, path, hint } = asOperatingError(thrown);
       // A name that does not resolve has no errno, and EIO would point to the disks.

@@ -27,8 +27,9 @@ function parseDate(plain: string): number | undefined {
 /**
  * Parses a date (2031-05-17), a date and time (2031-05-17 14:30, with an optional Z or +02:00), seconds since 1970 after an at sign, or a
  * duration from now (30d, +1y, "in 2 weeks") into milliseconds since 1970. Without a zone it is local time, and a date means its start.
+ * @param direction -1 if a duration counts back from now (2h, -2h, "2 hours ago")
  */
-function parseMoment(text: string, nowMs: number): number | undefined {
+function parseMoment(text: string, nowMs: number, direction: 1 | -1): number | undefined {
   const plain = plainText(text);
   if (/^@\d{1,15}$/.test(plain)) return Number(plain.slice(1)) * 1000;
   const [, first, second, year] = /^(\d\d?)[-/](\d\d?)[-/](\d{4})$/.exec(plain) ?? [];
@@ -39,12 +40,12 @@ function parseMoment(text: string, nowMs: number): number | undefined {
       throw ambiguous(text, 'the day or the month may be first', one, other);
     return oneMs ?? otherMs;
   }
-  const duration = plain.replace(/^(?:now ?)?\+ ?|^in /i, '');
+  const duration = plain.replace(direction > 0 ? /^(?:now ?)?\+ ?|^in /i : /^(?:now ?)?- ?| ago$/i, '');
   if (/^\d+$/.test(duration)) throw ambiguous(text, 'it has no unit', 'a duration such as 30d', 'a date such as 2031-05-17');
   const dateMs = parseDate(plain);
   if (dateMs !== undefined) return dateMs;
   const durationMs = parseDuration(duration);
-  return durationMs === undefined ? undefined : Math.round(nowMs + durationMs);
+  return durationMs === undefined ? undefined : Math.round(nowMs + direction * durationMs);
 }
 
 /** @throws OperatingError EINVAL if the end of a protection lies in the past or more than 100 years ahead */
@@ -60,13 +61,25 @@ function checkEnd(endMs: number, nowMs: number, text: string): void {
  * @throws OperatingError EINVAL if the text is no time, is ambiguous, or fails `checkEnd`
  */
 export function parseEnd(text: string, nowMs: number): number {
-  const endMs = parseMoment(text, nowMs);
+  const endMs = parseMoment(text, nowMs, 1);
   if (endMs === undefined)
     throw new OperatingError('EINVAL', `"${text}" is not a time`, {
       hint: 'Write a date such as 2031-05-17, a date and time such as "2031-05-17 14:30", or a duration such as 30d.',
     });
   checkEnd(endMs, nowMs, `"${text}"`);
   return endMs;
+}
+
+/**
+ * Parses a bound of a search into milliseconds since 1970. A duration counts back from now.
+ * @throws OperatingError EINVAL if the text is no time, or is ambiguous
+ */
+export function parsePast(text: string, nowMs: number): number {
+  const ms = plainText(text).toLowerCase() === 'now' ? nowMs : parseMoment(text, nowMs, -1);
+  if (ms !== undefined) return ms;
+  throw new OperatingError('EINVAL', `"${text}" is not a time`, {
+    hint: 'Write a date such as 2031-05-17, a date and time such as "2031-05-17 14:30", or a duration before now such as 2h.',
+  });
 }
 
 /** Formats a time in the local zone, in a form that `parseEnd` reads: "2031-05-17 14:30:00 +02:00". */

@@ -6,6 +6,7 @@ import { readDefinition } from '../../daemon/config/pool-definition.js';
 import { findMember } from '../../daemon/members/membership-changer.js';
 import { PlannedOutages } from '../../daemon/members/planned-outages.js';
 import type { OutageAnswer } from '../../daemon/requests/outage-requests.js';
+import { beginAction } from '../shared/audited.js';
 import type { Context } from '../shared/context.js';
 import { progressView } from '../shared/progress.js';
 import { requestJob, watchJob } from '../shared/watch-job.js';
@@ -80,7 +81,8 @@ async function offline(context: Context, name: string, disk: string): Promise<vo
 }
 
 /** A closed pool may not open without the disk, so the command itself ends the outage. Resolves with whether it did. */
-async function endOutageIfClosed({ folders }: Context, name: string, disk: string): Promise<boolean> {
+async function endOutageIfClosed(context: Context, name: string, disk: string): Promise<boolean> {
+  const { folders } = context;
   const definition = await readDefinition(folders, name);
   const client = await reachDaemon(folders, definition);
   client?.close();
@@ -89,6 +91,7 @@ async function endOutageIfClosed({ folders }: Context, name: string, disk: strin
   const { id } = findMember(definition, disk, () => undefined);
   const wasOffline = outages.has(id);
   await outages.remove(id);
+  if (wasOffline) await beginAction(context, name, 'disk-online', { disk, local: true })('ok');
   return wasOffline;
 }
 

@@ -20,6 +20,7 @@ import {
 } from '../../daemon/offline/recover-pool.js';
 import { Progress } from '../../durability/jobs/progress.js';
 import { checkDescriptorLimit } from '../../storage/segments/descriptor-budget.js';
+import { audited } from '../shared/audited.js';
 import type { Context } from '../shared/context.js';
 import { hasUsedLocks } from '../shared/locked-pool.js';
 import { typedPaths, type Output } from '../shared/output.js';
@@ -70,7 +71,9 @@ export function addRecover(program: Command, context: Context): void {
         const definition = await takePool(folders, name, 'recover');
         if (await hasUsedLocks(folders, name)) output.warning('this data may include the content of locked files that the index has lost.');
         if (options.yes !== true) throw needsConfirmation('Data that belongs to no file would be deleted permanently.');
-        const kept = await discardUnknownData({ folders, definition, log: quiet, progress: quiet });
+        const kept = await audited(context, name, 'discard-unknown', {}, () =>
+          discardUnknownData({ folders, definition, log: quiet, progress: quiet }),
+        );
         output.line(kept ? 'The data is discarded. Its space is freed after the next mount.' : 'There is no data to discard.');
         output.result({ pool: name, discarded: kept });
         return;
@@ -105,7 +108,8 @@ function needsConfirmation(what: string): OperatingError {
 }
 
 /** Plans a recovery and prints the plan. With `yes` it also carries it out. `index import` uses this too. */
-export async function recoverFrom({ folders, output }: Context, name: string, source: RecoverySource, yes: boolean): Promise<void> {
+export async function recoverFrom(context: Context, name: string, source: RecoverySource, yes: boolean): Promise<void> {
+  const { folders, output } = context;
   const definition = await takePool(folders, name, source.kind === 'import' ? 'index import' : 'recover');
   await learnDescriptorLimit();
   checkDescriptorLimit(descriptorLimit(), definition.members.length);
@@ -121,7 +125,10 @@ export async function recoverFrom({ folders, output }: Context, name: string, so
   }
   // Reading a large index takes minutes, and the pool may have been mounted in the meantime.
   await refuseMountedPool(folders, await readDefinition(folders, name));
-  const report = await recovery.carryOut().finally(() => {
+  const report = await audited(context, name, source.kind === 'import' ? 'index-import' : 'recover', { source }, async (started) => {
+    await started();
+    return recovery.carryOut();
+  }).finally(() => {
     view.end();
   });
   await recovery.forget();

@@ -9,6 +9,7 @@ import { ownUid, type Folders } from '../../daemon/config/folders.js';
 import { mountOptionWarnings, splitMountOptions } from '../../daemon/config/mount-options.js';
 import { checkPoolName, readDefinition } from '../../daemon/config/pool-definition.js';
 import { mountTable } from '../../frontend/fuse/mount-table.js';
+import { beginAction } from '../shared/audited.js';
 import type { Context } from '../shared/context.js';
 import { pathResolver, type PhysicalPath } from '../shared/physical-path.js';
 import { HELPER_FOLDER, installHelpers, ownCommand } from './install-helper.js';
@@ -160,6 +161,7 @@ async function install(context: Context, name: string, mountpoint: string | unde
     await replaceFile(join(folder, file), text, 0o644);
     output.line(`wrote ${join(folder, file)}`);
   }
+  await beginAction(context, name, 'systemd-install', { folder, mountpoint: options.mountpoint })('ok');
   const helpers = ownUid() === 0 && given.unitDir === undefined ? await installHelpers(HELPER_FOLDER) : [];
   for (const path of helpers) output.line(`wrote ${path}`);
   const entries = await fstab(await pathResolver());
@@ -209,7 +211,8 @@ async function replaceFile(path: string, text: string, mode: number): Promise<vo
   }
 }
 
-async function uninstall({ output }: Context, name: string, unitDir: string | undefined): Promise<void> {
+async function uninstall(context: Context, name: string, unitDir: string | undefined): Promise<void> {
+  const { output } = context;
   checkPoolName(name);
   const folder = unitFolder(unitDir);
   const { service, scrub, timer } = unitNames(name);
@@ -228,6 +231,7 @@ async function uninstall({ output }: Context, name: string, unitDir: string | un
     await rm(join(folder, unit), { force: true });
     output.line(`removed ${join(folder, unit)}`);
   }
+  await beginAction(context, name, 'systemd-uninstall', { folder })('ok');
   if (managed) await systemctl(['daemon-reload']);
   output.result({ pool: name, removed: there.map((unit) => join(folder, unit)) });
 }

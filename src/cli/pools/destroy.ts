@@ -9,6 +9,7 @@ import { exists } from '../../daemon/config/folders.js';
 import { destroyLeftovers, destroyPool, type DestroyPlan, type DestroyResult } from '../../daemon/offline/destroy-pool.js';
 import { unitNames } from '../mounting/service-units.js';
 import { unitFolder } from '../mounting/systemd.js';
+import { beginAction } from '../shared/audited.js';
 import type { Context } from '../shared/context.js';
 import { refuseLockedPool } from '../shared/locked-pool.js';
 import type { Output } from '../shared/output.js';
@@ -67,12 +68,14 @@ async function destroy(context: Context, name: string, { confirm, disk, ignoreLo
   if (disk === undefined && ignoreLocks !== true) await refuseLockedPool(context, name, 'destroy');
   const view = progressView();
   let startMs = 0;
+  const record = beginAction(context, name, 'destroy', { disks: disk, ignoreLocks });
   const options = {
     folders,
     name,
     confirm: async (plan: DestroyPlan): Promise<void> => {
       showPlan(output, plan, disk === undefined);
       if (confirm === undefined) refuseOtherName(name, await askName(output, name));
+      await record('started');
       startMs = systemClock.monotonicMs();
     },
     progress: (done: number, total: number): void => {
@@ -86,6 +89,8 @@ async function destroy(context: Context, name: string, { confirm, disk, ignoreLo
   const result = await (directories === undefined ? destroyPool(options) : destroyLeftovers(options, directories)).finally(() => {
     view.end();
   });
+  // Without --disk, the log is gone with the pool.
+  await record('ok');
   const boot = disk === undefined ? await bootEntries(name) : { units: [], fstab_lines: [] };
   output.result({ ...result, ...boot });
   output.line(disk === undefined ? `Pool "${name}" was destroyed.` : `Cleaned ${plural(result.disks.length, 'disk')} of pool "${name}".`);
@@ -100,7 +105,7 @@ function showPlan(output: Output, { pool, resumed, disks, skipped }: DestroyPlan
   );
   for (const { number, path, role, files } of disks)
     output.note(`  ${role === 'data' ? 'disk' : 'witness'} ${number}: ${plural(files, 'file')} in ${path}`);
-  if (entire) output.note('  its definition, journal, working replica, log and run files');
+  if (entire) output.note('  its definition, journal, working replica, logs and run files');
   if (skipped.length > 0) output.note('Not touched:');
   for (const { number, path, reason } of skipped) output.note(`  disk ${number} (${path}): ${reason}`);
 }

@@ -2,10 +2,12 @@
 import type { Command } from 'commander';
 import { plural } from '../../base/plural.js';
 import { importPool } from '../../daemon/offline/import-pool.js';
+import { beginAction } from '../shared/audited.js';
 import type { Context } from '../shared/context.js';
 import { definitionReport } from './definition-report.js';
 
-export function addImport(program: Command, { folders, output }: Context): void {
+export function addImport(program: Command, context: Context): void {
+  const { folders, output } = context;
   program
     .command('import')
     .description('register an existing pool on this machine, such as one moved from another machine')
@@ -15,6 +17,8 @@ export function addImport(program: Command, { folders, output }: Context): void 
     .addHelpText('after', '\nExample:\n  ostraka import --disk /mnt/a /mnt/b /mnt/c\n')
     .action(async (options: { disk: string[]; name?: string }) => {
       const { definition, missing } = await importPool({ folders, directories: options.disk, name: options.name });
+      const directories = definition.members.map(({ directory }) => directory);
+      await beginAction(context, definition.name, 'import', { directories })('ok');
       for (const directory of missing) output.warning(`a disk or witness of this pool was not given; it was last seen at ${directory}`);
       output.line(`Imported pool "${definition.name}" (${definition.code}, ${plural(definition.members.length, 'member')}).`);
       output.line(`It keeps the settings that are stored on its disks. Show them with: ostraka settings ${definition.name}`);

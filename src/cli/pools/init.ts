@@ -3,6 +3,7 @@ import type { Command } from 'commander';
 import { plural } from '../../base/plural.js';
 import { formatCode, parseCode } from '../../base/values/code.js';
 import { createPool } from '../../daemon/offline/create-pool.js';
+import { beginAction } from '../shared/audited.js';
 import type { Context } from '../shared/context.js';
 import { definitionReport } from './definition-report.js';
 
@@ -13,7 +14,8 @@ interface InitOptions {
   readonly zone?: string[];
 }
 
-export function addInit(program: Command, { folders, output }: Context): void {
+export function addInit(program: Command, context: Context): void {
+  const { folders, output } = context;
   program
     .command('init')
     .description('create a pool from empty directories, each on its own disk')
@@ -36,6 +38,8 @@ export function addInit(program: Command, { folders, output }: Context): void {
         witnesses: options.witness ?? [],
         zones: options.zone ?? [],
       });
+      const directories = definition.members.map(({ directory }) => directory);
+      await beginAction(context, name, 'init', { code: definition.code, directories })('ok');
       for (const warning of warnings) output.warning(warning);
       for (const note of notes) output.line(note);
       const data = membership.members.filter(({ role }) => role === 'data').length;

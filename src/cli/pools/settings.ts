@@ -1,7 +1,7 @@
 /** `ostraka settings`: shows and changes the settings of a pool. */
 import type { Command } from 'commander';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
-import { changeDefinition, readDefinition } from '../../daemon/config/pool-definition.js';
+import { changeDefinition, readDefinition, type PoolDefinition } from '../../daemon/config/pool-definition.js';
 import {
   defaultSettings,
   effectiveSettings,
@@ -11,6 +11,7 @@ import {
   type SettingKey,
   type Settings,
 } from '../../daemon/config/settings.js';
+import { audited } from '../shared/audited.js';
 import type { Context } from '../shared/context.js';
 import { wrapWords } from '../shared/terminal.js';
 import { withPool } from '../shared/with-pool.js';
@@ -97,7 +98,9 @@ async function exchange(context: Context, name: string, changed: StoredSettings)
   const changes = Object.keys(changed).length > 0;
   const keepLocally = async (): Promise<StoredSettings> => {
     if (!changes) return definition.settings;
-    return (await changeDefinition(folders, name, (before) => ({ ...before, settings: { ...before.settings, ...changed } }))).settings;
+    const change = (): Promise<PoolDefinition> =>
+      changeDefinition(folders, name, (before) => ({ ...before, settings: { ...before.settings, ...changed } }));
+    return (await audited(context, name, 'settings', { settings: changed, local: true }, change)).settings;
   };
   const pool = { mounted: false };
   let answer: SettingsAnswer;

@@ -4,7 +4,6 @@ import type { Command } from 'commander';
 import { OperatingError } from '../../base/errors.js';
 import { reachDaemon } from '../../daemon/client/control-client.js';
 import { refuseOpenPool, refuseWaitingMount } from '../../daemon/client/pool-status.js';
-import type { Folders } from '../../daemon/config/folders.js';
 import { readDefinition, storeS3Settings } from '../../daemon/config/pool-definition.js';
 import {
   checkCertificate,
@@ -17,6 +16,7 @@ import {
   type S3Settings,
 } from '../../daemon/config/s3-settings.js';
 import { s3Report, type S3Report } from '../../daemon/control/s3-report.js';
+import { audited } from '../shared/audited.js';
 import type { Context } from '../shared/context.js';
 
 interface EnableArguments {
@@ -40,7 +40,7 @@ Example:
 `;
 
 export function addS3(program: Command, context: Context): void {
-  const { folders, output } = context;
+  const { output } = context;
   const s3 = program.command('s3').description('turn the S3 API of a pool on or off');
   s3.addHelpText('after', '\nExample:\n  ostraka s3 enable photos\n  ostraka key create photos backup\n');
   s3.command('enable')
@@ -62,7 +62,7 @@ export function addS3(program: Command, context: Context): void {
     .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  ostraka s3 disable photos\n')
     .action(async (name: string) => {
-      await configureS3(folders, name, undefined);
+      await configureS3(context, name, undefined);
       output.line(`S3 is disabled for pool "${name}".`);
       output.result({ pool: name, enabled: false });
     });
@@ -81,9 +81,10 @@ function settingsOf({ listen, cert, key, domain, region, signatureV2 = false, bl
   };
 }
 
-async function enable({ folders, output }: Context, name: string, settings: S3Settings): Promise<void> {
+async function enable(context: Context, name: string, settings: S3Settings): Promise<void> {
+  const { output } = context;
   await checkCertificate(settings);
-  const report = await configureS3(folders, name, settings);
+  const report = await configureS3(context, name, settings);
   const warnings = isExposed(settings)
     ? ['this is plain HTTP, so others on the network can read the data and replay requests. Use --cert and --key for HTTPS.']
     : [];
@@ -94,13 +95,16 @@ async function enable({ folders, output }: Context, name: string, settings: S3Se
 }
 
 /** Changes the S3 settings through the pool's daemon or, if none runs, in its definition. Undefined disables S3. */
-async function configureS3(folders: Folders, name: string, settings: S3Settings | undefined): Promise<S3Report | null> {
+async function configureS3(context: Context, name: string, settings: S3Settings | undefined): Promise<S3Report | null> {
+  const { folders } = context;
   const definition = await readDefinition(folders, name);
   let client = await reachDaemon(folders, definition);
   if (client === undefined) {
     await refuseWaitingMount(definition);
     await refuseOpenPool(definition);
-    await storeS3Settings(folders, name, settings);
+    await audited(context, name, settings === undefined ? 's3-disable' : 's3-enable', { settings }, () =>
+      storeS3Settings(folders, name, settings),
+    );
     // A daemon reads the settings after it opens its socket. One that has started meanwhile either sees them or is found here.
     client = await reachDaemon(folders, definition);
   }

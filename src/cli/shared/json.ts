@@ -1,4 +1,5 @@
 /** Gives the fields of a `--json` document their snake_case names. */
+import { snakeCase } from '../../base/values/snake-case.js';
 
 /**
  * The camelCase fields that earlier releases printed in the history and the results of jobs. Programs may read them, so they stay beside
@@ -11,10 +12,6 @@ export const RELEASED_JOB_FIELDS: ReadonlySet<string> = new Set([
   ...['emptyDisks', 'movedShards', 'movedBytes', 'leftShards'],
   'damagedBlobs',
 ]);
-
-export function snakeCase(name: string): string {
-  return name.replace(/(?<=[a-z\d])[A-Z]/g, (capital) => `_${capital.toLowerCase()}`);
-}
 
 /** Returns a copy of `value` with snake_case field names at every depth. A field in `kept` also stays under its present name. */
 export function withSnakeCase(value: unknown, kept?: ReadonlySet<string>): unknown {

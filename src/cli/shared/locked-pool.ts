@@ -10,6 +10,7 @@ import { inspectDisks } from '../../daemon/members/inspect.js';
 import { PlannedOutages } from '../../daemon/members/planned-outages.js';
 import type { LocksBelow } from '../../daemon/requests/lock-requests.js';
 import type { OptionalFeature } from '../../disk/identity/features.js';
+import { beginAction } from './audited.js';
 import type { Context } from './context.js';
 import { taskPages } from './snapshot-pages.js';
 import { withPool } from './with-pool.js';
@@ -37,6 +38,14 @@ async function hasUsed(folders: Folders, name: string, feature: OptionalFeature)
  * @throws OperatingError EPERM if a lock or a hold is in force, or if the pool has had locks and cannot be opened
  */
 export async function refuseLockedPool(context: Context, name: string, verb: string): Promise<void> {
+  await refuseLocks(context, name, verb).catch(async (thrown: unknown) => {
+    const error = asOperatingError(thrown);
+    if (error.code === 'EPERM') await beginAction(context, name, verb.replace(' ', '-'))(error);
+    throw thrown;
+  });
+}
+
+async function refuseLocks(context: Context, name: string, verb: string): Promise<void> {
   if (await hasUsed(context.folders, name, 'snapshots')) await refuseHeldSnapshots(context, name, verb);
   if (!(await hasUsedLocks(context.folders, name))) return;
   const hint = 'Nothing was changed. To proceed although locked files may be lost, add --ignore-locks.';

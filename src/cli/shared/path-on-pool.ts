@@ -1,5 +1,6 @@
 /** Finds the daemon that serves a path on a mounted pool. */
 import { stat } from 'node:fs/promises';
+import { resolve } from 'node:path';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { reachDaemon, type ControlClient } from '../../daemon/client/control-client.js';
 import type { Folders } from '../../daemon/config/folders.js';
@@ -44,6 +45,7 @@ export async function withPath<T>(
         path,
         hint: 'Run the command as the user who mounted the pool.',
       });
+    client.path = resolve(path);
     return await work(client, { pool, ino: found.ino, isDirectory: found.isDirectory() });
   } finally {
     client?.close();

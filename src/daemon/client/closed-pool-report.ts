@@ -81,6 +81,7 @@ export async function reportClosedPool(folders: Folders, known: PoolDefinition, 
     daemon_pid: null,
     front_end: null,
     s3: s3Report(definition.s3),
+    audit: null,
     snapshots: null,
   };
 }

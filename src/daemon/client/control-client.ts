@@ -5,6 +5,8 @@ import { dirname } from 'node:path';
 import * as v from 'valibot';
 import { limitWait, systemClock } from '../../base/async/clock.js';
 import { asOperatingError, crashOnBug, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
+import { ruleOf } from '../audit/control-rules.js';
+import { ownCaller } from '../control/caller.js';
 import { CONTROL_LINE_BYTES_MAX, answerSchema, errorFrom, type ControlRequest } from '../control/control-protocol.js';
 import { daemonPaths, ownUid, type Folders, type PoolIdentity } from '../config/folders.js';
 import { LineReader } from '../control/line-reader.js';
@@ -13,6 +15,9 @@ import { LineReader } from '../control/line-reader.js';
 const SIGN_OF_LIFE_MS = 5000;
 
 export class ControlClient {
+  /** The path that the user typed, for the audit log. It must be set before the first request that changes something. */
+  path: string | undefined;
+  #introduced = false;
   readonly #socket: Socket;
   readonly #waiting: { resolve: (ok: unknown) => void; reject: (error: OperatingError) => void }[] = [];
   readonly #closed: Promise<void>;
@@ -87,13 +92,21 @@ export class ControlClient {
    * @throws OperatingError the daemon's error, or ECONNRESET if the daemon exits
    */
   request(request: ControlRequest): Promise<unknown> {
+    if (!this.#introduced && ruleOf(request) !== undefined) {
+      this.#introduced = true;
+      this.#send({ verb: 'caller', ...ownCaller(), path: this.path }).catch(ignoreFailure);
+    }
+    return this.#send(request);
+  }
+
+  #send(message: object): Promise<unknown> {
     return new Promise((resolve, reject) => {
       if (!this.#socket.writable) {
         reject(new OperatingError('ECONNRESET', 'the daemon has closed the connection'));
         return;
       }
       this.#waiting.push({ resolve, reject });
-      this.#socket.write(JSON.stringify(request) + '\n');
+      this.#socket.write(JSON.stringify(message) + '\n');
     });
   }
 

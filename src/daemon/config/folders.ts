@@ -150,6 +150,8 @@ export interface PoolPaths {
   readonly opening: string;
   /** The daemon's log. */
   readonly log: string;
+  /** The directory of the audit log. */
+  readonly audit: string;
   /** SQLite files of the working replica. */
   readonly working: string;
   /** The witness that `init` creates when the disks alone are too few voters. */
@@ -162,6 +164,7 @@ export function poolPaths(folders: Folders, name: string): PoolPaths {
     pid: join(folders.run, `${name}.pid`),
     opening: join(folders.run, `${name}.opening`),
     log: join(folders.state, `${name}.log`),
+    audit: join(folders.state, `${name}.audit`),
     working: join(folders.state, 'working', name),
     witness: join(folders.state, 'witness', name),
   };

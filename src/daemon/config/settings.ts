@@ -7,7 +7,7 @@ import { parseDuration } from '../../base/values/duration.js';
 import { parseCount, plainText } from '../../base/values/number.js';
 import { formatExactBytes, parseSize } from '../../base/values/size.js';
 import type { NamespaceSettings } from '../../namespace/api/settings.js';
-import { READ_CACHE_BYTES_MAX, WRITE_BACK_BYTES_MAX } from '../limits.js';
+import { AUDIT_BYTES_DEFAULT, AUDIT_BYTES_MAX, AUDIT_BYTES_MIN, READ_CACHE_BYTES_MAX, WRITE_BACK_BYTES_MAX } from '../limits.js';
 
 const COMMIT_INTERVAL_MS_MIN = 50;
 const COMMIT_INTERVAL_MS_MAX = 60_000;
@@ -27,6 +27,8 @@ export const settingsSchema = v.strictObject({
   uploadMemoryBytes: v.optional(integer(WRITE_BACK_BYTES_MIN, MEMORY_BYTES_MAX)),
   snapshotIntervalMs: v.optional(integer(BACKUP_INTERVAL_MS_MIN, BACKUP_INTERVAL_MS_MAX)),
   snapshotKeep: v.optional(integer(1, BACKUP_KEEP_MAX)),
+  /** 0 means that requests are not recorded. */
+  auditBytes: v.optional(v.union([v.literal(0), integer(AUDIT_BYTES_MIN, AUDIT_BYTES_MAX)])),
 });
 
 export type StoredSettings = v.InferOutput<typeof settingsSchema>;
@@ -41,6 +43,7 @@ export const defaultSettings: Settings = {
   uploadMemoryBytes: WRITE_BACK_BYTES_MAX,
   snapshotIntervalMs: 24 * HOUR_MS,
   snapshotKeep: 7,
+  auditBytes: AUDIT_BYTES_DEFAULT,
 };
 
 export function effectiveSettings(stored: StoredSettings): Settings {
@@ -166,6 +169,17 @@ export const settingKeys: readonly SettingKey[] = [
       return checked(this, text, parseCount(text));
     },
     format: (settings) => String(settings.snapshotKeep),
+  },
+  {
+    key: 'audit-size',
+    field: 'auditBytes',
+    summary: 'space on the system disk for the audit log of S3 requests',
+    values: 'a size from 8MiB to 1TiB, or off',
+    live: true,
+    parse(text) {
+      return checked(this, text, plainText(text).toLowerCase() === 'off' ? 0 : parseSize(text));
+    },
+    format: ({ auditBytes }) => (auditBytes === 0 ? 'off' : formatExactBytes(auditBytes)),
   },
 ];
 

@@ -11,6 +11,7 @@ import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { asOperatingError, crashOnBug, ignoreFailure, OperatingError } from '../../base/errors.js';
+import { callerSchema, type Caller } from './caller.js';
 import {
   CONTROL_CONNECTIONS_MAX,
   CONTROL_LINE_BYTES_MAX,
@@ -27,8 +28,16 @@ const LAST_ANSWERS_MS = 1000;
 /** sun_path's length on Linux, without the final zero. */
 const SOCKET_PATH_BYTES_MAX = 107;
 
-/** Carries out a request, and resolves with the answer. `connection` is aborted when the request's connection has closed. */
-export type ControlHandler = (request: ControlRequest, connection: AbortSignal) => Promise<unknown>;
+/**
+ * Carries out a request, and resolves with the answer. `connection` is aborted when the request's connection has closed. `caller` is
+ * undefined unless the command has introduced itself.
+ */
+export type ControlHandler = (request: ControlRequest, connection: AbortSignal, caller: Caller | undefined) => Promise<unknown>;
+
+interface Peer {
+  readonly closed: AbortSignal;
+  caller?: Caller;
+}
 
 export class ControlServer {
   readonly #path: string;
@@ -101,6 +110,7 @@ export class ControlServer {
   #serve(socket: Socket): void {
     this.#connections.add(socket);
     const closed = new AbortController();
+    const peer: Peer = { closed: closed.signal };
     socket.on('close', () => {
       closed.abort();
       this.#connections.delete(socket);
@@ -124,7 +134,7 @@ export class ControlServer {
       for (const line of lines) {
         socket.pause();
         const answered = inOrder.enqueue(async () => {
-          const answer = await this.#answer(line, closed.signal);
+          const answer = await this.#answer(line, peer);
           if (socket.writable) socket.write(JSON.stringify(answer) + '\n');
           socket.resume();
         });
@@ -134,14 +144,20 @@ export class ControlServer {
     });
   }
 
-  async #answer(line: string, connection: AbortSignal): Promise<ControlAnswer> {
+  async #answer(line: string, peer: Peer): Promise<ControlAnswer> {
     try {
-      const request = v.safeParse(requestSchema, JSON.parse(line, refuseNul));
+      const message: unknown = JSON.parse(line, refuseNul);
+      const caller = v.safeParse(callerSchema, message);
+      if (caller.success) {
+        peer.caller = caller.output;
+        return { ok: null };
+      }
+      const request = v.safeParse(requestSchema, message);
       if (!request.success)
         throw new OperatingError('EPROTO', 'the daemon does not understand this request', {
           hint: 'The command and the daemon are different versions. Run "ostraka restart" to switch to the installed one.',
         });
-      return { ok: (await this.#handler(request.output, connection)) ?? null };
+      return { ok: (await this.#handler(request.output, peer.closed, peer.caller)) ?? null };
     } catch (error) {
       return { error: errorMessage(asOperatingError(error)) };
     }

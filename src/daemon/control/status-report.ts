@@ -48,6 +48,7 @@ export type ProblemCode =
   | 'scrub-damage'
   | 'check-damage'
   | 's3'
+  | 'audit'
   | 'service';
 
 /** One reason why a pool is not healthy. */
@@ -233,6 +234,8 @@ export interface StatusReport {
   readonly s3?: S3Report | null;
   /** Null while the pool is closed. Older daemons omit this. */
   readonly snapshots?: SnapshotsStatus | null;
+  /** The count begins when the daemon starts. Null while the pool is closed. Older daemons omit this. */
+  readonly audit?: { readonly dropped_lines: number } | null;
 }
 
 /** Returns the state that is shown for a disk. It combines the operator's decision (failed, draining) with the device's condition. */

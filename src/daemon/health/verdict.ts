@@ -43,6 +43,7 @@ export interface OpenPoolFacts {
   readonly troubles: readonly TroubleReport[];
   /** Why the S3 server is not running although it is enabled. */
   readonly s3Failure?: string | undefined;
+  readonly auditFailure?: string | undefined;
 }
 
 export interface HealthFacts {
@@ -206,6 +207,7 @@ function* dataProblems(open: OpenPoolFacts): Generator<HealthProblem> {
     );
   }
   if (open.s3Failure !== undefined) yield problem('s3', 'degraded', `S3 is not served, and the daemon keeps trying: ${open.s3Failure}`);
+  if (open.auditFailure !== undefined) yield problem('audit', 'degraded', `The audit log cannot be written: ${open.auditFailure}`);
   for (const { service, message, code } of troubles)
     yield problem('service', 'degraded', `A background task failed and will be retried: ${service}: ${message} (${code})`);
 }

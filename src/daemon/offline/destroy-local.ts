@@ -3,6 +3,7 @@ import { lstat, rm, rmdir } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import { asOperatingError, ignoreFailure, isErrno } from '../../base/errors.js';
 import { openNativeDirectory } from '../../disk/device/native-disk.js';
+import { AUDIT_FILE_NAME } from '../audit/line.js';
 import { removeDestroyRecord, type DestroyRecord } from '../config/destroy-record.js';
 import { daemonPaths, exists, poolPaths, syncFolder, unlinkSocket, type Folders, type PoolIdentity } from '../config/folders.js';
 import { definitionPath } from '../config/pool-definition.js';
@@ -34,7 +35,7 @@ async function stateLayout(folders: Folders, pool: PoolIdentity): Promise<Layout
     ...((await isUnique(/^(.+)-begun$/.exec(pool.name)?.[1])) ? [`recover-${name}\\.ostraka${temporary}`] : []),
     ...((await isUnique(`${pool.name}-begun`)) ? [`recover-${name}-begun\\.ostraka${temporary}`] : []),
   );
-  return { files };
+  return { files, directories: [[oneOf(literal(basename(poolPaths(folders, pool.name).audit))), { files: AUDIT_FILE_NAME }]] };
 }
 
 /** @param root may be a symbolic link, because it is a directory that the operator chose */

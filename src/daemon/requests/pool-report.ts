@@ -37,6 +37,7 @@ export interface ReportOptions {
   /** `ostraka serve` has opened the pool. */
   readonly served?: boolean;
   readonly s3?: { readonly report: S3Report | null; readonly failure: OperatingError | undefined } | undefined;
+  readonly audit?: { readonly dropped: number; readonly failure: OperatingError | undefined } | undefined;
   readonly snapshots?: SnapshotsStatus | undefined;
   /** Why the last round of the snapshot schedule failed. */
   readonly scheduleFailure?: OperatingError | undefined;
@@ -97,6 +98,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
       scrubDamage: scrubDamage(jobs.history('scrub')),
       checkFindings: unresolvedFindings(jobs.history('check'), jobs.history('scrub')),
       troubles,
+      auditFailure: options.audit?.failure && failureText(options.audit.failure),
       s3Failure: options.s3?.failure && failureText(options.s3.failure),
     },
   });
@@ -130,6 +132,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     front_end: options.frontEnd ?? null,
     s3: options.s3?.report ?? null,
     snapshots: options.snapshots ?? null,
+    audit: { dropped_lines: options.audit?.dropped ?? 0 },
   };
 }
 
@@ -279,7 +282,7 @@ function drainMessages(pool: Pool, emptied: ReadonlySet<DiskNumber>): string[] {
 
 /** Returns what the operator should know although it does not affect the pool's health. */
 function notes(
-  { pool, mountpoint, readOnly: wanted, tooManyFiles, endsBecause }: ReportOptions,
+  { pool, mountpoint, readOnly: wanted, tooManyFiles, endsBecause, audit }: ReportOptions,
   emptied: ReadonlySet<DiskNumber>,
   keptUnknown: boolean,
 ): string[] {
@@ -296,6 +299,10 @@ function notes(
   if (endsBecause !== undefined)
     found.push(
       `The mount cannot survive a daemon crash or restart: ${endsBecause}. Free space in /dev/shm, then unmount the pool and mount it again.`,
+    );
+  if (audit !== undefined && audit.dropped > 0)
+    found.push(
+      `The audit log has dropped ${plural(audit.dropped, 'line')} since the daemon started. The system disk was full, slow or failing.`,
     );
   if (keptUnknown)
     found.push(

@@ -2,6 +2,7 @@
 import type { Clock, Random } from '../../../base/async/clock.js';
 import type { Log } from '../../../base/log.js';
 import type { ObjectStore } from '../../../namespace/api/object-store.js';
+import type { RequestAudit } from './audit.js';
 
 export interface S3ServerOptions {
   readonly store: ObjectStore;
@@ -20,6 +21,8 @@ export interface S3ServerOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
+  /** Receives every request when it has ended. */
+  readonly audit?: RequestAudit | undefined;
 }
 
 export interface S3Server {

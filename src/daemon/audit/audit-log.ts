@@ -1,0 +1,83 @@
+/** The audit log of a running daemon: the three kinds of lines, and their state for the status report. */
+import type { Clock } from '../../base/async/clock.js';
+import type { OperatingError } from '../../base/errors.js';
+import type { Log } from '../../base/log.js';
+import type { EndedRequest, RequestAudit } from '../../frontend/s3/api/audit.js';
+import { ownCaller } from '../control/caller.js';
+import { AdminLog, flushInTime } from './admin-log.js';
+import { ControlAudit } from './control-audit.js';
+import { FileWriter } from './file-writer.js';
+import { SPARE_BYTES, UNTRUSTED_SHARE } from './limits.js';
+import { LineQueue } from './line-queue.js';
+import { timeText, type Kind } from './line.js';
+import { deletionLines, requestLine } from './request-line.js';
+
+export interface AuditLogOptions {
+  readonly folder: string;
+  readonly clock: Clock;
+  readonly log: Log;
+  /** The setting `audit-size`. With 0, requests are not recorded. */
+  readonly sizeBytes: () => number;
+}
+
+export class AuditLog implements RequestAudit {
+  readonly control: ControlAudit;
+  readonly #options: AuditLogOptions;
+  readonly #self = ownCaller();
+  readonly #admin: AdminLog;
+  readonly #queues: Readonly<Record<Kind, LineQueue>>;
+  #started = false;
+
+  constructor(options: AuditLogOptions) {
+    const { folder, clock, log, sizeBytes } = (this.#options = options);
+    const failed = ({ message, path }: OperatingError): void => {
+      log('error', `the audit log cannot be written: ${message}`, { path });
+    };
+    const queue = (kind: Kind, share: number): LineQueue => {
+      const writer = new FileWriter(folder, kind);
+      return new LineQueue({ kind, writer, clock, failed, limits: () => ({ budgetBytes: sizeBytes() * share, spareBytes: SPARE_BYTES }) });
+    };
+    this.#admin = new AdminLog(folder, clock, failed);
+    this.control = new ControlAudit(this.#admin, { uid: this.#self.uid, user: this.#self.user });
+    this.#queues = {
+      admin: this.#admin.queue,
+      authenticated: queue('authenticated', 1 - UNTRUSTED_SHARE),
+      untrusted: queue('untrusted', UNTRUSTED_SHARE),
+    };
+  }
+
+  record(request: EndedRequest): void {
+    if (this.#options.sizeBytes() === 0) return;
+    const line = requestLine(request, timeText(this.#options.clock.now()));
+    const { deletions } = request.notes;
+    if (deletions === undefined) this.#queues[line.kind].add(line);
+    else for (const each of deletionLines(line, deletions)) this.#queues[each.kind].add(each);
+  }
+
+  /** Records that the pool is mounted or served. If no `daemon-exit` follows, the daemon has died, and lines may be missing. */
+  recordStart(details: Readonly<Record<string, unknown>>): void {
+    this.#started = true;
+    void this.#admin.record(this.#admin.begin(this.#self, 'daemon-start', details), 'ok');
+  }
+
+  /** The number of lines that were dropped since the daemon started. */
+  get dropped(): number {
+    return Object.values(this.#queues).reduce((sum, { dropped }) => sum + dropped, 0);
+  }
+
+  /** Why lines cannot be written at present. */
+  get failure(): OperatingError | undefined {
+    return Object.values(this.#queues).find(({ failure }) => failure !== undefined)?.failure;
+  }
+
+  /** Makes the lines so far durable. It waits only a limited time for the system disk, and may be called again. */
+  async close(): Promise<void> {
+    const { clock } = this.#options;
+    // The request that has stopped the daemon is about to add its line.
+    await clock.yield();
+    if (this.#started)
+      void this.#admin.record(this.#admin.begin({ uid: this.#self.uid, user: this.#self.user, pid: this.#self.pid }, 'daemon-exit'), 'ok');
+    this.#started = false;
+    await flushInTime(clock, Object.values(this.#queues));
+  }
+}

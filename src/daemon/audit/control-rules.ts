@@ -1,0 +1,89 @@
+/**
+ * Decides for each verb of the control protocol whether the audit log records it, and with which fields. Only the fields that a rule names
+ * are recorded, so a secret stays out of the log unless a rule names it. A new verb does not compile without a rule.
+ */
+import type { ControlRequest } from '../control/control-protocol.js';
+
+/** The fields of an answer that may be recorded. Never add one that holds a secret, a token or a signed URL. */
+type AnswerField = 'access_key' | 'user' | 'name' | 'id' | 'changed' | 'unchanged' | 'refused' | 'state';
+
+export interface Rule<Request = ControlRequest, Field = string> {
+  /**
+   * The fields of the request. `name` is recorded under the verb's first word, as `bucket` for bucket-create. Take an access key from the
+   * answer instead: one that does not exist may be a secret that was pasted by mistake.
+   */
+  readonly fields: readonly Field[];
+  readonly answer?: readonly AnswerField[];
+  /** The name under which the action is recorded. The default is the verb. */
+  readonly operation?: (request: Request) => string;
+  /** Without it, every request is recorded. */
+  readonly when?: (request: Request) => boolean;
+  /** The action continues with `STEP` requests, until an answer is `done` or has an empty `cursor`. */
+  readonly hasSteps?: true;
+}
+
+/** The request changes nothing, and reveals no more than the state of the pool. */
+const UNRECORDED = 'unrecorded';
+/** The request continues the last action of its connection, whose line will have the outcome. */
+export const STEP = 'step';
+
+type Rules = {
+  readonly [Request in ControlRequest as Request['verb']]: Rule<Request, Exclude<keyof Request, 'verb'>> | typeof UNRECORDED | typeof STEP;
+};
+
+const RULES: Rules = {
+  status: UNRECORDED,
+  writers: UNRECORDED,
+  where: UNRECORDED,
+  sync: UNRECORDED,
+  release: UNRECORDED,
+  findings: UNRECORDED,
+  traffic: UNRECORDED,
+  'stop-progress': UNRECORDED,
+  restart: { fields: ['command'] },
+  stop: { fields: ['lazy'] },
+  settings: { fields: ['settings'], when: ({ settings }) => Object.keys(settings).length > 0 },
+  job: { fields: ['kind', 'action', 'options'], operation: ({ action }) => `job-${action}`, when: ({ action }) => action !== 'status' },
+  'disk-add': { fields: ['directory', 'zone'] },
+  'disk-drain': { fields: ['disk', 'on'] },
+  'disk-replace': { fields: ['disk', 'directory', 'force'] },
+  'disk-remove': { fields: ['disk', 'force'] },
+  offline: { fields: ['disk'], operation: () => 'disk-offline' },
+  online: { fields: ['disk'], operation: () => 'disk-online' },
+  'quota-set': { fields: ['ino', 'bytes', 'inodes'] },
+  'quota-clear': { fields: ['ino'] },
+  'quota-show': UNRECORDED,
+  'quota-list': UNRECORDED,
+  'lock-set': { fields: ['ino', 'lock'], answer: ['changed', 'unchanged', 'refused'], hasSteps: true },
+  'lock-tree': STEP,
+  'lock-show': UNRECORDED,
+  'lock-pool': UNRECORDED,
+  s3: { fields: ['settings'], operation: ({ settings }) => (settings === undefined ? 's3-disable' : 's3-enable') },
+  'key-create': { fields: ['user', 'admin', 'uid', 'gid'], answer: ['access_key'] },
+  'key-list': { fields: [], when: ({ after }) => after === '' },
+  'key-delete': { fields: [], answer: ['access_key', 'user'] },
+  'bucket-create': { fields: ['name', 'directory', 'owner', 'uid', 'gid', 'versioning'] },
+  'bucket-set': { fields: ['name', 'versioning'] },
+  'bucket-list': UNRECORDED,
+  'bucket-delete': { fields: ['name', 'keepFiles'] },
+  'version-locate': UNRECORDED,
+  'version-list': { fields: ['bucket', 'key', 'below'], when: ({ after }) => after === undefined },
+  'version-read': { fields: ['bucket', 'key', 'id'], when: ({ from }) => from === 0 },
+  'version-restore': { fields: ['bucket', 'key', 'id'] },
+  'version-delete': { fields: ['bucket', 'key', 'id', 'bypassGovernance'] },
+  'snapshot-create': { fields: ['name'], answer: ['name'] },
+  'snapshot-hold': { fields: ['name', 'until'] },
+  'snapshot-schedule': { fields: ['counts'], when: ({ counts }) => counts !== undefined },
+  'snapshot-list': UNRECORDED,
+  'snapshot-diff': { fields: ['from', 'to'], hasSteps: true },
+  'snapshot-restore': { fields: ['name', 'path', 'to'], answer: ['state'], hasSteps: true },
+  'snapshot-delete': { fields: ['name'], answer: ['state'], hasSteps: true },
+  'snapshot-more': STEP,
+};
+
+/** Returns undefined for a request that is not recorded. */
+export function ruleOf(request: ControlRequest): Rule | typeof STEP | undefined {
+  const rule = RULES[request.verb] as Rule | typeof UNRECORDED | typeof STEP;
+  if (rule === STEP) return rule;
+  return rule === UNRECORDED || rule.when?.(request) === false ? undefined : rule;
+}

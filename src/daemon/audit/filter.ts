@@ -1,0 +1,72 @@
+/** Decides which lines of the audit log a search returns. A file may have been edited, so no field is trusted to have its type. */
+import { LINES_DROPPED, type AuditLine } from './line.js';
+
+export type FoundLine = Readonly<Partial<Record<keyof AuditLine, unknown>>> & { readonly time: string };
+
+/** A line must meet every condition that is given. */
+export interface AuditFilter {
+  /** The range includes its start, and excludes its end. */
+  readonly sinceMs?: number | undefined;
+  readonly untilMs?: number | undefined;
+  /** The user that acted, or that an administrative action concerned. */
+  readonly user?: string | undefined;
+  readonly accessKey?: string | undefined;
+  /** These two also match the source of a copy, and the keys of a DeleteObjects. */
+  readonly bucket?: string | undefined;
+  readonly prefix?: string | undefined;
+  /** In any case of letters. */
+  readonly operation?: string | undefined;
+  readonly address?: ((address: string) => boolean) | undefined;
+  readonly requestId?: string | undefined;
+  readonly denied?: boolean | undefined;
+  /** Every result but success, which includes denials. */
+  readonly failed?: boolean | undefined;
+  readonly admin?: boolean | undefined;
+}
+
+type Fields = Readonly<Record<string, unknown>>;
+
+export const fieldsOf = (value: unknown): Fields => (typeof value === 'object' && value !== null ? (value as Fields) : {});
+export const deletionsOf = ({ deletions }: FoundLine): Fields[] => (Array.isArray(deletions) ? deletions.map(fieldsOf) : []);
+
+const equalsInAnyCase = (value: unknown, text: string): boolean => typeof value === 'string' && value.toLowerCase() === text.toLowerCase();
+
+/** Tests all conditions but the time and the kind, which a search tests before it parses a line. */
+export function matches(filter: AuditFilter, line: FoundLine): boolean {
+  const { user, accessKey, operation, address, requestId } = filter;
+  const details = fieldsOf(line.details);
+  if (user !== undefined && ![line.user, line.sudo_user, details.user].includes(user)) return false;
+  if (accessKey !== undefined && ![line.access_key, line.session_key, details.access_key].includes(accessKey)) return false;
+  if (operation !== undefined && !equalsInAnyCase(line.operation, operation)) return false;
+  if (requestId !== undefined && !equalsInAnyCase(line.request_id, requestId)) return false;
+  if (address !== undefined && !(typeof line.address === 'string' && address(line.address))) return false;
+  if (filter.denied === true && !wasDenied(line)) return false;
+  if (filter.failed === true && !hasFailed(line)) return false;
+  return (filter.bucket === undefined && filter.prefix === undefined) || touches(filter, line);
+}
+
+function wasDenied(line: FoundLine): boolean {
+  return line.result === 'denied' || deletionsOf(line).some(({ error }) => error === 'AccessDenied');
+}
+
+function hasFailed(line: FoundLine): boolean {
+  return (line.result !== 'ok' && line.result !== 'started') || deletionsOf(line).some(({ error }) => error !== undefined);
+}
+
+function touches({ bucket, prefix }: AuditFilter, line: FoundLine): boolean {
+  const fits = (inBucket: unknown, key: unknown): boolean =>
+    (bucket === undefined || inBucket === bucket) && (prefix === undefined || (typeof key === 'string' && key.startsWith(prefix)));
+  const details = fieldsOf(line.details);
+  const [, sourceBucket, sourceKey] = (typeof line.source === 'string' ? /^([^/]*)\/([^]*)$/.exec(line.source) : null) ?? [];
+  return (
+    fits(line.bucket, line.key) ||
+    fits(details.bucket, details.key) ||
+    fits(sourceBucket, sourceKey) ||
+    deletionsOf(line).some(({ key }) => fits(line.bucket, key))
+  );
+}
+
+/** Returns the number of dropped lines that a line reports, or 0. */
+export function droppedBy({ operation, dropped }: FoundLine): number {
+  return operation === LINES_DROPPED && typeof dropped === 'number' ? dropped : 0;
+}

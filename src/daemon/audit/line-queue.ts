@@ -1,0 +1,99 @@
+/** Collects the lines of one kind and writes them in batches. Lines that cannot be queued or written are counted, in the log as well. */
+import type { Cancel, Clock } from '../../base/async/clock.js';
+import { Mutex } from '../../base/async/mutex.js';
+import type { OperatingError } from '../../base/errors.js';
+import { printableJson } from '../../base/printable.js';
+import type { AppendOptions, FileWriter } from './file-writer.js';
+import { BATCH_LENGTH, BATCH_WAIT_MS, QUEUE_LENGTH_MAX, RETRY_MS } from './limits.js';
+import { LINES_DROPPED, timeText, type AuditLine, type Kind } from './line.js';
+
+export interface LineQueueOptions {
+  readonly kind: Kind;
+  readonly writer: Pick<FileWriter, 'append'>;
+  readonly clock: Clock;
+  /** It is asked for each batch, because the budget is a setting. With a budget of 0 nothing is written. */
+  readonly limits: () => Omit<AppendOptions, 'sync'>;
+  readonly failed: (failure: OperatingError) => void;
+}
+
+export class LineQueue {
+  /** The number of lines that were dropped since the start. */
+  dropped = 0;
+  /** Why the last write failed. */
+  failure: OperatingError | undefined;
+  readonly #options: LineQueueOptions;
+  readonly #writing = new Mutex();
+  #text = '';
+  /** The dropped lines that no line of the log counts yet. */
+  #unreported = 0;
+  #unsynced = false;
+  /** A write waits for the lock, and will take the lines that are added meanwhile. */
+  #writeWaits = false;
+  #cancelTimer: Cancel | undefined;
+
+  constructor(options: LineQueueOptions) {
+    this.#options = options;
+  }
+
+  add(line: AuditLine): void {
+    if (this.#text.length >= QUEUE_LENGTH_MAX) {
+      this.#drop(1);
+      return;
+    }
+    this.#text += `${JSON.stringify(line)}\n`;
+    if (this.#text.length >= BATCH_LENGTH) this.#writeSoon();
+    else this.#writeAfter(BATCH_WAIT_MS);
+  }
+
+  /** Resolves when the lines that were added are durable or dropped. */
+  flush(): Promise<void> {
+    return this.#writing.enqueue(() => this.#write(true));
+  }
+
+  #drop(lines: number): void {
+    this.dropped += lines;
+    this.#unreported += lines;
+  }
+
+  #writeAfter(delayMs: number): void {
+    this.#cancelTimer ??= this.#options.clock.after(delayMs, () => {
+      this.#cancelTimer = undefined;
+      this.#writeSoon();
+    });
+  }
+
+  #writeSoon(): void {
+    if (this.#writeWaits) return;
+    this.#writeWaits = true;
+    void this.#writing.enqueue(() => {
+      this.#writeWaits = false;
+      return this.#write(this.#options.kind === 'admin');
+    });
+  }
+
+  /** The caller holds the lock. */
+  async #write(sync: boolean): Promise<void> {
+    const { kind, writer, clock, limits, failed } = this.#options;
+    const [dropped, within] = [this.#unreported, limits()];
+    let text = this.#text;
+    [this.#text, this.#unreported] = ['', 0];
+    this.#cancelTimer?.();
+    this.#cancelTimer = undefined;
+    if (dropped > 0) {
+      const loss: AuditLine = { time: timeText(clock.now()), kind, operation: LINES_DROPPED, result: 'failed', dropped };
+      text += `${JSON.stringify(loss)}\n`;
+    }
+    if (within.budgetBytes === 0) this.failure = undefined;
+    if (within.budgetBytes === 0 || (text === '' && !(sync && this.#unsynced))) return;
+    // The files are then safe to show with cat(1). The test is much faster than the replacement.
+    const { unwritten, failure } = await writer.append(/[\x7f-\uffff]/.test(text) ? printableJson(text) : text, { ...within, sync });
+    this.#unsynced = !sync || failure !== undefined;
+    if (failure !== undefined && failure.code !== this.failure?.code) failed(failure);
+    this.failure = failure;
+    if (unwritten === 0) return;
+    // The count was the last line, so it is among the unwritten ones.
+    this.#drop(dropped > 0 ? unwritten - 1 : unwritten);
+    this.#unreported += dropped;
+    this.#writeAfter(RETRY_MS);
+  }
+}

@@ -1,0 +1,30 @@
+/** What the server reports to the audit log. It holds no header or parameter that could carry a credential. */
+import type { RequestNotes } from './caller.js';
+
+/** A request that has ended, with any outcome. Its texts come from the client, and may be of any length. */
+export interface EndedRequest {
+  readonly id: string;
+  readonly address: string;
+  /** It is empty, like the bucket and the key, if the request could not be parsed. */
+  readonly method: string;
+  readonly bucket: string;
+  readonly key: string;
+  /** The version that the request named or created. */
+  readonly version: string | undefined;
+  readonly notes: RequestNotes;
+  readonly status: number;
+  /** The code of the S3 error. */
+  readonly error: string | undefined;
+  /** False if the connection was closed before the response was sent completely. */
+  readonly complete: boolean;
+  /** The bytes of the two bodies that were read and sent. */
+  readonly bytesIn: number;
+  readonly bytesOut: number;
+  readonly durationMs: number;
+  readonly userAgent: string | undefined;
+}
+
+export interface RequestAudit {
+  /** It neither waits nor fails. */
+  record(request: EndedRequest): void;
+}
