@@ -20,6 +20,7 @@ import { parseTarget, percentEncode } from '../protocol/target.js';
 import type { Connection } from './connections.js';
 import { Incoming } from './incoming.js';
 import { Outgoing, errorDocument } from './outgoing.js';
+import { RequestRecord } from './request-record.js';
 
 function clientOf(socket: Socket | TLSSocket): Client {
   const address = (socket.remoteAddress ?? '::').replace(/^::ffff:(?=\d+\.)/, '');
@@ -61,25 +62,31 @@ export class Dispatcher {
     const { method = '', url = '' } = request;
     const { headers } = incoming;
     const client = clientOf(connection.socket);
-    const notes: RequestNotes = {};
+    const record = new RequestRecord(id, request, response, this.clock);
+    const { notes } = record;
     let path: string | undefined;
     let answer: S3Response | undefined;
     try {
       const target = parseTarget(url, headers.get('host') ?? '', this.#domain);
       path = target.path;
+      record.target = target;
       const bucket = this.options.store.buckets.get(target.bucket);
-      if (method === 'OPTIONS') answer = preflight(bucket, headers);
-      else {
+      if (method === 'OPTIONS') {
+        notes.operation = 'Preflight';
+        answer = preflight(bucket, headers);
+      } else {
         outgoing.addHeaders(corsHeaders(bucket, method, headers));
         answer = await this.#answer({ method, target, headers }, incoming, client, notes);
       }
       await outgoing.send(answer);
     } catch (thrown) {
       const error = asS3Error(thrown);
+      record.error = error.s3Code;
       if (error.s3Code === 'InternalError' || outgoing.started) this.#logFailure(error, { id, method, path });
       if (outgoing.started) connection.socket.destroy();
       else await outgoing.send({ status: error.status, headers: error.headers, xml: errorDocument(error, path, id) });
     } finally {
+      this.options.audit?.record(record.ended(client.address, incoming, outgoing, answer));
       await answer?.content?.return().catch(ignoreFailure);
       await answer?.close?.().catch(ignoreFailure);
     }

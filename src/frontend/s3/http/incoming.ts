@@ -27,6 +27,8 @@ function headersOf({ rawHeaders }: IncomingMessage): Map<string, string> {
 
 export class Incoming implements Source {
   readonly headers: ReadonlyMap<string, string>;
+  /** The bytes of the body that `next` has returned. */
+  readBytes = 0;
   /** The announced length, with any framing, or Infinity. */
   readonly #length: number;
   #queue: Buffer[] = [];
@@ -72,6 +74,7 @@ export class Incoming implements Source {
       const data = this.#queue.shift();
       if (data !== undefined) {
         this.#queuedBytes -= data.length;
+        this.readBytes += data.length;
         return data;
       }
       if (this.#ended) return undefined;

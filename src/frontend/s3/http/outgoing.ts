@@ -19,6 +19,10 @@ export function errorDocument(error: S3Error, resource?: string, requestId?: str
 }
 
 export class Outgoing {
+  /** The bytes of the body that the kernel has taken. */
+  sentBytes = 0;
+  /** True once the kernel has taken the entire response. */
+  complete = false;
   /** Names and values, alternating, that any response to this request gets. */
   readonly #common: string[] = [];
 
@@ -84,31 +88,41 @@ export class Outgoing {
       // The client gets the complete response now. Ending it could close the connection, so that waits until the client has stopped sending.
       if (data === undefined) this.response.flushHeaders();
       else await this.#write(data);
-      if (await this.incoming.discard()) await this.#complete((done) => this.response.end(done));
+      this.complete = !this.connection.socket.destroyed;
+      if (await this.incoming.discard()) await this.#complete(0, (done) => this.response.end(done));
       else this.connection.socket.destroy();
       return;
     }
     await this.incoming.discard();
     const large = data !== undefined && data.length > WRITE_SLICE_BYTES;
     if (large) await this.#write(data);
-    await this.#complete((done) => (data === undefined || large ? this.response.end(done) : this.response.end(data, done)));
+    const last = large ? undefined : data;
+    this.complete = await this.#complete(last?.length ?? 0, (done) =>
+      last === undefined ? this.response.end(done) : this.response.end(last, done),
+    );
   }
 
   async #write(data: Uint8Array): Promise<void> {
-    for (let at = 0; at < data.length; at += WRITE_SLICE_BYTES)
-      await this.#complete((done) => this.response.write(data.subarray(at, at + WRITE_SLICE_BYTES), done));
+    for (let at = 0; at < data.length; at += WRITE_SLICE_BYTES) {
+      const slice = data.subarray(at, at + WRITE_SLICE_BYTES);
+      await this.#complete(slice.length, (done) => this.response.write(slice, done));
+    }
   }
 
-  /** Waits until the kernel has the bytes that `write` sends, and closes the connection if the client stalls. */
-  async #complete(write: (done: () => void) => void): Promise<void> {
+  /** Waits until the kernel has the bytes that `write` sends, and closes the connection if the client stalls. Returns whether it has them. */
+  async #complete(bytes: number, write: (done: () => void) => void): Promise<boolean> {
     const { connection } = this;
-    if (connection.closed) return;
-    const state = { done: false };
+    if (connection.closed) return false;
+    const state = { done: false, sent: false };
     write(() => {
       state.done = true;
+      // Node also calls back when the write has failed.
+      state.sent = !connection.socket.destroyed && connection.socket.errored === null;
       connection.wake();
     });
     while (!state.done && !connection.closed) if (await connection.wait(STALL_MS)) connection.socket.destroy();
+    if (state.sent) this.sentBytes += bytes;
+    return state.sent;
   }
 }
 

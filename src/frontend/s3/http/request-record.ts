@@ -1,0 +1,48 @@
+/** Gathers what the audit log records of one request, from its arrival to its end. */
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { Clock } from '../../../base/async/clock.js';
+import type { EndedRequest } from '../api/audit.js';
+import type { RequestNotes } from '../api/caller.js';
+import type { S3Response } from '../api/exchange.js';
+import type { Target } from '../protocol/target.js';
+import type { Incoming } from './incoming.js';
+import type { Outgoing } from './outgoing.js';
+
+export class RequestRecord {
+  readonly notes: RequestNotes = {};
+  /** It stays undefined if the URL is invalid. */
+  target: Target | undefined;
+  /** The code of the S3 error. */
+  error: string | undefined;
+  readonly #startedMs: number;
+
+  constructor(
+    private readonly id: string,
+    private readonly request: IncomingMessage,
+    private readonly response: ServerResponse,
+    private readonly clock: Clock,
+  ) {
+    this.#startedMs = clock.monotonicMs();
+  }
+
+  ended(address: string, incoming: Incoming, outgoing: Outgoing, answer: S3Response | undefined): EndedRequest {
+    const { target } = this;
+    const answered = answer?.headers?.['x-amz-version-id'];
+    return {
+      id: this.id,
+      address,
+      method: this.request.method ?? '',
+      bucket: target?.bucket ?? '',
+      key: target?.key ?? '',
+      version: typeof answered === 'string' ? answered : target?.query.get('versionId'),
+      notes: this.notes,
+      status: this.response.statusCode,
+      error: this.error,
+      complete: outgoing.complete,
+      bytesIn: incoming.readBytes,
+      bytesOut: outgoing.sentBytes,
+      durationMs: this.clock.monotonicMs() - this.#startedMs,
+      userAgent: incoming.headers.get('user-agent'),
+    };
+  }
+}
