@@ -5,6 +5,7 @@ import { OperatingError } from '../../src/base/errors.js';
 import { seededRandom, type Random } from '../../src/base/async/clock.js';
 import type { CheckResult } from '../../src/daemon/jobs/check-job.js';
 import { Calm } from './calm.js';
+import { AccountClient } from './clients/account-client.js';
 import { Client } from './clients/client.js';
 import { ObjectClient } from './clients/object-client.js';
 import { SnapshotClient } from './clients/snapshot-client.js';
@@ -25,7 +26,7 @@ const PATIENCE_MS = 100;
 const TAKEOVERS_MAX = 5;
 const READ_ALL_MS = 10 * 60_000;
 
-type OtherClient = ObjectClient | SnapshotClient | VersionClient;
+type OtherClient = AccountClient | ObjectClient | SnapshotClient | VersionClient;
 
 export interface Result {
   /** Two runs of one history have the same. */
@@ -90,6 +91,7 @@ class Driver {
     this.#calmer = new Calm(this.world, this.faults, this.operator, () => this.#restart());
     this.clients = Array.from({ length: history.clients }, (_, index) => new Client(this.world, `c${index}`));
     const kinds = new Set(history.steps.map(({ kind }) => kind));
+    if (kinds.has('accounts')) this.#others.push(new AccountClient(this.world, 'accounts'));
     if (kinds.has('objects')) this.#others.push(new ObjectClient(this.world, 'bucket'));
     if (kinds.has('snapshots')) this.#others.push(new SnapshotClient(this.world, this.clients));
     if (kinds.has('versions')) this.#others.push(new VersionClient(this.world, history.bucket ?? 'versioned'));
@@ -153,6 +155,8 @@ class Driver {
         await world.time.pass(step.afterMs);
         return;
       }
+      case 'accounts':
+        return this.#startOther(step, AccountClient, (client, random) => client.start(random));
       case 'objects':
         return this.#startOther(step, ObjectClient, (client, random) => client.start(random));
       case 'snapshots':
@@ -200,7 +204,7 @@ class Driver {
 
   /** Skips the step if its client is busy. */
   async #startOther<T extends OtherClient>(
-    step: Extract<Step, { kind: 'objects' | 'snapshots' | 'versions' }>,
+    step: Extract<Step, { kind: 'accounts' | 'objects' | 'snapshots' | 'versions' }>,
     type: new (...parameters: never[]) => T,
     start: (client: T, random: Random) => void,
   ): Promise<void> {
@@ -381,8 +385,7 @@ class Driver {
     await this.#restart();
     await this.#calm();
     const rows = must(world.process?.working, 'it is open').rows();
-    for (const table of ['b', 'e', 'r', 'p', 'u', 'z', 'x', 'B', 'E', 'L', 'M', 'O', 'P', 'C', 'K', 'N', 'S', 'T', 'V', 'W', 'X'])
-      expect(!has(rows, table), 'I10 stranded space', `rows are left in table ${table}`);
+    for (const table of 'berpuzxABCEGIKLMNOPRSTUVWX') expect(!has(rows, table), 'I10 stranded space', `rows are left in table ${table}`);
     await this.#calmer.reachEmptiness();
     this.operator.countRuns();
     await world.stop();

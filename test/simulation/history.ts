@@ -17,6 +17,8 @@ export type Step =
   | { readonly kind: 'operation'; readonly client: number; readonly operation: Operation; readonly seed: number; readonly afterMs: number }
   /** One operation of the S3 client. */
   | { readonly kind: 'objects'; readonly seed: number; readonly afterMs: number }
+  /** One change of the users, groups, roles, policies and keys. */
+  | { readonly kind: 'accounts'; readonly seed: number; readonly afterMs: number }
   | { readonly kind: 'snapshots'; readonly operation: SnapshotOperation; readonly seed: number; readonly afterMs: number }
   | { readonly kind: 'versions'; readonly operation: VersionOperation; readonly seed: number; readonly afterMs: number }
   | { readonly kind: 'fault'; readonly fault: Fault; readonly seed: number }
@@ -159,7 +161,19 @@ export function historyOf(seed: number, steps = isLong(seed) ? LONG_STEPS : STEP
         made.push({ kind: 'operation', client, operation: 'save', seed: random.below(2 ** 31), afterMs: 10 + random.below(50) });
     made.push(next);
   }
-  return withVersions({ seed, shape, clients, steps: withSnapshots(seed, withObjects(seed, withPieces(seed, withQuotas(seed, made)))) });
+  const mixed = withSnapshots(seed, withObjects(seed, withPieces(seed, withQuotas(seed, made))));
+  return withAccounts(withVersions({ seed, shape, clients, steps: mixed }));
+}
+
+/** In every fourth history, adds changes of accounts. One comes just before each crash. */
+function withAccounts(history: History): History {
+  const random = seededRandom(Math.imul(history.seed, 0x45d9f3b) ^ 0x6a09e667);
+  if (random.below(4) !== 0) return history;
+  const steps = history.steps.flatMap((each): readonly Step[] => {
+    if (each.kind !== 'crash' && random.below(isLong(history.seed) ? 30 : 8) !== 0) return [each];
+    return [{ kind: 'accounts', seed: random.below(2 ** 31), afterMs: random.below(random.below(2) === 0 ? 10 : 100) }, each];
+  });
+  return { ...history, steps };
 }
 
 const bucketWeights: readonly (readonly [BucketKind, number])[] = [
@@ -248,6 +262,7 @@ function step(random: Random, kind: Step['kind'], clients: number): Step {
       ]);
       return { kind, client, operation: weighted(random, operationWeights), seed, afterMs };
     }
+    case 'accounts':
     case 'objects':
       return { kind, seed, afterMs: pause(random) };
     case 'snapshots':
@@ -314,6 +329,8 @@ export function describeStep(step: Step): string {
   switch (step.kind) {
     case 'operation':
       return `client ${step.client}: ${step.operation} (${step.seed}), then ${step.afterMs} ms`;
+    case 'accounts':
+      return `accounts (${step.seed}), then ${step.afterMs} ms`;
     case 'objects':
       return `S3 client (${step.seed}), then ${step.afterMs} ms`;
     case 'snapshots':

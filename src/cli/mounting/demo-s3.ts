@@ -6,7 +6,8 @@ import { refuseMountedPool, requestStatus } from '../../daemon/client/pool-statu
 import { ownUid, type Folders } from '../../daemon/config/folders.js';
 import { readDefinition, storeS3Settings } from '../../daemon/config/pool-definition.js';
 import { DEFAULT_REGION, type S3Settings } from '../../daemon/config/s3-settings.js';
-import type { BucketReport, KeyReport, NewKeyReport, S3Report } from '../../daemon/control/s3-report.js';
+import type { KeyReport, NewKeyReport } from '../../daemon/control/account-report.js';
+import type { BucketReport, S3Report } from '../../daemon/control/s3-report.js';
 import { allPages } from '../shared/pages.js';
 
 const USER = 'demo';

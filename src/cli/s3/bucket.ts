@@ -31,6 +31,7 @@ not removed, and a bucket with Object Lock cannot be suspended. A change of
 --retention applies only to versions that are written later.
 
 Example:
+  ostraka bucket set photos backups --owner alice
   ostraka bucket set photos backups --versioning
   ostraka bucket set photos backups --object-lock --retention 90d --compliance
 `;
@@ -54,7 +55,7 @@ export function addBucket(program: Command, context: Context): void {
     .argument('<NAME>', 'the pool')
     .argument('<BUCKET>', 'the name of the bucket')
     .option('--path <DIR>', 'publish this directory of the pool')
-    .option('--owner <USER>', 'the user who may use the bucket (default: only admins)')
+    .option('--owner <USER>', 'the user who owns the bucket (default: none)')
     .option('--uid <NUMBER>', 'the owner of all files stored in it (default: the uid of the user who stores them)')
     .option('--gid <NUMBER>', 'the group of those files')
     .option('--json', 'print JSON')
@@ -68,7 +69,7 @@ export function addBucket(program: Command, context: Context): void {
         return (await client.request({ verb: 'bucket-create', name, directory, owner, ...ids, versioning })) as BucketReport;
       });
       output.line(`Bucket "${name}" is the directory ${made.path ?? '?'} of pool "${pool}".`);
-      if (made.owner === null) output.remark('It was given no --owner, so only admins can use it.');
+      if (made.owner === null) output.remark('It was given no --owner, so only admins and users whose policies cover it can use it.');
       printVersioning(output, made);
       output.result({ pool, ...made });
     });
@@ -106,9 +107,11 @@ export function addBucket(program: Command, context: Context): void {
 function addSet(buckets: Command, context: Context): void {
   const set = buckets
     .command('set')
-    .description("change a bucket's versioning and Object Lock")
+    .description("change a bucket's owner, versioning and Object Lock")
     .argument('<NAME>', 'the pool')
-    .argument('<BUCKET>', 'the name of the bucket');
+    .argument('<BUCKET>', 'the name of the bucket')
+    .option('--owner <USER>', 'give the bucket to this user')
+    .option('--no-owner', 'leave the bucket without an owner');
   addVersioningOptions(set);
   set
     .addOption(
@@ -116,11 +119,14 @@ function addSet(buckets: Command, context: Context): void {
     )
     .option('--json', 'print JSON')
     .addHelpText('after', SET_HELP)
-    .action(async (pool: string, name: string, options: VersioningArguments) => {
-      const versioning = parseVersioning(options) ?? set.error('error: give an option to change, such as --versioning');
-      const request = { verb: 'bucket-set', name, versioning } as const;
+    .action(async (pool: string, name: string, options: VersioningArguments & { owner?: string | false }) => {
+      const versioning = parseVersioning(options);
+      const owner = options.owner === false ? null : options.owner;
+      if (versioning === undefined && owner === undefined) set.error('error: give an option to change, such as --versioning');
+      const request = { verb: 'bucket-set', name, owner, versioning } as const;
       const bucket = (await withPool(context, pool, 'bucket set', (client) => client.request(request))) as BucketReport;
-      printVersioning(context.output, bucket);
+      if (owner !== undefined) context.output.line(`Bucket "${name}" belongs to ${owner === null ? 'no user' : `user "${owner}"`}.`);
+      if (versioning !== undefined) printVersioning(context.output, bucket);
       context.output.result({ pool, ...bucket });
     });
 }

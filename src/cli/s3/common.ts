@@ -1,6 +1,10 @@
-/** What `ostraka key` and `ostraka bucket` share: the options for the owner of files, and the form of a date. */
+/** What the commands for accounts and buckets share: the options for the owner of files, durations, and the form of a date. */
 import { OperatingError } from '../../base/errors.js';
-import { OWNER_ID_MAX } from '../../daemon/control/control-protocol.js';
+import { parseDuration } from '../../base/values/duration.js';
+import { OWNER_ID_MAX } from '../../daemon/control/account-protocol.js';
+
+/** A duration of more than 100 years is taken for a typing error. */
+const DURATION_MS_MAX = 100 * 365 * 86_400_000;
 
 export interface OwnerArguments {
   readonly uid?: string;
@@ -18,6 +22,13 @@ function parseId(option: string, text: string | undefined): number | undefined {
 /** @throws OperatingError EINVAL */
 export function parseOwner({ uid, gid }: OwnerArguments): { uid: number | undefined; gid: number | undefined } {
   return { uid: parseId('--uid', uid), gid: parseId('--gid', gid) };
+}
+
+/** Parses a duration into whole seconds. @throws OperatingError EINVAL */
+export function parseSeconds(option: string, text: string): number {
+  const ms = parseDuration(text);
+  if (ms !== undefined && ms <= DURATION_MS_MAX) return Math.ceil(ms / 1000);
+  throw new OperatingError('EINVAL', `"${text}" is not a valid value for ${option}`, { hint: 'Give a duration such as 30m, 12h or 7d.' });
 }
 
 /** Formats the day in UTC. */

@@ -1,8 +1,9 @@
 /** Fetches the lists that a daemon sends in pages. */
 import type { ControlClient } from '../../daemon/client/control-client.js';
+import type { ControlRequest } from '../../daemon/control/control-protocol.js';
 import type { Page } from '../../daemon/control/s3-report.js';
 
-export async function allPages<T>(client: ControlClient, verb: 'key-list' | 'bucket-list'): Promise<T[]> {
+export async function allPages<T>(client: ControlClient, verb: Extract<ControlRequest, { after: string }>['verb']): Promise<T[]> {
   const found: T[] = [];
   for (let after: string | null = ''; after !== null;) {
     const page = (await client.request({ verb, after })) as Page<T>;

@@ -5,7 +5,7 @@
 import type { ControlRequest } from '../control/control-protocol.js';
 
 /** The fields of an answer that may be recorded. Never add one that holds a secret, a token or a signed URL. */
-type AnswerField = 'access_key' | 'user' | 'name' | 'id' | 'changed' | 'unchanged' | 'refused' | 'state';
+type AnswerField = 'access_key' | 'old_key' | 'user' | 'name' | 'id' | 'changed' | 'unchanged' | 'refused' | 'state';
 
 export interface Rule<Request = ControlRequest, Field = string> {
   /**
@@ -59,11 +59,35 @@ const RULES: Rules = {
   'lock-show': UNRECORDED,
   'lock-pool': UNRECORDED,
   s3: { fields: ['settings'], operation: ({ settings }) => (settings === undefined ? 's3-disable' : 's3-enable') },
-  'key-create': { fields: ['user', 'admin', 'uid', 'gid'], answer: ['access_key'] },
+  'user-create': { fields: ['name', 'admin', 'policies', 'groups', 'uid', 'gid', 'reuseName'] },
+  'user-set': { fields: ['name', 'admin', 'policies', 'groups', 'uid', 'gid', 'disabled'] },
+  'user-list': UNRECORDED,
+  'user-show': UNRECORDED,
+  'user-delete': { fields: ['name'] },
+  'group-create': { fields: ['name', 'policies', 'users'] },
+  'group-add': { fields: ['name', 'users'] },
+  'group-remove': { fields: ['name', 'users'] },
+  'group-list': UNRECORDED,
+  'group-show': UNRECORDED,
+  'group-delete': { fields: ['name'] },
+  'role-create': { fields: ['name', 'policies', 'trustUsers', 'trustGroups', 'sessionSecondsMax'] },
+  'role-set': { fields: ['name', 'policies', 'trustUsers', 'trustGroups', 'sessionSecondsMax', 'untrustUsers', 'untrustGroups'] },
+  'role-list': UNRECORDED,
+  'role-show': UNRECORDED,
+  'role-delete': { fields: ['name'] },
+  'policy-create': { fields: ['name', 'replace'] },
+  'policy-attach': { fields: ['policies', 'users', 'groups', 'roles'] },
+  'policy-detach': { fields: ['policies', 'users', 'groups', 'roles'] },
+  'policy-list': UNRECORDED,
+  'policy-show': UNRECORDED,
+  'policy-delete': { fields: ['name'] },
+  'key-create': { fields: ['user', 'admin', 'policies', 'groups', 'uid', 'gid', 'reuseName', 'expires'], answer: ['access_key'] },
+  'key-set': { fields: [], answer: ['access_key', 'user'], operation: ({ disabled }) => (disabled ? 'key-disable' : 'key-enable') },
+  'key-rotate': { fields: ['graceSeconds', 'expires'], answer: ['access_key', 'user', 'old_key'] },
   'key-list': { fields: [], when: ({ after }) => after === '' },
   'key-delete': { fields: [], answer: ['access_key', 'user'] },
   'bucket-create': { fields: ['name', 'directory', 'owner', 'uid', 'gid', 'versioning'] },
-  'bucket-set': { fields: ['name', 'versioning'] },
+  'bucket-set': { fields: ['name', 'owner', 'versioning'] },
   'bucket-list': UNRECORDED,
   'bucket-delete': { fields: ['name', 'keepFiles'] },
   'version-locate': UNRECORDED,

@@ -9,6 +9,7 @@ import { BYPASS_CHOICES } from '../../frontend/s3/api/object-lock.js';
 import { DEFAULT_RETENTION_MAX } from '../../namespace/limits.js';
 import { s3SettingsSchema } from '../config/s3-settings.js';
 import { settingsSchema } from '../config/settings.js';
+import { accountRequestSchemas, ownerFields } from './account-protocol.js';
 
 /** A longer request or answer closes the connection. The status of 256 disks takes about 100 KiB. */
 export const CONTROL_LINE_BYTES_MAX = 1024 * 1024;
@@ -18,10 +19,6 @@ export const CONTROL_CONNECTIONS_MAX = 32;
 /** The most words in a restart command: program, V8 options and main module. */
 const COMMAND_WORDS_MAX = 64;
 
-/** The largest uid or gid. The next value means "unchanged" to chown(2). */
-export const OWNER_ID_MAX = 2 ** 32 - 2;
-
-const ownerFields = { uid: v.optional(integer(0, OWNER_ID_MAX)), gid: v.optional(integer(0, OWNER_ID_MAX)) };
 /** The most snapshots that a schedule may keep. It leaves some of SNAPSHOTS_MAX for the operator's own. */
 export const SCHEDULE_COUNT_MAX = 4000;
 
@@ -116,12 +113,7 @@ export const requestSchema = v.variant('verb', [
   v.strictObject({ verb: v.literal('lock-pool') }),
   /** Applies and stores the S3 settings. Without them it disables S3. → S3Report or null */
   v.strictObject({ verb: v.literal('s3'), settings: v.optional(s3SettingsSchema) }),
-  /** Creates an access key. An existing user keeps the omitted values. → NewKeyReport */
-  v.strictObject({ verb: v.literal('key-create'), user: v.string(), admin: v.optional(v.boolean()), ...ownerFields }),
-  /** → a Page of KeyReport */
-  v.strictObject({ verb: v.literal('key-list'), after: v.string() }),
-  /** → KeyReport */
-  v.strictObject({ verb: v.literal('key-delete'), id: v.string() }),
+  ...accountRequestSchemas,
   /** Creates a bucket. `directory` is an existing one: its inode number, or its path from the root of the pool. → BucketReport */
   v.strictObject({
     verb: v.literal('bucket-create'),
@@ -131,8 +123,13 @@ export const requestSchema = v.variant('verb', [
     ...ownerFields,
     versioning: v.optional(versioningSchema),
   }),
-  /** → BucketReport */
-  v.strictObject({ verb: v.literal('bucket-set'), name: v.string(), versioning: versioningSchema }),
+  /** An owner of null leaves the bucket without one. → BucketReport */
+  v.strictObject({
+    verb: v.literal('bucket-set'),
+    name: v.string(),
+    owner: v.nullish(v.string()),
+    versioning: v.optional(versioningSchema),
+  }),
   /** → a Page of BucketReport */
   v.strictObject({ verb: v.literal('bucket-list'), after: v.string() }),
   /** → BucketReport */

@@ -1,4 +1,4 @@
-/** The S3 server, its keys, its buckets and their versions, as `--json` prints them. The field names are stable. Times are seconds since 1970. */
+/** The S3 server, its buckets and their versions, as `--json` prints them. The field names are stable. Times are seconds since 1970. */
 import type { Time } from '../../base/async/clock.js';
 import type { Bypass } from '../../frontend/s3/api/object-lock.js';
 import type { Retention } from '../../namespace/api/locks.js';
@@ -35,25 +35,11 @@ export function s3Report(settings: S3Settings | undefined, endpoint?: string, er
   };
 }
 
-/** An access key without its secret. */
-export interface KeyReport {
-  readonly access_key: string;
-  readonly user: string;
-  readonly admin: boolean;
-  readonly uid: number;
-  readonly gid: number;
-  readonly created_at: number;
-}
-
-export interface NewKeyReport extends KeyReport {
-  readonly secret_key: string;
-}
-
 export interface BucketReport {
   readonly bucket: string;
   /** The directory's path from the root of the pool, or null if the index is damaged. */
   readonly path: string | null;
-  /** Null if only admins can use the bucket. */
+  /** Null if the bucket belongs to no user. */
   readonly owner: string | null;
   /** The bucket was created for an existing directory. */
   readonly published: boolean;
@@ -108,4 +94,13 @@ export interface Page<T> {
   readonly items: readonly T[];
   /** The value of `after` for the next page, or null after the last page. */
   readonly next: string | null;
+}
+
+/** The most items in one answer. The path of a bucket, or a role with its lists, may take several KiB. */
+const PAGE_ITEMS = 100;
+
+export function pageOf<T>(all: readonly T[], nameOf: (item: T) => string, after: string): Page<T> {
+  const rest = all.filter((item) => nameOf(item) > after).sort((a, b) => (nameOf(a) < nameOf(b) ? -1 : 1));
+  const last = rest.length > PAGE_ITEMS ? rest[PAGE_ITEMS - 1] : undefined;
+  return { items: rest.slice(0, PAGE_ITEMS), next: last === undefined ? null : nameOf(last) };
 }

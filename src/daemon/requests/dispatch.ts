@@ -1,4 +1,7 @@
 /** Answers the control requests that concern only the open pool. The daemon answers those that concern its mount or its own life. */
+import { systemClock } from '../../base/async/clock.js';
+import { handleAccountRequest } from '../accounts/account-requests.js';
+import { isAccountRequest } from '../control/account-protocol.js';
 import type { ControlRequest } from '../control/control-protocol.js';
 import { handleDiskRequest, probeDisksNow } from './disk-requests.js';
 import type { Pool } from '../pool/pool.js';
@@ -16,6 +19,7 @@ type PoolRequest = Exclude<
 
 /** @param mountpoint undefined while the pool is not mounted */
 export async function handlePoolRequest(pool: Pool, mountpoint: string | undefined, request: PoolRequest): Promise<unknown> {
+  if (isAccountRequest(request)) return handleAccountRequest(pool.namespace.objects, systemClock.now().seconds, request);
   switch (request.verb) {
     case 'where':
       return whereIs(pool, request.ino, request.from);
@@ -47,9 +51,6 @@ export async function handlePoolRequest(pool: Pool, mountpoint: string | undefin
     case 'lock-show':
     case 'lock-pool':
       return handleLockRequest(pool, request);
-    case 'key-create':
-    case 'key-list':
-    case 'key-delete':
     case 'bucket-create':
     case 'bucket-list':
     case 'bucket-set':

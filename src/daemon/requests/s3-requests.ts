@@ -1,47 +1,28 @@
-/** Handles the requests of `ostraka key` and `ostraka bucket`. */
+/** Handles the requests of `ostraka bucket`. */
 import { Buffer } from 'node:buffer';
 import { must } from '../../base/assert.js';
-import { systemClock, systemRandom } from '../../base/async/clock.js';
+import { systemClock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
 import { BYPASS_SETTING, bypassOf, type Bypass } from '../../frontend/s3/api/object-lock.js';
 import { ROOT_INO } from '../../index/schema/inode-row.js';
-import type { AccessKey, Accounts } from '../../namespace/api/accounts.js';
+import { userNamed } from '../../namespace/accounts/references.js';
 import { isDirectory } from '../../namespace/api/modes.js';
-import { ObjectError, type Bucket, type Owner } from '../../namespace/api/object-store.js';
-import { ownUid } from '../config/folders.js';
+import { ObjectError, type Bucket } from '../../namespace/api/object-store.js';
+import { defaultOwner } from '../accounts/user-requests.js';
 import type { ControlRequest, VersioningRequest } from '../control/control-protocol.js';
-import type { BucketReport, KeyReport, NewKeyReport, Page } from '../control/s3-report.js';
+import { type BucketReport, pageOf } from '../control/s3-report.js';
 import { directoryPaths } from '../jobs/inode-paths.js';
 import type { Pool } from '../pool/pool.js';
 import { bucketNamed } from './version-requests.js';
 
 type Request<Verb extends string> = Extract<ControlRequest, { verb: Verb }>;
 
-/** The most keys or buckets in one answer. The path of a bucket may take several KiB. */
-const PAGE_ITEMS = 100;
-/** The uid of "nobody" and the gid of "nogroup". */
-const UNPRIVILEGED_ID = 65_534;
-/** No user has this name, so only admins can use a bucket with this owner. */
+/** No user has this name, so a bucket with this owner belongs to no user. */
 const NO_OWNER = '';
 
-/** The sizes of Amazon's keys, which some clients check. The secret has 200 random bits. */
-const KEY_ID_CHARACTERS = 20;
-const SECRET_CHARACTERS = 40;
-/** These need no quoting in a shell or a URL. Their number divides 256, so each is equally likely. */
-const KEY_ALPHABET = 'ABCDEFGHIJKLMNOPQRSTUVWXYZ234567';
-
-export async function handleS3Request(pool: Pool, request: Request<`key-${string}` | `bucket-${string}`>): Promise<unknown> {
-  const { accounts, buckets } = pool.namespace.objects;
+export async function handleS3Request(pool: Pool, request: Request<`bucket-${string}`>): Promise<unknown> {
+  const { buckets } = pool.namespace.objects;
   switch (request.verb) {
-    case 'key-create':
-      return createKey(accounts, request);
-    case 'key-list': {
-      const { items, next } = pageOf(accounts.accessKeys(), ({ id }) => id, request.after);
-      return { items: items.map((key) => keyReport(accounts, key)), next };
-    }
-    case 'key-delete': {
-      return keyReport(accounts, await accounts.edit((edit) => edit.deleteKey(request.id)));
-    }
     case 'bucket-create':
       return createBucket(pool, request);
     case 'bucket-list': {
@@ -55,43 +36,10 @@ export async function handleS3Request(pool: Pool, request: Request<`key-${string
   }
 }
 
-function pageOf<T>(all: readonly T[], nameOf: (item: T) => string, after: string): Page<T> {
-  const rest = all.filter((item) => nameOf(item) > after).sort((a, b) => (nameOf(a) < nameOf(b) ? -1 : 1));
-  const last = rest.length > PAGE_ITEMS ? rest[PAGE_ITEMS - 1] : undefined;
-  return { items: rest.slice(0, PAGE_ITEMS), next: last === undefined ? null : nameOf(last) };
-}
-
-/** A remote client must not create files that belong to root unless the operator asks for that. */
-function defaultOwner(): Owner {
-  return ownUid() === 0 ? { uid: UNPRIVILEGED_ID, gid: UNPRIVILEGED_ID } : { uid: ownUid(), gid: process.getegid?.() ?? UNPRIVILEGED_ID };
-}
-
-function randomText(characters: number): string {
-  return Array.from(systemRandom.bytes(characters), (byte) => KEY_ALPHABET[byte % KEY_ALPHABET.length]).join('');
-}
-
-async function createKey(accounts: Accounts, request: Request<'key-create'>): Promise<NewKeyReport> {
-  const before = accounts.user(request.user) ?? { policies: ['own-buckets'], ...defaultOwner() };
-  const { user: name, admin = before.policies.includes('admin'), uid = before.uid, gid = before.gid } = request;
-  const key = await accounts.addKey(
-    { name, uid, gid, policies: [admin ? 'admin' : 'own-buckets'], groups: [], disabled: false },
-    { id: randomText(KEY_ID_CHARACTERS), secret: randomText(SECRET_CHARACTERS) },
-  );
-  return { ...keyReport(accounts, key), secret_key: key.secret };
-}
-
-/** A key whose user's row is damaged is still listed, so that it can be deleted. */
-function keyReport(accounts: Accounts, { id, user, createdSeconds }: AccessKey): KeyReport {
-  const { policies, uid, gid } = accounts.user(user) ?? { policies: ['own-buckets'], ...defaultOwner() };
-  return { access_key: id, user, admin: policies.includes('admin'), uid, gid, created_at: createdSeconds };
-}
-
 async function createBucket(pool: Pool, request: Request<'bucket-create'>): Promise<BucketReport> {
   const { accounts, buckets } = pool.namespace.objects;
   const { name, owner = NO_OWNER, directory: where } = request;
-  const creator = request.owner === undefined ? defaultOwner() : accounts.user(owner);
-  if (creator === undefined)
-    throw new OperatingError('ENOENT', `there is no user "${owner}"`, { hint: '"ostraka key create" creates a user with its first key.' });
+  const creator = request.owner === undefined ? defaultOwner() : userNamed(accounts, owner);
   const { uid = creator.uid, gid = creator.gid } = request;
   const files = request.uid === undefined && request.gid === undefined ? undefined : { uid, gid };
   const directory = typeof where === 'string' ? await directoryAt(pool, where) : where;
@@ -114,13 +62,17 @@ function newBypass({ objectLock, defaultRetention, bypass }: VersioningRequest, 
   });
 }
 
-async function setBucket(pool: Pool, { name, versioning }: Request<'bucket-set'>): Promise<BucketReport> {
-  const { buckets } = pool.namespace.objects;
-  const bucket = bucketNamed(pool.namespace.objects, name);
-  const bypass = newBypass(versioning, bucket.objectLock === true);
+async function setBucket(pool: Pool, { name, owner, versioning }: Request<'bucket-set'>): Promise<BucketReport> {
+  const { accounts, buckets } = pool.namespace.objects;
+  let bucket = bucketNamed(pool.namespace.objects, name);
+  // An unknown user is reported before anything changes.
+  if (typeof owner === 'string') userNamed(accounts, owner);
+  const bypass = newBypass(versioning ?? {}, bucket.objectLock === true);
   // The setting comes first, so that a crash cannot leave Object Lock without it. It has no effect until then.
   if (bypass !== undefined) await buckets.configure(bucket, BYPASS_SETTING, bypass);
-  return bucketReport(pool, await buckets.setVersioning(bucket, versioning));
+  if (versioning !== undefined) bucket = await buckets.setVersioning(bucket, versioning);
+  if (owner !== undefined) bucket = await buckets.setOwner(bucket, owner ?? NO_OWNER);
+  return bucketReport(pool, bucket);
 }
 
 /** Resolves a path from the root of the pool. It follows no symbolic links, because their targets may be paths of the machine. */

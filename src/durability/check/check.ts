@@ -24,6 +24,7 @@ import { checkObjects } from './objects.js';
 import { checkQuotas } from './quotas.js';
 import { checkRecords, type RecordDepth, type RecordsReport } from './records.js';
 import type { Reading } from '../survey/rows.js';
+import { checkAccounts } from './accounts.js';
 import { checkLocks } from './locks.js';
 import { checkVersions } from './versions.js';
 import { checkSnapshots } from './snapshots.js';
@@ -89,6 +90,7 @@ async function checkOnce(options: CheckOptions): Promise<Checked> {
     begin('names', census.rows);
     await checkNames(reading, findings, census.highestIno);
     await checkObjects(reading, findings, census);
+    await checkAccounts(reading, findings);
     await checkVersions(reading, findings, census);
     await checkLocks(reading, findings, census);
     begin('contents', census.rows);

@@ -3,10 +3,12 @@
  * content, or if losing it costs no more than a search or a setting. Other rows have no repair here.
  */
 import { OPTIONAL_FEATURES } from '../../disk/identity/features.js';
+import { encodeDeletedUser, encodeUser, parseAccountKey } from '../../index/schema/account-rows.js';
 import { decodeInode } from '../../index/schema/inode-row.js';
 import { cleanStopKey, encodeSetting, keepUnknownKey, parseSettingKey, restoringKey, featureKey } from '../../index/schema/pool-rows.js';
 import { inodeKey, parseGarbageKey, parseStagedBlobKey, TABLES, parseNumberKey } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
+import { lostUser } from '../../namespace/accounts/account-store.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { unknownSnapshot } from '../../namespace/transactions/snapshot-set.js';
 import type { Repair } from './finding.js';
@@ -57,6 +59,16 @@ export function remedyOf(table: number, key: Buffer): Remedy | undefined {
     case TABLES.bucket:
       return dropped(key, 'the bucket is removed and its files stay; publish them again with "ostraka bucket create --path"');
     case TABLES.user:
+      return rewritten(key, `the user "${parseAccountKey(key)}" stays disabled, without its policies, groups, uid and gid`, async () =>
+        encodeUser(lostUser(parseAccountKey(key))),
+      );
+    case TABLES.deletedUser:
+      return rewritten(key, 'the row is rebuilt from its key', async () => encodeDeletedUser());
+    case TABLES.group:
+    case TABLES.policy:
+      return dropped(key, `"${parseAccountKey(key)}" is removed; S3 refuses the users and roles that need it until you create it again`);
+    case TABLES.role:
+      return dropped(key, `the role "${parseAccountKey(key)}" is removed; you must create it again`);
     case TABLES.accessKey:
       return dropped(key, 'the row is removed; make a new access key with "ostraka key create"');
     case TABLES.object:

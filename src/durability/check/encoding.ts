@@ -71,6 +71,7 @@ const SCHEMA_NAMES: Partial<Record<number, string>> = {
   [TABLES.savedRange]: 'saved range',
   [TABLES.savedPackable]: 'saved packable',
   [TABLES.accessKey]: 'access key',
+  [TABLES.deletedUser]: 'deleted user',
   [TABLES.objectParts]: 'object parts',
   [TABLES.endedUpload]: 'ended upload',
 };

@@ -63,6 +63,8 @@ export const RULES = {
   'lock-missing': rule('error', 2),
   'lock-stray': rule('warning', 2),
   'bucket-stray': rule('error', 1),
+  'account-missing': rule('error', 1),
+  'trust-stray': rule('warning', 1),
   'key-stray': rule('warning', 1),
   'object-stray': rule('warning', 1),
   'upload-stray': rule('warning', 1),

@@ -1,5 +1,4 @@
-/** Checks the rows of the S3 API: buckets, access keys, the checksums of objects, and multipart uploads. No repair changes a file. */
-import { accessKeyKey, decodeAccessKey, userKey } from '../../index/schema/account-rows.js';
+/** Checks the rows of the S3 API: buckets, the checksums of objects, and multipart uploads. No repair changes a file. */
 import { bucketKey, decodeBucket } from '../../index/schema/bucket-rows.js';
 import { decodePart, decodeUpload, endedUploadKey, objectKey, objectPartsKey, partKey, uploadKey } from '../../index/schema/object-rows.js';
 import { parseNumberKey, TABLES } from '../../index/schema/tables.js';
@@ -15,9 +14,6 @@ const ABORTED = 'the upload is aborted, and the next start frees its parts';
 
 export async function checkObjects(reading: Reading, findings: Findings, { damaged }: Pick<Census, 'damaged'>): Promise<void> {
   const buckets = await checkBuckets(reading, findings);
-  for await (const { id, user } of rowsOf(reading, TABLES.accessKey, decodeAccessKey))
-    if ((await reading.view.get(userKey(user))) === undefined)
-      findings.add('key-stray', {}, `the user of access key ${id} does not exist`, 'the key is removed', dropRow(accessKeyKey(id)));
   await checkObjectRows(reading, findings, 'object', objectKey);
   await checkObjectRows(reading, findings, 'objectParts', objectPartsKey);
   // A damaged row may be the one that another row needs.

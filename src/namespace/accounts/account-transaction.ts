@@ -2,6 +2,7 @@
  * The rules for changing accounts: valid names, valid references and the limits. Only references that a change adds are checked, so that
  * the operator can correct a row that refers to something which was lost.
  */
+import { Buffer } from 'node:buffer';
 import type { Random } from '../../base/async/clock.js';
 import { OperatingError, refuse } from '../../base/errors.js';
 import {
@@ -19,8 +20,6 @@ import type { MetadataTransaction } from '../transactions/metadata-transaction.j
 import { stage, TableView, type StagedTables, type Tables } from './account-tables.js';
 import { groupNamed, hasPolicy, keysOfUser, keyWithId, noSuch, referrers, roleNamed, userNamed, type AccountKind } from './references.js';
 
-/** The rule of IAM for the names of users and roles. */
-const NAME = /^[\w+=,.@-]{1,64}$/;
 const KEY_ID = /^\w{3,128}$/;
 const TOKEN_SECRET_BYTES = 32;
 const ROLE_ID_BYTES = 8;
@@ -33,7 +32,10 @@ export interface AccountContext {
 }
 
 function checkName(kind: AccountKind, name: string): void {
-  if (!NAME.test(name)) refuse('EINVAL', `a ${kind} name has 1 to 64 letters, digits and characters of "+=,.@_-"`);
+  // The commands take lists of groups and policies with commas between them.
+  const marks = kind === 'group' || kind === 'policy' ? '+=.@_-' : '+=,.@_-';
+  if (!new RegExp(`^[\\w${marks}]{1,64}$`).test(name))
+    refuse('EINVAL', `a ${kind} name has 1 to 64 letters, digits and characters of "${marks}"`);
 }
 
 function checkLimit(count: number, limit: number, holder: string, items: string): void {
@@ -165,7 +167,7 @@ export class AccountTransaction extends TableView<StagedTables> implements Accou
     const trustedGroups = this.#references('group', role.trustedGroups, before?.trustedGroups);
     checkLimit(trustedUsers.length + trustedGroups.length, MAX.trustedByRole, holder, 'trusted users and groups');
     const others = this.roles().filter((other) => other.name !== name);
-    for (const user of trustedUsers)
+    for (const user of trustedUsers.filter((each) => before?.trustedUsers.includes(each) !== true))
       checkLimit(referrers(others, 'trustedUsers', user).length + 1, MAX.rolesOfUser, `the user "${user}"`, 'roles that trust it by name');
     return this.tables.roles.set(name, {
       name,
@@ -211,11 +213,17 @@ export class AccountTransaction extends TableView<StagedTables> implements Accou
     if (!KEY_ID.test(id)) refuse('EINVAL', 'an access key has 3 to 128 letters and digits');
     if (this.accessKey(id) !== undefined) refuse('EEXIST', `the access key ${id} exists`);
     userNamed(this, user);
-    const counted = 'access keys, including disabled and expired ones';
-    checkLimit(keysOfUser(this, user).length + 1, MAX.keysOfUser, `the user "${user}"`, counted);
-    checkLimit(this.tables.keys.size + 1, MAX.keys, 'a pool', counted);
+    // Regular rotation must not fill the user's allowance of keys.
+    if (keysOfUser(this, user).length >= MAX.keysOfUser) this.#dropExpiredKeys(user);
+    checkLimit(keysOfUser(this, user).length + 1, MAX.keysOfUser, `the user "${user}"`, 'access keys');
+    checkLimit(this.tables.keys.size + 1, MAX.keys, 'a pool', 'access keys, including expired ones');
     const tokenSecret = this.#randomHex(TOKEN_SECRET_BYTES);
     return this.tables.keys.set(id, { id, secret, user, createdSeconds: this.nowSeconds, disabled: false, expiresSeconds, tokenSecret });
+  }
+
+  #dropExpiredKeys(user: string): void {
+    for (const { id, expiresSeconds = Infinity } of keysOfUser(this, user))
+      if (expiresSeconds <= this.nowSeconds) this.tables.keys.delete(id);
   }
 
   changeKey(id: string, change: Parameters<AccountEdit['changeKey']>[1]): AccessKey {

@@ -285,6 +285,11 @@ export interface Buckets {
    * @param keepFiles remove the bucket although it has keys, and leave its directory; older versions and delete markers still prevent it
    */
   delete(bucket: Bucket, keepFiles?: boolean): Promise<void>;
+  /**
+   * Returns the changed bucket. Calls that were given the bucket with its old owner fail with NoSuchBucket.
+   * @param owner the name of a user, or empty for none
+   */
+  setOwner(bucket: Bucket, owner: string): Promise<Bucket>;
   /** Stores a setting such as the CORS rules, or removes it. The front end defines the names and their contents. */
   configure(bucket: Bucket, name: string, value: string | undefined): Promise<void>;
   /**

@@ -1,6 +1,7 @@
 /** Creates, configures and deletes buckets. All bucket rows stay in memory, because every request needs one. */
 import type { Clock, Time } from '../../base/async/clock.js';
 import { OperatingError, ignoreFailure } from '../../base/errors.js';
+import { deletedUserKey } from '../../index/schema/account-rows.js';
 import { bucketKey, encodeBucket } from '../../index/schema/bucket-rows.js';
 import { ROOT_INO } from '../../index/schema/inode-row.js';
 import { uploadRange } from '../../index/schema/object-rows.js';
@@ -39,6 +40,11 @@ function checkBucketName(name: string): void {
   throw new ObjectError('InvalidBucketName', `"${name}" is not a valid bucket name`, hint);
 }
 
+/** The user may have been deleted since the caller found it. */
+async function checkNotDeleted(change: MetadataTransaction, owner: string): Promise<void> {
+  if ((await change.get(deletedUserKey(owner))) !== undefined) throw new OperatingError('EACCES', `the user "${owner}" was deleted`);
+}
+
 export class BucketStore implements Buckets {
   readonly #options: BucketStoreOptions;
   readonly #byName = new Map<string, Bucket>();
@@ -74,6 +80,7 @@ export class BucketStore implements Buckets {
       // The row is read too, because a damaged one is not in memory.
       if ((await change.get(bucketKey(name))) !== undefined) throw new ObjectError('BucketExists', `the bucket "${name}" exists`);
       if (this.#byName.size >= BUCKETS_MAX) throw new ObjectError('TooManyBuckets', `a pool has at most ${BUCKETS_MAX} buckets`);
+      await checkNotDeleted(change, owner);
       const ino = await this.#directoryFor(change, wanted, now);
       return this.#put(change, { ...(madeDirectory ? versioned : plain), directory: ino, createdSeconds: now.seconds });
     });
@@ -122,6 +129,14 @@ export class BucketStore implements Buckets {
     const commit = (): Promise<Bucket> => changes.run(async (change) => this.#put(change, changed()));
     await this.#gainFeatures(changed());
     return current().versioning === changed().versioning ? commit() : mountVersions.prepare(current, commit);
+  }
+
+  setOwner(bucket: Bucket, owner: string): Promise<Bucket> {
+    const { changes } = this.#options;
+    return changes.run(async (change) => {
+      await checkNotDeleted(change, owner);
+      return this.#put(change, { ...changes.checkBucket(bucket), owner });
+    });
   }
 
   async configure(bucket: Bucket, name: string, value: string | undefined): Promise<void> {

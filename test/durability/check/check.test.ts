@@ -18,6 +18,7 @@ import { MetadataStore } from '../../../src/namespace/transactions/metadata-stor
 import { encodeLocation, MISSING } from '../../../src/storage/format/location-codec.js';
 import type { ParityVerdict, ShardDamage } from '../../../src/storage/api/storage.js';
 import { big, blob, direntOf, extentOf, inodeOf, inos, locationOf, pathless, putInode, small, sound, type Case } from './check-pool.js';
+import { accountCases } from './check-account-cases.js';
 import { locationCases } from './check-location-cases.js';
 import { objectCases } from './check-object-cases.js';
 import { parityCases } from './check-parity-cases.js';
@@ -408,6 +409,7 @@ const cases: readonly Case[] = [
   ...quotaCases,
   ...lockCases,
   ...objectCases,
+  ...accountCases,
   ...versionCases,
 ];
 

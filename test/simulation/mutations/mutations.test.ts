@@ -143,6 +143,11 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
     profile: profiles.cutsAfterSnapshots,
     caught: [['I4 prefix', /acknowledged snapshot/]],
   },
+  'answer when a revocation is durable': {
+    invariant: 'I4',
+    profile: profiles.cutsAfterRevocations,
+    caught: [['I4 prefix', /^I4 prefix: accounts: /]],
+  },
   'keep a version at a PUT': ofVersions(onVersions('versioned', [], ['put', 'put']), lostVersion),
   'keep a version at an unlink': ofVersions(onVersions('versioned', [], ['put', 'unlink']), lostVersion),
   'keep versions at a rename': ofVersions(onVersions('versioned', ['put'], ['rename']), lostVersion),

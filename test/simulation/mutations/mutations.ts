@@ -245,4 +245,5 @@ export const mutations = {
   },
   ...snapshotMutations,
   ...versionMutations,
+  'answer when a revocation is durable': versionMutations['answer when a version is durable'],
 } satisfies Readonly<Record<string, Mutation>>;

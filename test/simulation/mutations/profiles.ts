@@ -41,6 +41,11 @@ class Script {
     return this;
   }
 
+  changeAccounts(thenMs: number): this {
+    this.steps.push({ kind: 'accounts', seed: this.#seed(), afterMs: thenMs });
+    return this;
+  }
+
   fault(fault: Fault): this {
     this.steps.push({ kind: 'fault', fault, seed: this.#seed() });
     return this;
@@ -266,6 +271,10 @@ export const profiles = {
   /** The power goes as soon as a snapshot may have been acknowledged. */
   cutsAfterSnapshots: profile((script) => {
     times(3, () => script.does(0, ['create', 'save'], 50).snapshot('create', 60).powerCut());
+  }),
+  /** Users are created. The power then goes as soon as a further change, usually a revocation, may have been acknowledged. */
+  cutsAfterRevocations: profile((script) => {
+    times(3, () => script.changeAccounts(60).changeAccounts(60).restart().changeAccounts(60).powerCut());
   }),
   /** Several epochs write a little each. */
   epochs: profile((script) => {

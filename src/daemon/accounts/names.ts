@@ -1,0 +1,47 @@
+/** Changes the lists of names in accounts, and reads the names of policies. */
+import { OperatingError, refuse } from '../../base/errors.js';
+import { BUILT_IN_POLICY_NAMES } from '../../namespace/api/accounts.js';
+
+/** The most users, groups and roles that one request changes, which bounds its transaction. */
+const CHANGED_ROWS_MAX = 100;
+
+const squeezed = (name: string): string => name.toLowerCase().replace(/[-_]/g, '');
+
+/** It includes the names that MinIO and AWS use. */
+const SPELLINGS: ReadonlyMap<string, string> = new Map([
+  ...BUILT_IN_POLICY_NAMES.map((name) => [squeezed(name), name] as const),
+  ['consoleadmin', 'admin'],
+  ['amazons3readonlyaccess', 'read-only'],
+]);
+
+/** Returns the proper name of a built-in policy for any of its spellings, and every other name unchanged. */
+export const policyName = (name: string): string => SPELLINGS.get(squeezed(name)) ?? name;
+
+export const policyNames = (names: readonly string[] = []): string[] => [...new Set(names.map(policyName))];
+
+/** Returns the names without duplicates. @throws OperatingError E2BIG */
+export function rowsToChange(names: readonly string[] = []): string[] {
+  const distinct = [...new Set(names)];
+  if (distinct.length > CHANGED_ROWS_MAX) refuse('E2BIG', `one command can change at most ${CHANGED_ROWS_MAX} users, groups or roles`);
+  return distinct;
+}
+
+/**
+ * Removes names from a list. An absent name is an error, so that a mistyped revocation does not appear to succeed.
+ * @param absent describes that error
+ */
+export function without(list: readonly string[], names: readonly string[], absent: (name: string) => string, hint: string): string[] {
+  for (const name of names) if (!list.includes(name)) throw new OperatingError('ENOENT', absent(name), { hint });
+  return list.filter((name) => !names.includes(name));
+}
+
+export function alreadyExists(kind: string, name: string, hint: string): never {
+  throw new OperatingError('EEXIST', `the ${kind} "${name}" exists`, { hint });
+}
+
+/** Counts how often each name occurs in the lists. */
+export function tally(lists: readonly (readonly string[])[]): Map<string, number> {
+  const counts = new Map<string, number>();
+  for (const list of lists) for (const name of list) counts.set(name, (counts.get(name) ?? 0) + 1);
+  return counts;
+}
