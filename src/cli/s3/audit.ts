@@ -52,7 +52,7 @@ export function addAudit(program: Command, context: Context): void {
     .option('--admin', 'only administrative actions')
     .option('--last <N>', 'only the last N matching lines')
     .option('--follow', 'keep printing new lines')
-    .option('--json', 'print one JSON object on each line')
+    .option('--json', 'print a JSON array or, with --follow, one object on each line')
     .addHelpText('after', HELP)
     .action((name: string, options: AuditArguments) => audit(context, name, searchOptions(options)));
 }
@@ -86,15 +86,25 @@ function addressMatcher(text: string): (address: string) => boolean {
 async function audit({ folders, output }: Context, name: string, options: SearchOptions): Promise<void> {
   await readDefinition(folders, name);
   const search = new AuditSearch(poolPaths(folders, name).audit, options, systemClock);
+  const follows = options.follow === true;
+  let [printed, dropped] = [0, 0];
+  const warnOfDropped = (): void => {
+    if (search.dropped > dropped)
+      output.warning(`the daemon dropped ${plural(search.dropped - dropped, 'line')} in the part of the log that was searched.`);
+    dropped = search.dropped;
+  };
   for await (const lines of search.batches()) {
-    for (const line of lines)
-      if (output.wantsJson) output.jsonLine(line);
-      else for (const text of describe(line)) output.line(text);
+    if (!output.wantsJson) for (const text of lines.flatMap(describe)) output.line(text);
+    else if (follows) for (const line of lines) output.jsonLine(line);
+    else output.jsonItems(lines, printed, false);
+    printed += lines.length;
+    if (follows) warnOfDropped();
     await output.drained();
     if (output.readerGone) return;
   }
-  if (search.dropped > 0) output.warning(`the daemon dropped ${plural(search.dropped, 'line')} in the part of the log that was searched.`);
-  if (search.damaged > 0) output.warning(`skipped ${plural(search.damaged, 'line')} that a crash or a full disk has damaged.`);
+  if (output.wantsJson) output.jsonItems([], printed, true);
+  warnOfDropped();
+  if (search.damaged > 0) output.warning(`skipped ${plural(search.damaged, 'damaged line')}. A crash or a full disk can cut a line short.`);
 }
 
 /** Quotes a value, so that a client's text can pass neither for another field nor for a colour. */

@@ -88,8 +88,8 @@ export class AuditSearch {
 
   /** Reads one more piece of each source that has no match waiting. Returns false if all have ended. */
   async #fill(direction: 'forward' | 'backward'): Promise<boolean> {
-    // A search for the last lines reads them twice.
-    const counts = direction === 'backward' || this.options.last === undefined || this.options.follow === true;
+    // The last lines are read in both directions, and must be counted once.
+    const counts = direction === (this.options.last === undefined || this.options.follow === true ? 'forward' : 'backward');
     for (const source of this.#sources) {
       if (source.ended || source.matches.length > 0) continue;
       const lines = await source.reader[direction]();

@@ -66,6 +66,7 @@ t.test('every command prints one JSON document', async (t) => {
   await json(['check', name], { records: { damaged_blobs: 0, damagedBlobs: 0 } });
   await json(['status', name], { health: 'good' });
   await json(['iostat', name], Object);
+  await json(['audit', name], [{ operation: 'init' }]);
   await json(['disk', 'offline', name, '4'], { disk: { number: 4 } });
   await json(['disk', 'online', name, '4'], { disk: { number: 4 } });
   await json(['list'], [{ state: 'mounted' }]);
