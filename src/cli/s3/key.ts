@@ -11,7 +11,7 @@ import { formatDay, parseSeconds } from './common.js';
 const CREATE_HELP = `
 The secret is printed only once. If the user is new, it is created as by
 "ostraka user create". A key has no permissions of its own: --policy, --group,
---admin, --uid and --gid change the user, and so apply to all of the user's keys.
+--admin, --uid and --gid change the user, and so apply to all of its keys.
 `;
 
 const ROTATE_HELP = `

@@ -19,8 +19,8 @@ const file = join(pool.root, 'keep.json');
 
 /** Splits a command at its spaces, and puts the pool after the verbs. */
 const words = (command: string): string[] => command.split(' ').toSpliced(2, 0, pool.name);
-const json = async <T>(command: string): Promise<T> => (await pool.json(words(command))) as T;
 const text = async (command: string): Promise<string> => (await pool.ostraka(words(command))).stdout;
+const json = async <T>(command: string): Promise<T> => JSON.parse(await text(`${command} --json`)) as T;
 
 async function refusal(command: string): Promise<string> {
   const { code, stderr } = await pool.ostraka(words(command), { mayFail: true });
