@@ -1,4 +1,5 @@
 /** Parses a policy and compiles it for `evaluate`. Whatever the evaluator would not understand is refused here, by name. */
+import { Buffer } from 'node:buffer';
 import { printable } from '../../../base/printable.js';
 import { actionNamed, ACTIONS, FOREIGN_ACTIONS, type Action } from './actions.js';
 import { parseConditions, type Condition } from './conditions.js';

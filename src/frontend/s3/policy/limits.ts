@@ -8,10 +8,10 @@ export const SESSION_POLICY_CHARS_MAX = 2048;
 /** The different action patterns with wildcards in one policy. The parser compares each with every known action. */
 export const ACTION_PATTERNS_MAX = 128;
 /**
- * The work of one evaluation, in comparisons of a character. It takes about 2 ms, and suffices to search a key of the greatest length for
- * 200 patterns such as `*.jpg`. A pattern that only has a star at its end costs no more than its own length.
+ * The work of one evaluation, in comparisons of a character. It takes a few milliseconds, and suffices to search the longest key for
+ * 100 patterns such as `*.jpg`. A pattern that only has a star at its end costs no more than its own length.
  */
-export const EVALUATION_STEPS_MAX = 500_000;
+export const EVALUATION_STEPS_MAX = 250_000;
 /** The longest number, date or address. Longer text is not parsed. */
 export const SCALAR_CHARS_MAX = 64;
 /** An error message quotes at most this much of a policy's text. */

@@ -1,4 +1,5 @@
 /** The condition operators. Each compiles a policy's values into a test of whether one value of a request matches any of them. */
+import { Buffer } from 'node:buffer';
 import { quoted } from './errors.js';
 import type { Evaluation } from './question.js';
 import { isWithin, parseNetwork, parseNumber, parseTime } from './scalars.js';

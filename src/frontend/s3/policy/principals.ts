@@ -17,14 +17,14 @@ export interface Principals {
 
 const PLAIN_NAME = new RegExp(`^${NAME}$`);
 const ACCOUNT_NUMBER = /^\d{12}$/;
-const ROOT = new RegExp(`^arn:aws:iam::(${NAME})?:root$`);
+const ACCOUNT_ARN = new RegExp(`^arn:aws:iam::(${NAME})?:root$`);
 const USER_OR_ROLE = new RegExp(`^arn:aws:iam::([^:]*):(user|role)/(${NAME})$`);
 const SESSION = new RegExp(`^arn:aws:sts::([^:]*):(assumed-role)/(${NAME}/${NAME})$`);
 const ADVICE = `write "*", or {"AWS": "NAME"} with a user's name or an ARN such as ${userArn('NAME')}`;
 
 function addAws(principals: Principals, text: string, refuse: Refuse): void {
   const refuseAccount = (): never => refuse(`${quoted(text)} is not in the pool's account, ${ACCOUNT}; ${ADVICE}`);
-  const root = ROOT.exec(text);
+  const root = ACCOUNT_ARN.exec(text);
   const name = root === null ? text : (root[1] ?? ACCOUNT);
   if (text === '*') principals.everyone = true;
   else if (name === ACCOUNT) principals.account = true;
