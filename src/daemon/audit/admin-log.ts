@@ -8,7 +8,7 @@ import type { Caller } from '../control/caller.js';
 import { FileWriter } from './file-writer.js';
 import { ADMIN_BYTES, DETAIL_BYTES_MAX, DETAIL_LENGTH_MAX, NAME_LENGTH_MAX, SYNC_WAIT_MS, TEXT_LENGTH_MAX } from './limits.js';
 import { LineQueue } from './line-queue.js';
-import { bounded, timeText, type Result } from './line.js';
+import { bounded, lineText, timeText, type Result } from './line.js';
 
 /** These bound the work on a request's details, which may be nested to any depth. */
 const DEPTH_MAX = 8;
@@ -50,7 +50,7 @@ export class AdminLog {
   /** Resolves when the line is durable or dropped, or when the system disk has not answered in time. */
   record({ id, startedMs, caller, operation, details }: Action, outcome: Result | Failure): Promise<void> {
     const failure = typeof outcome === 'string' ? undefined : outcome;
-    this.queue.add({
+    const text = lineText({
       time: timeText(this.clock.now()),
       kind: 'admin',
       request_id: id,
@@ -65,6 +65,7 @@ export class AdminLog {
       duration_ms: Math.round(this.clock.monotonicMs() - startedMs),
       details: boundedDetails(details),
     });
+    this.queue.add(text);
     return flushInTime(this.clock, [this.queue]);
   }
 }

@@ -9,8 +9,8 @@ import { ControlAudit } from './control-audit.js';
 import { FileWriter } from './file-writer.js';
 import { SPARE_BYTES, UNTRUSTED_SHARE } from './limits.js';
 import { LineQueue } from './line-queue.js';
-import { timeText, type Kind } from './line.js';
-import { deletionLines, requestLine } from './request-line.js';
+import { lineText, timeText, type Kind } from './line.js';
+import { deletionLines, requestLine, requestText } from './request-line.js';
 
 export interface AuditLogOptions {
   readonly folder: string;
@@ -50,8 +50,8 @@ export class AuditLog implements RequestAudit {
     if (this.#options.sizeBytes() === 0) return;
     const line = requestLine(request, timeText(this.#options.clock.now()));
     const { deletions } = request.notes;
-    if (deletions === undefined) this.#queues[line.kind].add(line);
-    else for (const each of deletionLines(line, deletions)) this.#queues[each.kind].add(each);
+    if (deletions === undefined) this.#queues[line.kind].add(requestText(line));
+    else for (const each of deletionLines(line, deletions)) this.#queues[each.kind].add(lineText(each));
   }
 
   /** Records that the pool is mounted or served. If no `daemon-exit` follows, the daemon has died, and lines may be missing. */

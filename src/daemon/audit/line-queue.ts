@@ -2,10 +2,9 @@
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import type { OperatingError } from '../../base/errors.js';
-import { printableJson } from '../../base/printable.js';
 import type { AppendOptions, FileWriter } from './file-writer.js';
 import { BATCH_LENGTH, BATCH_WAIT_MS, QUEUE_LENGTH_MAX, RETRY_MS } from './limits.js';
-import { LINES_DROPPED, timeText, type AuditLine, type Kind } from './line.js';
+import { LINES_DROPPED, lineText, timeText, type Kind } from './line.js';
 
 export interface LineQueueOptions {
   readonly kind: Kind;
@@ -35,12 +34,13 @@ export class LineQueue {
     this.#options = options;
   }
 
-  add(line: AuditLine): void {
+  /** @param text one line, with its line feed */
+  add(text: string): void {
     if (this.#text.length >= QUEUE_LENGTH_MAX) {
       this.#drop(1);
       return;
     }
-    this.#text += `${JSON.stringify(line)}\n`;
+    this.#text += text;
     if (this.#text.length >= BATCH_LENGTH) this.#writeSoon();
     else this.#writeAfter(BATCH_WAIT_MS);
   }
@@ -79,14 +79,10 @@ export class LineQueue {
     [this.#text, this.#unreported] = ['', 0];
     this.#cancelTimer?.();
     this.#cancelTimer = undefined;
-    if (dropped > 0) {
-      const loss: AuditLine = { time: timeText(clock.now()), kind, operation: LINES_DROPPED, result: 'failed', dropped };
-      text += `${JSON.stringify(loss)}\n`;
-    }
+    if (dropped > 0) text += lineText({ time: timeText(clock.now()), kind, operation: LINES_DROPPED, result: 'failed', dropped });
     if (within.budgetBytes === 0) this.failure = undefined;
     if (within.budgetBytes === 0 || (text === '' && !(sync && this.#unsynced))) return;
-    // The files are then safe to show with cat(1). The test is much faster than the replacement.
-    const { unwritten, failure } = await writer.append(/[\x7f-\uffff]/.test(text) ? printableJson(text) : text, { ...within, sync });
+    const { unwritten, failure } = await writer.append(text, { ...within, sync });
     this.#unsynced = !sync || failure !== undefined;
     if (failure !== undefined && failure.code !== this.failure?.code) failed(failure);
     this.failure = failure;

@@ -2,6 +2,7 @@
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Time } from '../../base/async/clock.js';
+import { printableJson } from '../../base/printable.js';
 
 /** Each kind has its own files and its own budget. `untrusted` are the requests that were anonymous, denied or throttled. */
 export const KINDS = ['admin', 'authenticated', 'untrusted'] as const;
@@ -48,6 +49,11 @@ export interface AuditLine {
 
 /** The operation of the line that counts dropped lines. */
 export const LINES_DROPPED = 'lines-dropped';
+
+/** Returns a line as it is stored. Control characters are escaped, so that the files are safe to show with cat(1). */
+export function lineText(line: AuditLine): string {
+  return `${printableJson(JSON.stringify(line))}\n`;
+}
 
 let lastMs = NaN;
 let lastText = '';

@@ -53,6 +53,40 @@ export function requestLine(request: EndedRequest, time: string): AuditLine {
   };
 }
 
+/** Anything but the printable ASCII characters that a JSON string can hold as they are. */
+const NEEDS_ESCAPING = /[^ !#-[\]-~]/;
+
+function field(start: string, value: string | undefined): string {
+  if (value === undefined) return '';
+  return NEEDS_ESCAPING.test(value) ? start + printableJson(JSON.stringify(value)) : `${start}"${value}"`;
+}
+
+/** Equals `lineText` for a result of `requestLine`, in about half the time. */
+export function requestText(line: AuditLine): string {
+  return (
+    `{"time":"${line.time}","kind":"${line.kind}"` +
+    field(',"request_id":', line.request_id) +
+    field(',"address":', line.address) +
+    field(',"user":', line.user) +
+    field(',"access_key":', line.access_key) +
+    field(',"session_key":', line.session_key) +
+    field(',"role":', line.role) +
+    field(',"session":', line.session) +
+    field(',"method":', line.method) +
+    field(',"operation":', line.operation) +
+    field(',"bucket":', line.bucket) +
+    field(',"key":', line.key) +
+    field(',"version":', line.version) +
+    field(',"source":', line.source) +
+    `,"result":"${line.result}","status":${line.status ?? 0}` +
+    field(',"error":', line.error) +
+    field(',"reason":', line.reason) +
+    `,"bytes_in":${line.bytes_in ?? 0},"bytes_out":${line.bytes_out ?? 0},"duration_ms":${line.duration_ms ?? 0}` +
+    field(',"user_agent":', line.user_agent) +
+    '}\n'
+  );
+}
+
 /**
  * Adds the keys of a DeleteObjects to its line. Keys that do not fit go into further lines, because a client could otherwise hide a
  * deletion behind long keys.

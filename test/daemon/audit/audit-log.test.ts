@@ -8,6 +8,8 @@ import type { Appended } from '../../../src/daemon/audit/file-writer.js';
 import { deletionsOf } from '../../../src/daemon/audit/filter.js';
 import { BATCH_WAIT_MS, LINE_BYTES_MAX, QUEUE_LENGTH_MAX, READ_BYTES } from '../../../src/daemon/audit/limits.js';
 import { LineQueue } from '../../../src/daemon/audit/line-queue.js';
+import { lineText } from '../../../src/daemon/audit/line.js';
+import { requestLine, requestText } from '../../../src/daemon/audit/request-line.js';
 import { AuditSearch, type SearchOptions } from '../../../src/daemon/audit/search.js';
 import { ManualClock } from '../../disk/manual-clock.js';
 import { ALICE, allFound, AuditRig, ended, readAll } from './rig.js';
@@ -80,6 +82,18 @@ t.test('lines are bounded and printable, and no deleted key is left out', async 
   ]);
 });
 
+t.test('the fast form of a line equals the general one', async (t) => {
+  const texts = ['plain', 'é😀', '\u2028', '\ud800', ...Array.from({ length: 0xa1 }, (_, code) => `a${String.fromCharCode(code)}b`)];
+  const lines = texts.map((text) => {
+    const session = { keyId: text, issuedSeconds: 0, role: { name: text, session: text }, policies: [] };
+    const notes = { identity: { ...ALICE, session }, operation: text, source: text, refusal: text };
+    return requestLine(ended({ id: text, address: text, method: text, bucket: text, key: text, version: text, userAgent: text, error: text, notes }), 'now');
+  });
+  t.notOk(Object.values(lines[0] ?? {}).includes(undefined), 'the request has every field');
+  lines.push(requestLine(ended({ notes: {} }), 'now'));
+  t.same(lines.map(requestText), lines.map(lineText));
+});
+
 t.test('a torn line does not damage the next', async (t) => {
   const rig = await AuditRig.open(t);
   const path = join(rig.folder, 'authenticated-00000001.jsonl');
@@ -128,11 +142,11 @@ t.test('the queue is bounded while the disk hangs', async (t) => {
   };
   const limits = { budgetBytes: MiB, spareBytes: 0 };
   const queue = new LineQueue({ kind: 'untrusted', writer: { append }, clock, limits: () => limits, failed: () => t.fail() });
-  const line = { time: '', kind: 'untrusted', result: 'ok', key: 'k'.repeat(1000) } as const;
+  const line = `${'k'.repeat(1000)}\n`;
   queue.add(line);
   queue.add(line);
   await clock.advance(BATCH_WAIT_MS);
-  t.same(written, [`${JSON.stringify(line)}\n`.repeat(2)], 'a timer writes the lines together');
+  t.same(written, [line.repeat(2)], 'a timer writes the lines together');
   for (let i = 0; i < 6000; i++) queue.add(line);
   release();
   await queue.flush();
