@@ -126,8 +126,15 @@ export class Daemon {
     // `openWhenFree` would refuse a waiting mount, but in a takeover that mount is waiting for this daemon.
     const pool = await (this.#session.takesOver ? open() : openWhenFree(folders, definition, open));
     this.#pool = pool;
-    const audit = (this.#audit = new AuditLog({ folder: paths.audit, clock: systemClock, log, sizeBytes: () => pool.settings.auditBytes }));
-    const s3 = (this.#s3 = new S3Service({ folders, definition, store: pool.namespace.objects, log, audit }));
+    const store = pool.namespace.objects;
+    const audit = (this.#audit = new AuditLog({
+      folder: paths.audit,
+      clock: systemClock,
+      log,
+      sizeBytes: () => pool.settings.auditBytes,
+      keyExists: (id) => store.accounts.accessKey(id) !== undefined,
+    }));
+    const s3 = (this.#s3 = new S3Service({ folders, definition, store, log, audit }));
     const snapshots = (this.#snapshots = new SnapshotRequests({ pool, clock: systemClock, log, checkRestore: () => this.#checkRestore() }));
     await writePid(folders, definition.name);
     // This process has locked the disks, so a stale mount here or at the last mount point is a dead daemon's.

@@ -129,7 +129,7 @@ function describe(line: FoundLine): string[] {
     word(line.user ?? line.uid),
     word(line.operation ?? line.method),
     ...(typeof bucket === 'string' ? [word(typeof key === 'string' ? `${bucket}/${key}` : bucket)] : []),
-    ...labelled({ sudo_user: line.sudo_user, role, version, source }),
+    ...labelled({ sudo_user: line.sudo_user, claimed_key: line.claimed_key, role, version, source }),
     ...labelled(fieldsOf(line.details)),
     ...labelled({ status, error, reason, dropped }),
   ];

@@ -18,6 +18,7 @@ export interface AuditLogOptions {
   readonly log: Log;
   /** The setting `audit-size`. With 0, requests are not recorded. */
   readonly sizeBytes: () => number;
+  readonly keyExists: (id: string) => boolean;
 }
 
 export class AuditLog implements RequestAudit {
@@ -48,7 +49,7 @@ export class AuditLog implements RequestAudit {
 
   record(request: EndedRequest): void {
     if (this.#options.sizeBytes() === 0) return;
-    const line = requestLine(request, timeText(this.#options.clock.now()));
+    const line = requestLine(request, timeText(this.#options.clock.now()), this.#options.keyExists);
     const { deletions } = request.notes;
     if (deletions === undefined) this.#queues[line.kind].add(requestText(line));
     else for (const each of deletionLines(line, deletions)) this.#queues[each.kind].add(lineText(each));

@@ -35,8 +35,9 @@ const equalsInAnyCase = (value: unknown, text: string): boolean => typeof value 
 export function matches(filter: AuditFilter, line: FoundLine): boolean {
   const { user, accessKey, operation, address, requestId } = filter;
   const details = fieldsOf(line.details);
-  if (user !== undefined && ![line.user, line.sudo_user, details.user].includes(user)) return false;
-  if (accessKey !== undefined && ![line.access_key, line.session_key, details.access_key].includes(accessKey)) return false;
+  if (user !== undefined && ![line.user, line.sudo_user, details.user, details.users].flat().includes(user)) return false;
+  const keys = [line.access_key, line.claimed_key, line.session_key, details.access_key, details.old_key];
+  if (accessKey !== undefined && !keys.includes(accessKey)) return false;
   if (operation !== undefined && !equalsInAnyCase(line.operation, operation)) return false;
   if (requestId !== undefined && !equalsInAnyCase(line.request_id, requestId)) return false;
   if (address !== undefined && !(typeof line.address === 'string' && address(line.address))) return false;

@@ -23,6 +23,7 @@ export interface AuditLine {
   readonly sudo_user?: string | undefined;
   readonly pid?: number | undefined;
   readonly access_key?: string | undefined;
+  readonly claimed_key?: string | undefined;
   readonly session_key?: string | undefined;
   readonly role?: string | undefined;
   readonly session?: string | undefined;

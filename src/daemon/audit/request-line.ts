@@ -18,8 +18,8 @@ function resultOf({ status, error, complete }: EndedRequest): Result {
   return error === undefined && status < 400 ? 'ok' : 'failed';
 }
 
-export function requestLine(request: EndedRequest, time: string): AuditLine {
-  const { notes } = request;
+export function requestLine(request: EndedRequest, time: string, keyExists: (id: string) => boolean): AuditLine {
+  const { notes, claimedKeyId } = request;
   const { identity } = notes;
   const session = identity?.session;
   const result = resultOf(request);
@@ -33,6 +33,7 @@ export function requestLine(request: EndedRequest, time: string): AuditLine {
     address: bounded(request.address, NAME_LENGTH_MAX),
     user: identity?.user.name,
     access_key: identity?.keyId,
+    claimed_key: claimedKeyId !== undefined && keyExists(claimedKeyId) ? claimedKeyId : undefined,
     session_key: session?.keyId,
     role: session?.role?.name,
     session: bounded(session?.role?.session, NAME_LENGTH_MAX),
@@ -69,6 +70,7 @@ export function requestText(line: AuditLine): string {
     field(',"address":', line.address) +
     field(',"user":', line.user) +
     field(',"access_key":', line.access_key) +
+    field(',"claimed_key":', line.claimed_key) +
     field(',"session_key":', line.session_key) +
     field(',"role":', line.role) +
     field(',"session":', line.session) +

@@ -87,10 +87,25 @@ t.test('the fast form of a line equals the general one', async (t) => {
   const lines = texts.map((text) => {
     const session = { keyId: text, issuedSeconds: 0, role: { name: text, session: text }, policies: [] };
     const notes = { identity: { ...ALICE, session }, operation: text, source: text, refusal: text };
-    return requestLine(ended({ id: text, address: text, method: text, bucket: text, key: text, version: text, userAgent: text, error: text, notes }), 'now');
+    return requestLine(
+      ended({
+        id: text,
+        address: text,
+        method: text,
+        bucket: text,
+        key: text,
+        version: text,
+        userAgent: text,
+        claimedKeyId: text,
+        error: text,
+        notes,
+      }),
+      'now',
+      () => true,
+    );
   });
   t.notOk(Object.values(lines[0] ?? {}).includes(undefined), 'the request has every field');
-  lines.push(requestLine(ended({ notes: {} }), 'now'));
+  lines.push(requestLine(ended({ notes: {} }), 'now', () => true));
   t.same(lines.map(requestText), lines.map(lineText));
 });
 

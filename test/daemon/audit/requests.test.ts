@@ -21,6 +21,7 @@ const rig = await ServerRig.open(t, {
   },
 });
 const Bucket = 'audited';
+audit.keys.add(KEY.id);
 
 /** Returns the line of the next request. */
 async function next(): Promise<FoundLine | undefined> {
@@ -67,6 +68,10 @@ t.test('requests that fail, are refused, or are broken off', async (t) => {
   t.match(await next(), { kind: 'authenticated', result: 'failed', status: 404, error: 'NoSuchKey' });
   await rig.send('PUT', `/${Bucket}/anonymous`, {}, 'x');
   t.match(await next(), { kind: 'untrusted', result: 'denied', error: 'AccessDenied', user: undefined, key: 'anonymous' });
+  await rig.send('GET', `/${Bucket}/a`, rig.sign('GET', `/${Bucket}/a`, {}, 'wrong'));
+  t.match(await next(), { result: 'denied', error: 'SignatureDoesNotMatch', claimed_key: KEY.id, access_key: undefined, user: undefined });
+  await rig.send('GET', await getSignedUrl(rig.client, new GetObjectCommand({ Bucket, Key: 'a' }), { signingDate: new Date(1e12) }));
+  t.match(await next(), { result: 'denied', claimed_key: KEY.id });
   await rig.send('OPTIONS', `/${Bucket}/a`, { origin: 'https://example.com', 'access-control-request-method': 'GET' });
   t.match(await next(), { kind: 'untrusted', operation: 'Preflight', status: 403 });
   await rig.send('GET', '/%ff');

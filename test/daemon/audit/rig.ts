@@ -35,13 +35,20 @@ export async function readAll(folder: string): Promise<Map<string, string>> {
 export class AuditRig {
   sizeBytes = AUDIT_BYTES_MIN;
   readonly logs: string[] = [];
+  readonly keys = new Set<string>();
   readonly log: AuditLog;
 
   private constructor(
     readonly folder: string,
     clock: Clock,
   ) {
-    this.log = new AuditLog({ folder, clock, log: (_, message) => this.logs.push(message), sizeBytes: () => this.sizeBytes });
+    this.log = new AuditLog({
+      folder,
+      clock,
+      log: (_, message) => this.logs.push(message),
+      sizeBytes: () => this.sizeBytes,
+      keyExists: (id) => this.keys.has(id),
+    });
   }
 
   static async open(t: Teardown, clock: Clock = systemClock): Promise<AuditRig> {

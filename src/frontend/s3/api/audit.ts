@@ -1,4 +1,4 @@
-/** What the server reports to the audit log. It holds no header or parameter that could carry a credential. */
+/** What the server reports to the audit log. It holds no signature and no token. */
 import type { RequestNotes } from './caller.js';
 
 /** A request that has ended, with any outcome. Its texts come from the client, and may be of any length. */
@@ -12,6 +12,8 @@ export interface EndedRequest {
   /** The version that the request named or created. */
   readonly version: string | undefined;
   readonly notes: RequestNotes;
+  /** The access key of a request that was not authenticated. Unless that key exists, it may be a secret that was pasted by mistake. */
+  readonly claimedKeyId?: string | undefined;
   readonly status: number;
   /** The code of the S3 error. */
   readonly error: string | undefined;

@@ -8,6 +8,11 @@ import type { Target } from '../protocol/target.js';
 import type { Incoming } from './incoming.js';
 import type { Outgoing } from './outgoing.js';
 
+function claimedKeyId(authorization: string | undefined, target: Target | undefined): string | undefined {
+  if (authorization !== undefined) return /(?:^AWS |Credential=)(\w+)[:/]/.exec(authorization)?.[1];
+  return (target?.query.get('X-Amz-Credential') ?? target?.query.get('AWSAccessKeyId'))?.split('/', 1)[0];
+}
+
 export class RequestRecord {
   readonly notes: RequestNotes = {};
   /** It stays undefined if the URL is invalid. */
@@ -36,6 +41,7 @@ export class RequestRecord {
       key: target?.key ?? '',
       version: typeof answered === 'string' ? answered : target?.query.get('versionId'),
       notes: this.notes,
+      claimedKeyId: this.notes.identity === undefined ? claimedKeyId(incoming.headers.get('authorization'), target) : undefined,
       status: this.response.statusCode,
       error: this.error,
       complete: outgoing.complete,
