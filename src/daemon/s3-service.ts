@@ -50,7 +50,7 @@ export class S3Service {
   }
 
   get report(): S3Report | null {
-    return s3Report(this.#settings, this.#server?.url, this.#failure?.message);
+    return s3Report(this.#settings, this.#server, this.#failure?.message);
   }
 
   /** Why the server is not running although it should be. */

@@ -139,6 +139,9 @@ export const METADATA_BYTES_MAX = 48 * KiB;
 export const DRAFTS_MAX = 256;
 /** Their buffers take as much memory as this many full blobs. Beyond that, each upload gets an eighth of a blob. */
 export const DRAFT_BLOBS_IN_MEMORY = 12;
+/** A reader of objects holds one piece while its client takes it. Only this many readers get full pieces, and the others small ones. */
+export const OBJECT_FULL_PIECES_MAX = 48;
+export const OBJECT_SMALL_PIECE_BYTES = 64 * KiB;
 /** The extents that a reader of an object pins in advance, at about 100 bytes each. As full blobs they cover 64 GiB. */
 export const OBJECT_EXTENTS_MAX = 8192;
 /** The inline data among those extents. */

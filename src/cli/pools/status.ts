@@ -15,6 +15,7 @@ import { RELEASED_JOB_FIELDS } from '../shared/json.js';
 import { allPools } from './list.js';
 import { formatLevel, type Output } from '../shared/output.js';
 import { describeJob, formatSince, lastRunText, nowSeconds } from '../shared/watch-job.js';
+import { s3Fields } from './s3-status.js';
 import { scheduleText } from './snapshot-schedule.js';
 
 const HELP = `
@@ -75,7 +76,7 @@ function print(output: Output, report: StatusReport): void {
   fields.push(['health', report.health === 'unknown' ? 'unknown (the pool is not open)' : healthWord(output, report.health)]);
   fields.push(['code', report.code]);
   const { s3 = null } = report;
-  if (s3 !== null) fields.push(['s3', s3.endpoint ?? `enabled for ${s3.listen}, not running`]);
+  if (s3 !== null) fields.push(...s3Fields(s3));
   if (report.log !== null) {
     fields.push(
       [

@@ -18,6 +18,7 @@ import {
 import { s3Report, type S3Report } from '../../daemon/control/s3-report.js';
 import { audited } from '../shared/audited.js';
 import type { Context } from '../shared/context.js';
+import { LIMITS_HELP, parseLimits, parseProxy } from './limits.js';
 
 interface EnableArguments {
   readonly listen: string;
@@ -27,17 +28,22 @@ interface EnableArguments {
   readonly region: string;
   readonly signatureV2?: boolean;
   readonly blockPublicAccess?: boolean;
+  readonly limit?: readonly string[];
+  readonly trustedProxy?: readonly string[];
 }
 
 const ENABLE_HELP = `
 The pool's daemon serves S3 at once, and at every later "ostraka mount" or
 "ostraka serve". Each call replaces all earlier options. With port 0 the daemon
 picks a free port at each start, and "ostraka status" shows it.
-
+${LIMITS_HELP}
 Example:
   ostraka s3 enable photos
   ostraka s3 enable photos --listen 0.0.0.0:443 --cert s3.crt --key s3.key
+  ostraka s3 enable photos --limit key-rate=500 --trusted-proxy 127.0.0.1
 `;
+
+const append = (text: string, earlier: readonly string[] = []): string[] => [...earlier, text];
 
 export function addS3(program: Command, context: Context): void {
   const { output } = context;
@@ -53,6 +59,8 @@ export function addS3(program: Command, context: Context): void {
     .option('--region <NAME>', 'the region', DEFAULT_REGION)
     .option('--signature-v2', 'also accept the obsolete Signature Version 2')
     .option('--block-public-access', 'refuse and ignore public ACLs and bucket policies in all buckets')
+    .option('--limit <NAME=COUNT>', 'change a limit on connections, requests or their rate; repeatable', append)
+    .option('--trusted-proxy <CIDR>', 'believe X-Forwarded-For and X-Forwarded-Proto from these addresses; repeatable', append)
     .option('--json', 'print JSON')
     .addHelpText('after', ENABLE_HELP)
     .action((name: string, options: EnableArguments) => enable(context, name, settingsOf(options)));
@@ -68,7 +76,8 @@ export function addS3(program: Command, context: Context): void {
     });
 }
 
-function settingsOf({ listen, cert, key, domain, region, signatureV2 = false, blockPublicAccess }: EnableArguments): S3Settings {
+function settingsOf(options: EnableArguments): S3Settings {
+  const { listen, cert, key, domain, region, signatureV2 = false, blockPublicAccess, limit, trustedProxy } = options;
   if ((cert === undefined) !== (key === undefined))
     throw new OperatingError('EINVAL', '--cert and --key must be given together', { hint: 'If one file holds both, give it twice.' });
   return {
@@ -78,6 +87,8 @@ function settingsOf({ listen, cert, key, domain, region, signatureV2 = false, bl
     region: parseRegion(region),
     signatureV2,
     ...(blockPublicAccess === true && { blockPublicAccess }),
+    ...(limit !== undefined && { limits: parseLimits(limit) }),
+    ...(trustedProxy !== undefined && { trustedProxies: trustedProxy.map(parseProxy) }),
   };
 }
 

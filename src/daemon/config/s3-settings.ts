@@ -9,6 +9,8 @@ import * as v from 'valibot';
 import { integer } from '../../base/data/schemas.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
+import { LIMIT_NAMES, limitMax, type LimitName } from '../../frontend/s3/api/load.js';
+import { parseNetwork } from '../../frontend/s3/policy/scalars.js';
 
 export const DEFAULT_LISTEN = '127.0.0.1:9000';
 export const DEFAULT_REGION = 'us-east-1';
@@ -23,6 +25,9 @@ const REGION = /^[\w-]{1,64}$/;
 const isHostName = (text: string): boolean => HOST_NAME.test(text) && !/(^|\.)\d+$/.test(text);
 const isHost = (text: string): boolean => isIP(text) !== 0 || isHostName(text);
 const path = v.pipe(v.string(), v.check(isAbsolute, 'not an absolute path'));
+const network = v.pipe(v.string(), v.check((text) => parseNetwork(text) !== undefined, 'not an address or a network'));
+const limitSchema = (name: LimitName): v.OptionalSchema<v.GenericSchema<unknown, number>, undefined> => v.optional(integer(1, limitMax(name)));
+const limitEntries = Object.fromEntries(LIMIT_NAMES.map((name) => [name, limitSchema(name)])) as Record<LimitName, ReturnType<typeof limitSchema>>;
 
 export const s3SettingsSchema = v.strictObject({
   host: v.pipe(v.string(), v.check(isHost, 'not an address or a host name')),
@@ -32,6 +37,8 @@ export const s3SettingsSchema = v.strictObject({
   region: v.pipe(v.string(), v.regex(REGION)),
   signatureV2: v.boolean(),
   blockPublicAccess: v.optional(v.boolean()),
+  limits: v.optional(v.strictObject(limitEntries)),
+  trustedProxies: v.optional(v.array(network)),
 });
 
 export type S3Settings = v.InferOutput<typeof s3SettingsSchema>;

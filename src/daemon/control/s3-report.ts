@@ -1,6 +1,8 @@
 /** The S3 server, its buckets and their versions, as `--json` prints them. The field names are stable. Times are seconds since 1970. */
 import type { Time } from '../../base/async/clock.js';
+import { resolveLimits, type Limits, type Load } from '../../frontend/s3/api/load.js';
 import type { Bypass } from '../../frontend/s3/api/object-lock.js';
+import type { S3Server } from '../../frontend/s3/api/server.js';
 import type { Retention } from '../../namespace/api/locks.js';
 import { formatListen, type S3Settings } from '../config/s3-settings.js';
 
@@ -16,14 +18,18 @@ export interface S3Report {
   readonly region: string;
   readonly signature_v2: boolean;
   readonly block_public_access: boolean;
+  readonly limits: Limits;
+  readonly trusted_proxies: readonly string[];
+  /** Null while no server runs. */
+  readonly load: Load | null;
 }
 
 /** Returns null if S3 is not enabled. */
-export function s3Report(settings: S3Settings | undefined, endpoint?: string, error?: string): S3Report | null {
+export function s3Report(settings: S3Settings | undefined, server?: S3Server, error?: string): S3Report | null {
   if (settings === undefined) return null;
   const { tls, domain, region, signatureV2 } = settings;
   return {
-    endpoint: endpoint ?? null,
+    endpoint: server?.url ?? null,
     error: error ?? null,
     listen: formatListen(settings),
     cert: tls?.cert ?? null,
@@ -32,6 +38,9 @@ export function s3Report(settings: S3Settings | undefined, endpoint?: string, er
     region,
     signature_v2: signatureV2,
     block_public_access: settings.blockPublicAccess ?? false,
+    limits: server?.limits ?? resolveLimits(settings.limits),
+    trusted_proxies: settings.trustedProxies ?? [],
+    load: server?.load ?? null,
   };
 }
 

@@ -19,7 +19,7 @@ import { ObjectError, type ObjectInfo, type ObjectPart, type ObjectReader } from
 import { extentOfRow } from '../content/content.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
-import { OBJECT_EXTENTS_MAX, OBJECT_INLINE_BYTES_MAX, READ_AHEAD_EXTENTS } from '../limits.js';
+import { OBJECT_EXTENTS_MAX, OBJECT_INLINE_BYTES_MAX, READ_AHEAD_EXTENTS, OBJECT_FULL_PIECES_MAX, OBJECT_SMALL_PIECE_BYTES } from '../limits.js';
 import { BlobGone, type Fetched, type Fetcher } from '../read/fetcher.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 
@@ -35,6 +35,8 @@ export interface OpenObjectOptions {
   readonly storage: Pick<Storage, 'read'>;
   readonly fetcher: Fetcher;
   readonly pins: Pins;
+  /** Counts the full pieces that all readers hold. */
+  readonly fullPieces: { count: number };
   readonly clock: Pick<Clock, 'yield'>;
 }
 
@@ -121,16 +123,22 @@ export class OpenObject implements ObjectReader {
   }
 
   async *#blobPieces(extent: Extent & { kind: 'blob' }, ahead: readonly Extent[]): AsyncGenerator<Uint8Array, void, undefined> {
-    const { activity, fetcher } = this.#options;
-    for (let done = 0; done < extent.bytes; done += PIECE_BYTES) {
-      const fetching = activity.during(() => this.#fetch(extent, done, Math.min(PIECE_BYTES, extent.bytes - done)));
-      if (done === 0) ahead.every((next) => next.kind === 'inline' || fetcher.fetchAhead(next));
-      const fetched = await fetching;
+    const { activity, fetcher, fullPieces } = this.#options;
+    for (let done = 0; done < extent.bytes; ) {
+      const bytes = Math.min(fullPieces.count < OBJECT_FULL_PIECES_MAX ? PIECE_BYTES : OBJECT_SMALL_PIECE_BYTES, extent.bytes - done);
+      const full = Number(bytes > OBJECT_SMALL_PIECE_BYTES);
+      let fetched: Fetched | undefined;
+      fullPieces.count += full;
       try {
+        const fetching = activity.during(() => this.#fetch(extent, done, bytes));
+        if (done === 0) ahead.every((next) => next.kind === 'inline' || fetcher.fetchAhead(next));
+        fetched = await fetching;
         yield* fetched.pieces;
       } finally {
-        fetched.release();
+        fetched?.release();
+        fullPieces.count -= full;
       }
+      done += bytes;
     }
   }
 

@@ -33,7 +33,7 @@ import { OpenObject, type OpenObjectOptions } from './open-object.js';
 import { findVersion, VersionStore } from './version-store.js';
 
 export type PoolObjectsOptions = Omit<DraftOptions, 'buffers'> &
-  OpenObjectOptions &
+  Omit<OpenObjectOptions, 'fullPieces'> &
   Omit<ObjectChangesOptions, 'now'> & {
     readonly storage: Storage;
     readonly clock: Clock;
@@ -51,13 +51,13 @@ export class PoolObjects implements api.ObjectStore {
   readonly buckets: BucketStore;
   readonly uploads: Multipart;
   readonly versions: VersionStore;
-  readonly #options: PoolObjectsOptions & DraftOptions;
+  readonly #options: PoolObjectsOptions & DraftOptions & OpenObjectOptions;
   readonly #tree: KeyTree;
   readonly #mountVersions: MountVersions;
 
   constructor(options: PoolObjectsOptions) {
     const { storage, clock, directories, activeInodes, xattrs } = options;
-    this.#options = { ...options, buffers: new DraftBuffers(storage.blobBytesMax, clock) };
+    this.#options = { ...options, buffers: new DraftBuffers(storage.blobBytesMax, clock), fullPieces: { count: 0 } };
     const history = new History(directories, activeInodes);
     this.#tree = new KeyTree(directories, activeInodes, xattrs, history);
     this.#mountVersions = new MountVersions(this.#options, history);

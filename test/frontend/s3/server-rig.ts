@@ -110,6 +110,8 @@ export class ServerRig {
       random: systemRandom,
       log: (_, line) => logs.push(line),
       ...settings,
+      // The clock stands still, so a delayed failure would never be answered.
+      limits: { failures: 1_000_000, ...settings.limits },
     };
     const server = await (handler === undefined ? startS3Server(options) : listen(options, new Hasher(clock), handler));
     const credentials = { accessKeyId: KEY.id, secretAccessKey: KEY.secret };
@@ -169,8 +171,9 @@ export class ServerRig {
     return this.send(method, url, this.sign(method, url, headers), body);
   }
 
-  async connect(): Promise<RawConnection> {
-    const socket = connect(this.port, '127.0.0.1');
+  /** @param localAddress any address of 127.0.0.0/8 */
+  async connect(localAddress = '127.0.0.1'): Promise<RawConnection> {
+    const socket = connect({ port: this.port, host: '127.0.0.1', localAddress });
     await once(socket, 'connect');
     return new RawConnection(socket);
   }

@@ -3,6 +3,7 @@ import type { Clock, Random } from '../../../base/async/clock.js';
 import type { Log } from '../../../base/log.js';
 import type { ObjectStore } from '../../../namespace/api/object-store.js';
 import type { RequestAudit } from './audit.js';
+import type { GivenLimits, Limits, Load } from './load.js';
 
 export interface S3ServerOptions {
   readonly store: ObjectStore;
@@ -18,6 +19,10 @@ export interface S3ServerOptions {
   readonly signatureV2: boolean;
   /** Whether public ACLs and bucket policies are refused and ignored in all buckets. */
   readonly blockPublicAccess?: boolean | undefined;
+  /** The limits that differ from the defaults. */
+  readonly limits?: GivenLimits | undefined;
+  /** The addresses and networks from which X-Forwarded-For and X-Forwarded-Proto are believed. */
+  readonly trustedProxies?: readonly string[] | undefined;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
@@ -28,6 +33,9 @@ export interface S3ServerOptions {
 export interface S3Server {
   /** With the real port, such as "http://127.0.0.1:9000". */
   readonly url: string;
+  /** The limits in force. The limit on open files may have lowered those on connections. */
+  readonly limits: Limits;
+  readonly load: Load;
   /**
    * Stops listening, gives the requests in progress a few seconds, and then closes their connections. When it resolves, no request uses
    * the store.

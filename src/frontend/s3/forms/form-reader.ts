@@ -5,7 +5,7 @@ import type { Clock } from '../../../base/async/clock.js';
 import { asOperatingError } from '../../../base/errors.js';
 import type { Source } from '../body/verified-body.js';
 import { S3Error } from '../protocol/errors.js';
-import { FORM_BYTES_MAX, FORM_PIECE_BYTES, IDLE_MS } from '../protocol/limits.js';
+import { FORM_BYTES_MAX, FORM_PIECE_BYTES } from '../protocol/limits.js';
 
 export class FormReader implements Source {
   /** The names are in lower case. */
@@ -55,12 +55,7 @@ export class FormReader implements Source {
         return true;
       };
     });
-    // The fields get no more time than headers do, since a client without a key can send them.
-    const endMs = clock.monotonicMs() + IDLE_MS;
-    while (form.#state === 'fields') {
-      if (clock.monotonicMs() > endMs) throw new S3Error('RequestTimeout');
-      if (!(await form.#parseMore())) throw new S3Error('IncorrectNumberOfFilesInPostRequest');
-    }
+    while (form.#state === 'fields') if (!(await form.#parseMore())) throw new S3Error('IncorrectNumberOfFilesInPostRequest');
     return form;
   }
 

@@ -1,114 +1,250 @@
 /**
- * Bounds the number of connections, and closes those whose client keeps the server waiting. No timeout runs while the server itself works,
- * so a transfer that makes progress may take any time.
+ * The table of open connections. It counts down their timeouts, and chooses the one that makes room for a new connection. Each connection
+ * is in the sets of its standing, oldest first, so no choice needs a search.
  */
 import type { Socket } from 'node:net';
+import type { TLSSocket } from 'node:tls';
 import type { Cancel, Clock } from '../../../base/async/clock.js';
-import { IDLE_MS, PIPELINED_MAX, TIMEOUT_CHECK_MS } from '../protocol/limits.js';
+import type { Limits, RefusalCause, Refusals } from '../api/load.js';
+import {
+  NEWCOMERS_MIN,
+  NEWCOMER_MS,
+  TIMEOUTS_AT_A_TIME,
+  TIMEOUTS_PAUSE_MS,
+  TIMEOUT_CHECK_MS,
+  UNVERIFIED_BYTES_FREE,
+  UNVERIFIED_BYTES_MAX,
+} from '../protocol/limits.js';
+import { Connection, type Peer, type Registry, type Standing } from './connection.js';
 
-export class Connection {
-  /** True once the client has sent bytes that are not HTTP. The connection then ends with the current response. */
-  unparsable = false;
-  /** The requests that are being served or are queued. */
-  #requests = 0;
-  #last: Promise<void> | undefined;
-  /** The time left until the timeout, or Infinity. It is counted down, so a stopped process does not time its clients out. */
-  #leftMs = IDLE_MS;
-  #wake: ((timedOut: boolean) => void) | undefined;
+/** The connections of one address group, or of all. The busy ones are only counted. */
+class Population {
+  count = 0;
+  readonly new = new Set<Entry>();
+  readonly unverified = new Set<Entry>();
+  readonly idle = new Set<Entry>();
 
-  constructor(readonly socket: Socket) {
-    socket.once('close', () => this.wake());
+  get strangers(): number {
+    return this.new.size + this.unverified.size;
   }
 
-  get closed(): boolean {
-    return this.socket.destroyed;
-  }
-
-  /** The time left until an idle connection is closed, or Infinity if it is in use. */
-  get idleLeftMs(): number {
-    return this.#requests === 0 ? this.#leftMs : Infinity;
-  }
-
-  /** Serves a request after the earlier ones of this connection. */
-  serve(work: () => Promise<void>): Promise<void> {
-    if (this.#requests > PIPELINED_MAX) {
-      this.socket.destroy();
-      return Promise.resolve();
-    }
-    const run = async (): Promise<void> => {
-      this.#leftMs = Infinity;
-      try {
-        if (!this.closed) await work();
-      } finally {
-        this.#leftMs = IDLE_MS;
-        this.#requests--;
-      }
-    };
-    this.#last = this.#requests++ === 0 || this.#last === undefined ? run() : this.#last.then(run);
-    return this.#last;
-  }
-
-  /** Waits until `wake` is called or the connection closes. Returns true if `limitMs` passed instead. There is one waiter at a time. */
-  wait(limitMs: number): Promise<boolean> {
-    if (this.closed) return Promise.resolve(false);
-    this.#leftMs = limitMs;
-    return new Promise((resolve) => (this.#wake = resolve));
-  }
-
-  wake(timedOut = false): void {
-    const wake = this.#wake;
-    if (wake === undefined) return;
-    this.#wake = undefined;
-    this.#leftMs = Infinity;
-    wake(timedOut);
-  }
-
-  countDown(): void {
-    if ((this.#leftMs -= TIMEOUT_CHECK_MS) >= 0) return;
-    if (this.#wake === undefined) this.socket.destroy();
-    else this.wake(true);
+  move(entry: Entry, from: Standing | undefined, to: Standing | undefined): void {
+    if (from === undefined) this.count++;
+    else if (from !== 'busy') this[from].delete(entry);
+    if (to === undefined) this.count--;
+    else if (to !== 'busy') this[to].add(entry);
   }
 }
 
-export class Connections {
-  readonly #open = new Map<Socket, Connection>();
+interface Entry {
+  readonly connection: Connection;
+  readonly neighbours: Population;
+  readonly openedMs: number;
+  /** Undefined outside the table. */
+  standing: Standing | undefined;
+  key: string | undefined;
+  /** Its part of `#unverifiedBytes`. */
+  bytes: number;
+}
+
+const oldest = <T>(set: ReadonlySet<T> | undefined): T | undefined => set?.values().next().value;
+
+export class Connections implements Registry {
+  readonly #open = new Map<Socket, Entry>();
+  readonly #all = new Population();
+  readonly #groups = new Map<string, Population>();
+  /** The groups by their number of unverified connections, and the highest such number. */
+  readonly #ranks = new Map<number, Set<Population>>();
+  #topRank = 0;
+  /** The connections whose `young` is true, whatever their standing. */
+  readonly #young = new Set<Entry>();
+  readonly #keys = new Map<string, number>();
+  /** The connections that hold more than UNVERIFIED_BYTES_FREE, and the sum of what they hold. */
+  readonly #heavy = new Set<Entry>();
+  #unverifiedBytes = 0;
   #cancelCheck: Cancel;
 
   constructor(
     private readonly clock: Clock,
-    private readonly countMax: number,
+    private readonly limits: Limits,
+    private readonly refusals: Refusals,
   ) {
-    this.#cancelCheck = clock.after(TIMEOUT_CHECK_MS, () => this.#check());
+    this.#cancelCheck = this.#checkLater();
   }
 
-  /** Registers a new connection. If all others are in use and there is no room, it is closed. */
-  add(socket: Socket): void {
-    if (this.#open.size >= this.countMax) {
-      let oldest: Connection | undefined;
-      for (const other of this.#open.values()) if (other.idleLeftMs < (oldest?.idleLeftMs ?? Infinity)) oldest = other;
-      (oldest?.socket ?? socket).destroy();
-      if (oldest === undefined) return;
-      this.#open.delete(oldest.socket);
+  get count(): number {
+    return this.#open.size;
+  }
+
+  /** Registers a new connection, in the place of another if necessary. If none can make room, it closes the socket and returns undefined. */
+  add(socket: Socket, peer: Peer): Connection | undefined {
+    const nowMs = this.clock.monotonicMs();
+    this.#age(nowMs);
+    if (!this.#makeRoom(peer)) {
+      socket.destroy();
+      return undefined;
     }
-    this.#open.set(socket, new Connection(socket));
-    socket.once('close', () => this.#open.delete(socket));
+    const neighbours = this.#groups.get(peer.group) ?? new Population();
+    this.#groups.set(peer.group, neighbours);
+    const connection = new Connection(socket, peer, this);
+    const entry: Entry = { connection, neighbours, openedMs: nowMs, standing: undefined, key: undefined, bytes: 0 };
+    this.#open.set(socket, entry);
+    this.#young.add(entry);
+    this.#move(entry, connection.standing);
+    socket.on('close', () => {
+      this.#remove(entry);
+      connection.wake();
+    });
+    return connection;
+  }
+
+  /** Moves a connection to the socket of its finished TLS handshake. */
+  secure(connection: Connection, socket: TLSSocket): void {
+    const entry = this.#open.get(connection.socket);
+    this.#open.delete(connection.socket);
+    connection.secure(socket);
+    if (entry !== undefined) this.#open.set(socket, entry);
   }
 
   get(socket: Socket): Connection | undefined {
-    return this.#open.get(socket);
+    return this.#open.get(socket)?.connection;
   }
 
+  classify({ socket, standing }: Connection): void {
+    const entry = this.#open.get(socket);
+    if (entry !== undefined) this.#move(entry, standing);
+  }
+
+  weigh({ socket, unverifiedBytes }: Connection): void {
+    const entry = this.#open.get(socket);
+    if (entry === undefined) return;
+    this.#setBytes(entry, unverifiedBytes > UNVERIFIED_BYTES_FREE ? unverifiedBytes : 0);
+    if (this.#unverifiedBytes <= UNVERIFIED_BYTES_MAX) return;
+    for (const heavy of this.#heavy) {
+      this.#evict(heavy, 'header_memory');
+      if (this.#unverifiedBytes <= UNVERIFIED_BYTES_MAX) return;
+    }
+  }
+
+  assign({ socket, peer }: Connection, key: string): boolean {
+    const entry = this.#open.get(socket);
+    // A proxy uses one connection for many clients.
+    if (entry === undefined || entry.key === key || peer.isProxy) return true;
+    const allowed = (this.#keys.get(key) ?? 0) < this.limits.key_connections;
+    this.#setKey(entry, allowed ? key : undefined);
+    if (!allowed) this.refusals.key_connections++;
+    return allowed;
+  }
+
+  /** Closes the connections that have no request in progress, or only a failed one. */
   closeIdle(): void {
-    for (const connection of this.#open.values()) if (connection.idleLeftMs !== Infinity) connection.socket.destroy();
+    for (const { connection } of this.#open.values())
+      if (!connection.inUse || (connection.inputIgnored && connection.standing !== 'busy')) connection.close();
   }
 
   closeAll(): void {
     this.#cancelCheck();
-    for (const socket of this.#open.keys()) socket.destroy();
+    for (const { connection } of this.#open.values()) connection.close();
   }
 
-  #check(): void {
-    for (const connection of this.#open.values()) connection.countDown();
-    this.#cancelCheck = this.clock.after(TIMEOUT_CHECK_MS, () => this.#check());
+  #makeRoom({ group, isProxy }: Peer): boolean {
+    const neighbours = this.#groups.get(group);
+    if (!isProxy && neighbours !== undefined && neighbours.count >= this.limits.address_connections)
+      return this.#evict(this.#victim(neighbours, neighbours), 'address_connections');
+    if (this.#open.size < this.limits.connections) return true;
+    return this.#evict(this.#victim(this.#all, oldest(this.#ranks.get(this.#topRank))), 'connections');
+  }
+
+  /**
+   * A new connection is chosen only if there are so many that they must be a flood. The oldest of them has then had the most time.
+   * @param worst the group in `population` with the most unverified connections
+   */
+  #victim(population: Population, worst: Population | undefined): Entry | undefined {
+    const flooded = population.new.size >= NEWCOMERS_MIN && population.new.size > population.idle.size;
+    const newcomer = flooded ? oldest(population.new) : undefined;
+    const unverified = oldest(worst?.unverified);
+    if (unverified === undefined) return newcomer ?? oldest(population.idle);
+    return newcomer !== undefined && newcomer.neighbours.strangers > unverified.neighbours.strangers ? newcomer : unverified;
+  }
+
+  /** Returns false if there is no victim. */
+  #evict(victim: Entry | undefined, cause: RefusalCause): boolean {
+    this.refusals[cause]++;
+    if (victim === undefined) return false;
+    this.#remove(victim);
+    victim.connection.close();
+    return true;
+  }
+
+  #remove(entry: Entry): void {
+    if (entry.standing === undefined) return;
+    const { socket, peer } = entry.connection;
+    this.#open.delete(socket);
+    this.#young.delete(entry);
+    this.#move(entry, undefined);
+    this.#setKey(entry, undefined);
+    this.#setBytes(entry, 0);
+    if (entry.neighbours.count === 0) this.#groups.delete(peer.group);
+  }
+
+  #move(entry: Entry, to: Standing | undefined): void {
+    const { standing: from, neighbours } = entry;
+    if (from === to) return;
+    const before = neighbours.unverified.size;
+    entry.standing = to;
+    this.#all.move(entry, from, to);
+    neighbours.move(entry, from, to);
+    const rank = neighbours.unverified.size;
+    if (rank === before) return;
+    const left = this.#ranks.get(before);
+    if (left?.delete(neighbours) === true && left.size === 0) this.#ranks.delete(before);
+    if (rank > 0) this.#ranks.set(rank, (this.#ranks.get(rank) ?? new Set<Population>()).add(neighbours));
+    // A rank changes by one, so a group that was alone at the top is still there.
+    if (rank > this.#topRank || !this.#ranks.has(this.#topRank)) this.#topRank = rank;
+  }
+
+  #setKey(entry: Entry, key: string | undefined): void {
+    if (entry.key !== undefined) {
+      const count = (this.#keys.get(entry.key) ?? 0) - 1;
+      if (count > 0) this.#keys.set(entry.key, count);
+      else this.#keys.delete(entry.key);
+    }
+    if (key !== undefined) this.#keys.set(key, (this.#keys.get(key) ?? 0) + 1);
+    entry.key = key;
+  }
+
+  #setBytes(entry: Entry, bytes: number): void {
+    this.#unverifiedBytes += bytes - entry.bytes;
+    entry.bytes = bytes;
+    if (bytes > 0) this.#heavy.add(entry);
+    else this.#heavy.delete(entry);
+  }
+
+  #age(nowMs: number): void {
+    for (const entry of this.#young) {
+      if (nowMs - entry.openedMs < NEWCOMER_MS) return;
+      this.#young.delete(entry);
+      entry.connection.young = false;
+      if (entry.standing === 'new') this.#move(entry, 'unverified');
+    }
+  }
+
+  #checkLater(): Cancel {
+    return this.clock.after(TIMEOUT_CHECK_MS, () => this.#check(this.#open.values()));
+  }
+
+  /** Pauses between timeouts, since a flood's connections expire together, and closing them all at once would block the event loop. */
+  #check(entries: Iterator<Entry>): void {
+    for (let timeouts = 0; timeouts < TIMEOUTS_AT_A_TIME; ) {
+      const next = entries.next();
+      if (next.done === true) {
+        this.#cancelCheck = this.#checkLater();
+        return;
+      }
+      if (!next.value.connection.countDown()) continue;
+      timeouts++;
+      this.refusals.timeout++;
+    }
+    this.#cancelCheck = this.clock.after(TIMEOUTS_PAUSE_MS, () => this.#check(entries));
   }
 }

@@ -5,8 +5,9 @@ import { MessageChannel } from 'node:worker_threads';
 import { KiB } from '../../../base/limits.js';
 import type { Source } from '../body/verified-body.js';
 import { S3Error } from '../protocol/errors.js';
-import { BODY_QUEUE_BYTES, DISCARD_BYTES_MAX, DISCARD_MS, STALL_MS } from '../protocol/limits.js';
-import type { Connection } from './connections.js';
+import { BODY_QUEUE_BYTES, COLLECTED_BODY_OVERHEAD_BYTES, DISCARD_BYTES_MAX, DISCARD_MS } from '../protocol/limits.js';
+import type { Connection } from './connection.js';
+import type { Ticket } from './ticket.js';
 
 /** Memory that is transferred to a closed port is freed at once. */
 const { port1: closedPort } = new MessageChannel();
@@ -30,7 +31,7 @@ export class Incoming implements Source {
   /** The bytes of the body that `next` has returned. */
   readBytes = 0;
   /** The announced length, with any framing, or Infinity. */
-  readonly #length: number;
+  readonly length: number;
   #queue: Buffer[] = [];
   #queuedBytes = 0;
   #listening = false;
@@ -41,19 +42,20 @@ export class Incoming implements Source {
   /** @param awaitsContinue true if the client waits for `100 Continue` before it sends the body */
   constructor(
     private readonly connection: Connection,
+    private readonly ticket: Pick<Ticket, 'discarded'>,
     private readonly request: IncomingMessage,
     private readonly response: ServerResponse,
     private awaitsContinue: boolean,
   ) {
     this.headers = headersOf(request);
-    this.#length = this.headers.has('transfer-encoding') ? Infinity : Number(this.headers.get('content-length') ?? 0);
-    this.#ended = this.#length === 0;
+    this.length = this.headers.has('transfer-encoding') ? Infinity : Number(this.headers.get('content-length') ?? 0);
+    this.#ended = this.length === 0;
     // Without it, Node would close the connection after the response.
     if (this.#ended) this.#sendContinue();
   }
 
   get unframed(): boolean {
-    return this.#length === 0 && !this.headers.has('content-length');
+    return this.length === 0 && !this.headers.has('content-length');
   }
 
   /** True if the client may still be sending the body. */
@@ -63,24 +65,27 @@ export class Incoming implements Source {
 
   /** True if the connection can serve another request after `discard`. */
   get reusable(): boolean {
-    if (this.connection.unparsable) return false;
-    return !this.unfinished || (!this.awaitsContinue && !this.#timedOut && this.#length <= DISCARD_BYTES_MAX);
+    if (this.connection.ending) return false;
+    return !this.unfinished || (!this.awaitsContinue && !this.#timedOut && this.length <= DISCARD_BYTES_MAX);
   }
 
   async next(): Promise<Buffer | undefined> {
     if (!this.#ended) this.#sendContinue();
+    if (!this.#listening && !this.connection.streaming) this.connection.charge(COLLECTED_BODY_OVERHEAD_BYTES);
     for (;;) {
       if (this.connection.closed) throw new S3Error('IncompleteBody', 'The connection was closed.');
       const data = this.#queue.shift();
       if (data !== undefined) {
         this.#queuedBytes -= data.length;
+        // A body that precedes its signature has a fixed deadline, since a client without a key can send it.
+        if (this.connection.streaming) this.connection.progress(data.length);
         this.readBytes += data.length;
         return data;
       }
       if (this.#ended) return undefined;
-      if (this.connection.unparsable && this.unfinished) throw new S3Error('IncompleteBody', 'The body is cut short or is not valid HTTP.');
+      if (this.connection.inputIgnored && this.unfinished) throw new S3Error('IncompleteBody', 'The body is cut short or is not valid HTTP.');
       this.#flow();
-      this.#timedOut = await this.connection.wait(STALL_MS);
+      this.#timedOut = await this.connection.wait();
       if (this.#timedOut) throw new S3Error('RequestTimeout');
     }
   }
@@ -92,11 +97,13 @@ export class Incoming implements Source {
 
   /** Drops the rest of the body. Returns false if it has not ended in time. */
   async discard(): Promise<boolean> {
-    this.#discarding = true;
+    this.#discarding = this.connection.streaming = true;
     this.#queue = [];
     if (this.#ended) return true;
     this.#flow();
-    if (this.unfinished && !this.#timedOut && !this.connection.unparsable) await this.connection.wait(DISCARD_MS);
+    if (!this.unfinished || this.#timedOut || this.connection.inputIgnored) return !this.unfinished;
+    this.connection.allow(DISCARD_MS);
+    await this.connection.wait();
     return !this.unfinished;
   }
 
@@ -109,7 +116,10 @@ export class Incoming implements Source {
     if (!this.#listening) {
       this.#listening = true;
       this.request.on('data', (data: Buffer) => {
-        if (this.#discarding) return;
+        if (this.#discarding) {
+          if (!this.ticket.discarded(data.length) && this.unfinished) this.connection.ignoreInput();
+          return;
+        }
         this.#queue.push(data);
         // Each piece counts as at least 1 KiB, since tiny ones cost more memory than their length.
         if ((this.#queuedBytes += data.length) >= BODY_QUEUE_BYTES || this.#queue.length >= BODY_QUEUE_BYTES / 1024) this.request.pause();

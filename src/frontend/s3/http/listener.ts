@@ -1,121 +1,208 @@
 /** Listens for HTTP or HTTPS connections, passes their requests to the dispatcher, and shuts down in order. */
 import { Buffer } from 'node:buffer';
 import { once } from 'node:events';
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
-import { isIPv6, type AddressInfo, type Socket } from 'node:net';
+import { createServer as createHttpServer, type IncomingMessage, type ServerResponse } from 'node:http';
+import { createServer, isIPv6, type AddressInfo, type Server, type Socket } from 'node:net';
+import type { Server as TlsServer, TLSSocket } from 'node:tls';
 import { Background } from '../../../base/async/background.js';
 import type { Cancel } from '../../../base/async/clock.js';
 import { descriptorLimit } from '../../../base/async/descriptors.js';
 import { OperatingError, asOperatingError } from '../../../base/errors.js';
 import type { Handler } from '../api/exchange.js';
+import { noRefusals, resolveLimits, type GivenLimits, type Limits, type Load } from '../api/load.js';
 import type { S3Server, S3ServerOptions } from '../api/server.js';
 import type { Hasher } from '../hashing/hasher.js';
+import { Proxies, addressGroup, plainAddress } from '../overload/addresses.js';
+import { Admission } from '../overload/admission.js';
 import { S3Error } from '../protocol/errors.js';
-import { CLOSE_GRACE_MS, CONNECTIONS_DESCRIPTOR_SHARE, CONNECTIONS_MAX, HANDSHAKE_MS, HEADER_BYTES_MAX } from '../protocol/limits.js';
+import {
+  BACKLOG,
+  CLOSE_GRACE_MS,
+  CONNECTIONS_DESCRIPTOR_SHARE,
+  HEADERS_MAX,
+  HEADER_BYTES_MAX,
+  OTHER_DESCRIPTORS,
+} from '../protocol/limits.js';
+import type { Connection } from './connection.js';
 import { Connections } from './connections.js';
 import { Dispatcher } from './dispatcher.js';
+import { serveHttp } from './intake.js';
 import { errorDocument } from './outgoing.js';
+import { Ticket } from './ticket.js';
 
-/** Node's timeouts are off, because `Connections` has its own. Node's limit on a request's duration would end long uploads. */
-const HTTP_OPTIONS = { maxHeaderSize: HEADER_BYTES_MAX, requestTimeout: 0, headersTimeout: 0, keepAliveTimeout: 0, noDelay: true };
+/** Node's timeouts are off, because `Connection` has its own. Node's answer to a missing Host would bypass the budget for failures. */
+const HTTP_OPTIONS = { maxHeaderSize: HEADER_BYTES_MAX, requestTimeout: 0, headersTimeout: 0, keepAliveTimeout: 0, requireHostHeader: false };
 
-/** Returns a server that does not listen yet, and a function that stops the reloading of its certificate. */
-async function createHttpServer(options: S3ServerOptions): Promise<[Server, Cancel?]> {
-  if (options.tls === undefined) return [createServer(HTTP_OPTIONS)];
-  const [https, { loadKeyPair, watchKeyPair }] = await Promise.all([import('node:https'), import('./certificates.js')]);
+/** Returns the server for handshakes, if there are any, and a function that stops the reloading of its certificate. */
+async function createTlsServer(options: S3ServerOptions): Promise<[TlsServer?, Cancel?]> {
+  if (options.tls === undefined) return [];
+  const [tls, { loadKeyPair, watchKeyPair }] = await Promise.all([import('node:tls'), import('./certificates.js')]);
   const pair = await loadKeyPair(options.tls);
-  const server = https.createServer({ ...HTTP_OPTIONS, ...pair, handshakeTimeout: HANDSHAKE_MS });
+  const server = tls.createServer({ ...pair, ALPNProtocols: ['http/1.1'] });
   return [server, watchKeyPair(options.tls, pair, options, (next) => server.setSecureContext(next))];
 }
 
-function unparsableResponse(code: unknown): string {
-  const error =
-    code === 'HPE_HEADER_OVERFLOW'
-      ? new S3Error('RequestHeaderSectionTooLarge', `The request line and the headers may have at most ${HEADER_BYTES_MAX} bytes.`)
-      : new S3Error('BadRequest', 'The request is not valid HTTP.');
+function limitsWithinDescriptors(given: GivenLimits | undefined): Limits {
+  const descriptors = descriptorLimit();
+  const possible = Math.max(Math.floor(descriptors * CONNECTIONS_DESCRIPTOR_SHARE), descriptors - OTHER_DESCRIPTORS);
+  return resolveLimits({ ...given, connections: Math.min(resolveLimits(given).connections, possible) });
+}
+
+function unparsableError(code: string): S3Error {
+  return code === 'HPE_HEADER_OVERFLOW'
+    ? new S3Error('RequestHeaderSectionTooLarge', `The request line and the headers may have at most ${HEADER_BYTES_MAX} bytes.`)
+    : new S3Error('BadRequest', 'The request is not valid HTTP.');
+}
+
+function badRequestResponse(error: S3Error): string {
   const xml = errorDocument(error);
   return `HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Type: application/xml\r\nContent-Length: ${Buffer.byteLength(xml)}\r\n\r\n${xml}`;
 }
 
+/** A TLS socket has the same ends as its TCP socket. Node offers no other link between them. */
+const endsOf = (socket: Socket): string => `${socket.remoteAddress} ${socket.remotePort} ${socket.localAddress}`;
+
 class Listener implements S3Server {
   url = '';
+  readonly limits: Limits;
+  /** Only this server listens. It passes each socket to the TLS server, if there is one, and then to the HTTP server. */
+  readonly #tcp: Server;
+  readonly #http = createHttpServer(HTTP_OPTIONS);
+  readonly #admission: Admission;
+  readonly #proxies: Proxies;
+  readonly #dispatcher: Dispatcher;
   readonly #connections: Connections;
-  /** With TLS these include the connections that are still in their handshake. */
-  readonly #sockets = new Set<Socket>();
+  readonly #handshakes = new Map<string, Connection>();
   readonly #requests: Background;
   #closed: Promise<void> | undefined;
 
   constructor(
     private readonly options: S3ServerOptions,
-    private readonly server: Server,
-    private readonly dispatcher: Dispatcher,
+    private readonly tls: TlsServer | undefined,
+    { hasher, handler }: { readonly hasher: Hasher; readonly handler: Handler },
     private readonly release: () => Promise<void>,
   ) {
-    const connectionsMax = Math.min(CONNECTIONS_MAX, Math.floor(descriptorLimit() * CONNECTIONS_DESCRIPTOR_SHARE));
-    this.#connections = new Connections(options.clock, connectionsMax);
+    const refusals = noRefusals();
+    this.limits = limitsWithinDescriptors(options.limits);
+    this.#admission = new Admission(this.limits, refusals, options.clock);
+    this.#proxies = new Proxies(options.trustedProxies);
+    this.#dispatcher = new Dispatcher(options, hasher, handler, this.#admission, this.#proxies);
+    this.#connections = new Connections(options.clock, this.limits, refusals);
     this.#requests = new Background(options.log);
-    // Node would drop further headers silently. Their size is limited instead.
-    server.maxHeadersCount = 0;
-    // This leaves room for the handshakes of connections that will replace idle ones.
-    server.maxConnections = Math.ceil(connectionsMax * 1.25);
-    server.on('connection', (socket: Socket) => {
-      this.#sockets.add(socket);
-      socket.once('close', () => this.#sockets.delete(socket));
-    });
-    server.on(options.tls === undefined ? 'connection' : 'secureConnection', (socket: Socket) => this.#connections.add(socket));
-    server.on('request', (request, response) => this.#accept(request, response, false));
-    server.on('checkContinue', (request, response) => this.#accept(request, response, true));
+    const plain = tls === undefined;
+    this.#tcp = createServer({ noDelay: true, allowHalfOpen: plain, pauseOnConnect: !plain }, (socket) => this.#connect(socket));
+    tls?.on('secureConnection', (socket: TLSSocket) => this.#secure(socket)).on('tlsClientError', (_, socket) => socket.destroy());
+    // Node drops further headers silently. It keeps one too many, so that the dispatcher can refuse the request.
+    this.#http.maxHeadersCount = HEADERS_MAX + 1;
+    this.#http.on('request', (request, response) => this.#accept(request, response, false));
+    this.#http.on('checkContinue', (request, response) => this.#accept(request, response, true));
     // AWS ignores other expectations.
-    server.on('checkExpectation', (request, response) => this.#accept(request, response, false));
-    server.on('clientError', (error: NodeJS.ErrnoException, socket: Socket) => this.#refuse(socket, error.code));
+    this.#http.on('checkExpectation', (request, response) => this.#accept(request, response, false));
+    this.#http.on('clientError', (error: NodeJS.ErrnoException, socket: Socket) => this.#refuse(socket, error.code ?? ''));
+  }
+
+  get load(): Load {
+    return { connections: this.#connections.count, requests: this.#admission.inFlight, refusals: { ...this.#admission.refusals } };
   }
 
   async listen(): Promise<void> {
     const { host, port, tls, log } = this.options;
     const name = isIPv6(host) ? `[${host}]` : host;
     try {
-      await once(this.server.listen({ host, port, backlog: CONNECTIONS_MAX }), 'listening');
+      await once(this.#tcp.listen({ host, port, backlog: BACKLOG }), 'listening');
     } catch (error) {
       await this.close();
       const { code, message } = asOperatingError(error);
       const reason = code === 'EADDRINUSE' ? 'the address is already in use' : message;
       throw new OperatingError(code, `cannot listen on ${name}:${port}: ${reason}`, { cause: error });
     }
-    this.server.on('error', (error) => log('warn', `the S3 server could not accept a connection: ${error.message}`));
-    this.url = `${tls === undefined ? 'http' : 'https'}://${name}:${(this.server.address() as AddressInfo).port}`;
+    this.#tcp.on('error', (error) => log('warn', `the S3 server could not accept a connection: ${error.message}`));
+    this.url = `${tls === undefined ? 'http' : 'https'}://${name}:${(this.#tcp.address() as AddressInfo).port}`;
   }
 
   close(): Promise<void> {
     return (this.#closed ??= this.#close());
   }
 
+  #connect(socket: Socket): void {
+    // A socket that was reset while it waited to be accepted has no address.
+    if (socket.remoteAddress === undefined) {
+      socket.destroy();
+      return;
+    }
+    const address = plainAddress(socket.remoteAddress);
+    const connection = this.#connections.add(socket, { address, group: addressGroup(address), isProxy: this.#proxies.has(address) });
+    if (connection === undefined) return;
+    if (this.tls === undefined) serveHttp(this.#http, connection);
+    else this.#shakeHands(this.tls, connection);
+  }
+
+  #shakeHands(tls: TlsServer, connection: Connection): void {
+    const { socket, peer } = connection;
+    const { failures } = this.#admission;
+    const ends = endsOf(socket);
+    const start = (): void => {
+      if (connection.closed) return;
+      this.#handshakes.set(ends, connection);
+      tls.emit('connection', socket);
+    };
+    const delayMs = peer.isProxy ? 0 : failures.handshakeDelayMs(peer.group);
+    const cancel = delayMs > 0 ? this.options.clock.after(delayMs, start) : undefined;
+    socket.on('error', () => connection.close());
+    socket.on('close', () => {
+      cancel?.();
+      if (this.#handshakes.get(ends) === connection) this.#handshakes.delete(ends);
+      if (!connection.served && !connection.verified && !peer.isProxy) failures.count(peer.group);
+    });
+    if (cancel === undefined) start();
+  }
+
+  #secure(socket: TLSSocket): void {
+    const ends = endsOf(socket);
+    const connection = this.#handshakes.get(ends);
+    this.#handshakes.delete(ends);
+    if (connection === undefined || connection.closed) {
+      socket.destroy();
+      return;
+    }
+    // Each renegotiation would be a handshake outside the budget.
+    socket.disableRenegotiation();
+    this.#connections.secure(connection, socket);
+    serveHttp(this.#http, connection);
+  }
+
   #accept(request: IncomingMessage, response: ServerResponse, awaitsContinue: boolean): void {
     const connection = this.#connections.get(request.socket);
     if (connection === undefined) request.socket.destroy();
-    else this.#requests.track(connection.serve(() => this.dispatcher.dispatch(connection, request, response, awaitsContinue)));
+    else this.#requests.track(connection.serve(request, () => this.#dispatcher.dispatch(connection, request, response, awaitsContinue)));
   }
 
   /** Handles a failed connection, or bytes that Node's parser refuses. */
-  #refuse(socket: Socket, code: string | undefined): void {
+  #refuse(socket: Socket, code: string): void {
     const connection = this.#connections.get(socket);
-    if (connection === undefined || code?.startsWith('HPE_') !== true) socket.destroy();
-    else if (connection.idleLeftMs === Infinity) {
-      connection.unparsable = true;
-      connection.wake();
+    if (connection === undefined || !code.startsWith('HPE_')) {
+      socket.destroy();
+      return;
     }
-    // The connection stays until the client closes it or the idle timeout does, so that the client can read the response.
-    else if (socket.writable) socket.end(unparsableResponse(code));
+    // Node leaves the socket open if the client closes it in the middle of a request.
+    if (connection.inputIgnored && socket.readableEnded) connection.close();
+    const answers = !connection.inUse && !connection.inputIgnored;
+    connection.ignoreInput();
+    if (!answers) return;
+    const answer = async (): Promise<void> => {
+      const error = unparsableError(code);
+      await new Ticket(this.#admission, connection).refuse(error);
+      // The connection stays until the client closes it or a timeout does, so that the client can read the response.
+      if (socket.writable) socket.end(badRequestResponse(error));
+    };
+    this.#requests.track(connection.serve(undefined, answer));
   }
 
   async #close(): Promise<void> {
-    const closeAll = (): void => {
-      this.#connections.closeAll();
-      for (const socket of this.#sockets) socket.destroy();
-    };
-    this.dispatcher.closing = true;
-    // Node's own version would also close a connection whose response is complete but not yet sent.
-    this.server.closeIdleConnections = () => this.#connections.closeIdle();
-    this.server.close();
+    const closeAll = (): void => this.#connections.closeAll();
+    this.#dispatcher.closing = true;
+    this.#tcp.close();
+    this.#connections.closeIdle();
     const cancel = this.options.clock.after(CLOSE_GRACE_MS, closeAll);
     await this.#requests.idle();
     cancel();
@@ -126,8 +213,8 @@ class Listener implements S3Server {
 
 /** The server closes `hasher` when it ends. @throws OperatingError if the certificate or the address cannot be used */
 export async function listen(options: S3ServerOptions, hasher: Hasher, handler: Handler): Promise<S3Server> {
-  const [server, stopReloading] = await createHttpServer(options);
-  const listener = new Listener(options, server, new Dispatcher(options, hasher, handler), () => {
+  const [tls, stopReloading] = await createTlsServer(options);
+  const listener = new Listener(options, tls, { hasher, handler }, () => {
     stopReloading?.();
     return hasher.close();
   });

@@ -1,14 +1,14 @@
 /** Writes the response to one request. */
 import { Buffer } from 'node:buffer';
 import type { ServerResponse } from 'node:http';
-import type { Clock } from '../../../base/async/clock.js';
 import { OperatingError } from '../../../base/errors.js';
 import type { S3Response } from '../api/exchange.js';
 import type { S3Error } from '../protocol/errors.js';
-import { STALL_MS, WRITE_SLICE_BYTES, WRITE_YIELD_BYTES } from '../protocol/limits.js';
+import { STALL_MS, WRITE_SLICE_BYTES } from '../protocol/limits.js';
 import { XML_DECLARATION, element, group } from '../protocol/xml.js';
-import type { Connection } from './connections.js';
+import type { Connection } from './connection.js';
 import type { Incoming } from './incoming.js';
+import type { Ticket } from './ticket.js';
 
 const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
 const HEADER_VALUE = /^[\t\x20-\x7e\x80-\xff]*$/;
@@ -28,9 +28,10 @@ export class Outgoing {
 
   constructor(
     private readonly connection: Connection,
+    private readonly ticket: Pick<Ticket, 'sent'>,
     private readonly incoming: Incoming,
     private readonly response: ServerResponse,
-    private readonly server: { readonly clock: Clock; readonly closing: boolean },
+    private readonly server: { readonly closing: boolean },
   ) {}
 
   get started(): boolean {
@@ -44,6 +45,7 @@ export class Outgoing {
   /** Returns when the response is sent or the connection is closed. @throws what `answer.content` throws */
   async send(answer: S3Response): Promise<void> {
     const { content, xml } = answer;
+    this.connection.allow(STALL_MS);
     if (content !== undefined && this.response.req.method !== 'HEAD') {
       await this.#sendContent(answer, content);
       return;
@@ -56,14 +58,12 @@ export class Outgoing {
   async #sendContent(answer: S3Response, content: NonNullable<S3Response['content']>): Promise<void> {
     let piece = await content.next();
     let left = this.#writeHead(answer, undefined);
-    let sinceYield = 0;
     for (; piece.done !== true && piece.value.length < left; piece = await content.next()) {
       await this.#write(piece.value);
       if (this.connection.closed) return;
       left -= piece.value.length;
-      if ((sinceYield += piece.value.length) < WRITE_YIELD_BYTES) continue;
-      sinceYield = 0;
-      await this.server.clock.yield();
+      // Neither a hole in a file nor a fast client makes this loop wait.
+      await this.ticket.sent(piece.value.length);
     }
     const last = piece.done === true ? undefined : piece.value;
     if ((last?.length ?? 0) !== left) throw new OperatingError('EIO', 'the content does not have the announced length');
@@ -109,7 +109,7 @@ export class Outgoing {
     }
   }
 
-  /** Waits until the kernel has the bytes that `write` sends, and closes the connection if the client stalls. Returns whether it has them. */
+  /** Returns whether the kernel has taken the bytes that `write` sends. It closes the connection if the client is too slow. */
   async #complete(bytes: number, write: (done: () => void) => void): Promise<boolean> {
     const { connection } = this;
     if (connection.closed) return false;
@@ -120,8 +120,9 @@ export class Outgoing {
       state.sent = !connection.socket.destroyed && connection.socket.errored === null;
       connection.wake();
     });
-    while (!state.done && !connection.closed) if (await connection.wait(STALL_MS)) connection.socket.destroy();
+    while (!state.done && !connection.closed) if (await connection.wait()) connection.close();
     if (state.sent) this.sentBytes += bytes;
+    connection.progress(bytes);
     return state.sent;
   }
 }

@@ -101,11 +101,14 @@ export class S3Error extends OperatingError {
     detail: S3ErrorDetail = {},
   ) {
     const [status, standard] = CODES[s3Code];
-    // An ENOENT has no stack trace, which keeps the frequent NoSuchKey cheap.
+    // The stack trace is most of the cost of a refusal, and only a failure of the server needs one.
+    const { stackTraceLimit } = Error;
+    if (status !== 500) Error.stackTraceLimit = 0;
     super(status === 404 ? 'ENOENT' : status < 500 ? 'EINVAL' : 'EIO', message ?? standard, { cause: detail.cause });
+    Error.stackTraceLimit = stackTraceLimit;
     this.status = status;
     this.fields = detail.fields ?? {};
-    this.headers = detail.headers ?? {};
+    this.headers = detail.headers ?? (s3Code === 'SlowDown' ? { 'Retry-After': 1 } : {});
   }
 }
 

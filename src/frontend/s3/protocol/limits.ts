@@ -16,10 +16,30 @@ export const BUFFERED_BYTES_MAX = 32 * MiB;
 
 /** The request line and the headers together. A long key, a copy source, tags and metadata need about 16 KiB when they are encoded. */
 export const HEADER_BYTES_MAX = 32 * KiB;
-/** The most open connections. At this limit a new one replaces the one that has been idle longest. Each costs a file descriptor. */
-export const CONNECTIONS_MAX = 1024;
-/** Connections take at most this share of the process's file descriptors, so that the disks keep theirs. */
+/** The headers of one request. A short one takes many times its length in memory. AWS allows 8 KB of headers in all. */
+export const HEADERS_MAX = 256;
+/** The connections that wait in the kernel to be accepted. This is Linux's default maximum. */
+export const BACKLOG = 4096;
+/** Connections may take this share of the process's file descriptors, and more if that leaves OTHER_DESCRIPTORS to the disks. */
 export const CONNECTIONS_DESCRIPTOR_SHARE = 1 / 4;
+export const OTHER_DESCRIPTORS = 10_000;
+/** A new connection has this long to send its first request before it can be evicted like any other without a verified signature. */
+export const NEWCOMER_MS = 3000;
+/** New connections evict each other only if there are at least this many, so each has the time of this many accepts. */
+export const NEWCOMERS_MIN = 64;
+/** A connection without a verified signature may hold this much in unfinished headers, queued requests and form fields. */
+export const UNVERIFIED_BYTES_FREE = 4 * KiB;
+/** Those that hold more share this much. Beyond it, the one that has held its memory longest is closed. */
+export const UNVERIFIED_BYTES_MAX = 24 * MiB;
+/** Estimates of the memory that a header, a queued request and the parser of a form take besides their bytes. */
+export const HEADER_LINE_OVERHEAD_BYTES = 64;
+export const PIPELINED_REQUEST_BYTES = 2 * KiB;
+export const COLLECTED_BODY_OVERHEAD_BYTES = 32 * KiB;
+/** Such a connection's bytes are parsed in slices of these sizes. A slice of headers holds at most about 60 requests. */
+export const HEADER_SLICE_BYTES = 1 * KiB;
+export const BODY_SLICE_BYTES = 8 * KiB;
+/** The server stops reading a connection when it has ignored this much. */
+export const IGNORED_BYTES_MAX = 128 * KiB;
 /** The most requests that a client may pipeline on one connection. They are served one at a time. */
 export const PIPELINED_MAX = 16;
 /** The server stops reading a connection when this much of a body waits for its operation. */
@@ -28,18 +48,23 @@ export const BODY_QUEUE_BYTES = 128 * KiB;
 export const BODY_YIELD_PIECES = 256;
 /** A response is written in slices of this size, and each slice counts as progress. */
 export const WRITE_SLICE_BYTES = 256 * KiB;
-/** A response lets other work run after this many bytes, since neither a hole in a file nor a fast client makes it wait. */
-export const WRITE_YIELD_BYTES = 4 * MiB;
 /** After an early response, a connection stays open if the body is at most this long. Otherwise a new connection is cheaper. */
 export const DISCARD_BYTES_MAX = 1 * MiB;
 
 /** The timeouts below are checked at this interval, so that a request needs no timer of its own. */
 export const TIMEOUT_CHECK_MS = 5000;
-/** The time for the next request's headers to arrive. It exceeds the 90 s after which common clients drop an idle connection. */
+/** A check pauses after this many timeouts, which take a fraction of a millisecond. */
+export const TIMEOUTS_AT_A_TIME = 4;
+export const TIMEOUTS_PAUSE_MS = 5;
+/** The time for a new connection's first byte. */
+export const FIRST_BYTE_MS = 10_000;
+/** The time from the first byte to the end of a TLS handshake or of the headers, and then for a body that precedes its signature. */
+export const HEADERS_MS = 20_000;
+/** The time for the next request to begin. It exceeds the 90 s after which common clients drop an idle connection. */
 export const IDLE_MS = 120_000;
-/** The time for a TLS handshake. */
-export const HANDSHAKE_MS = 20_000;
-/** The time for which a client may send nothing of a body, or accept no slice of a response. */
+/** The slowest body or response. An uplink of 1 Mbit/s gives this to each of 256 connections. */
+export const TRANSFER_BYTES_PER_SECOND_MIN = 480;
+/** The time by which a client may fall behind that rate. */
 export const STALL_MS = 120_000;
 /** The time for which the server discards a refused body. Closing at once would reset the connection before the client reads the error. */
 export const DISCARD_MS = 30_000;

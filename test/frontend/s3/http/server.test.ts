@@ -1,12 +1,9 @@
 /** Tests the HTTP behaviour of the S3 server: early errors, timeouts, disconnects, odd requests and shutdown. */
 import t from 'tap';
-import { Socket } from 'node:net';
 import { seededRandom } from '../../../../src/base/async/clock.js';
 import { OperatingError } from '../../../../src/base/errors.js';
 import type { Handler } from '../../../../src/frontend/s3/api/exchange.js';
-import { Connections } from '../../../../src/frontend/s3/http/connections.js';
-import { CLOSE_GRACE_MS, IDLE_MS, STALL_MS, TIMEOUT_CHECK_MS } from '../../../../src/frontend/s3/protocol/limits.js';
-import { ManualClock } from '../../../disk/manual-clock.js';
+import { CLOSE_GRACE_MS, IDLE_MS, STALL_MS, TIMEOUT_CHECK_MS, TRANSFER_BYTES_PER_SECOND_MIN } from '../../../../src/frontend/s3/protocol/limits.js';
 import { ServerRig, mutate, until } from '../server-rig.js';
 
 const MiB = 1 << 20;
@@ -130,11 +127,12 @@ t.test('with counting operations', async (t) => {
 
   await t.test('a slow upload continues, and a stalled one ends', async (t) => {
     const [slow, silent] = [await rig.connect(), await rig.connect()];
+    const enough = Buffer.alloc((TRANSFER_BYTES_PER_SECOND_MIN * STALL_MS) / 1000);
     silent.socket.write('GET / HT');
-    slow.socket.write(rig.head('PUT', '/b/k', { 'content-length': '10' }));
+    slow.socket.write(rig.head('PUT', '/b/k', { 'content-length': '1000000' }));
     for (let sent = 1; sent <= 4; sent++) {
-      slow.socket.write('x');
-      await until(() => seen.received === sent);
+      slow.socket.write(enough);
+      await until(() => seen.received === sent * enough.length);
       await rig.clock.advance(STALL_MS - TIMEOUT_CHECK_MS);
     }
     await silent.closed;
@@ -187,17 +185,4 @@ t.test('with counting operations', async (t) => {
     t.equal(seen.open, 0);
     await t.rejects(rig.connect(), { code: 'ECONNREFUSED' });
   });
-});
-
-t.test('at the limit, a new connection replaces an idle one or is closed', async (t) => {
-  const connections = new Connections(new ManualClock(), 2);
-  const sockets = [new Socket(), new Socket(), new Socket(), new Socket()];
-  for (const [at, socket] of sockets.entries()) {
-    connections.add(socket);
-    if (at !== 1) void connections.get(socket)?.serve(() => new Promise(() => undefined));
-  }
-  t.strictSame(
-    sockets.map(({ destroyed }) => destroyed),
-    [false, true, false, true],
-  );
 });

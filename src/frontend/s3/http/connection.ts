@@ -1,0 +1,225 @@
+/**
+ * The state of one connection, and its timeouts. No timeout runs while the server itself works, so a transfer that makes progress may take
+ * any time.
+ */
+import type { Buffer } from 'node:buffer';
+import type { IncomingMessage } from 'node:http';
+import type { Socket } from 'node:net';
+import type { TLSSocket } from 'node:tls';
+import type { Client } from '../api/caller.js';
+import {
+  FIRST_BYTE_MS,
+  HEADERS_MS,
+  IDLE_MS,
+  IGNORED_BYTES_MAX,
+  PIPELINED_MAX,
+  PIPELINED_REQUEST_BYTES,
+  STALL_MS,
+  TIMEOUT_CHECK_MS,
+  TRANSFER_BYTES_PER_SECOND_MIN,
+} from '../protocol/limits.js';
+
+/** The other end of a connection. */
+export interface Peer {
+  readonly address: string;
+  /** The name under which the address is counted. */
+  readonly group: string;
+  readonly isProxy: boolean;
+}
+
+/** What a connection reports to the table of all connections. */
+export interface Registry {
+  /** `standing` may have changed. */
+  classify(connection: Connection): void;
+  /** `unverifiedBytes` may have changed. The call may close the connection. */
+  weigh(connection: Connection): void;
+  /** Counts the connection toward a key. Returns false if the key has too many. */
+  assign(connection: Connection, key: string): boolean;
+}
+
+/**
+ * `busy`: it serves a request with a verified signature. `idle`: it has served one or is a trusted proxy's, and waits for the next.
+ * All others are `new` for their first seconds, and then `unverified`.
+ */
+export type Standing = 'new' | 'unverified' | 'idle' | 'busy';
+
+export class Connection {
+  /** With TLS, this is the TCP socket until the handshake has ended. */
+  socket: Socket;
+  /** The peer as a client. */
+  client: Client;
+  young = true;
+  /** True once any request had a verified signature. */
+  verified = false;
+  /** True once any request was within its limits, and was not refused for its signature or its lack of one. */
+  served = false;
+  /** True once the server has stopped parsing what the client sends. */
+  inputIgnored = false;
+  /** True if the connection ends with the current response. */
+  ending = false;
+  /** True while the current request's body is passed on or dropped as it arrives. Before that, it is collected in memory. */
+  streaming = false;
+  #busy = false;
+  /** The requests that are being served or are queued. */
+  #requests = 0;
+  #last: Promise<void> | undefined;
+  #newest: IncomingMessage | undefined;
+  /** The memory that was ever charged, and the part of it that belongs to finished requests. */
+  #chargedBytes = 0;
+  #freedBytes = 0;
+  /** The time for which the client may keep the server waiting. It is counted down, so a stopped process does not time its clients out. */
+  #leftMs = FIRST_BYTE_MS;
+  /** What the socket had read when the connection became idle, or Infinity once the next request has begun. */
+  #idleAtBytes = 0;
+  #wake: ((timedOut: boolean) => void) | undefined;
+
+  constructor(
+    private readonly tcp: Socket,
+    readonly peer: Peer,
+    private readonly registry: Registry,
+  ) {
+    this.socket = tcp;
+    this.client = { address: peer.address, secure: false };
+  }
+
+  get closed(): boolean {
+    return this.socket.destroyed || this.tcp.destroyed;
+  }
+
+  get inUse(): boolean {
+    return this.#requests > 0;
+  }
+
+  get standing(): Standing {
+    if (this.#busy) return 'busy';
+    if (this.inputIgnored) return 'unverified';
+    if (this.#requests === 0 && (this.verified || this.peer.isProxy)) return 'idle';
+    return this.young ? 'new' : 'unverified';
+  }
+
+  /** An estimate of the memory that the client occupies without having shown a key. */
+  get unverifiedBytes(): number {
+    return this.verified ? 0 : this.#chargedBytes - this.#freedBytes;
+  }
+
+  /** True if the next bytes belong to a body that is not collected in memory. */
+  get inStreamedBody(): boolean {
+    return this.streaming && this.#requests === 1 && this.#newest?.complete === false;
+  }
+
+  close(): void {
+    this.socket.destroy();
+    this.tcp.destroy();
+  }
+
+  /** Continues on the socket of a finished handshake. */
+  secure(socket: TLSSocket): void {
+    this.socket = socket;
+    this.client = { address: this.peer.address, secure: true, tlsVersion: socket.getProtocol()?.replace('TLSv', '') };
+    this.#awaitRequest(FIRST_BYTE_MS);
+  }
+
+  charge(bytes: number): void {
+    this.#chargedBytes += bytes;
+    this.registry.weigh(this);
+  }
+
+  /** Notes that the current request has a verified signature. The connection is not evicted until the request ends. */
+  verify(key: string): void {
+    const first = !this.verified;
+    this.verified = this.#busy = true;
+    if (first) this.registry.weigh(this);
+    this.registry.classify(this);
+    if (!this.registry.assign(this, key)) this.ending = true;
+  }
+
+  /** Parses nothing more, and ends the connection with the current response. A little is still read, to notice that the client closes. */
+  ignoreInput(): void {
+    if (this.inputIgnored) return;
+    this.inputIgnored = this.ending = true;
+    let bytes = 0;
+    this.socket.removeAllListeners('data').on('data', ({ length }: Buffer) => {
+      if ((bytes += length) > IGNORED_BYTES_MAX) this.socket.pause();
+    });
+    this.registry.classify(this);
+    this.wake();
+  }
+
+  /** Serves a request after the earlier ones of this connection. */
+  serve(request: IncomingMessage | undefined, work: () => Promise<void>): Promise<void> {
+    this.#newest = request;
+    if (this.#requests > 0) this.charge(PIPELINED_REQUEST_BYTES);
+    if (this.#requests > PIPELINED_MAX) {
+      // The first request has yet to pay for its failure. If the connection closed now, a flood would send the next batch at once.
+      if (this.verified) this.close();
+      else this.ignoreInput();
+      return Promise.resolve();
+    }
+    const chargedBytes = this.#chargedBytes;
+    const queued = this.#requests++ > 0;
+    const run = async (): Promise<void> => {
+      this.#leftMs = HEADERS_MS;
+      try {
+        if (this.closed || (queued && this.ending)) return;
+        const done = work();
+        this.registry.classify(this);
+        await done;
+      } finally {
+        this.#finish(chargedBytes);
+      }
+    };
+    this.#last = queued && this.#last !== undefined ? this.#last.then(run) : run();
+    return this.#last;
+  }
+
+  /** Sets the time for which the following calls of `wait` may wait in total. */
+  allow(limitMs: number): void {
+    this.#leftMs = limitMs;
+  }
+
+  /** Extends that time for bytes that were transferred. A client below the minimum rate uses it up sooner or later. */
+  progress(bytes: number): void {
+    this.#leftMs = Math.min(this.#leftMs + (1000 * bytes) / TRANSFER_BYTES_PER_SECOND_MIN, STALL_MS);
+  }
+
+  /** Waits until `wake` is called or the connection closes. Returns true if the time has run out instead. There is one waiter at a time. */
+  wait(): Promise<boolean> {
+    if (this.closed) return Promise.resolve(false);
+    return new Promise((resolve) => (this.#wake = resolve));
+  }
+
+  wake(timedOut = false): void {
+    const wake = this.#wake;
+    this.#wake = undefined;
+    wake?.(timedOut);
+  }
+
+  /** Returns true if the connection has timed out. */
+  countDown(): boolean {
+    if (this.#requests > 0 && this.#wake === undefined) return false;
+    if (this.#requests === 0 && this.socket.bytesRead > this.#idleAtBytes) [this.#leftMs, this.#idleAtBytes] = [HEADERS_MS, Infinity];
+    if ((this.#leftMs -= TIMEOUT_CHECK_MS) >= 0) return false;
+    if (this.#wake === undefined) this.close();
+    else this.wake(true);
+    return true;
+  }
+
+  #finish(chargedBytes: number): void {
+    this.#busy = this.streaming = false;
+    this.#freedBytes = chargedBytes;
+    if (--this.#requests === 0) {
+      this.#newest = undefined;
+      this.#awaitRequest(this.ending ? FIRST_BYTE_MS : IDLE_MS);
+      // The last response may have promised to keep the connection open.
+      if (this.ending && this.socket.writable) this.socket.end();
+    }
+    if (!this.verified) this.registry.weigh(this);
+    // A verified client's next request may be queued already.
+    if (this.#requests === 0 || !this.verified) this.registry.classify(this);
+  }
+
+  #awaitRequest(limitMs: number): void {
+    this.#leftMs = limitMs;
+    this.#idleAtBytes = this.socket.bytesRead;
+  }
+}

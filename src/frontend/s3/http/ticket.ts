@@ -1,0 +1,109 @@
+/** Takes one request through the limits on load: its admission, its place in the queues, and the price of its failure. */
+import type { S3Request } from '../api/exchange.js';
+import { ANONYMOUS, type Admission } from '../overload/admission.js';
+import { BYTES_PER_START, DISCARD_BYTES_PER_FAILURE, DISCARD_PIECE_BYTES_MIN, FAILURE_DELAY_MS_MAX, QUEUE_MS } from '../overload/limits.js';
+import type { Slots } from '../overload/slots.js';
+import { S3Error, type S3ErrorCode } from '../protocol/errors.js';
+import { STALL_MS } from '../protocol/limits.js';
+import type { Connection } from './connection.js';
+
+/** An anonymous client gets these in the normal use of a public bucket. */
+const ORDINARY: ReadonlySet<S3ErrorCode> = new Set(['NoSuchKey', 'NoSuchVersion', 'PreconditionFailed', 'InvalidRange']);
+
+export class Ticket {
+  /** The name under which the client's address is counted. It must not change after `admit`. */
+  group: string;
+  #key = ANONYMOUS;
+  #admitted = false;
+  #slots: Slots | undefined;
+
+  constructor(
+    private readonly admission: Admission,
+    private readonly connection: Connection,
+  ) {
+    this.group = connection.peer.group;
+  }
+
+  /**
+   * Admits a request whose signature was verified or that has none. It returns a promise if the request has to wait.
+   * @param bytes the length of the body, or Infinity
+   * @throws S3Error SlowDown
+   */
+  admit(keyId: string | undefined, request: Pick<S3Request, 'method' | 'key' | 'query'>, bytes: number): Promise<void> | undefined {
+    const { admission, connection } = this;
+    if (keyId !== undefined) connection.verify((this.#key = keyId));
+    admission.enter(this.group, this.#key);
+    this.#admitted = connection.streaming = true;
+    connection.allow(STALL_MS);
+    const slots = admission.slotsFor(request, bytes);
+    return slots === undefined ? admission.scheduler.take(this.#key) : this.#takeSlot(slots);
+  }
+
+  /** Lets other clients and the mount run if this one has had its share of the tick. */
+  sent(bytes: number): Promise<void> | undefined {
+    return this.admission.scheduler.take(this.#key, bytes / BYTES_PER_START);
+  }
+
+  /** Counts a discarded piece of the body. Returns false if the rest should not be read. */
+  discarded(bytes: number): boolean {
+    if (this.#key !== ANONYMOUS) return true;
+    return this.admission.failures.count(this.group, Math.max(bytes, DISCARD_PIECE_BYTES_MIN) / DISCARD_BYTES_PER_FAILURE) === 0;
+  }
+
+  /** Waits until a failure may be answered, and returns the error to answer with. */
+  async refuse(error: S3Error): Promise<S3Error> {
+    const { admission, connection } = this;
+    if (this.#key !== ANONYMOUS) {
+      if (!this.#admitted) await admission.scheduler.take(this.#key);
+      return error;
+    }
+    if (this.#admitted && ORDINARY.has(error.s3Code)) return error;
+    this.#leave();
+    const delayMs = admission.failures.count(this.group);
+    if (delayMs === 0) return error;
+    connection.ignoreInput();
+    const state = { due: false };
+    const cancel = admission.clock.after(delayMs, () => {
+      state.due = true;
+      connection.wake();
+    });
+    await this.#until(() => state.due, Infinity);
+    cancel();
+    return delayMs < FAILURE_DELAY_MS_MAX ? error : new S3Error('SlowDown');
+  }
+
+  /** The caller calls this in any case, after the response. */
+  end(): void {
+    if (this.#admitted) this.connection.served = true;
+    this.#leave();
+  }
+
+  #leave(): void {
+    if (this.#admitted) this.admission.leave(this.group, this.#key);
+    this.#slots?.release(this.#key);
+    this.#admitted = false;
+    this.#slots = undefined;
+  }
+
+  async #takeSlot(slots: Slots): Promise<void> {
+    const granted = (): void => {
+      this.#slots = slots;
+      this.connection.wake();
+    };
+    slots.request(this.#key, granted);
+    await this.#until(() => this.#slots !== undefined, QUEUE_MS);
+    if (this.#slots === undefined) {
+      slots.cancel(this.#key, granted);
+      throw new S3Error('SlowDown');
+    }
+    await this.admission.scheduler.take(this.#key);
+  }
+
+  /** Also returns when the connection has closed or the time has passed. */
+  async #until(condition: () => boolean, limitMs: number): Promise<void> {
+    const { connection } = this;
+    connection.allow(limitMs);
+    while (!condition() && !connection.closed) if (await connection.wait()) break;
+    connection.allow(STALL_MS);
+  }
+}

@@ -1,0 +1,136 @@
+/** Decides whether a request may start, by the requests in flight and the rate of its address, of its key and of the server. */
+import type { Clock } from '../../../base/async/clock.js';
+import { DRAFTS_MAX } from '../../../namespace/limits.js';
+import type { S3Request } from '../api/exchange.js';
+import type { LimitName, Limits, Refusals } from '../api/load.js';
+import { S3Error } from '../protocol/errors.js';
+import { Failures } from './failures.js';
+import {
+  ANONYMOUS_ADDRESS_SHARE,
+  BURST_MS,
+  DOCUMENTS_KEY_SHARE,
+  DOCUMENTS_MAX,
+  LARGE_DOCUMENT_BYTES,
+  LARGE_UPLOAD_BYTES,
+  UPLOADS_KEY_SHARE,
+} from './limits.js';
+import { Rate } from './rate.js';
+import { Scheduler } from './scheduler.js';
+import { Slots } from './slots.js';
+
+/** All anonymous requests share this name in the place of an access key. */
+export const ANONYMOUS = '';
+
+/** With one of these parameters, a PUT of an object carries XML. */
+const OBJECT_SETTINGS = ['tagging', 'acl', 'retention', 'legal-hold'];
+
+type Limit = readonly [name: LimitName, value: number];
+
+/** The requests in flight and the rate that each name may have. */
+class Allowance {
+  readonly inFlight = new Map<string, number>();
+  readonly #rate: Rate;
+
+  constructor(
+    private readonly requestsLimit: Limit,
+    private readonly rateLimit: Limit,
+  ) {
+    this.#rate = new Rate(rateLimit[1], BURST_MS);
+  }
+
+  /** Returns the limit that another request would exceed, if any. */
+  exceeded(name: string, nowMs: number): LimitName | undefined {
+    if ((this.inFlight.get(name) ?? 0) >= this.requestsLimit[1]) return this.requestsLimit[0];
+    return this.#rate.waitMs(name, nowMs) > 0 ? this.rateLimit[0] : undefined;
+  }
+
+  enter(name: string, nowMs: number): void {
+    this.inFlight.set(name, (this.inFlight.get(name) ?? 0) + 1);
+    this.#rate.spend(name, nowMs);
+  }
+
+  leave(name: string): void {
+    const count = (this.inFlight.get(name) ?? 0) - 1;
+    if (count > 0) this.inFlight.set(name, count);
+    else this.inFlight.delete(name);
+  }
+}
+
+interface Allowances {
+  readonly address: Allowance;
+  readonly key: Allowance;
+}
+
+export class Admission {
+  readonly failures: Failures;
+  readonly scheduler: Scheduler;
+  readonly #total: Allowance;
+  readonly #signed: Allowances;
+  /** These are separate, so that anonymous requests cannot use up the allowance of a client at the same address. */
+  readonly #anonymous: Allowances;
+  readonly #uploads = new Slots(DRAFTS_MAX, UPLOADS_KEY_SHARE);
+  readonly #documents = new Slots(DOCUMENTS_MAX, DOCUMENTS_KEY_SHARE);
+
+  constructor(
+    limits: Limits,
+    readonly refusals: Refusals,
+    readonly clock: Clock,
+  ) {
+    const limit = (name: LimitName): Limit => [name, limits[name]];
+    const anonymousAddress = (kind: 'requests' | 'rate'): Limit => {
+      const share = Math.ceil(limits[`anonymous_${kind}`] * ANONYMOUS_ADDRESS_SHARE);
+      return share < limits[`address_${kind}`] ? [`anonymous_${kind}`, share] : limit(`address_${kind}`);
+    };
+    this.failures = new Failures(limits, refusals, clock);
+    this.scheduler = new Scheduler(clock);
+    this.#total = new Allowance(limit('requests'), limit('rate'));
+    this.#signed = {
+      address: new Allowance(limit('address_requests'), limit('address_rate')),
+      key: new Allowance(limit('key_requests'), limit('key_rate')),
+    };
+    this.#anonymous = {
+      address: new Allowance(anonymousAddress('requests'), anonymousAddress('rate')),
+      key: new Allowance(limit('anonymous_requests'), limit('anonymous_rate')),
+    };
+  }
+
+  get inFlight(): number {
+    return this.#total.inFlight.get('') ?? 0;
+  }
+
+  /**
+   * Counts a request until `leave` is called. A refused request counts in no allowance.
+   * @param key the access key whose signature was verified, or ANONYMOUS
+   * @throws S3Error SlowDown
+   */
+  enter(group: string, key: string): void {
+    const nowMs = this.clock.monotonicMs();
+    const own = key === ANONYMOUS ? this.#anonymous : this.#signed;
+    const exceeded = own.key.exceeded(key, nowMs) ?? own.address.exceeded(group, nowMs) ?? this.#total.exceeded('', nowMs);
+    if (exceeded !== undefined) {
+      this.refusals[exceeded]++;
+      throw new S3Error('SlowDown');
+    }
+    own.key.enter(key, nowMs);
+    own.address.enter(group, nowMs);
+    this.#total.enter('', nowMs);
+  }
+
+  leave(group: string, key: string): void {
+    const own = key === ANONYMOUS ? this.#anonymous : this.#signed;
+    own.key.leave(key);
+    own.address.leave(group);
+    this.#total.leave('');
+  }
+
+  /**
+   * Returns the slots of which a request needs one because it takes much memory.
+   * @param bytes the length of its body, or Infinity
+   */
+  slotsFor({ method, key, query }: Pick<S3Request, 'method' | 'key' | 'query'>, bytes: number): Slots | undefined {
+    if (method === 'GET') return key === '' || query.has('uploadId') ? this.#documents : undefined;
+    if (method === 'PUT' && key !== '' && !OBJECT_SETTINGS.some((name) => query.has(name)))
+      return bytes >= LARGE_UPLOAD_BYTES ? this.#uploads : undefined;
+    return bytes > LARGE_DOCUMENT_BYTES || query.has('delete') ? this.#documents : undefined;
+  }
+}

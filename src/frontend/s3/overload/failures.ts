@@ -1,0 +1,39 @@
+/**
+ * The budget for work that ends without a verified signature. A signature is always checked, so a flood cannot lock out a client at its
+ * address. Only the answer to a failure is delayed, which slows down a flood that waits for its answers.
+ */
+import type { Clock } from '../../../base/async/clock.js';
+import type { Limits, Refusals } from '../api/load.js';
+import { FAILURE_BURST_MS, FAILURE_DELAY_MS_MAX, HANDSHAKE_DELAY_MS_MAX } from './limits.js';
+import { Rate } from './rate.js';
+
+export class Failures {
+  readonly #byAddress: Rate;
+  readonly #total: Rate;
+
+  constructor(
+    limits: Limits,
+    private readonly refusals: Refusals,
+    private readonly clock: Pick<Clock, 'monotonicMs'>,
+  ) {
+    this.#byAddress = new Rate(limits.address_failures, FAILURE_BURST_MS);
+    this.#total = new Rate(limits.failures, FAILURE_BURST_MS);
+  }
+
+  /** Counts failures of an address group, and returns the delay of the answer. At the longest delay, the budget is not reduced further. */
+  count(group: string, failures = 1): number {
+    const nowMs = this.clock.monotonicMs();
+    const [ownMs, totalMs] = [this.#byAddress.waitMs(group, nowMs), this.#total.waitMs('', nowMs)];
+    const delayMs = Math.max(ownMs, totalMs);
+    if (delayMs > 0) this.refusals[ownMs >= totalMs ? 'address_failures' : 'failures']++;
+    if (delayMs >= FAILURE_DELAY_MS_MAX) return FAILURE_DELAY_MS_MAX;
+    this.#byAddress.spend(group, nowMs, failures);
+    this.#total.spend('', nowMs, failures);
+    return delayMs;
+  }
+
+  /** A handshake is costly and precedes the signature, so all those of an address that has exceeded its budget start a little late. */
+  handshakeDelayMs(group: string): number {
+    return Math.min(this.#byAddress.waitMs(group, this.clock.monotonicMs()), HANDSHAKE_DELAY_MS_MAX);
+  }
+}
