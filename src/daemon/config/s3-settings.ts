@@ -25,9 +25,16 @@ const REGION = /^[\w-]{1,64}$/;
 const isHostName = (text: string): boolean => HOST_NAME.test(text) && !/(^|\.)\d+$/.test(text);
 const isHost = (text: string): boolean => isIP(text) !== 0 || isHostName(text);
 const path = v.pipe(v.string(), v.check(isAbsolute, 'not an absolute path'));
-const network = v.pipe(v.string(), v.check((text) => parseNetwork(text) !== undefined, 'not an address or a network'));
-const limitSchema = (name: LimitName): v.OptionalSchema<v.GenericSchema<unknown, number>, undefined> => v.optional(integer(1, limitMax(name)));
-const limitEntries = Object.fromEntries(LIMIT_NAMES.map((name) => [name, limitSchema(name)])) as Record<LimitName, ReturnType<typeof limitSchema>>;
+const network = v.pipe(
+  v.string(),
+  v.check((text) => parseNetwork(text) !== undefined, 'not an address or a network'),
+);
+const limitSchema = (name: LimitName): v.OptionalSchema<v.GenericSchema<unknown, number>, undefined> =>
+  v.optional(integer(1, limitMax(name)));
+const limitEntries = Object.fromEntries(LIMIT_NAMES.map((name) => [name, limitSchema(name)])) as Record<
+  LimitName,
+  ReturnType<typeof limitSchema>
+>;
 
 export const s3SettingsSchema = v.strictObject({
   host: v.pipe(v.string(), v.check(isHost, 'not an address or a host name')),

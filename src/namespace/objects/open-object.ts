@@ -19,7 +19,13 @@ import { ObjectError, type ObjectInfo, type ObjectPart, type ObjectReader } from
 import { extentOfRow } from '../content/content.js';
 import type { ActiveInode } from '../inodes/active-inode.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
-import { OBJECT_EXTENTS_MAX, OBJECT_INLINE_BYTES_MAX, READ_AHEAD_EXTENTS, OBJECT_FULL_PIECES_MAX, OBJECT_SMALL_PIECE_BYTES } from '../limits.js';
+import {
+  OBJECT_EXTENTS_MAX,
+  OBJECT_INLINE_BYTES_MAX,
+  READ_AHEAD_EXTENTS,
+  OBJECT_FULL_PIECES_MAX,
+  OBJECT_SMALL_PIECE_BYTES,
+} from '../limits.js';
 import { BlobGone, type Fetched, type Fetcher } from '../read/fetcher.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 
@@ -124,7 +130,7 @@ export class OpenObject implements ObjectReader {
 
   async *#blobPieces(extent: Extent & { kind: 'blob' }, ahead: readonly Extent[]): AsyncGenerator<Uint8Array, void, undefined> {
     const { activity, fetcher, fullPieces } = this.#options;
-    for (let done = 0; done < extent.bytes; ) {
+    for (let done = 0; done < extent.bytes;) {
       const bytes = Math.min(fullPieces.count < OBJECT_FULL_PIECES_MAX ? PIECE_BYTES : OBJECT_SMALL_PIECE_BYTES, extent.bytes - done);
       const full = Number(bytes > OBJECT_SMALL_PIECE_BYTES);
       let fetched: Fetched | undefined;

@@ -235,7 +235,7 @@ export class Connections implements Registry {
 
   /** Pauses between timeouts, since a flood's connections expire together, and closing them all at once would block the event loop. */
   #check(entries: Iterator<Entry>): void {
-    for (let timeouts = 0; timeouts < TIMEOUTS_AT_A_TIME; ) {
+    for (let timeouts = 0; timeouts < TIMEOUTS_AT_A_TIME;) {
       const next = entries.next();
       if (next.done === true) {
         this.#cancelCheck = this.#checkLater();

@@ -93,7 +93,12 @@ export class Dispatcher {
     }
   }
 
-  #answer(request: SignedRequest, incoming: Incoming, ticket: Ticket, { client, notes }: Pick<S3Request, 'client' | 'notes'>): Promise<S3Response> {
+  #answer(
+    request: SignedRequest,
+    incoming: Incoming,
+    ticket: Ticket,
+    { client, notes }: Pick<S3Request, 'client' | 'notes'>,
+  ): Promise<S3Response> {
     const { method, target } = request;
     const { bucket, key } = target;
     // Every operation runs through this function, once its signature is verified or known to be absent.

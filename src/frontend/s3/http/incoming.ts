@@ -83,7 +83,8 @@ export class Incoming implements Source {
         return data;
       }
       if (this.#ended) return undefined;
-      if (this.connection.inputIgnored && this.unfinished) throw new S3Error('IncompleteBody', 'The body is cut short or is not valid HTTP.');
+      if (this.connection.inputIgnored && this.unfinished)
+        throw new S3Error('IncompleteBody', 'The body is cut short or is not valid HTTP.');
       this.#flow();
       this.#timedOut = await this.connection.wait();
       if (this.#timedOut) throw new S3Error('RequestTimeout');

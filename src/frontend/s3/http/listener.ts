@@ -31,7 +31,13 @@ import { errorDocument } from './outgoing.js';
 import { Ticket } from './ticket.js';
 
 /** Node's timeouts are off, because `Connection` has its own. Node's answer to a missing Host would bypass the budget for failures. */
-const HTTP_OPTIONS = { maxHeaderSize: HEADER_BYTES_MAX, requestTimeout: 0, headersTimeout: 0, keepAliveTimeout: 0, requireHostHeader: false };
+const HTTP_OPTIONS = {
+  maxHeaderSize: HEADER_BYTES_MAX,
+  requestTimeout: 0,
+  headersTimeout: 0,
+  keepAliveTimeout: 0,
+  requireHostHeader: false,
+};
 
 /** Returns the server for handshakes, if there are any, and a function that stops the reloading of its certificate. */
 async function createTlsServer(options: S3ServerOptions): Promise<[TlsServer?, Cancel?]> {

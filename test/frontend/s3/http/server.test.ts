@@ -3,7 +3,13 @@ import t from 'tap';
 import { seededRandom } from '../../../../src/base/async/clock.js';
 import { OperatingError } from '../../../../src/base/errors.js';
 import type { Handler } from '../../../../src/frontend/s3/api/exchange.js';
-import { CLOSE_GRACE_MS, IDLE_MS, STALL_MS, TIMEOUT_CHECK_MS, TRANSFER_BYTES_PER_SECOND_MIN } from '../../../../src/frontend/s3/protocol/limits.js';
+import {
+  CLOSE_GRACE_MS,
+  IDLE_MS,
+  STALL_MS,
+  TIMEOUT_CHECK_MS,
+  TRANSFER_BYTES_PER_SECOND_MIN,
+} from '../../../../src/frontend/s3/protocol/limits.js';
 import { ServerRig, mutate, until } from '../server-rig.js';
 
 const MiB = 1 << 20;

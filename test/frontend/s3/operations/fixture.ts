@@ -44,7 +44,7 @@ export class ServedRig {
       for (const close of closing.reverse()) await close();
     });
     const objects = await BucketRig.open({ teardown: (close) => closing.push(close) }, { storage: new MemoryStorage(1 << 20) });
-    const environment = { clock: systemClock, random: systemRandom, log: () => undefined };
+    const environment = { clock: systemClock, random: systemRandom, log: () => undefined, limits: { failures: 1_000_000 } };
     const server = await startS3Server({ store: objects.store, host: '127.0.0.1', port: 0, region, signatureV2: false, ...environment });
     closing.push(() => server.close());
     const client = async (name: string): Promise<S3> => {

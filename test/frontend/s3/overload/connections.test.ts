@@ -52,7 +52,11 @@ t.test('the order of eviction', async (t) => {
   for (const name of ['b1', 'c1', 'c2', 'c3', 'b2']) table.add(name);
   await table.clock.advance(NEWCOMER_MS);
   for (let count = 1; count <= 7; count++) table.add(`d${count}`);
-  t.strictSame(table.closed, ['c1', 'b1', 'c2', 'b2', 'c3', 'a idle', 'd7'], 'the last is refused, since the other newcomers need their time');
+  t.strictSame(
+    table.closed,
+    ['c1', 'b1', 'c2', 'b2', 'c3', 'a idle', 'd7'],
+    'the last is refused, since the other newcomers need their time',
+  );
   t.strictSame([table.connections.count, table.refusals.connections], [7, 7]);
 });
 
@@ -126,7 +130,8 @@ t.test('through the server', async (t) => {
 
   await t.test("a form's fields have a deadline at any rate", async (t) => {
     const raw = await gated.connect();
-    const head = 'POST /b HTTP/1.1\r\nHost: h\r\nContent-Type: multipart/form-data; boundary=B\r\nContent-Length: 99999\r\nExpect: 100-continue';
+    const head =
+      'POST /b HTTP/1.1\r\nHost: h\r\nContent-Type: multipart/form-data; boundary=B\r\nContent-Length: 99999\r\nExpect: 100-continue';
     raw.socket.setNoDelay().write(`${head}\r\n\r\n`);
     await raw.receive(/100 Continue/);
     raw.socket.write('--B\r\nContent-Disposition: form-data; name="a"\r\n\r\n');
@@ -155,7 +160,8 @@ t.test('through the server', async (t) => {
 
   await t.test('too many headers', async (t) => {
     const raw = await gated.connect();
-    const request = (count: number): Buffer => rig.head('GET', '/b/k', Object.fromEntries(Array.from({ length: count - 4 }, (_, at) => [`h${at}`, 'v'])));
+    const request = (count: number): Buffer =>
+      rig.head('GET', '/b/k', Object.fromEntries(Array.from({ length: count - 4 }, (_, at) => [`h${at}`, 'v'])));
     t.equal(await gated.ask(raw, request(limits.HEADERS_MAX)), '200');
     for (const count of [limits.HEADERS_MAX + 1, 2000]) t.equal(await gated.ask(raw, request(count)), 'RequestHeaderSectionTooLarge');
     await closeAll(raw);

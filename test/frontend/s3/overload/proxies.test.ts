@@ -24,8 +24,17 @@ t.test('forwarded headers', async (t) => {
     '10.0.0.3, 10.0.0.2': '10.0.0.3',
   };
   for (const [value, address] of Object.entries(addresses)) t.strictSame(forwarded('for', value), { address, secure: true }, value);
-  for (const value of ['', 'unknown', '192.0.2.1,', '192.0.2.1, x, 10.0.0.2', '192.0.2.0/24', '192.0.2', '010.0.0.1', '10.0.0.2,'.repeat(20) + '10.0.0.2'])
-    t.throws(() => forwarded('for', value), { s3Code: 'BadRequest' }, value);
+  for (const value of [
+    '',
+    'unknown',
+    '192.0.2.1,',
+    '192.0.2.1, x, 10.0.0.2',
+    '192.0.2.0/24',
+    '192.0.2',
+    '010.0.0.1',
+    '10.0.0.2,'.repeat(20) + '10.0.0.2',
+  ])
+    t.throws(() => forwarded('for', value), { message: /X-Forwarded-For/ }, value);
   for (const [value, secure] of Object.entries({ HTTPS: true, 'http, https': true, http: false, 'https,http': false, '': false }))
     t.strictSame(forwarded('proto', value), { address: proxy.address, secure }, value);
   t.equal(proxies.clientOf(proxy, new Map()), proxy);

@@ -19,11 +19,50 @@ const { FAILURE_BURST_MS, FAILURE_DELAY_MS_MAX, STARTS_PER_TICK } = limits;
 t.test('each limit refuses its own requests only', async (t) => {
   type Caller = readonly [address: string, key: string];
   const cases: readonly (readonly [scope: '' | 'address_' | 'key_' | 'anonymous_', used: Caller[], refused: Caller, spared?: Caller])[] = [
-    ['', [['a', 'k'], ['b', ANONYMOUS]], ['c', 'l']],
-    ['address_', [['a', 'k'], ['a', 'l']], ['a', 'm'], ['b', 'k']],
-    ['address_', [['a', ANONYMOUS], ['a', ANONYMOUS]], ['a', ANONYMOUS], ['a', 'k']],
-    ['key_', [['a', 'k'], ['b', 'k']], ['c', 'k'], ['a', 'l']],
-    ['anonymous_', [['a', ANONYMOUS], ['b', ANONYMOUS]], ['c', ANONYMOUS], ['a', 'k']],
+    [
+      '',
+      [
+        ['a', 'k'],
+        ['b', ANONYMOUS],
+      ],
+      ['c', 'l'],
+    ],
+    [
+      'address_',
+      [
+        ['a', 'k'],
+        ['a', 'l'],
+      ],
+      ['a', 'm'],
+      ['b', 'k'],
+    ],
+    [
+      'address_',
+      [
+        ['a', ANONYMOUS],
+        ['a', ANONYMOUS],
+      ],
+      ['a', ANONYMOUS],
+      ['a', 'k'],
+    ],
+    [
+      'key_',
+      [
+        ['a', 'k'],
+        ['b', 'k'],
+      ],
+      ['c', 'k'],
+      ['a', 'l'],
+    ],
+    [
+      'anonymous_',
+      [
+        ['a', ANONYMOUS],
+        ['b', ANONYMOUS],
+      ],
+      ['c', ANONYMOUS],
+      ['a', 'k'],
+    ],
   ];
   for (const kind of ['requests', 'rate'] as const)
     for (const [scope, used, refused, spared] of cases) {
@@ -31,12 +70,12 @@ t.test('each limit refuses its own requests only', async (t) => {
       const [clock, refusals] = [new ManualClock(), noRefusals()];
       const admission = new Admission({ ...resolveLimits(), [name]: 2 }, refusals, clock);
       for (const caller of used) admission.enter(...caller);
-      t.throws(() => admission.enter(...refused), { s3Code: 'SlowDown' }, name);
+      t.throws(() => admission.enter(...refused), { message: /request rate/ }, name);
       if (spared !== undefined) admission.enter(...spared);
       if (kind === 'rate') await clock.advance(500);
       else admission.leave(...(used[0] ?? refused));
       admission.enter(...refused);
-      t.throws(() => admission.enter(...refused), { s3Code: 'SlowDown' }, 'there was room for one');
+      t.throws(() => admission.enter(...refused), { message: /request rate/ }, 'there was room for one');
       t.strictSame(refusals, { ...noRefusals(), [name]: 2 });
     }
 });
@@ -125,10 +164,15 @@ t.test('listings wait for a slot', async (t) => {
   gated.release();
   t.equal(await outcomeOf(next), '200');
   const admission = new Admission(resolveLimits(), noRefusals(), rig.clock);
-  const slots = (method: string, key: string, name: string, bytes: number): unknown => admission.slotsFor({ method, key, query: new Map([[name, '']]) }, bytes);
+  const slots = (method: string, key: string, name: string, bytes: number): unknown =>
+    admission.slotsFor({ method, key, query: new Map([[name, '']]) }, bytes);
   const [documents, uploads] = [slots('GET', '', '', 0), slots('PUT', 'k', '', Infinity)];
   t.ok(uploads !== undefined && uploads !== documents && slots('PUT', 'k', 'uploadId', MiB) === uploads);
-  t.ok([slots('POST', '', 'delete', 1), slots('PUT', 'k', 'tagging', MiB), slots('POST', 'k', 'uploadId', MiB)].every((each) => each === documents));
+  t.ok(
+    [slots('POST', '', 'delete', 1), slots('PUT', 'k', 'tagging', MiB), slots('POST', 'k', 'uploadId', MiB)].every(
+      (each) => each === documents,
+    ),
+  );
   t.equal(slots('PUT', 'k', '', 4 * KiB), undefined);
 });
 
