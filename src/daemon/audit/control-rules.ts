@@ -5,7 +5,7 @@
 import type { ControlRequest } from '../control/control-protocol.js';
 
 /** The fields of an answer that may be recorded. Never add one that holds a secret, a token or a signed URL. */
-type AnswerField = 'access_key' | 'old_key' | 'user' | 'name' | 'id' | 'changed' | 'unchanged' | 'refused' | 'state';
+type AnswerField = 'access_key' | 'old_key' | 'user' | 'name' | 'id' | 'changed' | 'unchanged' | 'refused' | 'state' | 'document';
 
 export interface Rule<Request = ControlRequest, Field = string> {
   /**
@@ -75,7 +75,8 @@ const RULES: Rules = {
   'role-list': UNRECORDED,
   'role-show': UNRECORDED,
   'role-delete': { fields: ['name'] },
-  'policy-create': { fields: ['name', 'replace'] },
+  // A document that is refused may be another file, given by mistake.
+  'policy-create': { fields: ['name', 'replace'], answer: ['document'] },
   'policy-attach': { fields: ['policies', 'users', 'groups', 'roles'] },
   'policy-detach': { fields: ['policies', 'users', 'groups', 'roles'] },
   'policy-list': UNRECORDED,

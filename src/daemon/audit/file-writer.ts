@@ -40,9 +40,9 @@ export class FileWriter {
     private readonly kind: Kind,
   ) {}
 
-  /** Calls must not overlap. @param text complete lines */
-  async append(text: string, options: AppendOptions): Promise<Appended> {
-    this.#rest = Buffer.from(text);
+  /** Calls must not overlap. @param lines complete lines */
+  async append(lines: Buffer, options: AppendOptions): Promise<Appended> {
+    this.#rest = lines;
     try {
       await this.#appendRest(options);
       return { unwritten: 0, failure: undefined };

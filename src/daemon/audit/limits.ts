@@ -25,10 +25,12 @@ export const SPARE_BYTES = 64 * MiB;
 
 /** A request's line waits this long for others to join its write. */
 export const BATCH_WAIT_MS = 100;
-/** A write starts at once when this many characters wait. */
-export const BATCH_LENGTH = 128 * KiB;
-/** The most characters of one kind that wait for a write: about 10,000 lines. */
-export const QUEUE_LENGTH_MAX = 4 * MiB;
+/** A write starts at once when this many bytes wait. */
+export const BATCH_BYTES = 128 * KiB;
+/** The most bytes of one kind that wait for a write: about 10,000 lines. */
+export const QUEUE_BYTES_MAX = 4 * MiB;
+/** A queue's buffer that a burst has grown beyond this is not used again. */
+export const KEPT_BYTES_MAX = 4 * BATCH_BYTES;
 /** The interval between attempts to record a loss of lines while the disk fails. */
 export const RETRY_MS = 5000;
 /** A command, or the daemon's exit, waits this long for a system disk that does not answer. */

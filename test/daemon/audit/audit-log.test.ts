@@ -6,7 +6,7 @@ import { systemClock } from '../../../src/base/async/clock.js';
 import { MiB } from '../../../src/base/limits.js';
 import type { Appended } from '../../../src/daemon/audit/file-writer.js';
 import { deletionsOf } from '../../../src/daemon/audit/filter.js';
-import { BATCH_WAIT_MS, LINE_BYTES_MAX, QUEUE_LENGTH_MAX, READ_BYTES } from '../../../src/daemon/audit/limits.js';
+import { BATCH_WAIT_MS, LINE_BYTES_MAX, QUEUE_BYTES_MAX, READ_BYTES } from '../../../src/daemon/audit/limits.js';
 import { LineQueue } from '../../../src/daemon/audit/line-queue.js';
 import { lineText } from '../../../src/daemon/audit/line.js';
 import { requestLine, requestText } from '../../../src/daemon/audit/request-line.js';
@@ -150,9 +150,10 @@ t.test('the queue is bounded while the disk hangs', async (t) => {
   const written: string[] = [];
   let release = (): void => undefined;
   const released = new Promise<void>((resolve) => (release = resolve));
-  const append = async (text: string): Promise<Appended> => {
-    written.push(text);
+  const append = async (lines: Buffer): Promise<Appended> => {
+    const place = written.push(lines.toString()) - 1;
     await released;
+    t.ok(lines.toString() === written[place], 'later lines do not overwrite those of a write in progress');
     return { unwritten: 0, failure: undefined };
   };
   const limits = { budgetBytes: MiB, spareBytes: 0 };
@@ -166,7 +167,7 @@ t.test('the queue is bounded while the disk hangs', async (t) => {
   release();
   await queue.flush();
   const lines = (written[1] ?? '').trimEnd().split('\n');
-  t.ok((written[1] ?? '').length < QUEUE_LENGTH_MAX + 2000);
+  t.ok((written[1] ?? '').length < QUEUE_BYTES_MAX + 2000);
   t.equal(queue.dropped, 6000 - (lines.length - 1));
   t.match(JSON.parse(lines.at(-1) ?? ''), { operation: 'lines-dropped', dropped: queue.dropped });
 });
