@@ -1,13 +1,14 @@
 /** Starts the S3 server: the HTTP layer in front of the operations. */
+import { Authoriser } from './access/authoriser.js';
 import type { S3Server, S3ServerOptions } from './api/server.js';
 import { Hasher } from './hashing/hasher.js';
 import { listen } from './http/listener.js';
-import { route } from './operations/routes.js';
+import { route } from './operations/router.js';
 
 /** @throws OperatingError if the certificate or the address cannot be used */
 export function startS3Server(options: S3ServerOptions): Promise<S3Server> {
   const { store, region, clock } = options;
   const hashing = new Hasher(clock);
-  const context = { store, region, hashing, clock };
+  const context = { store, region, hashing, clock, authoriser: new Authoriser(store.accounts, options) };
   return listen(options, hashing, (request) => route(context, request));
 }

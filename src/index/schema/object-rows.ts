@@ -47,6 +47,8 @@ export interface UploadRow {
   readonly metadata: Metadata;
   /** The lock that the completed object gets. */
   readonly lock?: UploadLock | undefined;
+  /** Headers of the request that has started the upload. */
+  readonly headers?: ReadonlyMap<string, string> | undefined;
 }
 
 interface UploadLock {
@@ -105,22 +107,33 @@ export function decodeObjectParts(value: Uint8Array): ObjectPart[] {
 
 const COMPLIANCE = 1;
 const LEGAL_HOLD = 2;
+const HAS_HEADERS = 4;
+const NO_LOCK = 8;
 
-function getLock(reader: ByteReader): UploadLock {
+function getLockAndHeaders(reader: ByteReader): Pick<UploadRow, 'lock' | 'headers'> {
   const flags = reader.u8();
   const untilMs = reader.varint();
   const mode = (flags & COMPLIANCE) === 0 ? 'governance' : 'compliance';
-  return { retention: untilMs === 0 ? undefined : { mode, untilMs }, legalHold: (flags & LEGAL_HOLD) !== 0 };
+  const lock: UploadLock = { retention: untilMs === 0 ? undefined : { mode, untilMs }, legalHold: (flags & LEGAL_HOLD) !== 0 };
+  return { ...((flags & NO_LOCK) === 0 && { lock }), ...((flags & HAS_HEADERS) !== 0 && { headers: getMap(reader) }) };
 }
 
-export function encodeUpload({ initiator, created, checksumAlgorithm, checksumType, metadata, lock }: UploadRow): Buffer {
+export function encodeUpload({
+  initiator,
+  created,
+  checksumAlgorithm,
+  checksumType,
+  metadata,
+  lock,
+  headers = new Map(),
+}: UploadRow): Buffer {
   writer.reset().u8(VERSION).text(initiator).varint(created.seconds).varint(created.nanoseconds);
   putMap(writer.text(checksumAlgorithm).text(checksumType), metadata);
-  if (lock !== undefined)
-    writer
-      .u8((lock.retention?.mode === 'compliance' ? COMPLIANCE : 0) | (lock.legalHold ? LEGAL_HOLD : 0))
-      .varint(lock.retention?.untilMs ?? 0);
-  return writer.copy();
+  if (lock === undefined && headers.size === 0) return writer.copy();
+  const lockFlags =
+    lock === undefined ? NO_LOCK : (lock.retention?.mode === 'compliance' ? COMPLIANCE : 0) | (lock.legalHold ? LEGAL_HOLD : 0);
+  writer.u8(lockFlags | (headers.size === 0 ? 0 : HAS_HEADERS)).varint(lock?.retention?.untilMs ?? 0);
+  return (headers.size === 0 ? writer : putMap(writer, headers)).copy();
 }
 
 /** @throws DecodeError */
@@ -135,7 +148,7 @@ export function decodeUpload({ key, value }: Row): UploadRow {
     checksumAlgorithm: reader.text(),
     checksumType: reader.text(),
     metadata: getMap(reader),
-    ...(reader.remaining > 0 && { lock: getLock(reader) }),
+    ...(reader.remaining > 0 && getLockAndHeaders(reader)),
   }));
 }
 

@@ -23,6 +23,14 @@ export type Bucket = BucketRow;
  */
 export type VersionId = number;
 
+/** The entry of an object's metadata that holds its S3 ACL. No extended attribute that a user can set has this name. */
+export const ACL_ENTRY = '\0acl';
+/** The extended attribute that stores the entry. Only root can see or change it through the mount. */
+export const S3_ACL_XATTR = 'trusted.s3.acl';
+
+/** Runs inside the transaction that changes an object in place, and throws to prevent that. It may run more than once. */
+export type MetadataCheck = (metadata: Metadata) => void;
+
 /** The parts of a lock that S3 knows. */
 export type ObjectLock = Pick<Lock, 'retention' | 'legalHold'>;
 
@@ -193,6 +201,7 @@ export interface Versions {
     key: string,
     change: Pick<LockChange, 'retention' | 'legalHold' | 'bypassGovernance'>,
     version?: VersionId,
+    check?: MetadataCheck,
   ): Promise<boolean>;
 }
 
@@ -211,6 +220,8 @@ export interface Upload extends UploadName {
   readonly checksumType: string;
   /** The lock of the completed object; see `PutOptions`. */
   readonly lock?: ObjectLock | undefined;
+  /** Headers of the first request, which the front end needs to authorise the later ones. */
+  readonly headers?: ReadonlyMap<string, string> | undefined;
 }
 
 export interface Part extends ObjectPart {
@@ -337,7 +348,13 @@ export interface ObjectStore {
    * Sets entries of an object's metadata in place, or removes those that are undefined. The ETag and the modification time stay.
    * @returns false if the key or the version does not exist, or is a delete marker
    */
-  updateMetadata(bucket: Bucket, key: string, changes: ReadonlyMap<string, string | undefined>, version?: VersionId): Promise<boolean>;
+  updateMetadata(
+    bucket: Bucket,
+    key: string,
+    changes: ReadonlyMap<string, string | undefined>,
+    version?: VersionId,
+    check?: MetadataCheck,
+  ): Promise<boolean>;
   /** Concurrent calls share the wait for the disks. */
   delete(bucket: Bucket, key: string, options?: DeleteOptions): Promise<Deleted>;
 }

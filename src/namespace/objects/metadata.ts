@@ -7,11 +7,13 @@ import { pages } from '../../index/kv/pages.js';
 import { decodeBytes, encodeBytes } from '../../index/schema/dirent-row.js';
 import { changedInode, INODE_HAS_XATTRS, type InodeRow } from '../../index/schema/inode-row.js';
 import { parseXattrKey, xattrKey, xattrRange } from '../../index/schema/tables.js';
-import { ObjectError, type Metadata } from '../api/object-store.js';
+import { ACL_ENTRY, ObjectError, S3_ACL_XATTR, type Metadata } from '../api/object-store.js';
 import { METADATA_BYTES_MAX } from '../limits.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 
 const PREFIX = 'user.s3.';
+
+const textOf = (value: Uint8Array): string => Buffer.from(decodeBytes(value, 'xattr')).toString('latin1');
 
 export type MetadataChanges = ReadonlyMap<string, string | undefined>;
 
@@ -27,14 +29,14 @@ export function checkMetadata(metadata: MetadataChanges): void {
     throw new ObjectError('MetadataTooLarge', `the metadata has ${bytes} bytes; the limit is ${METADATA_BYTES_MAX}`);
 }
 
-export async function readMetadata(index: Pick<IndexStore, 'scan'>, { ino, flags }: InodeRow): Promise<Metadata> {
+export async function readMetadata(index: Pick<IndexStore, 'get' | 'scan'>, { ino, flags }: InodeRow): Promise<Metadata> {
   const metadata = new Map<string, string>();
   if ((flags & INODE_HAS_XATTRS) === 0) return metadata;
   const start = xattrKey(ino, PREFIX);
   for await (const rows of pages(index, { ...xattrRange(ino), start, end: prefixEnd(start) }))
-    for (const { key, value } of rows)
-      metadata.set(parseXattrKey(key).name.slice(PREFIX.length), Buffer.from(decodeBytes(value, 'xattr')).toString('latin1'));
-  return metadata;
+    for (const { key, value } of rows) metadata.set(parseXattrKey(key).name.slice(PREFIX.length), textOf(value));
+  const acl = await index.get(xattrKey(ino, S3_ACL_XATTR));
+  return acl === undefined ? metadata : metadata.set(ACL_ENTRY, textOf(acl));
 }
 
 /** Sets or removes entries, and returns the inode's new row, which the caller must write. */
@@ -42,7 +44,7 @@ export async function writeMetadata(change: MetadataTransaction, row: InodeRow, 
   if (changes.size === 0) return row;
   let added = false;
   for (const [name, value] of changes) {
-    const key = xattrKey(row.ino, PREFIX + name);
+    const key = xattrKey(row.ino, name === ACL_ENTRY ? S3_ACL_XATTR : PREFIX + name);
     if (value === undefined) change.delete(key);
     else change.put(key, encodeBytes(Buffer.from(value, 'latin1')));
     added ||= value !== undefined;

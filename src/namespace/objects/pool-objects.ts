@@ -153,7 +153,13 @@ export class PoolObjects implements api.ObjectStore {
     });
   }
 
-  async updateMetadata(bucket: api.Bucket, text: string, changes: MetadataChanges, version?: api.VersionId): Promise<boolean> {
+  async updateMetadata(
+    bucket: api.Bucket,
+    text: string,
+    changes: MetadataChanges,
+    version?: api.VersionId,
+    check?: api.MetadataCheck,
+  ): Promise<boolean> {
     const key = keyBytes(text);
     checkMetadata(changes);
     await this.#options.writeBack.room();
@@ -161,6 +167,7 @@ export class PoolObjects implements api.ObjectStore {
       change.skipVersioning();
       const row = await findVersion(change, change, this.changes.checkBucket(bucket), key, version);
       if (row === undefined) return false;
+      check?.(await readMetadata(change, row));
       allowDespiteLock(change, row.ino, 'tags');
       change.putInode(changedInode(await writeMetadata(change, row, changes), { ctime }));
       this.#options.xattrs.changedBy(change, row.ino);

@@ -17,6 +17,7 @@ import type { KeyTree } from './key-tree.js';
 import { KeyWalker } from './key-walker.js';
 import { keyBytes, toText } from './keys.js';
 import { collect, inBytes, type Listed } from './listing.js';
+import { readMetadata } from './metadata.js';
 import type { MountVersions } from './mount-versions.js';
 import type { ObjectChanges } from './object-changes.js';
 import { checkObjectLock } from './versioning-rules.js';
@@ -211,7 +212,7 @@ export class VersionStore implements api.Versions {
     }
   }
 
-  async lock(given: api.Bucket, text: string, lock: LockChange, version?: api.VersionId): Promise<boolean> {
+  async lock(given: api.Bucket, text: string, lock: LockChange, version?: api.VersionId, check?: api.MetadataCheck): Promise<boolean> {
     const { changes, tree, mountVersions, lockedFiles } = this.#options;
     const key = keyBytes(text);
     /** Returns the row with its future lock if the mount is writing the file, whose changes must then be committed first. */
@@ -221,6 +222,7 @@ export class VersionStore implements api.Versions {
         checkObjectLock(bucket);
         const row = await findVersion(change, change, bucket, key, version);
         if (row === undefined) return false;
+        check?.(await readMetadata(change, row));
         mountVersions.shown(row);
         if (row.ino !== flushed && hasName(row) && addsLock(lock) && lockedFiles.needsFlush(row.ino)) return withLock(row, lock, toMs(now));
         await tree.lock({ change, now, bucket, key }, row, lock);

@@ -24,13 +24,14 @@ import {
   fileLockedUntilMs,
 } from '../api/locks.js';
 import { isDirectory, S_IFDIR } from '../api/modes.js';
+import { S3_ACL_XATTR } from '../api/object-store.js';
 import { nameOf } from './entry-names.js';
 import { isAllowed, isExempt } from './lock-changes.js';
 import { checkNothingLockedBelow, LockedEntries } from './locked-entries.js';
 import type { MetadataTransaction, WrittenKey } from './metadata-transaction.js';
 
-/** The extended attribute that holds the S3 tags. */
-const TAGS_XATTR = 'user.s3.tags';
+/** The extended attributes that S3 may change on a locked object. */
+const UNLOCKED_XATTRS = ['user.s3.tags', S3_ACL_XATTR];
 const CHATTR_FLAGS = INODE_IMMUTABLE | INODE_APPEND_ONLY;
 
 interface Committed {
@@ -135,7 +136,7 @@ class Judgement {
       if (before === undefined || protection === undefined) return;
       // An earlier generation is garbage. An overwrite always deletes the extents in its way, and an append never does.
       if (extent !== undefined && (extent.generation !== before.generation || (!isDeleted && !isSealed(before, this.nowMs)))) return;
-      if (xattr?.name !== TAGS_XATTR || !this.#allows(before, 'tags')) refuse(before, protection);
+      if (!UNLOCKED_XATTRS.includes(xattr?.name ?? '') || !this.#allows(before, 'tags')) refuse(before, protection);
     });
   }
 

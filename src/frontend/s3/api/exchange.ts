@@ -1,5 +1,4 @@
 /** What an operation receives and returns. The server has authenticated the request and decoded its target before an operation runs. */
-import type { User } from '../../../namespace/api/accounts.js';
 import type { Client, Identity, RequestNotes, Signature } from './caller.js';
 
 export const CHECKSUM_ALGORITHMS = ['CRC32', 'CRC32C', 'CRC64NVME', 'SHA1', 'SHA256'] as const;
@@ -52,7 +51,6 @@ export interface S3Request {
   readonly signature: Signature | undefined;
   readonly client: Client;
   readonly notes: RequestNotes;
-  readonly user: User;
   readonly body: Body;
 }
 

@@ -6,8 +6,8 @@ import type { Directory, Signed, SignedRequest } from './credentials.js';
 import { SignatureV2, V2_PARAMETERS } from './signature-v2.js';
 import { SignatureV4, V4_ALGORITHM, V4_PARAMETERS, type Verified } from './signature-v4.js';
 
-/** A verified request. The `x-amz-…` parameters of a presigned URL have become headers, and its signature is gone from the query. */
-export interface Authenticated extends Verified {
+/** A verified request. The `x-amz-…` parameters of a presigned URL have become headers, and its signature is gone from the query. An anonymous request has no identity. */
+export interface Authenticated extends Partial<Verified> {
   readonly query: ReadonlyMap<string, string>;
   readonly headers: ReadonlyMap<string, string>;
 }
@@ -60,17 +60,18 @@ export class Authenticator {
   }
 
   /**
-   * Verifies the signature of a POST form's policy.
+   * Verifies the signature of a POST form's policy. A form with neither is anonymous.
    * @param fields with names in lower case
    * @throws S3Error
    */
-  authenticateForm(fields: ReadonlyMap<string, string>): Signed {
+  authenticateForm(fields: ReadonlyMap<string, string>): Partial<Signed> {
     const v4 = fields.has('x-amz-signature') || fields.has('x-amz-credential');
     const policy = fields.get('policy');
-    if (!v4 && !fields.has('signature') && !fields.has('awsaccesskeyid')) throw new S3Error('AccessDenied', 'The form is not signed.');
+    if (!v4 && !fields.has('signature') && !fields.has('awsaccesskeyid') && policy === undefined) return {};
     if (policy === undefined) throw new S3Error('InvalidArgument', 'A signed form needs a policy.');
     refuseToken(fields);
-    return (v4 ? this.#v4 : this.#allowedV2()).verifyForm(fields, policy);
+    if (!v4 && !fields.has('awsaccesskeyid')) throw new S3Error('InvalidArgument', 'A form with a policy needs a signature.');
+    return (v4 ? this.#v4 : this.#allowedV2()).verifyForm(fields, policy, this.#clock.now().seconds);
   }
 
   #verify(request: SignedRequest, now: number): Authenticated {
@@ -92,7 +93,7 @@ export class Authenticator {
       return { ...this.#allowedV2().verifyQuery({ ...request, headers: moved.headers }, now), ...moved };
     }
     if (authorization !== '') throw new S3Error('InvalidArgument', 'Unsupported Authorization Type');
-    throw new S3Error('AccessDenied', 'The request is not signed.');
+    return { query, headers };
   }
 
   #allowedV2(): SignatureV2 {

@@ -23,11 +23,12 @@ export interface Signed {
 
 export type Directory = Pick<Accounts, 'accessKey' | 'user'>;
 
-/** Every request looks its key up again, so a deleted key stops working at once. @throws S3Error InvalidAccessKeyId */
-export function findKey(accounts: Directory, id: string): { readonly secret: string; readonly identity: Identity } {
+/** Every request looks its key up again, so a key that is revoked in any way stops working at once. @throws S3Error InvalidAccessKeyId */
+export function findKey(accounts: Directory, id: string, now: number): { readonly secret: string; readonly identity: Identity } {
   const key = accounts.accessKey(id);
   const user = key && accounts.user(key.user);
-  if (key === undefined || user === undefined) throw new S3Error('InvalidAccessKeyId', undefined, { fields: { AWSAccessKeyId: id } });
+  if (key === undefined || user === undefined || key.disabled || user.disabled || now >= (key.expiresSeconds ?? Infinity))
+    throw new S3Error('InvalidAccessKeyId', undefined, { fields: { AWSAccessKeyId: id } });
   return { secret: key.secret, identity: { user, keyId: id } };
 }
 

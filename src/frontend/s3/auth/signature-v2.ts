@@ -40,7 +40,7 @@ export class SignatureV2 {
     const seconds = requestTime(headers, now);
     const date = headers.get('date') ?? '';
     // The specification leaves the Date line empty if there is an x-amz-date, but botocore fills it in.
-    const identity = this.#verify(request, id, signature, headers.has('x-amz-date') ? ['', date] : [date]);
+    const identity = this.#verify(request, id, signature, headers.has('x-amz-date') ? ['', date] : [date], now);
     return { identity, signature: { version: 'AWS', type: 'REST-HEADER', seconds } };
   }
 
@@ -50,27 +50,30 @@ export class SignatureV2 {
     if (id === undefined || signature === undefined || !/^-?\d+$/.test(expires))
       throw new S3Error('AccessDenied', `A presigned URL needs the parameters ${V2_PARAMETERS.join(', ')}.`);
     if (now >= Number(expires)) throw expired(now);
-    const identity = this.#verify(request, id, signature, [expires]);
+    const identity = this.#verify(request, id, signature, [expires], now);
     return { identity, signature: { version: 'AWS', type: 'REST-QUERY-STRING', seconds: undefined } };
   }
 
   /** @param fields those of a POST form, with names in lower case */
-  verifyForm(fields: ReadonlyMap<string, string>, policy: string): Signed {
+  verifyForm(fields: ReadonlyMap<string, string>, policy: string, now: number): Signed {
     const [id, signature] = [fields.get('awsaccesskeyid'), fields.get('signature')];
     if (id === undefined || signature === undefined) throw new S3Error('InvalidArgument', 'The form needs AWSAccessKeyId and signature.');
-    return { identity: this.#match(id, signature, [asBytes(policy)]), signature: { version: 'AWS', type: 'POST', seconds: undefined } };
+    return {
+      identity: this.#match(id, signature, [asBytes(policy)], now),
+      signature: { version: 'AWS', type: 'POST', seconds: undefined },
+    };
   }
 
-  #verify({ method, target, headers }: SignedRequest, id: string, signature: string, dates: readonly string[]): Identity {
+  #verify({ method, target, headers }: SignedRequest, id: string, signature: string, dates: readonly string[], now: number): Identity {
     const names = [...headers.keys()].filter((name) => name.startsWith('x-amz-')).sort();
     const amz = names.map((name) => `${name}:${headers.get(name)}\n`).join('');
     const start = `${method}\n${headers.get('content-md5') ?? ''}\n${headers.get('content-type') ?? ''}\n`;
     const texts = dates.flatMap((date) => resources(target).map((resource) => `${start}${date}\n${amz}${resource}`));
-    return this.#match(id, signature, texts);
+    return this.#match(id, signature, texts, now);
   }
 
-  #match(id: string, signature: string, texts: readonly string[]): Identity {
-    const { secret, identity } = findKey(this.accounts, id);
+  #match(id: string, signature: string, texts: readonly string[], now: number): Identity {
+    const { secret, identity } = findKey(this.accounts, id, now);
     if (texts.some((text) => sameSignature(createHmac('sha1', secret).update(text, 'latin1').digest('base64'), signature))) return identity;
     throw new S3Error('SignatureDoesNotMatch', undefined, { fields: { AWSAccessKeyId: id, StringToSign: texts[0] } });
   }

@@ -67,6 +67,8 @@ interface Claim {
   readonly time: string;
   readonly signature: string;
   readonly described: Signature;
+  /** The server's time, in seconds. */
+  readonly now: number;
   readonly malformed: (reason: string, region?: string) => S3Error;
 }
 
@@ -132,7 +134,7 @@ export class SignatureV4 {
     const payload = request.headers.get('x-amz-content-sha256');
     if (payload === undefined) throw new S3Error('InvalidRequest', 'Missing required header for this request: x-amz-content-sha256');
     const described = { version: V4_ALGORITHM, type: 'REST-HEADER', seconds } as const;
-    return this.#verify(request, { credential, time, signature, described, malformed: malformedHeader }, signedHeaders, payload);
+    return this.#verify(request, { credential, time, signature, described, now, malformed: malformedHeader }, signedHeaders, payload);
   }
 
   verifyQuery(request: SignedRequest, now: number): Verified {
@@ -151,11 +153,11 @@ export class SignatureV4 {
     if (Number(expires) <= 0 || now >= start + Number(expires)) throw expired(now);
     const payload = query.get('X-Amz-Content-Sha256') ?? request.headers.get('x-amz-content-sha256') ?? 'UNSIGNED-PAYLOAD';
     const described = { version: V4_ALGORITHM, type: 'REST-QUERY-STRING', seconds: start } as const;
-    return this.#verify(request, { credential, time, signature, described, malformed: malformedQuery }, signedHeaders, payload);
+    return this.#verify(request, { credential, time, signature, described, now, malformed: malformedQuery }, signedHeaders, payload);
   }
 
   /** @param fields those of a POST form, with names in lower case */
-  verifyForm(fields: ReadonlyMap<string, string>, policy: string): Signed {
+  verifyForm(fields: ReadonlyMap<string, string>, policy: string, now: number): Signed {
     const [algorithm, credential, time, signature] = ['algorithm', 'credential', 'date', 'signature'].map((name) =>
       fields.get(`x-amz-${name}`),
     );
@@ -165,7 +167,7 @@ export class SignatureV4 {
         `The form needs x-amz-algorithm (${V4_ALGORITHM}), x-amz-credential, x-amz-date and x-amz-signature.`,
       );
     const described = { version: V4_ALGORITHM, type: 'POST', seconds: parseCompactTime(time) || undefined } as const;
-    const { identity, key } = this.#signingKey({ credential, time, signature, described, malformed: malformedForm }, false);
+    const { identity, key } = this.#signingKey({ credential, time, signature, described, now, malformed: malformedForm }, false);
     if (!sameSignature(sign(key, policy), signature)) throw new S3Error('SignatureDoesNotMatch');
     return { identity, signature: described };
   }
@@ -186,7 +188,10 @@ export class SignatureV4 {
     throw new S3Error('SignatureDoesNotMatch', undefined, { fields });
   }
 
-  #signingKey({ credential, time, malformed }: Claim, anyBucket: boolean): { identity: Identity; key: Buffer; id: string; scope: string } {
+  #signingKey(
+    { credential, time, now, malformed }: Claim,
+    anyBucket: boolean,
+  ): { identity: Identity; key: Buffer; id: string; scope: string } {
     const parts = credential.split('/');
     const [id = '', date = '', region = '', service, terminator] = parts;
     if (parts.length !== 5 || terminator !== 'aws4_request') throw malformed('the credential must be KEY/YYYYMMDD/REGION/s3/aws4_request.');
@@ -194,7 +199,7 @@ export class SignatureV4 {
     if (service !== 's3') throw malformed("the credential's service must be 's3'.");
     if (region !== this.region && !(anyBucket && region === 'us-east-1'))
       throw malformed(`the region '${region}' is wrong; expecting '${this.region}'`, this.region);
-    const { secret, identity } = findKey(this.accounts, id);
+    const { secret, identity } = findKey(this.accounts, id, now);
     let cached = this.#keys.get(credential);
     if (cached?.secret !== secret) {
       let key = Buffer.from(`AWS4${secret}`);

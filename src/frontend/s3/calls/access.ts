@@ -1,37 +1,97 @@
-/** Decides which buckets a user may reach, and whose locks the user may weaken. No other file makes these decisions. */
-import type { User } from '../../../namespace/api/accounts.js';
-import type { Bucket, ObjectStore } from '../../../namespace/api/object-store.js';
-import type { S3Request } from '../api/exchange.js';
-import { bypassOf } from '../api/object-lock.js';
+/** Connects the operations to the authoriser: reads what a decision depends on, and turns a denial into an error. */
+import type { Bucket, Owner, VersionId } from '../../../namespace/api/object-store.js';
+import { ownerMayWeakenLocks } from '../access/question.js';
+import { explain, type Content, type Decision, type Stored, type Wanted } from '../access/request.js';
+import type { Action } from '../policy/actions.js';
 import { S3Error } from '../protocol/errors.js';
+import { noSuchKey, type BucketCall, type Call, type Recheck } from './call.js';
 
-export function mayReach(user: User, bucket: Bucket): boolean {
-  return user.policies.includes('admin') || bucket.owner === user.name;
+export interface ObjectName {
+  readonly bucket: Bucket;
+  readonly key: string;
+  /** Undefined for the current version. */
+  readonly version: VersionId | undefined;
+}
+
+/** The uid of "nobody" and the gid of "nogroup". */
+const UNPRIVILEGED: Owner = { uid: 65_534, gid: 65_534 };
+
+/** Every denial looks the same to the client. Only the audit log gets the reason. */
+export function accessDenied({ request }: Call, reason: string): S3Error {
+  request.notes.refusal = reason;
+  return new S3Error('AccessDenied');
 }
 
 /**
- * Returns a bucket that the user may read and write.
  * @param expectedOwner the value of an `x-amz-expected-bucket-owner` header
  * @throws S3Error NoSuchBucket, AccessDenied
  */
-export function reachBucket(store: ObjectStore, user: User, name: string, expectedOwner?: string): Bucket {
-  const bucket = store.buckets.get(name);
+export function findBucket(call: Call, name: string, expectedOwner: string | undefined): Bucket {
+  const bucket = call.store.buckets.get(name);
   if (bucket === undefined) throw new S3Error('NoSuchBucket', undefined, { fields: { BucketName: name } });
-  if (!mayReach(user, bucket) || (expectedOwner !== undefined && expectedOwner !== bucket.owner)) throw new S3Error('AccessDenied');
+  if (expectedOwner !== undefined && expectedOwner !== bucket.owner) throw accessDenied(call, 'the bucket has another owner');
   return bucket;
 }
 
-/** A lock in a bucket without Object Lock was set through the mount, and is not the owner's to weaken. */
-function mayWeakenLocks(user: User, bucket: Bucket): boolean {
-  return user.policies.includes('admin') || (bucket.objectLock === true && bypassOf(bucket) === 'owner');
+/** Unless `wanted` has content, the request's own headers describe what it writes. */
+export function decide({ authoriser, request }: Call, wanted: Wanted): Decision {
+  return authoriser.authorise(request, wanted.content === undefined ? { ...wanted, content: request } : wanted);
 }
 
 /** @throws S3Error AccessDenied */
-export function checkMayWeakenLocks(user: User, bucket: Bucket, action: string): void {
-  if (!mayWeakenLocks(user, bucket)) throw new S3Error('AccessDenied', `In this bucket only an admin may ${action}.`);
+export function demand(call: Call, wanted: Wanted): Decision {
+  const decision = decide(call, wanted);
+  if (!decision.allowed) throw accessDenied(call, explain(decision, wanted.action));
+  return decision;
 }
 
-/** Returns true if the request asks to bypass governance mode, and its user may. Otherwise the header has no effect. */
-export function bypassesGovernance({ headers, user }: S3Request, bucket: Bucket): boolean {
-  return headers.get('x-amz-bypass-governance-retention')?.toLowerCase() === 'true' && mayWeakenLocks(user, bucket);
+/** Returns true if the sender could find out from a listing whether the object exists. */
+export function mayList(call: Call, { bucket, key, version }: ObjectName): boolean {
+  return decide(call, { action: version === undefined ? 's3:ListBucket' : 's3:ListBucketVersions', bucket, key }).allowed;
+}
+
+/**
+ * Demands an action on an object, and reads the object or the request's content only if the decision depends on it. The object can be
+ * replaced afterwards, so in that case the result repeats the check.
+ * @param readContent by default, the request's own headers describe what it writes
+ * @throws S3Error AccessDenied; NoSuchKey if the sender may list the key
+ */
+export async function demandOnObject(
+  call: Call,
+  action: Action,
+  name: ObjectName,
+  readContent?: () => Promise<Content>,
+): Promise<Recheck | undefined> {
+  const { authoriser, request, store } = call;
+  const { bucket, key, version } = name;
+  let object: Stored | null | undefined;
+  let content: Content | undefined = readContent === undefined ? request : undefined;
+  for (;;) {
+    const wanted = { action, bucket, key, version, object, content };
+    const decision = authoriser.authorise(request, wanted);
+    if (decision.allowed) return object === undefined ? undefined : (current) => void demand(call, { ...wanted, object: current });
+    if (decision.needsObject === true) object = (await store.head(bucket, key, version)) ?? null;
+    else if (decision.needsContent === true) content = await readContent?.();
+    else {
+      const mayLearnAbsence = decision.by === 'default' && action.startsWith('s3:Get') && mayList(call, name);
+      if (mayLearnAbsence && (await store.head(bucket, key, version)) === undefined) throw noSuchKey(key);
+      throw accessDenied(call, explain(decision, action));
+    }
+  }
+}
+
+/** Lifting a legal hold and shortening the default retention weaken a lock as much as a bypass does. @throws S3Error AccessDenied */
+export function checkMayWeakenLocks(call: Call, bucket: Bucket): void {
+  if (!ownerMayWeakenLocks(bucket)) demand(call, { action: 's3:BypassGovernanceRetention', bucket, key: call.request.key || '*' });
+}
+
+/** Returns true if the request asks to bypass governance mode, and its sender may. Otherwise the header has no effect. */
+export function bypassesGovernance(call: Call, name: ObjectName, content?: Content): boolean {
+  if (call.request.headers.get('x-amz-bypass-governance-retention')?.toLowerCase() !== 'true') return false;
+  return decide(call, { action: 's3:BypassGovernanceRetention', ...name, content }).allowed;
+}
+
+/** Returns the owner of the files that the request creates. The files of an anonymous request belong to the owner of the bucket. */
+export function fileOwner({ store, bucket, request }: BucketCall): Owner {
+  return request.identity?.user ?? store.accounts.user(bucket.owner) ?? UNPRIVILEGED;
 }

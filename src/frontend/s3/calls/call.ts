@@ -1,6 +1,8 @@
 /** What every operation receives, and the readers of its arguments. */
 import type { Clock } from '../../../base/async/clock.js';
-import type { Bucket, ObjectStore } from '../../../namespace/api/object-store.js';
+import type { Bucket, MetadataCheck, ObjectStore } from '../../../namespace/api/object-store.js';
+import type { Authoriser } from '../access/authoriser.js';
+import type { Stored } from '../access/request.js';
 import type { Hashing, S3Request } from '../api/exchange.js';
 import { S3Error } from '../protocol/errors.js';
 import { readXml, type XmlElement } from '../protocol/xml.js';
@@ -11,15 +13,26 @@ export interface Context {
   readonly region: string;
   readonly hashing: Hashing;
   readonly clock: Clock;
+  readonly authoriser: Authoriser;
 }
 
 export interface Call extends Context {
   readonly request: S3Request;
 }
 
-/** A call on an existing bucket that the user may reach. */
+/** Repeats an authorisation for the object that an operation is about to use. @throws S3Error AccessDenied */
+export type Recheck = (object: Stored) => void;
+
+/** A call on an existing bucket. */
 export interface BucketCall extends Call {
   readonly bucket: Bucket;
+  /** The router sets it if the permission depends on the object's ACL or tags. */
+  recheck?: Recheck | undefined;
+}
+
+/** Returns the check that the store must make in the transaction that changes the object. */
+export function metadataCheck({ recheck }: BucketCall): MetadataCheck | undefined {
+  return recheck && ((metadata) => recheck({ metadata }));
 }
 
 export function invalidArgument(name: string, value: string | undefined, rule: string): S3Error {
@@ -60,10 +73,16 @@ export function choiceOf<T extends string>(from: ReadonlyMap<string, string>, na
   return choice;
 }
 
+/** A body can be read only once, but both the authorisation and the operation may need its document. */
+const documents = new WeakMap<S3Request, XmlElement | undefined>();
+
 /** Reads a body that holds a small document, or returns undefined if the body is empty. */
 export async function optionalDocument({ request, clock }: Call, root: string, alias?: string): Promise<XmlElement | undefined> {
-  const bytes = await request.body.buffer(SETTING_XML_BYTES_MAX);
-  return bytes.length === 0 ? undefined : readXml(bytes, root, clock, alias);
+  if (!documents.has(request)) {
+    const bytes = await request.body.buffer(SETTING_XML_BYTES_MAX);
+    documents.set(request, bytes.length === 0 ? undefined : await readXml(bytes, root, clock, alias));
+  }
+  return documents.get(request);
 }
 
 /** @param alias another name that clients give the root element */

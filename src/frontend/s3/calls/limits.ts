@@ -13,11 +13,6 @@ export const PAGE_BUCKETS_MAX = 10_000;
 export const USER_METADATA_BYTES_MAX = 2 * KiB;
 /** The values of an object's content headers. With the user metadata they fit in the 16 KiB of headers that clients accept. */
 export const CONTENT_HEADERS_BYTES_MAX = 6 * KiB;
-export const OBJECT_TAGS_MAX = 10;
-export const BUCKET_TAGS_MAX = 50;
-/** Both are in UTF-16 code units. */
-export const TAG_KEY_CHARS_MAX = 128;
-export const TAG_VALUE_CHARS_MAX = 256;
 
 /** A document with tags or grants. Fifty tags of the greatest length take less, even if every character is a reference. */
 export const SETTING_XML_BYTES_MAX = 192 * KiB;

@@ -1,15 +1,14 @@
-/** PostObject, the upload from a browser's form. It checks the form, and then runs as a PutObject of the user who signed the policy. */
+/** PostObject, the upload from a browser's form. It checks the form, and then runs as a PutObject of the user who signed the policy, if any. */
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
 import type { Handler, S3Request, S3Response } from '../api/exchange.js';
 import type { Authenticator } from '../auth/authenticator.js';
 import type { SignedRequest } from '../auth/credentials.js';
 import { VerifiedBody, type BodyResources, type Source } from '../body/verified-body.js';
-import { OBJECT_TAGS_MAX } from '../calls/limits.js';
 import { CONTENT_HEADERS } from '../operations/metadata.js';
-import { tagsOfXml } from '../operations/tags.js';
 import { S3Error } from '../protocol/errors.js';
-import { FORM_BYTES_MAX } from '../protocol/limits.js';
+import { FORM_BYTES_MAX, OBJECT_TAGS_MAX } from '../protocol/limits.js';
+import { tagsOfXml } from '../protocol/tags.js';
 import { asBytes, percentEncode, percentEncodePath } from '../protocol/target.js';
 import { XML_DECLARATION, element, group, readXml } from '../protocol/xml.js';
 import { FormReader } from './form-reader.js';
@@ -108,7 +107,7 @@ export async function postObject(
   const key = fields.get('key') ?? '';
   notes.key = key;
   if (key === '') throw new S3Error('InvalidArgument', 'The form needs a field named "key" before its file.');
-  const range = checkPolicy(fields, clock.now().seconds);
+  const range = identity === undefined ? { min: 0, max: Infinity } : checkPolicy(fields, clock.now().seconds);
   const headers = await headersOf(fields, clock);
   const body = new VerifiedBody(resources, withinRange(form, range), headers);
   const stored = await handler({
@@ -122,7 +121,6 @@ export async function postObject(
     signature,
     client,
     notes,
-    user: identity.user,
     body,
   });
   return success(fields, stored, bucket, key, `${bucketUrl}/${percentEncodePath(key)}`);

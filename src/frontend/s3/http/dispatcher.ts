@@ -113,7 +113,7 @@ export class Dispatcher {
     const { identity, signature, query, headers, chunks } = this.#authenticator.authenticate(request);
     notes.identity = identity;
     const body = new VerifiedBody(this.#resources, incoming, headers, chunks);
-    return handler({ method, bucket, key, query, headers, bucketUrl, identity, signature, client, notes, user: identity.user, body });
+    return handler({ method, bucket, key, query, headers, bucketUrl, identity, signature, client, notes, body });
   }
 
   /** The query is never logged, since it may hold a signature. */

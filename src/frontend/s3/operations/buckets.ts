@@ -1,29 +1,37 @@
 /** Creates, describes, lists and deletes buckets. */
 import { ObjectError } from '../../../namespace/api/object-store.js';
+import { ACCESS_SETTINGS } from '../api/access-settings.js';
 import type { S3Response } from '../api/exchange.js';
-import { mayReach } from '../calls/access.js';
+import { accessDenied, demand } from '../calls/access.js';
 import { choiceOf, integerOf, notImplemented, optionalDocument, type BucketCall, type Call } from '../calls/call.js';
 import { userXml, xmlTime } from '../calls/formats.js';
-import { BUCKET_TAGS_MAX, PAGE_BUCKETS_MAX } from '../calls/limits.js';
+import { PAGE_BUCKETS_MAX } from '../calls/limits.js';
+import { accessSettingsOfNewBucket } from '../permissions/bucket-settings.js';
 import { S3Error } from '../protocol/errors.js';
+import { BUCKET_TAGS_MAX } from '../protocol/limits.js';
+import { TAGS, tagsOfXml } from '../protocol/tags.js';
 import { element, group, xmlDocument } from '../protocol/xml.js';
-import { TAGS, tagsOfXml } from './tags.js';
 
 /** Amazon S3 treats its first region differently, and clients expect that. */
 const FIRST_REGION = 'us-east-1';
 
-export function listBuckets({ store, region, request: { query, user } }: Call): S3Response {
+export function listBuckets(call: Call): S3Response {
+  const { store, region, request } = call;
+  const { query, identity } = request;
+  const showsAll = demand(call, { action: 's3:ListAllMyBuckets' }).by !== 'default';
+  const user = identity?.user.name ?? '';
+  const isShown = (owner: string): boolean => showsAll || (owner === user && identity?.session?.role === undefined);
   const limit = integerOf(query, 'max-buckets', 1, PAGE_BUCKETS_MAX) ?? PAGE_BUCKETS_MAX;
   const [prefix, after = ''] = [query.get('prefix'), query.get('continuation-token')];
   const inRegion = (query.get('bucket-region') ?? region) === region ? store.buckets.all() : [];
-  const found = inRegion.filter((bucket) => mayReach(user, bucket) && bucket.name > after && bucket.name.startsWith(prefix ?? ''));
+  const found = inRegion.filter((bucket) => isShown(bucket.owner) && bucket.name > after && bucket.name.startsWith(prefix ?? ''));
   const page = found.slice(0, limit);
   const entries = page.map(({ name, createdSeconds: seconds }) =>
     group('Bucket', element('Name', name), element('CreationDate', xmlTime({ seconds })), element('BucketRegion', region)),
   );
   const next = element('ContinuationToken', found.length > limit ? page.at(-1)?.name : undefined);
   const buckets = group('Buckets', entries.join(''));
-  return { xml: xmlDocument('ListAllMyBucketsResult', userXml('Owner', user.name), buckets, next, element('Prefix', prefix)) };
+  return { xml: xmlDocument('ListAllMyBucketsResult', userXml('Owner', user), buckets, next, element('Prefix', prefix)) };
 }
 
 /** Returns the settings of a new bucket. */
@@ -41,16 +49,33 @@ async function readConfiguration(call: Call): Promise<Map<string, string>> {
 export const WITH_OBJECT_LOCK = 'x-amz-bucket-object-lock-enabled';
 
 export async function createBucket(call: Call): Promise<S3Response> {
-  const { bucket: name, user, headers } = call.request;
+  const { bucket: name, identity, headers } = call.request;
+  if (identity === undefined) throw accessDenied(call, 'a new bucket needs a user as its owner');
+  const { user } = identity;
+  const bucket = {
+    name,
+    owner: user.name,
+    directory: 0,
+    createdSeconds: 0,
+    madeDirectory: true,
+    files: undefined,
+    settings: new Map<string, string>(),
+  };
+  demand(call, { action: 's3:CreateBucket', bucket });
   const locks = headers.get(WITH_OBJECT_LOCK) !== '' && choiceOf(headers, WITH_OBJECT_LOCK, ['true', 'false']) === 'true';
   const versioning = locks ? ({ state: 'enabled', objectLock: true } as const) : undefined;
-  const settings = await readConfiguration(call);
+  for (const action of locks ? (['s3:PutBucketVersioning', 's3:PutBucketObjectLockConfiguration'] as const) : [])
+    demand(call, { action, bucket });
+  const settings = new Map([...accessSettingsOfNewBucket({ ...call, bucket }), ...(await readConfiguration(call))]);
+  if (settings.has(TAGS)) demand(call, { action: 's3:PutBucketTagging', bucket });
   try {
     await call.store.buckets.create({ name, owner: user.name, creator: user, settings, versioning });
   } catch (error) {
     const exists = error instanceof ObjectError && error.reason === 'BucketExists';
-    if (!exists || call.store.buckets.get(name)?.owner !== user.name) throw error;
-    // A success would claim that the tags or Object Lock were set.
+    const existing = call.store.buckets.get(name);
+    if (!exists || existing?.owner !== user.name) throw error;
+    // A success would claim that the ACL, the tags or Object Lock were set.
+    if (existing.settings.has(ACCESS_SETTINGS.acl) || settings.has(ACCESS_SETTINGS.acl)) throw error;
     if (call.region !== FIRST_REGION || settings.size > 0 || locks) throw new S3Error('BucketAlreadyOwnedByYou');
   }
   return { headers: { location: `/${name}` } };

@@ -8,6 +8,7 @@ import {
   type ObjectInfo,
 } from '../../../namespace/api/object-store.js';
 import { CHECKSUM_ALGORITHMS, type S3Response } from '../api/exchange.js';
+import { fileOwner } from '../calls/access.js';
 import { choiceOf, integerOf, parseInteger, type BucketCall } from '../calls/call.js';
 import { quoted, unquoted, urlEncoded } from '../calls/formats.js';
 import { PART_BYTES_MIN, PARTS_AT_A_TIME, PARTS_MAX } from '../calls/limits.js';
@@ -101,7 +102,7 @@ async function complete(call: BucketCall, name: UploadName, listed: readonly Lis
     throw new S3Error('InvalidRequest', `The parts have ${size} bytes, which differs from x-amz-mp-object-size.`);
   const checksum = await verifiedChecksum(call, upload, parts);
   const precondition = writeCondition(request.headers, name.key);
-  const { version } = await store.uploads.complete(bucket, name, parts, { owner: request.user, etag, checksum, precondition });
+  const { version } = await store.uploads.complete(bucket, name, parts, { owner: fileOwner(call), etag, checksum, precondition });
   return { checksum, version };
 }
 

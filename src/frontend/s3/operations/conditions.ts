@@ -1,6 +1,7 @@
 /** Evaluates the conditions of reads, writes and deletions (RFC 9110, section 13). */
 import type { ObjectSummary, Precondition } from '../../../namespace/api/object-store.js';
-import { integerOf, invalidArgument, noSuchKey } from '../calls/call.js';
+import { demandOnObject, type ObjectName } from '../calls/access.js';
+import { integerOf, invalidArgument, noSuchKey, type Call } from '../calls/call.js';
 import { shownSeconds, unquoted } from '../calls/formats.js';
 import { S3Error } from '../protocol/errors.js';
 
@@ -56,6 +57,13 @@ export function rangeApplies(headers: Headers, { etag, modified }: ObjectSummary
 }
 
 export const WRITE_CONDITIONS = ['if-match', 'if-none-match', 'if-unmodified-since'];
+export const DELETE_CONDITIONS = [...WRITE_CONDITIONS, 'x-amz-if-match-size', 'x-amz-if-match-last-modified-time'];
+
+/** The result of a condition other than `*` reveals the object's ETag, size or time, so it needs the permission to read the object. */
+export async function permitConditions(call: Call, name: ObjectName, headers: Headers): Promise<void> {
+  if (DELETE_CONDITIONS.some((header) => unquoted(headers.get(header) ?? '*') !== '*'))
+    await demandOnObject(call, name.version === undefined ? 's3:GetObject' : 's3:GetObjectVersion', name);
+}
 
 /** Returns the condition under which a request may replace or delete `key`, if it has one. */
 export function writeCondition(headers: Headers, key: string): Precondition | undefined {

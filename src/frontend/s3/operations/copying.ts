@@ -1,50 +1,55 @@
 /** CopyObject and UploadPartCopy. A copy shares the blobs of its source, and reads them only for a digest that the source lacks. */
-import { Buffer, isUtf8 } from 'node:buffer';
 import type { Draft, ObjectInfo, ObjectReader } from '../../../namespace/api/object-store.js';
 import type { ChecksumAlgorithm, Digests, S3Response } from '../api/exchange.js';
-import { reachBucket } from '../calls/access.js';
-import { choiceOf, invalidArgument, type BucketCall } from '../calls/call.js';
+import { demand, demandOnObject, fileOwner, findBucket, type ObjectName } from '../calls/access.js';
+import { choiceOf, invalidArgument, type BucketCall, type Recheck } from '../calls/call.js';
 import { quoted, xmlTime } from '../calls/formats.js';
 import { PUT_BYTES_MAX } from '../calls/limits.js';
+import { permitNewObject } from '../permissions/new-objects.js';
 import { S3Error } from '../protocol/errors.js';
+import { copiedTags, tagsOfHeader } from '../protocol/tags.js';
+import { decodeCopySource } from '../protocol/target.js';
 import { element, xmlDocument } from '../protocol/xml.js';
-import { createdVersion, shownVersion, VERSION_ID, versionOf, type ObjectName } from '../versions/naming.js';
+import { createdVersion, shownVersion, VERSION_ID, versionOf } from '../versions/naming.js';
 import { checkRepeatedLock, wantedLock } from '../versions/object-locks.js';
 import { algorithmNamed, checksumValueXml, checksumXml, fullChecksum, wantedAlgorithm } from './checksums.js';
 import { checkRead, preconditionFailed } from './conditions.js';
 import { copiedDescription, describedBy, withTags } from './metadata.js';
 import { parseCopyRange, type ByteRange } from './ranges.js';
 import { withObject } from './reading.js';
-import { copiedTags, tagsOfHeader } from './tags.js';
 import { partNumberOf, uploadNameOf } from './uploads.js';
 import { checkedCondition } from './writing.js';
 
 export const COPY_SOURCE = 'x-amz-copy-source';
 
-/** Returns the source of a copy, if the user may read it. Its key is never normalised, so it cannot name another bucket. */
-function sourceOf({ store, request: { headers, user } }: BucketCall): ObjectName {
+interface Source extends ObjectName {
+  readonly recheck: Recheck | undefined;
+}
+
+/** Returns the source of a copy, if the sender may read it. */
+async function sourceOf(call: BucketCall): Promise<Source> {
+  const { headers, notes } = call.request;
   const header = headers.get(COPY_SOURCE) ?? '';
-  const [, path = '', versionId] = /^(.*?)(?:\?versionId=(.*))?$/s.exec(header) ?? [];
-  // AWS takes a plus sign for a space here, and s5cmd relies on that.
-  const bytes = Buffer.from(
-    path.replaceAll('+', ' ').replace(/%([\da-f]{2})/gi, (_, hex: string) => String.fromCharCode(parseInt(hex, 16))),
-    'latin1',
-  );
-  const [, name, key] = /^\/?([^/]+)\/(.+)$/s.exec(bytes.toString()) ?? [];
-  if (name === undefined || key === undefined || !isUtf8(bytes))
-    throw invalidArgument(COPY_SOURCE, header, 'must be BUCKET/KEY, in percent-encoded UTF-8');
-  const bucket = reachBucket(store, user, name, headers.get('x-amz-source-expected-bucket-owner'));
-  return { bucket, key, version: versionOf(bucket, versionId) };
+  const source = decodeCopySource(header);
+  if (source === undefined) throw invalidArgument(COPY_SOURCE, header, 'must be BUCKET/KEY, in percent-encoded UTF-8');
+  notes.source = `${source.bucket}/${source.key}`;
+  const bucket = findBucket(call, source.bucket, headers.get('x-amz-source-expected-bucket-owner'));
+  const name = { bucket, key: source.key, version: versionOf(bucket, source.versionId) };
+  return { ...name, recheck: await demandOnObject(call, name.version === undefined ? 's3:GetObject' : 's3:GetObjectVersion', name) };
+}
+
+/** Returns the tags that a copy inherits, if the sender may read them. */
+function tagsOfSource(call: BucketCall, { bucket, key, version }: Source, object: ObjectInfo): string | undefined {
+  const tags = copiedTags(object.metadata);
+  const action = version === undefined ? 's3:GetObjectTagging' : 's3:GetObjectVersionTagging';
+  if (tags !== undefined) demand(call, { action, bucket, key, version, object });
+  return tags;
 }
 
 /** Opens the source for `use`, and adds its version to the response. */
-async function withSource(
-  { store }: BucketCall,
-  from: ObjectName,
-  use: (source: ObjectReader) => Promise<S3Response>,
-): Promise<S3Response> {
+async function withSource(call: BucketCall, from: Source, use: (source: ObjectReader) => Promise<S3Response>): Promise<S3Response> {
   try {
-    return await withObject(store, from, async (source) => {
+    return await withObject(call, from, from.recheck, async (source) => {
       const { headers, xml } = await use(source);
       return { headers: { ...headers, [`${COPY_SOURCE}-version-id`]: shownVersion(from.bucket, source.info.version) }, xml };
     });
@@ -92,7 +97,7 @@ async function withCopy(
 export async function copyObject(call: BucketCall): Promise<S3Response> {
   const { store, bucket, request } = call;
   const { headers, key } = request;
-  const from = sourceOf(call);
+  const from = await sourceOf(call);
   const replaces = (directive: string): boolean => choiceOf(headers, directive, ['COPY', 'REPLACE']) === 'REPLACE';
   const description = replaces('x-amz-metadata-directive') ? describedBy(headers) : undefined;
   const tagging = replaces('x-amz-tagging-directive') ? { tags: tagsOfHeader(headers.get('x-amz-tagging')) } : undefined;
@@ -109,11 +114,13 @@ export async function copyObject(call: BucketCall): Promise<S3Response> {
     if (from.bucket.name === bucket.name && from.key === key && changes === undefined && !restores)
       throw new S3Error('InvalidRequest', 'A copy of an object to itself must replace its metadata, tags or checksum.');
     checkSource(call, info);
-    const metadata = withTags(new Map(description ?? copiedDescription(info.metadata)), tagging ? tagging.tags : copiedTags(info.metadata));
+    const tags = tagging ? tagging.tags : tagsOfSource(call, from, info);
+    const described = withTags(new Map(description ?? copiedDescription(info.metadata)), tags);
+    const metadata = await permitNewObject(call, new Map(headers).set('x-amz-tagging', tags ?? ''), described);
     const algorithm = wanted ?? algorithmNamed(info.checksum?.algorithm);
     return withCopy(call, source, { start: 0, end: info.size }, algorithm, async (draft, digests) => {
       const checksum = fullChecksum(digests);
-      const options = { owner: request.user, etag: digests.md5, checksum, metadata, precondition, lock };
+      const options = { owner: fileOwner(call), etag: digests.md5, checksum, metadata, precondition, lock };
       const { etag, modified, version } = await store.put(bucket, key, draft, options);
       const result = [element('LastModified', xmlTime(modified)), element('ETag', quoted(etag)), checksumXml(checksum)];
       return { headers: { [VERSION_ID]: createdVersion(version) }, xml: xmlDocument('CopyObjectResult', ...result) };
@@ -124,7 +131,7 @@ export async function copyObject(call: BucketCall): Promise<S3Response> {
 export async function uploadPartCopy(call: BucketCall): Promise<S3Response> {
   const { store, bucket, request } = call;
   const number = partNumberOf(request);
-  const from = sourceOf(call);
+  const from = await sourceOf(call);
   const upload = await store.uploads.get(bucket, uploadNameOf(request));
   checkRepeatedLock(call, upload);
   return withSource(call, from, async (source) => {

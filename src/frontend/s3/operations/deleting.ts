@@ -1,20 +1,23 @@
 /** DeleteObject and DeleteObjects. */
 import { versionIdText } from '../../../namespace/api/version-ids.js';
+import { isPrivateAcl } from '../access/acl.js';
+import { KEYS_AUTHORISED_AT_A_TIME } from '../access/limits.js';
 import type { S3Response } from '../api/exchange.js';
-import { bypassesGovernance } from '../calls/access.js';
+import { accessDenied, bypassesGovernance, demandOnObject, type ObjectName } from '../calls/access.js';
 import { invalidArgument, type BucketCall } from '../calls/call.js';
 import { DELETES_AT_A_TIME, PAGE_ITEMS_MAX } from '../calls/limits.js';
 import { asS3Error, S3Error } from '../protocol/errors.js';
 import { XML_BYTES_MAX } from '../protocol/limits.js';
 import { element, group, readXml, xmlDocument } from '../protocol/xml.js';
 import { DELETE_MARKER, objectNameOf, shownVersion, VERSION_ID, versionOf } from '../versions/naming.js';
-import { deleteCondition } from './conditions.js';
+import { deleteCondition, permitConditions } from './conditions.js';
 
 export async function deleteObject(call: BucketCall): Promise<S3Response> {
   const { store, request } = call;
-  const { bucket, key, version } = objectNameOf(call);
+  const name = objectNameOf(call);
+  const { bucket, key, version } = name;
   const precondition = deleteCondition(request.headers, key);
-  const { marker } = await store.delete(bucket, key, { version, precondition, bypassGovernance: bypassesGovernance(request, bucket) });
+  const { marker } = await store.delete(bucket, key, { version, precondition, bypassGovernance: bypassesGovernance(call, name) });
   const headers = { [VERSION_ID]: shownVersion(bucket, marker ?? version), [DELETE_MARKER]: marker === undefined ? undefined : 'true' };
   return { status: 204, headers };
 }
@@ -45,25 +48,55 @@ async function readDeletions({ request, clock }: BucketCall): Promise<{ deletion
   return { deletions, quiet: /^\s*(true|1)\s*$/i.test(document.optional('Quiet')?.text ?? '') };
 }
 
+/** A deletion that is authorised, or the reason why it is not. */
+type Permitted = (ObjectName & { readonly bypassGovernance: boolean }) | S3Error;
+
+async function permit(call: BucketCall, { key, versionId, conditions }: Deletion): Promise<Permitted> {
+  try {
+    if (key === '') throw invalidArgument('Key', key, 'must not be empty');
+    const name = { bucket: call.bucket, key, version: versionOf(call.bucket, versionId) };
+    await demandOnObject(call, name.version === undefined ? 's3:DeleteObject' : 's3:DeleteObjectVersion', name);
+    await permitConditions(call, name, conditions);
+    return { ...name, bypassGovernance: bypassesGovernance(call, name) };
+  } catch (error) {
+    return asS3Error(error);
+  }
+}
+
+/** Returns the elements that describe a delete marker, or the error. */
+async function attempt({ store }: BucketCall, { conditions }: Deletion, permitted: Permitted): Promise<string | S3Error> {
+  if (permitted instanceof S3Error) return permitted;
+  const { bucket, key, version, bypassGovernance } = permitted;
+  try {
+    const { marker } = await store.delete(bucket, key, { version, precondition: deleteCondition(conditions, key), bypassGovernance });
+    return marker === undefined ? '' : element('DeleteMarker', true) + element('DeleteMarkerVersionId', versionIdText(marker));
+  } catch (error) {
+    return asS3Error(error);
+  }
+}
+
 export async function deleteObjects(call: BucketCall): Promise<S3Response> {
+  const { authoriser, bucket, clock, request } = call;
+  const { policy, acl } = authoriser.rulesOf(bucket);
+  // Every key would be refused, so the body is not worth reading.
+  if (request.identity === undefined && policy === undefined && isPrivateAcl(acl)) throw accessDenied(call, 'the bucket is private');
   const { deletions, quiet } = await readDeletions(call);
-  const { store, bucket, request } = call;
-  const bypassGovernance = bypassesGovernance(request, bucket);
-  const attempt = async ({ key, versionId, conditions }: Deletion): Promise<string> => {
-    const name = element('Key', key) + element('VersionId', versionId);
-    try {
-      if (key === '') throw invalidArgument('Key', key, 'must not be empty');
-      const version = versionOf(bucket, versionId);
-      const { marker } = await store.delete(bucket, key, { version, precondition: deleteCondition(conditions, key), bypassGovernance });
-      const markerXml = marker === undefined ? '' : element('DeleteMarker', true) + element('DeleteMarkerVersionId', versionIdText(marker));
-      return quiet ? '' : group('Deleted', name, markerXml);
-    } catch (error) {
-      const { s3Code, message } = asS3Error(error);
-      return group('Error', name, element('Code', s3Code), element('Message', message));
-    }
-  };
-  const results: string[] = [];
-  for (let at = 0; at < deletions.length; at += DELETES_AT_A_TIME)
-    results.push(...(await Promise.all(deletions.slice(at, at + DELETES_AT_A_TIME).map(attempt))));
+  const checked: [Deletion, Permitted][] = [];
+  for (const deletion of deletions)
+    if (checked.push([deletion, await permit(call, deletion)]) % KEYS_AUTHORISED_AT_A_TIME === 0) await clock.yield();
+  const outcomes: (string | S3Error)[] = [];
+  for (let at = 0; at < checked.length; at += DELETES_AT_A_TIME)
+    outcomes.push(...(await Promise.all(checked.slice(at, at + DELETES_AT_A_TIME).map((each) => attempt(call, ...each)))));
+  request.notes.deletions = deletions.map(({ key, versionId }, at) => {
+    const outcome = outcomes[at];
+    return { key, version: versionId, error: outcome instanceof S3Error ? outcome.s3Code : undefined };
+  });
+  // A request that may delete none of its keys is refused like any other.
+  if (checked.every(([, each]) => each instanceof S3Error && each.s3Code === 'AccessDenied')) throw new S3Error('AccessDenied');
+  const results = deletions.map(({ key, versionId }, at) => {
+    const [name, outcome = ''] = [element('Key', key) + element('VersionId', versionId), outcomes[at]];
+    if (outcome instanceof S3Error) return group('Error', name, element('Code', outcome.s3Code), element('Message', outcome.message));
+    return quiet ? '' : group('Deleted', name, outcome);
+  });
   return { xml: xmlDocument('DeleteResult', ...results) };
 }

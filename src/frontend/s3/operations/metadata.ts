@@ -2,11 +2,12 @@
 import type { Metadata } from '../../../namespace/api/object-store.js';
 import { CONTENT_HEADERS_BYTES_MAX, USER_METADATA_BYTES_MAX } from '../calls/limits.js';
 import { S3Error } from '../protocol/errors.js';
-import { objectTags, TAGS, tagsOfHeader } from './tags.js';
+import { objectTags, TAGS, tagsOfHeader } from '../protocol/tags.js';
 
 /** Each is stored under its own name. */
 export const CONTENT_HEADERS = ['cache-control', 'content-disposition', 'content-encoding', 'content-language', 'content-type', 'expires'];
 
+export const TAG_COUNT = 'x-amz-tagging-count';
 const USER_HEADER = 'x-amz-meta-';
 const USER_ENTRY = 'meta.';
 
@@ -81,6 +82,6 @@ export function metadataHeaders(metadata: Metadata): Record<string, string | num
   const { valid, invalid } = sift(metadata);
   for (const [name, value] of valid) headers[name.startsWith(USER_ENTRY) ? USER_HEADER + name.slice(USER_ENTRY.length) : name] = value;
   headers['x-amz-missing-meta'] = invalid.length || undefined;
-  headers['x-amz-tagging-count'] = objectTags(metadata).length || undefined;
+  headers[TAG_COUNT] = objectTags(metadata).length || undefined;
   return headers;
 }

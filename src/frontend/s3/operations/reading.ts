@@ -1,24 +1,19 @@
 /** GetObject, HeadObject and GetObjectAttributes. */
 import { Buffer } from 'node:buffer';
-import {
-  ObjectError,
-  type Checksum,
-  type ObjectInfo,
-  type ObjectPart,
-  type ObjectReader,
-  type ObjectStore,
-} from '../../../namespace/api/object-store.js';
+import { ObjectError, type Checksum, type ObjectInfo, type ObjectPart, type ObjectReader } from '../../../namespace/api/object-store.js';
 import type { S3Request, S3Response } from '../api/exchange.js';
-import { choiceOf, integerOf, invalidArgument, pageSizeOf, type BucketCall } from '../calls/call.js';
+import { type ObjectName, decide, demandOnObject } from '../calls/access.js';
+import { choiceOf, integerOf, invalidArgument, pageSizeOf, type BucketCall, type Call, type Recheck } from '../calls/call.js';
 import { httpTime, quoted } from '../calls/formats.js';
 import { OPEN_ATTEMPTS_MAX, PARTS_MAX } from '../calls/limits.js';
+import type { Action } from '../policy/actions.js';
 import { S3Error } from '../protocol/errors.js';
 import { element, group, xmlDocument } from '../protocol/xml.js';
-import { notFound, objectNameOf, shownVersion, VERSION_ID, type ObjectName } from '../versions/naming.js';
+import { notFound, objectNameOf, shownVersion, VERSION_ID } from '../versions/naming.js';
 import { addLockHeaders } from '../versions/object-locks.js';
 import { checksumHeaders, checksumValueXml, checksumXml } from './checksums.js';
 import { checkRead, rangeApplies } from './conditions.js';
-import { CONTENT_HEADERS, HEADER_VALUE, metadataHeaders } from './metadata.js';
+import { CONTENT_HEADERS, HEADER_VALUE, metadataHeaders, TAG_COUNT } from './metadata.js';
 import { parseRange, type ByteRange } from './ranges.js';
 
 /**
@@ -26,15 +21,17 @@ import { parseRange, type ByteRange } from './ranges.js';
  * has a `close` of its own.
  */
 export async function withObject(
-  store: ObjectStore,
+  call: Call,
   name: ObjectName,
+  recheck: Recheck | undefined,
   use: (reader: ObjectReader) => Promise<S3Response>,
 ): Promise<S3Response> {
   for (let attempt = 1; ; attempt++) {
-    const reader = await store.open(name.bucket, name.key, name.version);
-    if (reader === undefined) throw await notFound(store, name);
+    const reader = await call.store.open(name.bucket, name.key, name.version);
+    if (reader === undefined) throw await notFound(call, name);
     let response: S3Response | undefined;
     try {
+      recheck?.(reader.info);
       return (response = await use(reader));
     } catch (error) {
       if (!(error instanceof ObjectError) || error.reason !== 'ObjectChanged' || attempt === OPEN_ATTEMPTS_MAX) throw error;
@@ -73,15 +70,23 @@ async function select({ query, headers }: S3Request, reader: ObjectReader): Prom
 }
 
 /** Returns the headers that describe the object, with the request's `response-…` parameters in place of the stored ones. */
-function objectHeaders({ bucket, request: { query } }: BucketCall, info: ObjectInfo): Record<string, string | number | undefined> {
+function objectHeaders(call: BucketCall, info: ObjectInfo): Record<string, string | number | undefined> {
+  const { bucket, request } = call;
+  const { query } = request;
+  const may = (action: Action): boolean => decide(call, { action, ...objectNameOf(call), object: info }).allowed;
   const headers = metadataHeaders(info.metadata);
+  if (headers[TAG_COUNT] !== undefined && !may(query.has('versionId') ? 's3:GetObjectVersionTagging' : 's3:GetObjectTagging'))
+    headers[TAG_COUNT] = undefined;
   headers.etag = quoted(info.etag);
   headers['last-modified'] = httpTime(info.modified);
   if (bucket.versioning !== undefined) headers[VERSION_ID] = shownVersion(bucket, info.version);
-  addLockHeaders(headers, info.lock);
+  const retention = info.lock.retention && may('s3:GetObjectRetention') ? info.lock.retention : undefined;
+  addLockHeaders(headers, { retention, legalHold: info.lock.legalHold && may('s3:GetObjectLegalHold') });
   for (const name of query.size === 0 ? [] : CONTENT_HEADERS) {
     const text = query.get(`response-${name}`);
     if (text === undefined) continue;
+    // Otherwise anyone could have a public object served as a web page.
+    if (request.identity === undefined) throw new S3Error('InvalidRequest', `An anonymous request cannot have response-${name}.`);
     const value = Buffer.from(text).toString('latin1');
     if (!HEADER_VALUE.test(value)) throw invalidArgument(`response-${name}`, text, 'must not contain control characters');
     headers[name] = value;
@@ -110,9 +115,9 @@ async function startContent(reader: ObjectReader, { start, end }: ByteRange): Pr
 
 /** Answers GET and HEAD. */
 export function getObject(call: BucketCall): Promise<S3Response> {
-  const { store, request } = call;
+  const { request } = call;
   const wantsChecksum = choiceOf(request.headers, 'x-amz-checksum-mode', ['ENABLED']) !== undefined;
-  return withObject(store, objectNameOf(call), async (reader) => {
+  return withObject(call, objectNameOf(call), call.recheck, async (reader) => {
     const { info } = reader;
     if (checkRead(request.headers, info) !== undefined) return notModified(call, info);
     const { range, checksum, partsCount } = await select(request, reader);
@@ -154,15 +159,19 @@ function partsXml({ headers }: S3Request, { checksum }: ObjectInfo, parts: reado
   );
 }
 
-export function getObjectAttributes(call: BucketCall): Promise<S3Response> {
-  const { store, bucket, request } = call;
+export async function getObjectAttributes(call: BucketCall): Promise<S3Response> {
+  const { bucket, request } = call;
   const header = request.headers.get('x-amz-object-attributes');
   const wanted = (header ?? '').split(',').map((name) => name.trim());
   const known = ['ETag', 'Checksum', 'ObjectParts', 'StorageClass', 'ObjectSize'];
   if (!wanted.every((name) => known.includes(name)))
     throw invalidArgument('x-amz-object-attributes', header, `must list some of ${known.join(', ')}`);
-  return withObject(store, objectNameOf(call), async (reader) => {
+  const name = objectNameOf(call);
+  // As on AWS, the attributes need the permission to read the object too.
+  const mayRead = await demandOnObject(call, name.version === undefined ? 's3:GetObject' : 's3:GetObjectVersion', name);
+  return withObject(call, name, call.recheck, async (reader) => {
     const { info } = reader;
+    mayRead?.(info);
     if (checkRead(request.headers, info) !== undefined) return notModified(call, info);
     const xml = xmlDocument(
       'GetObjectAttributesResponse',

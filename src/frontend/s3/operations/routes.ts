@@ -1,14 +1,22 @@
-/**
- * The table that maps a request to its operation. A route names every parameter and condition that its operation understands. A request
- * with another one is refused, so that an unknown sub-resource never runs as a plain PUT, DELETE or listing.
- */
+/** The table that maps a request to its operation, and to the action that the sender needs permission for. */
 import type { Awaitable } from '../../../base/async/awaitable.js';
-import type { S3Request, S3Response } from '../api/exchange.js';
-import { reachBucket } from '../calls/access.js';
-import { notImplemented, type BucketCall, type Call, type Context } from '../calls/call.js';
+import type { Content } from '../access/request.js';
+import type { S3Response } from '../api/exchange.js';
+import type { BucketCall, Call } from '../calls/call.js';
 import { deleteBucketCors, getBucketCors, putBucketCors } from '../cors/configuration.js';
-import { S3Error } from '../protocol/errors.js';
-import { element, group } from '../protocol/xml.js';
+import { getBucketAcl, getObjectAcl, putBucketAcl, putObjectAcl } from '../permissions/acls.js';
+import {
+  deleteSetting,
+  getBucketPolicy,
+  getBucketPolicyStatus,
+  getOwnershipControls,
+  getPublicAccessBlock,
+  putBucketPolicy,
+  putOwnershipControls,
+  putPublicAccessBlock,
+} from '../permissions/bucket-settings.js';
+import type { Action } from '../policy/actions.js';
+import { element } from '../protocol/xml.js';
 import {
   getBucketVersioning,
   getObjectLockConfiguration,
@@ -16,17 +24,18 @@ import {
   putObjectLockConfiguration,
 } from '../versions/configuration.js';
 import {
-  asksForLock,
   getObjectLegalHold,
   getObjectRetention,
+  legalHoldContent,
   LOCK_HEADERS,
   putObjectLegalHold,
   putObjectRetention,
+  retentionContent,
 } from '../versions/object-locks.js';
-import { fixed, getAcl, lacking, putAcl, refuseAbsentFeatures } from './absent-features.js';
+import { fixed, lacking } from './absent-features.js';
 import { createBucket, deleteBucket, getBucketLocation, headBucket, listBuckets, WITH_OBJECT_LOCK } from './buckets.js';
 import { completeUpload } from './completion.js';
-import { WRITE_CONDITIONS } from './conditions.js';
+import { DELETE_CONDITIONS, WRITE_CONDITIONS } from './conditions.js';
 import { COPY_SOURCE, copyObject, uploadPartCopy } from './copying.js';
 import { deleteObject, deleteObjects } from './deleting.js';
 import { listObjects, listObjectsV2, listObjectVersions, listUploads } from './listing.js';
@@ -39,132 +48,135 @@ import {
   getObjectTagging,
   putBucketTagging,
   putObjectTagging,
+  taggingContent,
 } from './tags.js';
-import { abortUpload, createUpload, listParts, uploadPart } from './uploads.js';
+import { abortUpload, createUpload, listParts, uploadContent, uploadPart } from './uploads.js';
 import { putObject } from './writing.js';
 
 type Operation<C extends Call> = (call: C) => Awaitable<S3Response>;
 
-interface Route {
-  readonly run: Operation<Call>;
+interface Details {
   /** The parameters besides the sub-resource. */
   readonly parameters?: readonly string[];
-  /** Those of GUARDS that the operation evaluates. */
+  /** The headers that change the meaning of a write, and that the operation evaluates. */
   readonly guards?: readonly string[];
+  /** The action if the request names a version. */
+  readonly versionAction?: Action;
+  /** Reads what the request writes, if its headers do not describe that. */
+  readonly content?: (call: BucketCall) => Promise<Content>;
 }
 
-/** The headers that change the meaning of a write, so that an operation must not overlook them. */
-const DELETE_CONDITIONS = [...WRITE_CONDITIONS, 'x-amz-if-match-size', 'x-amz-if-match-last-modified-time'];
-const GUARDS = [...DELETE_CONDITIONS, 'x-amz-if-match-initiated-time', COPY_SOURCE, WITH_OBJECT_LOCK, ...LOCK_HEADERS];
+/**
+ * The router demands `action` for the routes of the scopes `bucket` and `object`. The other operations demand it themselves: those of the
+ * scope `service` have no bucket, and the one of the scope `keys` has its keys in its body.
+ */
+export type Route = Details & { readonly name: string; readonly action: Action } & (
+    | { readonly scope: 'service'; readonly run: Operation<Call> }
+    | { readonly scope: 'bucket' | 'object' | 'keys'; readonly run: Operation<BucketCall> }
+  );
 
-/** A header that only switches a lock off asks for nothing. */
-function hasGuard(headers: S3Request['headers'], name: string): boolean {
-  if (!headers.has(name)) return false;
-  if (name === WITH_OBJECT_LOCK) return !/^(false)?$/i.test(headers.get(name) ?? '');
-  return !LOCK_HEADERS.includes(name) || asksForLock(headers, name);
-}
+const inScope =
+  (scope: 'bucket' | 'object' | 'keys') =>
+  (name: string, action: Action, run: Operation<BucketCall>, details?: Details): Route => ({ scope, name, action, run, ...details });
+const [onBucket, onObject, onKeys] = [inScope('bucket'), inScope('object'), inScope('keys')];
 
-/** Returns a route on an existing bucket. It checks the user's access before the operation runs. */
-function inBucket(run: Operation<BucketCall>, parameters?: readonly string[], guards?: readonly string[]): Route {
-  const checked = ({ store, region, hashing, clock, request }: Call): Awaitable<S3Response> => {
-    const bucket = reachBucket(store, request.user, request.bucket, request.headers.get('x-amz-expected-bucket-owner'));
-    return run({ store, region, hashing, clock, request, bucket });
-  };
-  return { run: checked, parameters, guards };
-}
+const versioned = (versionAction?: Action, ...more: string[]): Details => ({ versionAction, parameters: ['versionId', ...more] });
+const listing = (...more: string[]): Details => ({ parameters: ['prefix', 'delimiter', 'encoding-type', ...more] });
+const ofUpload = (guards: readonly string[], ...parameters: string[]): Details => ({ guards, parameters, content: uploadContent });
+const READING = versioned('s3:GetObjectVersion', 'partNumber', ...CONTENT_HEADERS.map((name) => `response-${name}`));
+const WRITING = [...WRITE_CONDITIONS, ...LOCK_HEADERS];
 
-function orCopy(plain: Operation<BucketCall>, copy: Operation<BucketCall>): Operation<BucketCall> {
-  return (call) => (call.request.headers.has(COPY_SOURCE) ? copy : plain)(call);
-}
-
-const LISTING = ['prefix', 'delimiter', 'encoding-type'];
-const VERSION = ['versionId'];
-const READING = [...VERSION, 'partNumber', ...CONTENT_HEADERS.map((name) => `response-${name}`)];
+/** The suffix of a route for the requests with the header `x-amz-copy-source`. */
+export const AS_COPY = ' (copy)';
 
 /** Each key is a method, a target and possibly the parameter that names a sub-resource. */
-const ROUTES = new Map<string, Route>(
-  Object.entries({
-    'GET /': { run: listBuckets, parameters: ['prefix', 'max-buckets', 'continuation-token', 'bucket-region'] },
+// prettier-ignore
+export const ROUTES: ReadonlyMap<string, Route> = new Map(Object.entries<Route>({
+  'GET /': { scope: 'service', name: 'ListBuckets', action: 's3:ListAllMyBuckets', run: listBuckets,
+    parameters: ['prefix', 'max-buckets', 'continuation-token', 'bucket-region'] },
+  'PUT /bucket': { scope: 'service', name: 'CreateBucket', action: 's3:CreateBucket', run: createBucket, guards: [WITH_OBJECT_LOCK] },
 
-    'PUT /bucket': { run: createBucket, guards: [WITH_OBJECT_LOCK] },
-    'HEAD /bucket': inBucket(headBucket),
-    'DELETE /bucket': inBucket(deleteBucket),
-    'GET /bucket?location': inBucket(getBucketLocation),
-    'GET /bucket?tagging': inBucket(getBucketTagging),
-    'PUT /bucket?tagging': inBucket(putBucketTagging),
-    'DELETE /bucket?tagging': inBucket(deleteBucketTagging),
-    'GET /bucket?cors': inBucket(getBucketCors),
-    'PUT /bucket?cors': inBucket(putBucketCors),
-    'DELETE /bucket?cors': inBucket(deleteBucketCors),
-    'GET /bucket?versioning': inBucket(getBucketVersioning),
-    'PUT /bucket?versioning': inBucket(putBucketVersioning),
-    'GET /bucket?object-lock': inBucket(getObjectLockConfiguration),
-    'PUT /bucket?object-lock': inBucket(putObjectLockConfiguration),
+  'HEAD /bucket': onBucket('HeadBucket', 's3:ListBucket', headBucket),
+  'DELETE /bucket': onBucket('DeleteBucket', 's3:DeleteBucket', deleteBucket),
+  'GET /bucket?location': onBucket('GetBucketLocation', 's3:GetBucketLocation', getBucketLocation),
+  'GET /bucket?tagging': onBucket('GetBucketTagging', 's3:GetBucketTagging', getBucketTagging),
+  'PUT /bucket?tagging': onBucket('PutBucketTagging', 's3:PutBucketTagging', putBucketTagging),
+  'DELETE /bucket?tagging': onBucket('DeleteBucketTagging', 's3:PutBucketTagging', deleteBucketTagging),
+  'GET /bucket?cors': onBucket('GetBucketCors', 's3:GetBucketCORS', getBucketCors),
+  'PUT /bucket?cors': onBucket('PutBucketCors', 's3:PutBucketCORS', putBucketCors),
+  'DELETE /bucket?cors': onBucket('DeleteBucketCors', 's3:PutBucketCORS', deleteBucketCors),
+  'GET /bucket?versioning': onBucket('GetBucketVersioning', 's3:GetBucketVersioning', getBucketVersioning),
+  'PUT /bucket?versioning': onBucket('PutBucketVersioning', 's3:PutBucketVersioning', putBucketVersioning),
+  'GET /bucket?object-lock': onBucket('GetObjectLockConfiguration', 's3:GetBucketObjectLockConfiguration', getObjectLockConfiguration),
+  'PUT /bucket?object-lock': onBucket('PutObjectLockConfiguration', 's3:PutBucketObjectLockConfiguration', putObjectLockConfiguration),
 
-    'GET /bucket': inBucket(listObjects, [...LISTING, 'max-keys', 'marker']),
-    'GET /bucket?list-type': inBucket(listObjectsV2, [...LISTING, 'max-keys', 'continuation-token', 'start-after', 'fetch-owner']),
-    'GET /bucket?versions': inBucket(listObjectVersions, [...LISTING, 'max-keys', 'key-marker', 'version-id-marker']),
-    'GET /bucket?uploads': inBucket(listUploads, [...LISTING, 'max-uploads', 'key-marker', 'upload-id-marker']),
+  'GET /bucket?acl': onBucket('GetBucketAcl', 's3:GetBucketAcl', getBucketAcl),
+  'PUT /bucket?acl': onBucket('PutBucketAcl', 's3:PutBucketAcl', putBucketAcl),
+  'GET /bucket?policy': onBucket('GetBucketPolicy', 's3:GetBucketPolicy', getBucketPolicy),
+  'PUT /bucket?policy': onBucket('PutBucketPolicy', 's3:PutBucketPolicy', putBucketPolicy),
+  'DELETE /bucket?policy': onBucket('DeleteBucketPolicy', 's3:DeleteBucketPolicy', deleteSetting('policy')),
+  'GET /bucket?policyStatus': onBucket('GetBucketPolicyStatus', 's3:GetBucketPolicyStatus', getBucketPolicyStatus),
+  'GET /bucket?publicAccessBlock': onBucket('GetPublicAccessBlock', 's3:GetBucketPublicAccessBlock', getPublicAccessBlock),
+  'PUT /bucket?publicAccessBlock': onBucket('PutPublicAccessBlock', 's3:PutBucketPublicAccessBlock', putPublicAccessBlock),
+  'DELETE /bucket?publicAccessBlock': onBucket('DeletePublicAccessBlock', 's3:PutBucketPublicAccessBlock', deleteSetting('publicBlocks')),
+  'GET /bucket?ownershipControls': onBucket('GetBucketOwnershipControls', 's3:GetBucketOwnershipControls', getOwnershipControls),
+  'PUT /bucket?ownershipControls': onBucket('PutBucketOwnershipControls', 's3:PutBucketOwnershipControls', putOwnershipControls),
+  'DELETE /bucket?ownershipControls':
+    onBucket('DeleteBucketOwnershipControls', 's3:PutBucketOwnershipControls', deleteSetting('ownership')),
 
-    'GET /bucket/key': inBucket(getObject, READING),
-    'HEAD /bucket/key': inBucket(getObject, READING),
-    'PUT /bucket/key': inBucket(orCopy(putObject, copyObject), [], [...WRITE_CONDITIONS, COPY_SOURCE, ...LOCK_HEADERS]),
-    'DELETE /bucket/key': inBucket(deleteObject, VERSION, DELETE_CONDITIONS),
-    'POST /bucket?delete': inBucket(deleteObjects),
-    'GET /bucket/key?attributes': inBucket(getObjectAttributes, VERSION),
-    'GET /bucket/key?tagging': inBucket(getObjectTagging, VERSION),
-    'PUT /bucket/key?tagging': inBucket(putObjectTagging, VERSION),
-    'DELETE /bucket/key?tagging': inBucket(deleteObjectTagging, VERSION),
-    'GET /bucket/key?retention': inBucket(getObjectRetention, VERSION),
-    'PUT /bucket/key?retention': inBucket(putObjectRetention, VERSION),
-    'GET /bucket/key?legal-hold': inBucket(getObjectLegalHold, VERSION),
-    'PUT /bucket/key?legal-hold': inBucket(putObjectLegalHold, VERSION),
+  'GET /bucket': onBucket('ListObjects', 's3:ListBucket', listObjects, listing('max-keys', 'marker')),
+  'GET /bucket?list-type':
+    onBucket('ListObjectsV2', 's3:ListBucket', listObjectsV2, listing('max-keys', 'continuation-token', 'start-after', 'fetch-owner')),
+  'GET /bucket?versions':
+    onBucket('ListObjectVersions', 's3:ListBucketVersions', listObjectVersions, listing('max-keys', 'key-marker', 'version-id-marker')),
+  'GET /bucket?uploads': onBucket('ListMultipartUploads', 's3:ListBucketMultipartUploads', listUploads,
+    listing('max-uploads', 'key-marker', 'upload-id-marker')),
 
-    'POST /bucket/key?uploads': inBucket(createUpload, [], LOCK_HEADERS),
-    'PUT /bucket/key?uploadId': inBucket(orCopy(uploadPart, uploadPartCopy), ['partNumber'], [COPY_SOURCE, ...LOCK_HEADERS]),
-    'GET /bucket/key?uploadId': inBucket(listParts, ['max-parts', 'part-number-marker']),
-    'POST /bucket/key?uploadId': inBucket(completeUpload, [], [...WRITE_CONDITIONS, ...LOCK_HEADERS]),
-    'DELETE /bucket/key?uploadId': inBucket(abortUpload, [], ['x-amz-if-match-initiated-time']),
+  'GET /bucket/key': onObject('GetObject', 's3:GetObject', getObject, READING),
+  'HEAD /bucket/key': onObject('HeadObject', 's3:GetObject', getObject, READING),
+  'PUT /bucket/key': onObject('PutObject', 's3:PutObject', putObject, { guards: WRITING }),
+  [`PUT /bucket/key${AS_COPY}`]: onObject('CopyObject', 's3:PutObject', copyObject, { guards: [...WRITING, COPY_SOURCE] }),
+  'DELETE /bucket/key':
+    onObject('DeleteObject', 's3:DeleteObject', deleteObject, { ...versioned('s3:DeleteObjectVersion'), guards: DELETE_CONDITIONS }),
+  'POST /bucket?delete': onKeys('DeleteObjects', 's3:DeleteObject', deleteObjects),
+  'GET /bucket/key?attributes':
+    onObject('GetObjectAttributes', 's3:GetObjectAttributes', getObjectAttributes, versioned('s3:GetObjectVersionAttributes')),
+  'GET /bucket/key?acl': onObject('GetObjectAcl', 's3:GetObjectAcl', getObjectAcl, versioned('s3:GetObjectVersionAcl')),
+  'PUT /bucket/key?acl': onObject('PutObjectAcl', 's3:PutObjectAcl', putObjectAcl, versioned('s3:PutObjectVersionAcl')),
+  'GET /bucket/key?tagging': onObject('GetObjectTagging', 's3:GetObjectTagging', getObjectTagging, versioned('s3:GetObjectVersionTagging')),
+  'PUT /bucket/key?tagging': onObject('PutObjectTagging', 's3:PutObjectTagging', putObjectTagging,
+    { ...versioned('s3:PutObjectVersionTagging'), content: taggingContent }),
+  'DELETE /bucket/key?tagging':
+    onObject('DeleteObjectTagging', 's3:DeleteObjectTagging', deleteObjectTagging, versioned('s3:DeleteObjectVersionTagging')),
+  'GET /bucket/key?retention': onObject('GetObjectRetention', 's3:GetObjectRetention', getObjectRetention, versioned()),
+  'PUT /bucket/key?retention':
+    onObject('PutObjectRetention', 's3:PutObjectRetention', putObjectRetention, { ...versioned(), content: retentionContent }),
+  'GET /bucket/key?legal-hold': onObject('GetObjectLegalHold', 's3:GetObjectLegalHold', getObjectLegalHold, versioned()),
+  'PUT /bucket/key?legal-hold':
+    onObject('PutObjectLegalHold', 's3:PutObjectLegalHold', putObjectLegalHold, { ...versioned(), content: legalHoldContent }),
 
-    'GET /bucket?acl': inBucket(getAcl),
-    'PUT /bucket?acl': inBucket(putAcl),
-    'GET /bucket/key?acl': inBucket(getAcl, VERSION),
-    'PUT /bucket/key?acl': inBucket(putAcl, VERSION),
-    'GET /bucket?accelerate': inBucket(fixed('AccelerateConfiguration')),
-    'GET /bucket?encryption': inBucket(lacking('ServerSideEncryptionConfigurationNotFoundError')),
-    'GET /bucket?lifecycle': inBucket(lacking('NoSuchLifecycleConfiguration')),
-    'GET /bucket?logging': inBucket(fixed('BucketLoggingStatus')),
-    'GET /bucket?notification': inBucket(fixed('NotificationConfiguration')),
-    'GET /bucket?ownershipControls': inBucket(fixed('OwnershipControls', group('Rule', element('ObjectOwnership', 'BucketOwnerEnforced')))),
-    'GET /bucket?policy': inBucket(lacking('NoSuchBucketPolicy')),
-    'GET /bucket?policyStatus': inBucket(fixed('PolicyStatus', element('IsPublic', false))),
-    'GET /bucket?publicAccessBlock': inBucket(lacking('NoSuchPublicAccessBlockConfiguration')),
-    'GET /bucket?replication': inBucket(lacking('ReplicationConfigurationNotFoundError')),
-    'GET /bucket?requestPayment': inBucket(fixed('RequestPaymentConfiguration', element('Payer', 'BucketOwner'))),
-    'GET /bucket?website': inBucket(lacking('NoSuchWebsiteConfiguration')),
-  }),
-);
+  'POST /bucket/key?uploads': onObject('CreateMultipartUpload', 's3:PutObject', createUpload, { guards: LOCK_HEADERS }),
+  'PUT /bucket/key?uploadId': onObject('UploadPart', 's3:PutObject', uploadPart, ofUpload(LOCK_HEADERS, 'partNumber')),
+  [`PUT /bucket/key?uploadId${AS_COPY}`]:
+    onObject('UploadPartCopy', 's3:PutObject', uploadPartCopy, ofUpload([...LOCK_HEADERS, COPY_SOURCE], 'partNumber')),
+  'GET /bucket/key?uploadId':
+    onObject('ListParts', 's3:ListMultipartUploadParts', listParts, ofUpload([], 'max-parts', 'part-number-marker')),
+  'POST /bucket/key?uploadId': onObject('CompleteMultipartUpload', 's3:PutObject', completeUpload, ofUpload(WRITING)),
+  'DELETE /bucket/key?uploadId':
+    onObject('AbortMultipartUpload', 's3:AbortMultipartUpload', abortUpload, ofUpload(['x-amz-if-match-initiated-time'])),
 
-/** Amazon S3 leaves parameters that begin with `x-` to clients. A presigned URL may repeat the other two from its signed headers. */
-const NOT_FOR_OPERATIONS = /^(x-|content-(type|md5)$)/i;
-
-function routeOf({ method, bucket, key, query, headers }: S3Request): Route {
-  const target = `${method} ${bucket === '' ? '/' : key === '' ? '/bucket' : '/bucket/key'}`;
-  const names = [...query.keys()].filter((name) => !NOT_FOR_OPERATIONS.test(name));
-  const resource = names.find((name) => ROUTES.has(`${target}?${name}`));
-  const found = ROUTES.get(resource === undefined ? target : `${target}?${resource}`);
-  const unknown = names.find((name) => name !== resource && found?.parameters?.includes(name) !== true);
-  if (unknown !== undefined) throw notImplemented(`${method} with the parameter "${unknown}"`);
-  if (found === undefined) throw new S3Error('MethodNotAllowed', undefined, { fields: { Method: method } });
-  const isRead = method === 'GET' || method === 'HEAD';
-  const guard = isRead ? undefined : GUARDS.find((name) => hasGuard(headers, name) && found.guards?.includes(name) !== true);
-  if (guard !== undefined) throw notImplemented(`This operation with the header ${guard}`);
-  return found;
-}
-
-/** Runs the operation that an authenticated request asks for. @throws OperatingError, which `asS3Error` translates */
-export async function route({ store, region, hashing, clock }: Context, request: S3Request): Promise<S3Response> {
-  const { run } = routeOf(request);
-  refuseAbsentFeatures(request.headers);
-  return run({ store, region, hashing, clock, request });
-}
+  'GET /bucket?accelerate':
+    onBucket('GetBucketAccelerateConfiguration', 's3:GetAccelerateConfiguration', fixed('AccelerateConfiguration')),
+  'GET /bucket?encryption':
+    onBucket('GetBucketEncryption', 's3:GetEncryptionConfiguration', lacking('ServerSideEncryptionConfigurationNotFoundError')),
+  'GET /bucket?lifecycle':
+    onBucket('GetBucketLifecycleConfiguration', 's3:GetLifecycleConfiguration', lacking('NoSuchLifecycleConfiguration')),
+  'GET /bucket?logging': onBucket('GetBucketLogging', 's3:GetBucketLogging', fixed('BucketLoggingStatus')),
+  'GET /bucket?notification':
+    onBucket('GetBucketNotificationConfiguration', 's3:GetBucketNotification', fixed('NotificationConfiguration')),
+  'GET /bucket?replication':
+    onBucket('GetBucketReplication', 's3:GetReplicationConfiguration', lacking('ReplicationConfigurationNotFoundError')),
+  'GET /bucket?requestPayment': onBucket('GetBucketRequestPayment', 's3:GetBucketRequestPayment',
+    fixed('RequestPaymentConfiguration', element('Payer', 'BucketOwner'))),
+  'GET /bucket?website': onBucket('GetBucketWebsite', 's3:GetBucketWebsite', lacking('NoSuchWebsiteConfiguration')),
+}));

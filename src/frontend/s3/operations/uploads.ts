@@ -1,9 +1,11 @@
 /** Starts multipart uploads, receives and lists their parts, and aborts them. */
-import type { Upload, UploadName } from '../../../namespace/api/object-store.js';
+import { ObjectError, type Upload, type UploadName } from '../../../namespace/api/object-store.js';
+import type { Content } from '../access/request.js';
 import type { S3Request, S3Response } from '../api/exchange.js';
 import { choiceOf, integerOf, pageSizeOf, parseInteger, type BucketCall } from '../calls/call.js';
 import { quoted, userXml, xmlTime } from '../calls/formats.js';
 import { PARTS_MAX } from '../calls/limits.js';
+import { permitNewObject, policyHeaders } from '../permissions/new-objects.js';
 import { S3Error } from '../protocol/errors.js';
 import { element, group, xmlDocument } from '../protocol/xml.js';
 import { checkRepeatedLock, wantedLock } from '../versions/object-locks.js';
@@ -25,6 +27,20 @@ export function uploadNameOf({ key, query }: S3Request): UploadName {
   return { key, id };
 }
 
+/** A missing upload has no content, so that only a sender with the permission learns that it is missing. */
+export async function uploadContent({ store, bucket, request: { key, query } }: BucketCall): Promise<Content> {
+  try {
+    const { headers = new Map<string, string>(), initiator } = await store.uploads.get(bucket, {
+      key,
+      id: parseUploadId(query.get('uploadId') ?? '') ?? 0,
+    });
+    return { headers, initiator };
+  } catch (error) {
+    if (error instanceof ObjectError && error.reason === 'NoSuchUpload') return { headers: new Map() };
+    throw error;
+  }
+}
+
 export function partNumberOf({ query }: S3Request): number {
   return parseInteger('partNumber', query.get('partNumber') ?? '', 1, PARTS_MAX);
 }
@@ -43,7 +59,7 @@ export function uploadXml(upload: Upload, owner: string): string {
 
 export async function createUpload(call: BucketCall): Promise<S3Response> {
   const { store, bucket } = call;
-  const { key, headers, user } = call.request;
+  const { key, headers, identity } = call.request;
   const lock = wantedLock(call);
   const algorithm = wantedAlgorithm(headers);
   const wantedType = choiceOf(headers, 'x-amz-checksum-type', CHECKSUM_TYPES);
@@ -51,7 +67,9 @@ export async function createUpload(call: BucketCall): Promise<S3Response> {
     throw new S3Error('InvalidRequest', 'The header x-amz-checksum-type requires x-amz-checksum-algorithm.');
   const type = algorithm && checksumType(algorithm, wantedType);
   const checksum = { checksumAlgorithm: algorithm ?? '', checksumType: type ?? '' };
-  const { id } = await store.uploads.create(bucket, { key, initiator: user.name, metadata: metadataOf(headers), lock, ...checksum });
+  const metadata = await permitNewObject(call, headers, metadataOf(headers));
+  const initiator = identity?.user.name ?? '';
+  const { id } = await store.uploads.create(bucket, { key, initiator, metadata, lock, headers: policyHeaders(headers), ...checksum });
   const name = [element('Bucket', bucket.name), element('Key', key), element('UploadId', uploadIdText(id))];
   return {
     headers: { 'x-amz-checksum-algorithm': algorithm, 'x-amz-checksum-type': type },

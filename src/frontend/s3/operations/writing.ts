@@ -1,9 +1,11 @@
 /** PutObject, and the steps that it shares with the other operations that store content. */
 import type { Draft, Precondition } from '../../../namespace/api/object-store.js';
 import type { ChecksumAlgorithm, Digests, S3Response } from '../api/exchange.js';
+import { fileOwner } from '../calls/access.js';
 import type { BucketCall } from '../calls/call.js';
 import { quoted } from '../calls/formats.js';
 import { PUT_BYTES_MAX } from '../calls/limits.js';
+import { permitNewObject } from '../permissions/new-objects.js';
 import { S3Error } from '../protocol/errors.js';
 import { createdVersion, VERSION_ID } from '../versions/naming.js';
 import { wantedLock } from '../versions/object-locks.js';
@@ -51,12 +53,12 @@ export async function withBody<T>(
 
 export async function putObject(call: BucketCall): Promise<S3Response> {
   const { store, bucket, request } = call;
-  const metadata = metadataOf(request.headers);
   const lock = wantedLock(call);
+  const metadata = await permitNewObject(call, request.headers, metadataOf(request.headers));
   const precondition = await checkedCondition(call);
   return withBody(call, wantedAlgorithm(request.headers), async (draft, digests) => {
     const checksum = fullChecksum(digests);
-    const options = { owner: request.user, etag: digests.md5, checksum, metadata, precondition, lock };
+    const options = { owner: fileOwner(call), etag: digests.md5, checksum, metadata, precondition, lock };
     const { version } = await store.put(bucket, request.key, draft, options);
     return { headers: { etag: quoted(digests.md5), [VERSION_ID]: createdVersion(version), ...checksumHeaders(checksum) } };
   });

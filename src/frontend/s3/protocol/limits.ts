@@ -101,6 +101,13 @@ export const HASH_STEP_BYTES_MIN = 512;
 /** A hashing thread ends after this long without work. */
 export const HASH_THREAD_IDLE_MS = 30_000;
 
+/** The tags of an object and of a bucket, as on AWS. */
+export const OBJECT_TAGS_MAX = 10;
+export const BUCKET_TAGS_MAX = 50;
+/** Both are in UTF-16 code units. */
+export const TAG_KEY_CHARS_MAX = 128;
+export const TAG_VALUE_CHARS_MAX = 256;
+
 /** A bucket's CORS configuration, as on AWS. */
 export const CORS_XML_BYTES_MAX = 64 * KiB;
 export const CORS_RULES_MAX = 100;

@@ -83,3 +83,15 @@ export function parseTarget(url: string, host: string, domain: string | undefine
   if (bucket === '' && key !== '') throw new S3Error('InvalidURI', 'The path has a key but no bucket.');
   return { rawPath, path, bucket, virtualHost: false, key, query };
 }
+
+/** Decodes an `x-amz-copy-source` header. The key is never normalised, so it cannot name another bucket. */
+export function decodeCopySource(header: string): { bucket: string; key: string; versionId: string | undefined } | undefined {
+  const [, path = '', versionId] = /^(.*?)(?:\?versionId=(.*))?$/s.exec(header) ?? [];
+  // AWS takes a plus sign for a space here, and s5cmd relies on that.
+  const bytes = Buffer.from(
+    path.replaceAll('+', ' ').replace(/%([\da-f]{2})/gi, (_, hex: string) => String.fromCharCode(parseInt(hex, 16))),
+    'latin1',
+  );
+  const [, bucket, key] = /^\/?([^/]+)\/(.+)$/s.exec(bytes.toString()) ?? [];
+  return bucket === undefined || key === undefined || !isUtf8(bytes) ? undefined : { bucket, key, versionId };
+}

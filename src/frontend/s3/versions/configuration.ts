@@ -56,14 +56,14 @@ function weakens(next: DefaultRetention | undefined, old: DefaultRetention | und
 }
 
 export async function putObjectLockConfiguration(call: BucketCall): Promise<S3Response> {
-  const { store, request } = call;
+  const { store } = call;
   const document = (await requiredDocument(call, 'ObjectLockConfiguration')).only('ObjectLockEnabled', 'Rule');
   document.required('ObjectLockEnabled').oneOf(['Enabled']);
   const rule = document.optional('Rule');
   const retention = rule && retentionOfRule(rule);
   // The client can delay its body, and the operator may have changed the bucket meanwhile.
   const bucket = store.buckets.get(call.bucket.name) ?? call.bucket;
-  if (weakens(retention, bucket.defaultRetention)) checkMayWeakenLocks(request.user, bucket, 'weaken the default retention');
+  if (weakens(retention, bucket.defaultRetention)) checkMayWeakenLocks(call, bucket);
   await store.buckets.setVersioning(call.bucket, { objectLock: true, defaultRetention: retention ?? null });
   return {};
 }

@@ -1,19 +1,13 @@
 /** Reads the version that a request names, shows versions in responses, and explains why a version was not found. */
-import type { Bucket, ObjectInfo, ObjectStore, VersionId } from '../../../namespace/api/object-store.js';
+import type { Bucket, ObjectInfo, VersionId } from '../../../namespace/api/object-store.js';
 import { parseVersionId, versionIdText } from '../../../namespace/api/version-ids.js';
-import { invalidArgument, type BucketCall } from '../calls/call.js';
+import { accessDenied, mayList, type ObjectName } from '../calls/access.js';
+import { invalidArgument, type BucketCall, type Call } from '../calls/call.js';
 import { httpTime } from '../calls/formats.js';
 import { S3Error } from '../protocol/errors.js';
 
 export const VERSION_ID = 'x-amz-version-id';
 export const DELETE_MARKER = 'x-amz-delete-marker';
-
-export interface ObjectName {
-  readonly bucket: Bucket;
-  readonly key: string;
-  /** Undefined for the current version. */
-  readonly version: VersionId | undefined;
-}
 
 /** A bucket that never had versioning has only the version "null". @throws S3Error InvalidArgument */
 export function versionOf(bucket: Bucket, text: string | undefined, name = 'versionId'): VersionId | undefined {
@@ -39,8 +33,10 @@ export function createdVersion(version: VersionId): string | undefined {
 }
 
 /** Returns the error for an object that the store did not find, which may be a delete marker. */
-export async function notFound(store: ObjectStore, { bucket, key, version }: ObjectName): Promise<S3Error> {
-  const marker = bucket.versioning === undefined ? undefined : await store.versions.marker(bucket, key, version);
+export async function notFound(call: Call, name: ObjectName): Promise<S3Error> {
+  if (!mayList(call, name)) return accessDenied(call, 'the object does not exist, and the sender may not list it');
+  const { bucket, key, version } = name;
+  const marker = bucket.versioning === undefined ? undefined : await call.store.versions.marker(bucket, key, version);
   const headers = {
     [DELETE_MARKER]: String(marker !== undefined),
     [VERSION_ID]: shownVersion(bucket, marker?.version),
@@ -57,6 +53,7 @@ export async function notFound(store: ObjectStore, { bucket, key, version }: Obj
 export async function headObject(call: BucketCall): Promise<ObjectInfo> {
   const name = objectNameOf(call);
   const info = await call.store.head(name.bucket, name.key, name.version);
-  if (info === undefined) throw await notFound(call.store, name);
+  if (info === undefined) throw await notFound(call, name);
+  call.recheck?.(info);
   return info;
 }

@@ -1,16 +1,18 @@
 /** The retention and the legal hold of an object: their headers, and the operations that read and set them. */
 import { toMs, type LockChange, type Retention } from '../../../namespace/api/locks.js';
 import type { ObjectLock, Upload } from '../../../namespace/api/object-store.js';
+import type { Content } from '../access/request.js';
 import type { S3Response } from '../api/exchange.js';
 import { bypassesGovernance, checkMayWeakenLocks } from '../calls/access.js';
-import { choiceOf, invalidArgument, requiredDocument, type BucketCall } from '../calls/call.js';
+import { choiceOf, invalidArgument, metadataCheck, requiredDocument, type BucketCall } from '../calls/call.js';
 import { S3Error } from '../protocol/errors.js';
+import { parseTimestamp, TIMESTAMP_MS_MAX } from '../protocol/timestamp.js';
 import { element, xmlDocument, type XmlElement } from '../protocol/xml.js';
 import { headObject, notFound, objectNameOf } from './naming.js';
 
 const MODE = 'x-amz-object-lock-mode';
 const RETAIN_UNTIL = 'x-amz-object-lock-retain-until-date';
-const LEGAL_HOLD = 'x-amz-object-lock-legal-hold';
+export const LEGAL_HOLD = 'x-amz-object-lock-legal-hold';
 export const LOCK_HEADERS = [MODE, RETAIN_UNTIL, LEGAL_HOLD];
 
 const MODES = ['GOVERNANCE', 'COMPLIANCE'] as const;
@@ -21,22 +23,7 @@ export function modeOfXml(parent: XmlElement): Retention['mode'] {
   return modeNamed(parent.required('Mode').oneOf(MODES));
 }
 
-const TIMESTAMP = /^(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d+))?(?:Z|([-+])([01]\d|2[0-3]):?([0-5]\d))$/;
-/** Clients cannot parse a later time. */
-const UNTIL_MS_MAX = Date.UTC(10_000, 0, 1) - 1;
-
-/** Parses a time in ISO 8601 with a zone, to the millisecond. */
-function parseTimestamp(text: string): number | undefined {
-  const [, local, fraction = '', sign, hours = 0, minutes = 0] = TIMESTAMP.exec(text) ?? [];
-  const localMs = local === undefined ? NaN : Date.parse(`${local}Z`);
-  // `Date.parse` takes February 30 for a day in March.
-  if (Number.isNaN(localMs) || new Date(localMs).toISOString().slice(0, 19) !== local) return undefined;
-  const offsetMs = (sign === '-' ? -60_000 : 60_000) * (Number(hours) * 60 + Number(minutes));
-  const ms = localMs + Number(fraction.padEnd(3, '0').slice(0, 3)) - offsetMs;
-  return ms > UNTIL_MS_MAX ? undefined : ms;
-}
-
-const untilText = ({ untilMs }: Retention): string => new Date(Math.min(untilMs, UNTIL_MS_MAX)).toISOString();
+const untilText = ({ untilMs }: Retention): string => new Date(Math.min(untilMs, TIMESTAMP_MS_MAX)).toISOString();
 
 function checkFuture({ clock }: BucketCall, name: string, retention: Retention | undefined): void {
   if (retention !== undefined && retention.untilMs <= toMs(clock.now()))
@@ -93,7 +80,7 @@ export function addLockHeaders(headers: Record<string, string | number | undefin
 
 async function changeLock(call: BucketCall, change: LockChange): Promise<S3Response> {
   const name = objectNameOf(call);
-  if (!(await call.store.versions.lock(name.bucket, name.key, change, name.version))) throw await notFound(call.store, name);
+  if (!(await call.store.versions.lock(name.bucket, name.key, change, name.version, metadataCheck(call)))) throw await notFound(call, name);
   return {};
 }
 
@@ -113,11 +100,20 @@ function retentionOfXml(document: XmlElement): Retention | undefined {
   return { mode: modeOfXml(document), untilMs };
 }
 
+const wantedRetention = async (call: BucketCall): Promise<Retention | undefined> =>
+  retentionOfXml(await requiredDocument(call, 'Retention', 'ObjectLockRetention'));
+
+export async function retentionContent(call: BucketCall): Promise<Content> {
+  const retention = await wantedRetention(call);
+  return { headers: new Map(retention && Object.entries({ [MODE]: retention.mode, [RETAIN_UNTIL]: untilText(retention) })) };
+}
+
 export async function putObjectRetention(call: BucketCall): Promise<S3Response> {
   checkHasObjectLock(call);
-  const retention = retentionOfXml(await requiredDocument(call, 'Retention', 'ObjectLockRetention'));
+  const retention = await wantedRetention(call);
   checkFuture(call, 'RetainUntilDate', retention);
-  return changeLock(call, { retention: retention ?? null, bypassGovernance: bypassesGovernance(call.request, call.bucket) });
+  const bypassGovernance = bypassesGovernance(call, objectNameOf(call), await retentionContent(call));
+  return changeLock(call, { retention: retention ?? null, bypassGovernance });
 }
 
 export async function getObjectLegalHold(call: BucketCall): Promise<S3Response> {
@@ -126,10 +122,21 @@ export async function getObjectLegalHold(call: BucketCall): Promise<S3Response> 
   return { xml: xmlDocument('LegalHold', element('Status', legalHold ? 'ON' : 'OFF')) };
 }
 
+async function wantedStatus(call: BucketCall): Promise<'ON' | 'OFF'> {
+  const document = await requiredDocument(call, 'LegalHold', 'ObjectLockLegalHold');
+  return document
+    .only('Status')
+    .required('Status')
+    .oneOf(['ON', 'OFF'] as const);
+}
+
+export async function legalHoldContent(call: BucketCall): Promise<Content> {
+  return { headers: new Map([[LEGAL_HOLD, await wantedStatus(call)]]) };
+}
+
 export async function putObjectLegalHold(call: BucketCall): Promise<S3Response> {
   checkHasObjectLock(call);
-  const document = await requiredDocument(call, 'LegalHold', 'ObjectLockLegalHold');
-  const legalHold = document.only('Status').required('Status').oneOf(['ON', 'OFF']) === 'ON';
-  if (!legalHold) checkMayWeakenLocks(call.request.user, call.bucket, 'lift a legal hold');
+  const legalHold = (await wantedStatus(call)) === 'ON';
+  if (!legalHold) checkMayWeakenLocks(call, call.bucket);
   return changeLock(call, { legalHold });
 }

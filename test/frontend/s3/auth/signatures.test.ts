@@ -10,7 +10,7 @@ import { EXAMPLES, authenticate, type Example } from './examples.js';
 
 function outcome(...args: Parameters<typeof authenticate>): string {
   try {
-    return authenticate(...args).identity.user.name;
+    return authenticate(...args).identity?.user.name ?? 'anonymous';
   } catch (error) {
     if (error instanceof S3Error) return error.s3Code;
     throw error;
@@ -64,7 +64,7 @@ t.test('nothing can be added to a signed request', async (t) => {
     for (const more of ['&x-amz-copy-source=a/b', '&acl', '&retention', '&legal-hold'])
       t.equal(outcome({ ...example, url: example.url + more }), 'SignatureDoesNotMatch');
   t.equal(outcome(withHeaders(presigned, get.headers)), 'InvalidArgument', 'two signatures');
-  t.equal(outcome({ ...get, headers: { host: 'h' } }), 'AccessDenied', 'no signature');
+  t.equal(outcome({ ...get, headers: { host: 'h' } }), 'anonymous', 'no signature');
 });
 
 t.test('a damaged request is refused with a client error', async (t) => {

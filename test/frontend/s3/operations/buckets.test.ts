@@ -135,12 +135,10 @@ t.test('what is not implemented is refused, and changes nothing', async (t) => {
   for (const method of ['GET', 'PUT', 'POST', 'DELETE'])
     for (const path of ['/photos', '/photos/safe'])
       for (const name of ['torrent', 'analytics', 'renameObject', 'constructor']) requests.push({ method, path, query: { [name]: '' } });
-  for (const name of ['policy', 'lifecycle', 'partNumber', 'attributes'])
+  for (const name of ['website', 'lifecycle', 'partNumber', 'attributes'])
     for (const path of ['/photos', '/photos/safe'])
       requests.push(...['PUT', 'DELETE'].map((method) => ({ method, path, query: { [name]: '' } })));
   for (const [name, value] of Object.entries({
-    'x-amz-acl': 'public-read',
-    'x-amz-grant-read': 'id=other',
     'x-amz-storage-class': 'GLACIER',
     'x-amz-server-side-encryption': 'AES256',
     'x-amz-server-side-encryption-customer-algorithm': 'AES256',
@@ -170,6 +168,4 @@ t.test('the state of a missing feature can be read, and set to what it is', asyn
   const { Owner, Grants = [] } = await s3.getObjectAcl(object);
   t.has(Grants, [{ Grantee: { ID: 'main', Type: 'CanonicalUser' }, Permission: 'FULL_CONTROL' }]);
   t.equal(await codeOf(s3.putObjectAcl({ ...object, AccessControlPolicy: { Owner, Grants } })), 'none');
-  Grants.push({ Grantee: { ID: 'other', Type: 'CanonicalUser' }, Permission: 'READ' });
-  t.equal(await codeOf(s3.putObjectAcl({ ...object, AccessControlPolicy: { Owner, Grants } })), 'NotImplemented');
 });

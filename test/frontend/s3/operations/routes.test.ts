@@ -1,8 +1,9 @@
 /** Sends random requests to the routing table. A programmer error would end the daemon, so each must succeed or be refused. */
 import t from 'tap';
 import { seededRandom, systemClock } from '../../../../src/base/async/clock.js';
+import { Authoriser } from '../../../../src/frontend/s3/access/authoriser.js';
 import type { Digests, S3Request } from '../../../../src/frontend/s3/api/exchange.js';
-import { route } from '../../../../src/frontend/s3/operations/routes.js';
+import { route } from '../../../../src/frontend/s3/operations/router.js';
 import { uploadIdText } from '../../../../src/frontend/s3/operations/uploads.js';
 import { asS3Error } from '../../../../src/frontend/s3/protocol/errors.js';
 import { BucketRig, md5, owner } from '../../../namespace/objects/fixture.js';
@@ -23,6 +24,9 @@ const SHAPES = [
   'PUT /photos/KEY x-amz-tagging x-amz-meta-a content-encoding if-none-match if-unmodified-since x-amz-copy-source',
   'PUT /photos/KEY?uploadId=ID&partNumber=1 ?partNumber x-amz-copy-source x-amz-copy-source-range',
   'PUT /photos/KEY?tagging ?versionId',
+  'PUT /photos/KEY x-amz-acl x-amz-grant-read x-amz-grant-write-acp',
+  'PUT /guarded/KEY x-amz-tagging x-amz-acl x-amz-copy-source x-amz-object-lock-retain-until-date referer if-match',
+  'GET /guarded ?prefix ?max-keys referer',
   'POST /photos/KEY?uploadId=ID ?uploadId x-amz-checksum-crc32 x-amz-checksum-type x-amz-mp-object-size',
   'POST /photos?delete x-amz-expected-bucket-owner',
   'DELETE /photos/KEY x-amz-if-match-size x-amz-if-match-last-modified-time',
@@ -42,7 +46,26 @@ const VALUES = [
 t.test('no request causes a programmer error', async (t) => {
   const { store, bucket } = await BucketRig.open(t);
   await store.buckets.create({ name: 'locked', owner: 'main', creator: owner, versioning: { state: 'enabled', objectLock: true } });
-  const context = { store, region: 'us-east-1', clock: systemClock, hashing: { digest: async () => digests } };
+  const user = await store.accounts.edit((edit) =>
+    edit.putUser({ name: 'main', policies: ['own-buckets'], groups: [], disabled: false, ...owner }),
+  );
+  const environment = { region: 'us-east-1', clock: systemClock };
+  const context = {
+    store,
+    ...environment,
+    authoriser: new Authoriser(store.accounts, environment),
+    hashing: { digest: async () => digests },
+  };
+  const keys = ['s3:RequestObjectTag/a', 's3:x-amz-acl', 's3:x-amz-copy-source', 'aws:Referer', 's3:prefix', 's3:if-match'];
+  const conditions = [
+    ...keys.map((key) => ({ StringLike: { [key]: '*x?${aws:Referer}' } })),
+    { NumericEquals: { 's3:max-keys': 7 } },
+    { NumericEquals: { 's3:object-lock-remaining-retention-days': 7 } },
+    { DateEquals: { 's3:object-lock-retain-until-date': '2000-01-01' } },
+  ];
+  const denial = { Effect: 'Deny', Principal: '*', Action: 's3:*', Resource: ['arn:aws:s3:::guarded', 'arn:aws:s3:::guarded/*'] };
+  const policy = JSON.stringify({ Version: '2012-10-17', Statement: conditions.map((Condition) => ({ ...denial, Condition })) });
+  await store.buckets.create({ name: 'guarded', owner: 'main', creator: owner, settings: new Map([['policy', policy]]) });
   const random = seededRandom(38);
   const pick = (list: readonly string[]): string => list[random.below(list.length)] ?? '';
   const often = (usual: string): string => (random.below(3) > 0 ? usual : pick(VALUES));
@@ -72,9 +95,8 @@ t.test('no request causes a programmer error', async (t) => {
         query,
         headers,
         bucketUrl: url.origin,
-        user: { name: 'main', policies: ['own-buckets'], groups: [], disabled: false, ...owner },
       },
-      ...{ identity: undefined, signature: undefined, client: { address: '127.0.0.1', secure: false }, notes: {} },
+      ...{ identity: { user, keyId: 'KEY' }, signature: undefined, client: { address: '127.0.0.1', secure: false }, notes: {} },
       bucket: url.pathname.split('/')[1] ?? '',
       key: target.includes('KEY') ? often('a') || 'a' : '',
       body: {

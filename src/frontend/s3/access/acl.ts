@@ -1,0 +1,105 @@
+/** The ACL of a bucket or an object: its stored form, and the actions that its grants allow. */
+import * as v from 'valibot';
+import { crashOnBug } from '../../../base/errors.js';
+import { ACL_ENTRY, type Bucket, type Metadata } from '../../../namespace/api/object-store.js';
+import type { Action } from '../policy/actions.js';
+
+export const PERMISSIONS = ['FULL_CONTROL', 'READ', 'WRITE', 'READ_ACP', 'WRITE_ACP'] as const;
+export type Permission = (typeof PERMISSIONS)[number];
+
+/** The bucket's owner is not stored by name, so that a former owner keeps no grant. `log-delivery` is a group without members. */
+const GROUPS = ['bucket-owner', 'everyone', 'authenticated', 'log-delivery'] as const;
+export type Grantee = (typeof GROUPS)[number] | { readonly user: string };
+
+export interface Grant {
+  readonly to: Grantee;
+  readonly permission: Permission;
+}
+
+export interface Acl {
+  /** The user who owns an object, unless that is the bucket's owner. */
+  readonly owner?: string | undefined;
+  readonly grants: readonly Grant[];
+}
+
+export const PRIVATE_ACL: Acl = { grants: [{ to: 'bucket-owner', permission: 'FULL_CONTROL' }] };
+
+export function isPrivateAcl({ owner, grants }: Acl): boolean {
+  return owner === undefined && grants.length === 1 && grants[0]?.to === 'bucket-owner' && grants[0].permission === 'FULL_CONTROL';
+}
+
+/** AWS also counts all users with a key as the public. */
+export const isPublicGrant = ({ to }: Grant): boolean => to === 'everyone' || to === 'authenticated';
+
+const storedSchema = v.object({
+  bucket: v.string(),
+  owner: v.optional(v.string()),
+  grants: v.array(v.object({ to: v.union([v.picklist(GROUPS), v.object({ user: v.string() })]), permission: v.picklist(PERMISSIONS) })),
+});
+
+/** An ACL names its bucket, so that it grants nothing once its file was moved to another, or its directory was published again. */
+const idOf = ({ name, directory, createdSeconds }: Bucket): string => `${name}/${directory}/${createdSeconds}`;
+
+/** Returns undefined for the private ACL, which is not stored. */
+export function encodeAcl(bucket: Bucket, acl: Acl): string | undefined {
+  return isPrivateAcl(acl) ? undefined : JSON.stringify({ bucket: idOf(bucket), ...acl });
+}
+
+/** A bucket's own ACL is in its row, and needs no such name. */
+export function encodeBucketAcl(acl: Acl): string | undefined {
+  return isPrivateAcl(acl) ? undefined : JSON.stringify({ bucket: '', ...acl });
+}
+
+/** Root can store anything through the mount. What is not valid grants nothing. */
+function decode(text: string | undefined, id: string): Acl {
+  if (text === undefined) return PRIVATE_ACL;
+  try {
+    const { success, output } = v.safeParse(storedSchema, JSON.parse(text));
+    return success && output.bucket === id ? { owner: output.owner, grants: output.grants } : PRIVATE_ACL;
+  } catch (error) {
+    crashOnBug(error);
+    return PRIVATE_ACL;
+  }
+}
+
+export const decodeAcl = (bucket: Bucket, metadata: Metadata): Acl => decode(metadata.get(ACL_ENTRY), idOf(bucket));
+export const decodeBucketAcl = (text: string | undefined): Acl => decode(text, '');
+
+type Needs = Readonly<Partial<Record<Action, Permission>>>;
+
+/** The permission in a bucket's ACL that allows each action. */
+export const BUCKET_PERMISSIONS: Needs = {
+  's3:ListBucket': 'READ',
+  's3:ListBucketVersions': 'READ',
+  's3:ListBucketMultipartUploads': 'READ',
+  's3:PutObject': 'WRITE',
+  's3:DeleteObject': 'WRITE',
+  's3:GetBucketAcl': 'READ_ACP',
+  's3:PutBucketAcl': 'WRITE_ACP',
+};
+
+/** The permission in an object's ACL that allows each action. */
+export const OBJECT_PERMISSIONS: Needs = {
+  's3:GetObject': 'READ',
+  's3:GetObjectVersion': 'READ',
+  's3:GetObjectAttributes': 'READ',
+  's3:GetObjectVersionAttributes': 'READ',
+  's3:GetObjectAcl': 'READ_ACP',
+  's3:GetObjectVersionAcl': 'READ_ACP',
+  's3:PutObjectAcl': 'WRITE_ACP',
+  's3:PutObjectVersionAcl': 'WRITE_ACP',
+};
+
+/** What the owner of an object may do, whatever its ACL grants. */
+export const OBJECT_OWNER_ACTIONS: ReadonlySet<Action> = new Set([
+  's3:GetObjectAcl',
+  's3:GetObjectVersionAcl',
+  's3:PutObjectAcl',
+  's3:PutObjectVersionAcl',
+  's3:GetObjectTagging',
+  's3:GetObjectVersionTagging',
+  's3:PutObjectTagging',
+  's3:PutObjectVersionTagging',
+  's3:DeleteObjectTagging',
+  's3:DeleteObjectVersionTagging',
+] as const);

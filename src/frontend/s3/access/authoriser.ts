@@ -1,0 +1,141 @@
+/**
+ * Decides whether a request is allowed. `Authoriser.authorise` is the only function that does so. The order is that of AWS within one
+ * account:
+ *
+ * 1. A Deny in an identity policy, a session policy or the bucket policy refuses the request.
+ * 2. If the session has policies, one of them must allow it.
+ * 3. An identity policy, the bucket policy, an ACL or a role's trust must allow it.
+ */
+import type { Accounts } from '../../../namespace/api/accounts.js';
+import type { Bucket } from '../../../namespace/api/object-store.js';
+import { evaluate } from '../policy/evaluate.js';
+import {
+  BUCKET_PERMISSIONS,
+  decodeAcl,
+  isPublicGrant,
+  OBJECT_OWNER_ACTIONS,
+  OBJECT_PERMISSIONS,
+  type Acl,
+  type Permission,
+} from './acl.js';
+import { BucketRuleCache, type BucketRules } from './bucket-rules.js';
+import { IdentityPolicies } from './identity-policies.js';
+import { AskedRequest, type Environment } from './question.js';
+import type { Decision, Sender, Wanted } from './request.js';
+
+const DENIED: Decision = { allowed: false, by: 'default' };
+
+const unreadable = (name: string): Decision => ({ allowed: false, by: 'unreadable', name });
+
+/** A grant to the bucket's owner allows nothing, because the owner's rights come from the owner's policies. */
+function grants({ grants: all }: Acl, needed: Permission | undefined, { principal, user }: AskedRequest, rules: BucketRules): boolean {
+  if (needed === undefined) return false;
+  return all.some((grant) => {
+    const { to, permission } = grant;
+    if (permission !== needed && permission !== 'FULL_CONTROL') return false;
+    if (isPublicGrant(grant)) return !rules.blocks.has('IgnorePublicAcls') && (to === 'everyone' || principal !== undefined);
+    return typeof to === 'object' && to.user === user;
+  });
+}
+
+/** Returns what allows an action in a bucket although no policy does. */
+function grantIn(bucket: Bucket, rules: BucketRules, asked: AskedRequest): Decision['by'] | undefined {
+  const { action, user } = asked;
+  if (grants(rules.acl, BUCKET_PERMISSIONS[action], asked, rules)) return 'bucket ACL';
+  if (action === 's3:AbortMultipartUpload' || action === 's3:ListMultipartUploadParts')
+    return user !== undefined && asked.content()?.initiator === user ? 'upload initiator' : undefined;
+  const needed = OBJECT_PERMISSIONS[action];
+  const object = rules.usesObjectAcls && (needed !== undefined || OBJECT_OWNER_ACTIONS.has(action)) ? asked.object() : undefined;
+  if (object === undefined) return undefined;
+  const acl = decodeAcl(bucket, object.metadata);
+  if (user !== undefined && acl.owner === user && OBJECT_OWNER_ACTIONS.has(action)) return 'object owner';
+  return grants(acl, needed, asked, rules) ? 'object ACL' : undefined;
+}
+
+/** Returns what allows an action outside a bucket although no policy does. */
+function grantOutside({ action, principal, sender, user, wanted: { role } }: AskedRequest): Decision['by'] | undefined {
+  if (principal === undefined) return undefined;
+  // With this permission alone, ListBuckets shows only the user's own buckets.
+  if (action === 's3:ListAllMyBuckets' || action === 'sts:GetSessionToken') return 'default';
+  if (action !== 'sts:AssumeRole' || role === undefined || user === undefined) return undefined;
+  const isTrusted = role.trustedUsers.includes(user) || sender.identity?.user.groups.some((group) => role.trustedGroups.includes(group));
+  return isTrusted === true ? 'role trust' : undefined;
+}
+
+export class Authoriser {
+  readonly #identities: IdentityPolicies;
+  readonly #buckets: BucketRuleCache;
+
+  constructor(
+    accounts: Accounts,
+    private readonly environment: Environment & { readonly blockPublicAccess?: boolean | undefined },
+  ) {
+    this.#identities = new IdentityPolicies(accounts);
+    this.#buckets = new BucketRuleCache(environment.blockPublicAccess === true);
+  }
+
+  rulesOf(bucket: Bucket): BucketRules {
+    return this.#buckets.of(bucket);
+  }
+
+  authorise(sender: Sender, wanted: Wanted): Decision {
+    const asked = new AskedRequest(this.environment, sender, wanted);
+    const decision = this.#decide(asked);
+    const { needsObject, needsContent } = asked;
+    return needsObject || needsContent ? { allowed: false, by: 'default', needsObject, needsContent } : decision;
+  }
+
+  #decide(asked: AskedRequest): Decision {
+    const { bucket } = asked.wanted;
+    const rules = bucket && this.#buckets.of(bucket);
+    const identity = this.#byIdentity(asked);
+    if (identity?.allowed === false) return identity;
+    const resource = rules && this.#byBucket(rules, asked);
+    if (resource?.allowed === false) return resource;
+    const session = this.#bySession(asked);
+    if (session !== undefined) return session;
+    const byPolicy = identity ?? resource;
+    if (byPolicy !== undefined) return byPolicy;
+    const by = bucket === undefined || rules === undefined ? grantOutside(asked) : grantIn(bucket, rules, asked);
+    return by === undefined ? DENIED : { allowed: true, by };
+  }
+
+  /** Returns undefined if no statement matches. */
+  #byIdentity(asked: AskedRequest): Decision | undefined {
+    const { identity } = asked.sender;
+    const policies = identity === undefined ? [] : this.#identities.of(identity);
+    if ('unreadable' in policies) return unreadable(policies.unreadable);
+    let allowing: Decision | undefined;
+    for (const { name, policy } of policies) {
+      const statement = evaluate(policy, asked);
+      if (statement?.effect === 'Deny') return { allowed: false, by: 'identity policy', name, statement };
+      if (statement !== undefined) allowing ??= { allowed: true, by: 'identity policy', name, statement };
+    }
+    return allowing;
+  }
+
+  /** Returns undefined if no statement matches, or if the one that allows the request does not count. */
+  #byBucket({ policy, hasPublicPolicy, blocks }: BucketRules, asked: AskedRequest): Decision | undefined {
+    if (policy === 'unreadable') return unreadable('the bucket policy');
+    const statement = policy && evaluate(policy, asked);
+    if (statement === undefined) return undefined;
+    const allowed = statement.effect === 'Allow';
+    if (allowed && (!asked.isOwnersToGrant || (hasPublicPolicy && blocks.has('RestrictPublicBuckets')))) return undefined;
+    return { allowed, by: 'bucket policy', statement };
+  }
+
+  /** Returns only a denial, because a session policy grants nothing. */
+  #bySession(asked: AskedRequest): Decision | undefined {
+    const texts = asked.sender.identity?.session?.policies;
+    if (texts === undefined || texts.length === 0) return undefined;
+    let allowed = false;
+    for (const text of texts) {
+      const policy = this.#identities.ofSession(text);
+      if (policy === undefined) return unreadable('a session policy');
+      const statement = evaluate(policy, asked);
+      if (statement?.effect === 'Deny') return { allowed: false, by: 'session policy', statement };
+      allowed ||= statement !== undefined;
+    }
+    return allowed ? undefined : { allowed: false, by: 'session policy' };
+  }
+}

@@ -1,0 +1,75 @@
+/** Reads the settings of a bucket that concern access: its policy, its ACL, its object ownership and its Block Public Access. */
+import { LRUCache } from 'lru-cache';
+import { asOperatingError } from '../../../base/errors.js';
+import type { Bucket } from '../../../namespace/api/object-store.js';
+import { ACCESS_SETTINGS } from '../api/access-settings.js';
+import { parsePolicy, type Policy } from '../policy/document.js';
+import { isPublic } from '../policy/public.js';
+import { decodeBucketAcl, PRIVATE_ACL, type Acl } from './acl.js';
+import { BUCKET_RULES_CHARS_KEPT } from './limits.js';
+
+export const OWNERSHIPS = ['BucketOwnerEnforced', 'BucketOwnerPreferred', 'ObjectWriter'] as const;
+type Ownership = (typeof OWNERSHIPS)[number];
+
+export const PUBLIC_BLOCKS = ['BlockPublicAcls', 'IgnorePublicAcls', 'BlockPublicPolicy', 'RestrictPublicBuckets'] as const;
+type PublicBlock = (typeof PUBLIC_BLOCKS)[number];
+
+export interface BucketRules {
+  /** A stored policy is `unreadable` if this version cannot parse it. */
+  readonly policy: Policy | 'unreadable' | undefined;
+  readonly hasPublicPolicy: boolean;
+  /** It is the private ACL while ACLs are disabled. */
+  readonly acl: Acl;
+  /** False if ACLs are disabled, or if no object of the bucket has ever had one. A refusal then need not read the object. */
+  readonly usesObjectAcls: boolean;
+  readonly ownership: Ownership | undefined;
+  /** Those of the bucket and those of the server. */
+  readonly blocks: ReadonlySet<PublicBlock>;
+}
+
+/** Returns the bucket's own Block Public Access configuration, if it has one. */
+export function storedBlocks({ settings }: Bucket): PublicBlock[] | undefined {
+  const names = settings.get(ACCESS_SETTINGS.publicBlocks)?.split(',');
+  return names && PUBLIC_BLOCKS.filter((name) => names.includes(name));
+}
+
+function storedPolicy({ name, settings }: Bucket): BucketRules['policy'] {
+  const text = settings.get(ACCESS_SETTINGS.policy);
+  try {
+    return text === undefined ? undefined : parsePolicy(text, { kind: 'bucket', bucket: name });
+  } catch (error) {
+    asOperatingError(error);
+    return 'unreadable';
+  }
+}
+
+export class BucketRuleCache {
+  /** A change of a bucket replaces its object, so an entry is never outdated. An entry keeps all of the bucket's settings in memory. */
+  readonly #rules = new LRUCache<Bucket, BucketRules>({
+    maxSize: BUCKET_RULES_CHARS_KEPT,
+    sizeCalculation: (_, { settings }) => [...settings.values()].reduce((sum, text) => sum + text.length, 100),
+  });
+
+  constructor(private readonly blocksAll: boolean) {}
+
+  of(bucket: Bucket): BucketRules {
+    let rules = this.#rules.get(bucket);
+    if (rules === undefined) this.#rules.set(bucket, (rules = this.#read(bucket)));
+    return rules;
+  }
+
+  #read(bucket: Bucket): BucketRules {
+    const { settings } = bucket;
+    const policy = storedPolicy(bucket);
+    const ownership = OWNERSHIPS.find((each) => each === settings.get(ACCESS_SETTINGS.ownership));
+    const usesAcls = ownership !== 'BucketOwnerEnforced';
+    return {
+      policy,
+      hasPublicPolicy: typeof policy === 'object' && isPublic(policy),
+      acl: usesAcls ? decodeBucketAcl(settings.get(ACCESS_SETTINGS.acl)) : PRIVATE_ACL,
+      usesObjectAcls: usesAcls && settings.has(ACCESS_SETTINGS.objectAcls),
+      ownership,
+      blocks: new Set(this.blocksAll ? PUBLIC_BLOCKS : storedBlocks(bucket)),
+    };
+  }
+}

@@ -1,0 +1,84 @@
+/** Finds and parses the policies that apply to the signer of a request. */
+import { LRUCache } from 'lru-cache';
+import { asOperatingError } from '../../../base/errors.js';
+import type { Accounts, Role, StoredPolicy, User } from '../../../namespace/api/accounts.js';
+import type { Identity } from '../api/caller.js';
+import { BUILT_IN_POLICIES } from '../policy/built-in.js';
+import { parsePolicy, type Policy } from '../policy/document.js';
+import { SESSION_POLICY_CHARS_KEPT } from './limits.js';
+
+export interface NamedPolicy {
+  readonly name: string;
+  readonly policy: Policy;
+}
+
+/** Names what is missing or cannot be parsed. It might have held a Deny, so the caller must refuse every request. */
+export interface Unreadable {
+  readonly unreadable: string;
+}
+
+function parsed(text: string, kind: 'identity' | 'session'): Policy | undefined {
+  try {
+    return parsePolicy(text, { kind });
+  } catch (error) {
+    asOperatingError(error);
+    return undefined;
+  }
+}
+
+export class IdentityPolicies {
+  readonly #builtIn = new Map([...BUILT_IN_POLICIES].map(([name, text]) => [name, parsePolicy(text, { kind: 'identity' })]));
+  readonly #stored = new WeakMap<StoredPolicy, Policy | undefined>();
+  readonly #sessions = new LRUCache<string, Policy>({
+    maxSize: SESSION_POLICY_CHARS_KEPT,
+    sizeCalculation: (_, text) => text.length + 100,
+  });
+  /** It holds only the users and roles of `#revision`. */
+  readonly #attached = new Map<User | Role, readonly NamedPolicy[] | Unreadable>();
+  #revision: number | undefined;
+
+  constructor(private readonly accounts: Accounts) {}
+
+  /** Returns the policies of the assumed role, or else those of the user and its groups. */
+  of({ user, session }: Identity): readonly NamedPolicy[] | Unreadable {
+    const { accounts } = this;
+    const role = session?.role?.name;
+    // The user is looked up again, because a request can last longer than its user.
+    const holder = role === undefined ? accounts.user(user.name) : accounts.role(role);
+    if (holder === undefined) return { unreadable: role === undefined ? `the user "${user.name}"` : `the role "${role}"` };
+    if (this.#revision !== accounts.revision) this.#attached.clear();
+    this.#revision = accounts.revision;
+    let policies = this.#attached.get(holder);
+    if (policies === undefined) this.#attached.set(holder, (policies = this.#collect(holder)));
+    return policies;
+  }
+
+  /** Returns undefined if the text cannot be parsed. */
+  ofSession(text: string): Policy | undefined {
+    let policy = this.#sessions.get(text);
+    if (policy === undefined) this.#sessions.set(text, (policy = parsed(text, 'session')));
+    return policy;
+  }
+
+  #collect(holder: User | Role): readonly NamedPolicy[] | Unreadable {
+    const names = [...holder.policies];
+    for (const name of 'groups' in holder ? holder.groups : []) {
+      const group = this.accounts.group(name);
+      if (group === undefined) return { unreadable: `the group "${name}"` };
+      names.push(...group.policies);
+    }
+    const policies: NamedPolicy[] = [];
+    for (const name of new Set(names)) {
+      const policy = this.#builtIn.get(name) ?? this.#storedPolicy(name);
+      if (policy === undefined) return { unreadable: `the policy "${name}"` };
+      policies.push({ name, policy });
+    }
+    return policies;
+  }
+
+  #storedPolicy(name: string): Policy | undefined {
+    const stored = this.accounts.policy(name);
+    if (stored !== undefined && !this.#stored.has(stored)) this.#stored.set(stored, parsed(stored.document, 'identity'));
+    return stored && this.#stored.get(stored);
+  }
+}

@@ -1,0 +1,75 @@
+/** What `Authoriser.authorise` is asked, and what it answers. */
+import type { Role } from '../../../namespace/api/accounts.js';
+import type { Bucket, Metadata, VersionId } from '../../../namespace/api/object-store.js';
+import type { S3Request } from '../api/exchange.js';
+import type { Action } from '../policy/actions.js';
+import type { Statement } from '../policy/document.js';
+import type { ConditionKey } from '../policy/keys.js';
+
+export type Sender = Pick<S3Request, 'identity' | 'signature' | 'client' | 'headers' | 'query'>;
+
+/** The part of an object that a decision can depend on: its tags and its ACL. */
+export interface Stored {
+  readonly metadata: Metadata;
+}
+
+/** What a request is going to write, described by the headers with which a PutObject would write it. */
+export interface Content {
+  readonly headers: ReadonlyMap<string, string>;
+  /** The user who has started the multipart upload, if the request concerns one. */
+  readonly initiator?: string;
+}
+
+export interface Wanted {
+  readonly action: Action;
+  /** For CreateBucket, this is the bucket as it would be. */
+  readonly bucket?: Bucket | undefined;
+  /** An action on the bucket has a key only if it asks whether that key may be listed. */
+  readonly key?: string | undefined;
+  readonly version?: VersionId | undefined;
+  /** The role to assume. */
+  readonly role?: Role | undefined;
+  /** Null means that the object does not exist, and undefined that it has not been read. */
+  readonly object?: Stored | null | undefined;
+  /** Undefined means that it has not been read. */
+  readonly content?: Content | undefined;
+  /** Returns the value of a condition key that the sender and the fields above do not provide, or that is to differ from theirs. */
+  readonly given?: ((key: ConditionKey, tag: string) => string | readonly string[] | undefined) | undefined;
+}
+
+export interface Decision {
+  readonly allowed: boolean;
+  /**
+   * `default` is the denial in the absence of any permission, or a permission that every user has. `unreadable` is the denial because of a
+   * policy that is missing or cannot be parsed.
+   */
+  readonly by:
+    | 'identity policy'
+    | 'session policy'
+    | 'bucket policy'
+    | 'bucket ACL'
+    | 'object ACL'
+    | 'object owner'
+    | 'upload initiator'
+    | 'role trust'
+    | 'unreadable'
+    | 'default';
+  /** The name of the identity policy, or of what is unreadable. */
+  readonly name?: string;
+  readonly statement?: Statement;
+  /**
+   * These are true if the decision could change once that field of `Wanted` is known. `allowed` is then false, and the caller must read it
+   * and ask again.
+   */
+  readonly needsObject?: boolean;
+  readonly needsContent?: boolean;
+}
+
+/** Returns the reason for a decision, for the operator. */
+export function explain({ allowed, by, name, statement }: Decision, action: Action): string {
+  if (by === 'unreadable') return `${name} is missing or cannot be read`;
+  if (by === 'default') return allowed ? `every user may use ${action}` : `no policy or ACL allows ${action}`;
+  if (statement === undefined) return allowed ? `${action} is allowed by the ${by}` : `the ${by} does not allow ${action}`;
+  const label = statement.sid === undefined ? '' : ` ("${statement.sid}")`;
+  return `statement ${statement.number}${label} of the ${name === undefined ? by : `policy "${name}"`} ${allowed ? 'allows' : 'denies'} ${action}`;
+}

@@ -1,0 +1,74 @@
+/** Reads and sets the ACLs of buckets and objects. */
+import { ACL_ENTRY, type Bucket, type Metadata } from '../../../namespace/api/object-store.js';
+import { decodeAcl, encodeAcl, encodeBucketAcl, isPublicGrant, PRIVATE_ACL, type Acl } from '../access/acl.js';
+import { ACCESS_SETTINGS } from '../api/access-settings.js';
+import type { S3Response } from '../api/exchange.js';
+import { accessDenied } from '../calls/access.js';
+import { optionalDocument, type BucketCall } from '../calls/call.js';
+import { S3Error } from '../protocol/errors.js';
+import type { XmlElement } from '../protocol/xml.js';
+import { headObject, notFound, objectNameOf, shownVersion, VERSION_ID } from '../versions/naming.js';
+import { aclDocument, aclOfHeaders, aclOfXml, namesAcl } from './acl-formats.js';
+
+/** @throws S3Error AccessDenied */
+export function checkNotBlocked(call: BucketCall, acl: Acl): void {
+  if (acl.grants.some(isPublicGrant) && call.authoriser.rulesOf(call.bucket).blocks.has('BlockPublicAcls'))
+    throw accessDenied(call, 'Block Public Access forbids a public ACL');
+}
+
+/** Makes the authoriser read the ACLs of the bucket's objects from now on. Returns the changed bucket. */
+export async function useObjectAcls({ store, bucket }: BucketCall): Promise<Bucket> {
+  if (bucket.settings.has(ACCESS_SETTINGS.objectAcls)) return bucket;
+  await store.buckets.configure(bucket, ACCESS_SETTINGS.objectAcls, '');
+  return { ...bucket, settings: new Map(bucket.settings).set(ACCESS_SETTINGS.objectAcls, '') };
+}
+
+/** Returns the document of a PutBucketAcl or PutObjectAcl, or undefined if its headers have the ACL. */
+async function readRequest(call: BucketCall): Promise<XmlElement | undefined> {
+  const { authoriser, bucket, request } = call;
+  if (authoriser.rulesOf(bucket).ownership === 'BucketOwnerEnforced') throw new S3Error('AccessControlListNotSupported');
+  const document = await optionalDocument(call, 'AccessControlPolicy');
+  if ((document !== undefined) === namesAcl(request.headers))
+    throw new S3Error('InvalidArgument', 'The request must have an ACL either in its headers or in its body.');
+  return document;
+}
+
+function wantedAcl(call: BucketCall, document: XmlElement | undefined, owner: string | undefined): Acl {
+  const acl = document === undefined ? aclOfHeaders(call, call.request.headers, owner) : aclOfXml(call, document, owner);
+  checkNotBlocked(call, acl);
+  return acl;
+}
+
+export function getBucketAcl({ authoriser, bucket }: BucketCall): S3Response {
+  return { xml: aclDocument(authoriser.rulesOf(bucket).acl, bucket.owner) };
+}
+
+export async function putBucketAcl(call: BucketCall): Promise<S3Response> {
+  const acl = wantedAcl(call, await readRequest(call), undefined);
+  await call.store.buckets.configure(call.bucket, ACCESS_SETTINGS.acl, encodeBucketAcl(acl));
+  return {};
+}
+
+export async function getObjectAcl(call: BucketCall): Promise<S3Response> {
+  const { authoriser, bucket } = call;
+  const { metadata, version } = await headObject(call);
+  const acl = authoriser.rulesOf(bucket).usesObjectAcls ? decodeAcl(bucket, metadata) : PRIVATE_ACL;
+  return { headers: { [VERSION_ID]: shownVersion(bucket, version) }, xml: aclDocument(acl, bucket.owner) };
+}
+
+export async function putObjectAcl(call: BucketCall): Promise<S3Response> {
+  const { store, bucket } = call;
+  const document = await readRequest(call);
+  const name = objectNameOf(call);
+  const info = await headObject(call);
+  const { owner } = decodeAcl(bucket, info.metadata);
+  const stored = encodeAcl(bucket, wantedAcl(call, document, owner));
+  if (stored !== undefined) await useObjectAcls(call);
+  const check = (metadata: Metadata): void => {
+    call.recheck?.({ metadata });
+    if (decodeAcl(bucket, metadata).owner !== owner) throw new S3Error('OperationAborted');
+  };
+  const version = bucket.versioning && info.version;
+  if (!(await store.updateMetadata(bucket, name.key, new Map([[ACL_ENTRY, stored]]), version, check))) throw await notFound(call, name);
+  return { headers: { [VERSION_ID]: shownVersion(bucket, version) } };
+}
