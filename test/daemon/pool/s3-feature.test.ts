@@ -18,7 +18,8 @@ t.test('the feature reaches disks that are offline or join later', async (t) => 
   await pool.ostraka(['s3', 'enable', pool.name, '--listen', '0']);
   for (const disk of [early, late]) await rename(disk, `${disk}.away`);
   await pool.ostraka(['serve', pool.name]);
-  t.equal(await marked(others), 0, 'serving alone does not change the format');
+  t.match((await pool.ostraka(['user', 'delete', pool.name, 'alice'], { mayFail: true })).stderr, /no user "alice"/);
+  t.equal(await marked(others), 0, 'neither serving nor a refused command changes the format');
   await pool.ostraka(['key', 'create', pool.name, 'alice']);
   t.equal(await marked(others), 4, 'with two disks missing');
   await rename(`${early}.away`, early);
