@@ -1,5 +1,11 @@
 /** Tests what the audit log records of the requests to an S3 server. */
-import { CreateBucketCommand, GetObjectCommand, PutBucketVersioningCommand, PutObjectCommand } from '@aws-sdk/client-s3';
+import {
+  CreateBucketCommand,
+  DeleteObjectsCommand,
+  GetObjectCommand,
+  PutBucketVersioningCommand,
+  PutObjectCommand,
+} from '@aws-sdk/client-s3';
 import { createPresignedPost } from '@aws-sdk/s3-presigned-post';
 import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
 import t from 'tap';
@@ -43,6 +49,7 @@ t.test('requests that succeed', async (t) => {
     user: USER.name,
     access_key: KEY.id,
     method: 'PUT',
+    operation: 'PutObject',
     bucket: Bucket,
     key: 'a b',
     version: String(put.headers['x-amz-version-id']),
@@ -54,6 +61,10 @@ t.test('requests that succeed', async (t) => {
   });
   await rig.signed('GET', `/${Bucket}/a%20b`, { range: 'bytes=1-3' });
   t.match(await next(), { result: 'ok', status: 206, bytes_out: 3 });
+  await rig.signed('PUT', `/${Bucket}/copy`, { 'x-amz-copy-source': `${Bucket}/a%20b` });
+  t.match(await next(), { operation: 'CopyObject', key: 'copy', source: `${Bucket}/a b` });
+  await rig.client.send(new DeleteObjectsCommand({ Bucket, Delete: { Objects: [{ Key: 'copy' }, { Key: 'other' }] } }));
+  t.match(await next(), { operation: 'DeleteObjects', deletions: [{ key: 'copy' }, { key: 'other' }] });
   const { url, fields } = await createPresignedPost(rig.client, { Bucket, Key: 'form' });
   const body = new FormData();
   for (const [name, value] of Object.entries(fields)) body.append(name, value);
@@ -76,6 +87,8 @@ t.test('requests that fail, are refused, or are broken off', async (t) => {
   t.match(await next(), { kind: 'untrusted', operation: 'Preflight', status: 403 });
   await rig.send('GET', '/%ff');
   t.match(await next(), { result: 'failed', error: 'InvalidURI' });
+  (await rig.connect()).socket.write('not HTTP\r\n\r\n');
+  t.match(await next(), { kind: 'untrusted', address: '127.0.0.1', error: 'BadRequest', method: undefined });
 
   const upload = await rig.connect();
   upload.socket.write(rig.head('PUT', `/${Bucket}/cut`, { 'content-length': '100', expect: '100-continue' }));

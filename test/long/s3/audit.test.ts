@@ -19,7 +19,7 @@ const Bucket = 'audited';
 const secrets = [s3.credentials.secretAccessKey];
 
 async function audit(...options: string[]): Promise<AuditLine[]> {
-  return (await pool.json(['audit', pool.name, ...options])) as AuditLine[];
+  return JSON.parse((await pool.ostraka(['audit', pool.name, '--json', ...options])).stdout) as AuditLine[];
 }
 
 const put = (Key: string): Promise<unknown> => s3.client.send(new PutObjectCommand({ Bucket, Key, Body: 'hello' }));
@@ -64,7 +64,7 @@ t.test('kill -9 loses no administrative action, and the log continues', async (t
   await writers;
   t.match(await audit('--access-key', accessKeyId), [
     { operation: 'key-create', details: { user: 'alice' } },
-    { user: 'alice', result: 'denied', bucket: Bucket },
+    { user: 'alice', operation: 'GetObject', result: 'denied', bucket: Bucket, reason: String },
     { operation: 'key-delete', result: 'ok' },
   ]);
   await s3.start();

@@ -48,9 +48,13 @@ export class Dispatcher {
     this.#idPrefix = Buffer.from(options.random.bytes(4)).toString('hex').toUpperCase();
   }
 
+  nextId(): string {
+    return this.#idPrefix + (++this.#requests).toString(16).toUpperCase().padStart(8, '0');
+  }
+
   /** It rejects only with a programmer error. */
   async dispatch(connection: Connection, request: IncomingMessage, response: ServerResponse, awaitsContinue: boolean): Promise<void> {
-    const id = this.#idPrefix + (++this.#requests).toString(16).toUpperCase().padStart(8, '0');
+    const id = this.nextId();
     const ticket = new Ticket(this.admission, connection);
     const incoming = new Incoming(connection, ticket, request, response, awaitsContinue);
     const outgoing = new Outgoing(connection, ticket, incoming, response, this);

@@ -28,6 +28,7 @@ import { Connections } from './connections.js';
 import { Dispatcher } from './dispatcher.js';
 import { serveHttp } from './intake.js';
 import { errorDocument } from './outgoing.js';
+import { unparsableRequest } from './request-record.js';
 import { Ticket } from './ticket.js';
 
 /** Node's timeouts are off, because `Connection` has its own. Node's answer to a missing Host would bypass the budget for failures. */
@@ -199,6 +200,7 @@ class Listener implements S3Server {
       const error = unparsableError(code);
       await new Ticket(this.#admission, connection).refuse(error);
       // The connection stays until the client closes it or a timeout does, so that the client can read the response.
+      this.options.audit?.record(unparsableRequest(this.#dispatcher.nextId(), connection.client.address, error, socket.writable));
       if (socket.writable) socket.end(badRequestResponse(error));
     };
     this.#requests.track(connection.serve(undefined, answer));

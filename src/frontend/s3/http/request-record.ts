@@ -4,6 +4,7 @@ import type { Clock } from '../../../base/async/clock.js';
 import type { EndedRequest } from '../api/audit.js';
 import type { RequestNotes } from '../api/caller.js';
 import type { S3Response } from '../api/exchange.js';
+import type { S3Error } from '../protocol/errors.js';
 import type { Target } from '../protocol/target.js';
 import type { Incoming } from './incoming.js';
 import type { Outgoing } from './outgoing.js';
@@ -11,6 +12,12 @@ import type { Outgoing } from './outgoing.js';
 function claimedKeyId(authorization: string | undefined, target: Target | undefined): string | undefined {
   if (authorization !== undefined) return /(?:^AWS |Credential=)(\w+)[:/]/.exec(authorization)?.[1];
   return (target?.query.get('X-Amz-Credential') ?? target?.query.get('AWSAccessKeyId'))?.split('/', 1)[0];
+}
+
+/** Describes bytes that Node's parser has refused. */
+export function unparsableRequest(id: string, address: string, { status, s3Code }: S3Error, complete: boolean): EndedRequest {
+  const unknown = { method: '', bucket: '', key: '', version: undefined, userAgent: undefined, notes: {} };
+  return { id, address, ...unknown, status, error: s3Code, complete, bytesIn: 0, bytesOut: 0, durationMs: 0 };
 }
 
 export class RequestRecord {
