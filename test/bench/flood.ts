@@ -1,10 +1,12 @@
 /** `npm run bench:flood` measures a legitimate client, the mount and the daemon's memory, with and without a flood of the S3 server. */
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import { CreateBucketCommand, GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
+import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
 import { Command, InvalidArgumentError } from 'commander';
 import { MiB } from '../../src/base/limits.js';
 import { packageRoot } from '../../src/base/package-root.js';
-import { FLOOD_SIZE, Flood } from '../support/flood/flood.js';
+import { FLOOD_SIZE, Flood, type FloodSize } from '../support/flood/flood.js';
 import { ACTORS, Legitimate, noTimings, type Timings } from '../support/flood/legitimate.js';
 import { until, type Teardown } from '../support/pool.js';
 import { run } from '../support/run.js';
@@ -22,10 +24,11 @@ const options = new Command('npm run bench:flood --')
   .option('--seconds <N>', 'the length of the flood; half as long is measured before it and after it', upTo(300), 40)
   .option('--slow <N>', 'idle or slow connections', upTo(15_000), FLOOD_SIZE.slow)
   .option('--senders <N>', 'connections that send bad signatures', upTo(10_000), FLOOD_SIZE.senders)
+  .option('--busy', 'instead of the flood, another key keeps 1,012 requests in flight')
   .option('--tls', 'use HTTPS')
   .option('--json <FILE>', 'where to write the results', join(packageRoot, 'bench-results', 'flood.json'))
   .parse()
-  .opts<{ seconds: number; slow: number; senders: number; tls?: boolean; json: string }>();
+  .opts<{ seconds: number; slow: number; senders: number; busy?: boolean; tls?: boolean; json: string }>();
 
 function percentile(values: readonly number[], share: number): number {
   return [...values].sort((a, b) => a - b)[Math.ceil(share * values.length) - 1] ?? NaN;
@@ -42,9 +45,25 @@ async function enableTls(s3: S3Pool): Promise<Buffer> {
   return readFile(cert);
 }
 
+async function busyKey(s3: S3Pool, ca: Buffer | undefined): Promise<FloodSize> {
+  const config = { requestHandler: { httpsAgent: { ca } }, requestChecksumCalculation: 'WHEN_REQUIRED' } as const;
+  const client = s3.clientFor(await s3.createKey('busy'), config);
+  const Bucket = 'busy';
+  await client.send(new CreateBucketCommand({ Bucket }));
+  const pathOf = (url: string): string => url.replace(/^\w+:\/\/[^/]+/, '');
+  const stored = async (Key: string, bytes: number): Promise<string> => {
+    await client.send(new PutObjectCommand({ Bucket, Key, Body: Buffer.alloc(bytes, Key) }));
+    return pathOf(await getSignedUrl(client, new GetObjectCommand({ Bucket, Key })));
+  };
+  const upload = pathOf(await getSignedUrl(client, new PutObjectCommand({ Bucket, Key: 'upload' })));
+  return { slow: 0, senders: 0, busy: { small: await stored('small', 4096), large: await stored('large', 64 * MiB), upload } };
+}
+
 async function measure(t: Teardown): Promise<unknown> {
   const s3 = await S3Pool.create(t);
-  const legitimate = await Legitimate.create(s3, options.tls === true ? await enableTls(s3) : undefined);
+  const ca = options.tls === true ? await enableTls(s3) : undefined;
+  const legitimate = await Legitimate.create(s3, ca);
+  const size = options.busy === true ? await busyKey(s3, ca) : { slow: options.slow, senders: options.senders };
   const work = async (seconds: number, timings: Timings): Promise<void> => {
     for (const endMs = performance.now() + 1000 * seconds; performance.now() < endMs;) await legitimate.round(timings);
   };
@@ -52,7 +71,7 @@ async function measure(t: Teardown): Promise<unknown> {
   await work(WARM_UP_SECONDS, noTimings());
   await work(options.seconds / 2, quiet);
   const quietBytes = (await s3.pool.memory()).peakBytes;
-  const flood = await Flood.start(t, s3, options);
+  const flood = await Flood.start(t, s3, size);
   await work(options.seconds, flooded);
   const [counts, load] = [await flood.counts(), (await s3.status()).s3?.load];
   await flood.stop();
@@ -74,7 +93,7 @@ async function measure(t: Teardown): Promise<unknown> {
     markdownTable(['ms', 'operations', 'median quiet', 'median flooded', 'p99 quiet', 'p99 flooded', 'p99 ratio'], rows),
     `The daemon's peak memory was ${Math.round(quietBytes / MiB)} MiB before the flood, and ${Math.round(peakBytes / MiB)} MiB with it.`,
     `The flood opened ${counts.opened} connections, and got these answers: ${JSON.stringify(counts.answers)}`,
-    `At its end the server had ${load?.connections} connections.`,
+    `At its end the server had ${load?.connections} connections and ${load?.requests} requests in flight.`,
   ];
   process.stdout.write(`${lines.join('\n')}\n`);
   return { options, latencies, quietBytes, peakBytes, flood: counts, load };

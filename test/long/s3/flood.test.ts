@@ -7,10 +7,10 @@ import { Legitimate, noTimings } from '../../support/flood/legitimate.js';
 import { until } from '../../support/pool.js';
 import { S3Pool } from '../../support/s3-pool.js';
 
-const ROUNDS_AT_A_TIME = 20;
+const ROUNDS_AT_A_TIME = 8;
 
 const cases = [
-  { name: 'with the default limits', s3Arguments: [], enough: ({ refusals }: Load) => refusals.timeout + refusals.connections >= 2000 },
+  { name: 'with the default limits', s3Arguments: [], enough: ({ refusals }: Load) => refusals.timeout + refusals.connections >= 1000 },
   {
     name: 'with fewer connections than the flood wants',
     s3Arguments: ['--limit', 'connections=2000'],
@@ -35,7 +35,7 @@ for (const { name, s3Arguments, enough } of cases)
     const status = await s3.status();
     t.comment(JSON.stringify({ opened, answers, load: status.s3?.load }));
     t.ok(opened > FLOOD_SIZE.slow + FLOOD_SIZE.senders, 'the flood has opened connections again');
-    t.match(status, { health: 'healthy', daemon_pid: pid });
+    t.match(status, { health: 'good', daemon_pid: pid });
     t.match((await s3.pool.ostraka(['status', s3.pool.name])).stdout, /s3 refused .*failures \d+/s);
     await flood.stop();
     await until('the connections are closed', async () => ((await s3.status()).s3?.load?.connections ?? Infinity) < 10, 120_000);

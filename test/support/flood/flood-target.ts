@@ -13,6 +13,8 @@ const TRICKLE_MS = 4000;
 const OPENED_AT_A_TIME = 100;
 /** Every second connection has the address of the legitimate client. */
 const OTHER_ADDRESSES = 50;
+/** A busy key's downloads that are not read, uploads that stop, and connections that read a small object again and again. */
+const BUSY = { downloads: 500, uploads: 256, readers: 256 };
 
 const plan = JSON.parse(process.argv[2] ?? '') as FloodPlan;
 const counts: FloodCounts = { opened: 0, answers: {} };
@@ -77,6 +79,29 @@ function sendBadly(number: number): Promise<void> {
   });
 }
 
+async function keepBusy({ small, large, upload }: NonNullable<FloodPlan['busy']>): Promise<void> {
+  const half = Buffer.alloc(4 << 20);
+  await openAll(BUSY.downloads, (number) => keepOpen(number, (socket) => socket.pause().write(`GET ${large} HTTP/1.1\r\n${host}\r\n`)));
+  await openAll(BUSY.uploads, (number) =>
+    keepOpen(number, (socket) => {
+      socket.write(`PUT ${upload} HTTP/1.1\r\n${host}Content-Length: ${2 * half.length}\r\n\r\n`);
+      socket.write(half.subarray(1));
+    }),
+  );
+  await openAll(BUSY.readers, (number) =>
+    keepOpen(number, (socket) => {
+      const send = (): boolean => socket.write(`GET ${small} HTTP/1.1\r\n${host}\r\n`);
+      socket.on('data', (data: Buffer) => {
+        const status = /^HTTP\/1.1 (\d+)/.exec(data.toString('latin1', 0, 12))?.[1];
+        if (status === undefined) return;
+        counts.answers[status] = (counts.answers[status] ?? 0) + 1;
+        send();
+      });
+      send();
+    }),
+  );
+}
+
 async function openAll(count: number, open: (number: number) => Promise<void>): Promise<void> {
   for (let first = 0; first < count; first += OPENED_AT_A_TIME)
     await Promise.all(Array.from({ length: Math.min(OPENED_AT_A_TIME, count - first) }, (_, at) => open(first + at)));
@@ -86,4 +111,5 @@ setTimeout(() => process.exit(1), LIFE_MS);
 process.on('disconnect', () => process.exit(0)).on('message', () => process.send?.(counts));
 await openAll(plan.slow, holdSlowly);
 await openAll(plan.senders, sendBadly);
+if (plan.busy !== undefined) await keepBusy(plan.busy);
 process.send?.(counts);

@@ -10,6 +10,8 @@ export interface FloodSize {
   readonly slow: number;
   /** The connections that send bad signatures as fast as they are answered. */
   readonly senders: number;
+  /** The paths and queries of presigned URLs, with which one key keeps nearly as many requests in flight as it may. */
+  readonly busy?: { readonly small: string; readonly large: string; readonly upload: string } | undefined;
 }
 
 export interface FloodPlan extends FloodSize {

@@ -18,9 +18,9 @@ const DEFAULTS = {
   address_rate: 75_000,
   key_rate: 50_000,
   anonymous_rate: 5000,
-  // A failure on a new connection takes about a third of a millisecond.
-  failures: 200,
-  address_failures: 50,
+  // A failure on a new connection takes up to a millisecond.
+  failures: 100,
+  address_failures: 25,
 } as const;
 
 export type LimitName = keyof typeof DEFAULTS;
@@ -48,14 +48,14 @@ export function resolveLimits(given: GivenLimits = {}): Limits {
   return limits;
 }
 
-/** A limit, the memory of requests that are not authenticated, or a timeout. */
-export type RefusalCause = LimitName | 'header_memory' | 'timeout';
+/** A limit, the memory of connections without a verified signature, or a timeout. */
+export type RefusalCause = LimitName | 'memory' | 'timeout';
 
 /** The requests that were refused or delayed and the connections that were closed, by cause. */
 export type Refusals = Record<RefusalCause, number>;
 
 export function noRefusals(): Refusals {
-  return Object.fromEntries([...LIMIT_NAMES, 'header_memory', 'timeout'].map((cause) => [cause, 0])) as Refusals;
+  return Object.fromEntries([...LIMIT_NAMES, 'memory', 'timeout'].map((cause) => [cause, 0])) as Refusals;
 }
 
 export interface Load {

@@ -177,7 +177,12 @@ export class Connection {
     this.#leftMs = limitMs;
   }
 
-  /** Extends that time for bytes that were transferred. A client below the minimum rate uses it up sooner or later. */
+  /** Stops the timeout of a connection without a request, until `allow` is called. */
+  suspendTimeout(): void {
+    this.#leftMs = this.#idleAtBytes = Infinity;
+  }
+
+  /** Extends the time that `allow` has set, for bytes that were transferred. A client below the minimum rate uses it up. */
   progress(bytes: number): void {
     this.#leftMs = Math.min(this.#leftMs + (1000 * bytes) / TRANSFER_BYTES_PER_SECOND_MIN, STALL_MS);
   }
@@ -194,14 +199,23 @@ export class Connection {
     wake?.(timedOut);
   }
 
-  /** Returns true if the connection has timed out. */
+  /** Returns true if the client's time has run out. */
   countDown(): boolean {
-    if (this.#requests > 0 && this.#wake === undefined) return false;
+    if (!this.#waitsForClient) return false;
     if (this.#requests === 0 && this.socket.bytesRead > this.#idleAtBytes) [this.#leftMs, this.#idleAtBytes] = [HEADERS_MS, Infinity];
-    if ((this.#leftMs -= TIMEOUT_CHECK_MS) >= 0) return false;
+    return (this.#leftMs -= TIMEOUT_CHECK_MS) < 0;
+  }
+
+  /** Ends the wait or the connection. Returns false if the client has caught up since `countDown`. */
+  timeOut(): boolean {
+    if (!this.#waitsForClient || this.#leftMs >= 0) return false;
     if (this.#wake === undefined) this.close();
     else this.wake(true);
     return true;
+  }
+
+  get #waitsForClient(): boolean {
+    return this.#requests === 0 || this.#wake !== undefined;
   }
 
   #finish(chargedBytes: number): void {

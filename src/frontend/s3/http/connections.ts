@@ -14,6 +14,7 @@ import {
   TIMEOUT_CHECK_MS,
   UNVERIFIED_BYTES_FREE,
   UNVERIFIED_BYTES_MAX,
+  UNVERIFIED_TLS_MAX,
 } from '../protocol/limits.js';
 import { Connection, type Peer, type Registry, type Standing } from './connection.js';
 
@@ -62,14 +63,21 @@ export class Connections implements Registry {
   /** The connections that hold more than UNVERIFIED_BYTES_FREE, and the sum of what they hold. */
   readonly #heavy = new Set<Entry>();
   #unverifiedBytes = 0;
+  /** The connections that have TLS state and have had no verified request. */
+  readonly #unverifiedTls = new Set<Entry>();
+  /** The connections that have timed out and are not closed yet. */
+  readonly #overdue = new Set<Entry>();
+  /** True if a connection has arrived since the last of those was closed. */
+  #accepted = false;
   #cancelCheck: Cancel;
+  #cancelClosing: Cancel | undefined;
 
   constructor(
     private readonly clock: Clock,
     private readonly limits: Limits,
     private readonly refusals: Refusals,
   ) {
-    this.#cancelCheck = this.#checkLater();
+    this.#cancelCheck = clock.after(TIMEOUT_CHECK_MS, () => this.#check());
   }
 
   get count(): number {
@@ -79,6 +87,7 @@ export class Connections implements Registry {
   /** Registers a new connection, in the place of another if necessary. If none can make room, it closes the socket and returns undefined. */
   add(socket: Socket, peer: Peer): Connection | undefined {
     const nowMs = this.clock.monotonicMs();
+    this.#accepted = true;
     this.#age(nowMs);
     if (!this.#makeRoom(peer)) {
       socket.destroy();
@@ -98,6 +107,13 @@ export class Connections implements Registry {
     return connection;
   }
 
+  /** Makes room for the state of a TLS handshake. */
+  beginTls({ socket }: Connection): void {
+    if (this.#unverifiedTls.size >= UNVERIFIED_TLS_MAX) this.#evict(oldest(this.#unverifiedTls), 'memory');
+    const entry = this.#open.get(socket);
+    if (entry !== undefined) this.#unverifiedTls.add(entry);
+  }
+
   /** Moves a connection to the socket of its finished TLS handshake. */
   secure(connection: Connection, socket: TLSSocket): void {
     const entry = this.#open.get(connection.socket);
@@ -115,13 +131,14 @@ export class Connections implements Registry {
     if (entry !== undefined) this.#move(entry, standing);
   }
 
-  weigh({ socket, unverifiedBytes }: Connection): void {
+  weigh({ socket, verified, unverifiedBytes }: Connection): void {
     const entry = this.#open.get(socket);
     if (entry === undefined) return;
+    if (verified) this.#unverifiedTls.delete(entry);
     this.#setBytes(entry, unverifiedBytes > UNVERIFIED_BYTES_FREE ? unverifiedBytes : 0);
     if (this.#unverifiedBytes <= UNVERIFIED_BYTES_MAX) return;
     for (const heavy of this.#heavy) {
-      this.#evict(heavy, 'header_memory');
+      this.#evict(heavy, 'memory');
       if (this.#unverifiedBytes <= UNVERIFIED_BYTES_MAX) return;
     }
   }
@@ -144,6 +161,7 @@ export class Connections implements Registry {
 
   closeAll(): void {
     this.#cancelCheck();
+    this.#cancelClosing?.();
     for (const { connection } of this.#open.values()) connection.close();
   }
 
@@ -181,6 +199,8 @@ export class Connections implements Registry {
     const { socket, peer } = entry.connection;
     this.#open.delete(socket);
     this.#young.delete(entry);
+    this.#overdue.delete(entry);
+    this.#unverifiedTls.delete(entry);
     this.#move(entry, undefined);
     this.#setKey(entry, undefined);
     this.#setBytes(entry, 0);
@@ -229,22 +249,28 @@ export class Connections implements Registry {
     }
   }
 
-  #checkLater(): Cancel {
-    return this.clock.after(TIMEOUT_CHECK_MS, () => this.#check(this.#open.values()));
+  #check(): void {
+    for (const entry of this.#open.values()) {
+      if (!entry.connection.countDown()) continue;
+      if (entry.standing !== 'busy') this.#overdue.add(entry);
+      else if (entry.connection.timeOut()) this.refusals.timeout++;
+    }
+    this.#cancelCheck = this.clock.after(TIMEOUT_CHECK_MS, () => this.#check());
+    if (this.#cancelClosing === undefined) this.#closeOverdue();
   }
 
-  /** Pauses between timeouts, since a flood's connections expire together, and closing them all at once would block the event loop. */
-  #check(entries: Iterator<Entry>): void {
-    for (let timeouts = 0; timeouts < TIMEOUTS_AT_A_TIME;) {
-      const next = entries.next();
-      if (next.done === true) {
-        this.#cancelCheck = this.#checkLater();
-        return;
-      }
-      if (!next.value.connection.countDown()) continue;
-      timeouts++;
-      this.refusals.timeout++;
+  /**
+   * A flood's connections expire together, and it opens each again at once. If they were closed faster than the new ones are accepted, a
+   * legitimate client would wait behind thousands in the kernel's backlog.
+   */
+  #closeOverdue(): void {
+    let left = this.#accepted ? 1 : TIMEOUTS_AT_A_TIME;
+    this.#accepted = false;
+    for (const entry of this.#overdue) {
+      if (left-- === 0) break;
+      this.#overdue.delete(entry);
+      if (entry.connection.timeOut()) this.refusals.timeout++;
     }
-    this.#cancelCheck = this.clock.after(TIMEOUTS_PAUSE_MS, () => this.#check(entries));
+    this.#cancelClosing = this.#overdue.size === 0 ? undefined : this.clock.after(TIMEOUTS_PAUSE_MS, () => this.#closeOverdue());
   }
 }

@@ -3,7 +3,7 @@ import { Buffer } from 'node:buffer';
 import { once } from 'node:events';
 import { createServer as createHttpServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import { createServer, isIPv6, type AddressInfo, type Server, type Socket } from 'node:net';
-import type { Server as TlsServer, TLSSocket } from 'node:tls';
+import type { Server as TlsServer } from 'node:tls';
 import { Background } from '../../../base/async/background.js';
 import type { Cancel } from '../../../base/async/clock.js';
 import { descriptorLimit } from '../../../base/async/descriptors.js';
@@ -26,6 +26,7 @@ import {
 import type { Connection } from './connection.js';
 import { Connections } from './connections.js';
 import { Dispatcher } from './dispatcher.js';
+import { Handshakes } from './handshakes.js';
 import { serveHttp } from './intake.js';
 import { errorDocument } from './outgoing.js';
 import { unparsableRequest } from './request-record.js';
@@ -66,9 +67,6 @@ function badRequestResponse(error: S3Error): string {
   return `HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Type: application/xml\r\nContent-Length: ${Buffer.byteLength(xml)}\r\n\r\n${xml}`;
 }
 
-/** A TLS socket has the same ends as its TCP socket. Node offers no other link between them. */
-const endsOf = (socket: Socket): string => `${socket.remoteAddress} ${socket.remotePort} ${socket.localAddress}`;
-
 class Listener implements S3Server {
   url = '';
   readonly limits: Limits;
@@ -79,13 +77,13 @@ class Listener implements S3Server {
   readonly #proxies: Proxies;
   readonly #dispatcher: Dispatcher;
   readonly #connections: Connections;
-  readonly #handshakes = new Map<string, Connection>();
+  readonly #handshakes: Handshakes | undefined;
   readonly #requests: Background;
   #closed: Promise<void> | undefined;
 
   constructor(
     private readonly options: S3ServerOptions,
-    private readonly tls: TlsServer | undefined,
+    tls: TlsServer | undefined,
     { hasher, handler }: { readonly hasher: Hasher; readonly handler: Handler },
     private readonly release: () => Promise<void>,
   ) {
@@ -96,9 +94,10 @@ class Listener implements S3Server {
     this.#dispatcher = new Dispatcher(options, hasher, handler, this.#admission, this.#proxies);
     this.#connections = new Connections(options.clock, this.limits, refusals);
     this.#requests = new Background(options.log);
-    const plain = tls === undefined;
-    this.#tcp = createServer({ noDelay: true, allowHalfOpen: plain, pauseOnConnect: !plain }, (socket) => this.#connect(socket));
-    tls?.on('secureConnection', (socket: TLSSocket) => this.#secure(socket)).on('tlsClientError', (_, socket) => socket.destroy());
+    const serve = (connection: Connection): void => serveHttp(this.#http, connection);
+    this.#handshakes = tls && new Handshakes(tls, this.#connections, this.#admission.failures, options.clock, serve);
+    const socketOptions = tls === undefined ? { allowHalfOpen: true } : { highWaterMark: 1 };
+    this.#tcp = createServer({ noDelay: true, ...socketOptions }, (socket) => this.#connect(socket));
     // Node drops further headers silently. It keeps one too many, so that the dispatcher can refuse the request.
     this.#http.maxHeadersCount = HEADERS_MAX + 1;
     this.#http.on('request', (request, response) => this.#accept(request, response, false));
@@ -140,42 +139,8 @@ class Listener implements S3Server {
     const address = plainAddress(socket.remoteAddress);
     const connection = this.#connections.add(socket, { address, group: addressGroup(address), isProxy: this.#proxies.has(address) });
     if (connection === undefined) return;
-    if (this.tls === undefined) serveHttp(this.#http, connection);
-    else this.#shakeHands(this.tls, connection);
-  }
-
-  #shakeHands(tls: TlsServer, connection: Connection): void {
-    const { socket, peer } = connection;
-    const { failures } = this.#admission;
-    const ends = endsOf(socket);
-    const start = (): void => {
-      if (connection.closed) return;
-      this.#handshakes.set(ends, connection);
-      tls.emit('connection', socket);
-    };
-    const delayMs = peer.isProxy ? 0 : failures.handshakeDelayMs(peer.group);
-    const cancel = delayMs > 0 ? this.options.clock.after(delayMs, start) : undefined;
-    socket.on('error', () => connection.close());
-    socket.on('close', () => {
-      cancel?.();
-      if (this.#handshakes.get(ends) === connection) this.#handshakes.delete(ends);
-      if (!connection.served && !connection.verified && !peer.isProxy) failures.count(peer.group);
-    });
-    if (cancel === undefined) start();
-  }
-
-  #secure(socket: TLSSocket): void {
-    const ends = endsOf(socket);
-    const connection = this.#handshakes.get(ends);
-    this.#handshakes.delete(ends);
-    if (connection === undefined || connection.closed) {
-      socket.destroy();
-      return;
-    }
-    // Each renegotiation would be a handshake outside the budget.
-    socket.disableRenegotiation();
-    this.#connections.secure(connection, socket);
-    serveHttp(this.#http, connection);
+    if (this.#handshakes === undefined) serveHttp(this.#http, connection);
+    else this.#handshakes.add(connection);
   }
 
   #accept(request: IncomingMessage, response: ServerResponse, awaitsContinue: boolean): void {

@@ -10,7 +10,7 @@ export const FORWARDED_HOPS_MAX = 16;
 /** One address gets at most this share of the allowance of anonymous requests. */
 export const ANONYMOUS_ADDRESS_SHARE = 3 / 4;
 
-/** The failures of this much time are answered at once, so that each worker of a client with a wrong key learns about it promptly. */
+/** The failures of this much time are answered at once, so that a client with a wrong key learns about it promptly. */
 export const FAILURE_BURST_MS = 5000;
 /** The longest delay of a failure. With all connections failing, it leaves about 800 failures a second. */
 export const FAILURE_DELAY_MS_MAX = 10_000;
@@ -26,10 +26,10 @@ export const STARTS_PER_TICK = 8;
 /** Sending this much of a response counts as much as starting a request. */
 export const BYTES_PER_START = 512 * KiB;
 
-/** An upload of this size needs a buffer of at least 1 MiB, or nearly so. */
+/** An upload of this size needs a slot, since it may take one of the store's buffers of at least 1 MiB. */
 export const LARGE_UPLOAD_BYTES = 64 * KiB;
-/** The share of the store's buffers for uploads that one key can take. */
-export const UPLOADS_KEY_SHARE = 3 / 4;
+/** The share of the store's buffers for uploads that one key can take. They then take at most about 210 MiB. */
+export const UPLOADS_KEY_SHARE = 1 / 2;
 /** An XML request beyond this size counts as a large document. Smaller ones take 12 MiB if all requests in flight have one. */
 export const LARGE_DOCUMENT_BYTES = 8 * KiB;
 /** The listings and large XML requests that run at one time. Each can take a few MiB of the heap and many milliseconds. */

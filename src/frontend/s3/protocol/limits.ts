@@ -31,6 +31,8 @@ export const NEWCOMERS_MIN = 64;
 export const UNVERIFIED_BYTES_FREE = 4 * KiB;
 /** Those that hold more share this much. Beyond it, the one that has held its memory longest is closed. */
 export const UNVERIFIED_BYTES_MAX = 24 * MiB;
+/** At most this many such connections have TLS state, which takes 65 to 100 KiB each. */
+export const UNVERIFIED_TLS_MAX = 1536;
 /** Estimates of the memory that a header, a queued request and the parser of a form take besides their bytes. */
 export const HEADER_LINE_OVERHEAD_BYTES = 64;
 export const PIPELINED_REQUEST_BYTES = 2 * KiB;
@@ -53,9 +55,9 @@ export const DISCARD_BYTES_MAX = 1 * MiB;
 
 /** The timeouts below are checked at this interval, so that a request needs no timer of its own. */
 export const TIMEOUT_CHECK_MS = 5000;
-/** A check pauses after this many timeouts, which take a fraction of a millisecond. */
-export const TIMEOUTS_AT_A_TIME = 4;
-export const TIMEOUTS_PAUSE_MS = 5;
+/** Connections that have timed out are closed at this interval: one if new ones are arriving, and otherwise this many. */
+export const TIMEOUTS_PAUSE_MS = 10;
+export const TIMEOUTS_AT_A_TIME = 16;
 /** The time for a new connection's first byte. */
 export const FIRST_BYTE_MS = 10_000;
 /** The time from the first byte to the end of a TLS handshake or of the headers, and then for a body that precedes its signature. */

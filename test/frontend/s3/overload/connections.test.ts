@@ -79,6 +79,30 @@ t.test('an address at its limit makes room among its own, and a proxy has no suc
   t.strictSame([table.closed, table.refusals.address_connections], [['a1', 'a3'], 2]);
 });
 
+t.test('connections that time out are closed more slowly while new ones arrive', async (t) => {
+  const table = new Table({});
+  for (let count = 0; count < 100; count++) table.add(`a${count}`);
+  await table.clock.advance(FIRST_BYTE_MS + TIMEOUT_CHECK_MS);
+  const closed = [table.refusals.timeout];
+  for (const arrives of [false, true]) {
+    if (arrives) table.add('b');
+    await table.clock.advance(limits.TIMEOUTS_PAUSE_MS);
+    closed.push(table.refusals.timeout);
+  }
+  t.strictSame(closed, [limits.TIMEOUTS_AT_A_TIME, 2 * limits.TIMEOUTS_AT_A_TIME, 2 * limits.TIMEOUTS_AT_A_TIME + 1]);
+});
+
+t.test('only so many unverified connections have TLS state', async (t) => {
+  const { connections, refusals } = new Table({});
+  const sockets = Array.from({ length: limits.UNVERIFIED_TLS_MAX + 2 }, () => new Socket());
+  for (const [at, socket] of sockets.entries()) {
+    const connection = connections.add(socket, { address: '::1', group: 'a', isProxy: false });
+    if (connection !== undefined) connections.beginTls(connection);
+    if (at === 0) connection?.verify('key');
+  }
+  t.strictSame([sockets.findIndex(({ destroyed }) => destroyed), refusals.memory], [1, 1]);
+});
+
 t.test('through the server', async (t) => {
   const gated = await GatedRig.open(t, { limits: { key_connections: 2 } });
   const { rig } = gated;
@@ -179,7 +203,7 @@ t.test('through the server', async (t) => {
       all.push(await rig.connect());
       all.at(-1)?.socket.write(`GET / HTTP/1.1\r\n${'a:b\r\n'.repeat(lines)}`);
     }
-    await until(() => gated.refusals.header_memory === 3);
+    await until(() => gated.refusals.memory === 3);
     t.equal(rig.server.load.connections, fitting + 1);
     t.equal(await gated.ask(short, '\r\n'), '200');
     await closeAll(short, ...all);

@@ -11,7 +11,7 @@ import { Slots } from '../../../../src/frontend/s3/overload/slots.js';
 import { S3Error } from '../../../../src/frontend/s3/protocol/errors.js';
 import { TIMEOUT_CHECK_MS } from '../../../../src/frontend/s3/protocol/limits.js';
 import { ManualClock, settle } from '../../../disk/manual-clock.js';
-import { until, type RawConnection } from '../server-rig.js';
+import { ServerRig, until, type RawConnection } from '../server-rig.js';
 import { GatedRig, outcomeOf } from './gated-rig.js';
 
 const { FAILURE_BURST_MS, FAILURE_DELAY_MS_MAX, STARTS_PER_TICK } = limits;
@@ -208,4 +208,21 @@ t.test('failures beyond the budget are answered late, and lock no client out', a
   sender.socket.write(Buffer.concat([rig.head('PUT', '/b/k', { 'content-length': String(100 * MiB) }, 'wrong'), Buffer.alloc(4 * MiB)]));
   await sender.closed;
   t.ok((gated.refusals.address_failures ?? 0) > flood.length, 'a refused body is discarded only within the budget');
+});
+
+t.test('anonymous requests are failures only if they are refused', async (t) => {
+  const rig = await ServerRig.open(t, { limits: { address_failures: 1 } }, ({ key }) => {
+    throw new S3Error(key === 'missing' ? 'NoSuchKey' : 'AccessDenied');
+  });
+  const burst = FAILURE_BURST_MS / 1000;
+  for (let count = 0; count < 2 * burst; count++) {
+    t.equal((await rig.send('GET', '/b/missing')).outcome, 'NoSuchKey');
+    t.equal((await rig.signed('GET', '/b/private')).outcome, 'AccessDenied');
+  }
+  for (let count = 0; count < burst; count++) t.equal((await rig.send('GET', '/b/private')).outcome, 'AccessDenied');
+  const late = rig.send('GET', '/b/private');
+  await until(() => rig.server.load.refusals.address_failures === 1);
+  t.equal(rig.server.load.requests, 0, 'a delayed failure is not in flight');
+  await rig.clock.advance(1000);
+  t.equal((await late).outcome, 'AccessDenied');
 });
