@@ -20,7 +20,7 @@ function resultOf({ status, error, complete }: EndedRequest): Result {
 
 export function requestLine(request: EndedRequest, time: string, keyExists: (id: string) => boolean): AuditLine {
   const { notes, claimedKeyId } = request;
-  const { identity } = notes;
+  const { identity, requested } = notes;
   const session = identity?.session;
   const result = resultOf(request);
   let [bucket, key] = [request.bucket, notes.key ?? request.key];
@@ -34,9 +34,9 @@ export function requestLine(request: EndedRequest, time: string, keyExists: (id:
     user: identity?.user.name,
     access_key: identity?.keyId,
     claimed_key: claimedKeyId !== undefined && keyExists(claimedKeyId) ? claimedKeyId : undefined,
-    session_key: session?.keyId,
-    role: session?.role?.name,
-    session: bounded(session?.role?.session, NAME_LENGTH_MAX),
+    session_key: session?.keyId ?? requested?.keyId,
+    role: session?.role?.name ?? requested?.role,
+    session: bounded(session?.role?.session ?? requested?.session, NAME_LENGTH_MAX),
     method: bounded(request.method, NAME_LENGTH_MAX),
     operation: notes.operation,
     bucket: bounded(bucket, NAME_LENGTH_MAX),

@@ -4,11 +4,13 @@ import type { S3Server, S3ServerOptions } from './api/server.js';
 import { Hasher } from './hashing/hasher.js';
 import { listen } from './http/listener.js';
 import { route } from './operations/router.js';
+import { runSts } from './sts/operations.js';
 
 /** @throws OperatingError if the certificate or the address cannot be used */
 export function startS3Server(options: S3ServerOptions): Promise<S3Server> {
   const { store, region, clock } = options;
   const hashing = new Hasher(clock);
   const context = { store, region, hashing, clock, authoriser: new Authoriser(store.accounts, options) };
-  return listen(options, hashing, (request) => route(context, request));
+  const sts = { accounts: store.accounts, authoriser: context.authoriser, clock, random: options.random };
+  return listen(options, hashing, (request) => (request.service === 'sts' ? runSts(sts, request) : route(context, request)));
 }

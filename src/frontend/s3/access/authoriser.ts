@@ -8,6 +8,7 @@
  */
 import type { Accounts } from '../../../namespace/api/accounts.js';
 import type { Bucket } from '../../../namespace/api/object-store.js';
+import { trusts } from '../api/role-trust.js';
 import { evaluate } from '../policy/evaluate.js';
 import {
   BUCKET_PERMISSIONS,
@@ -58,8 +59,7 @@ function grantOutside({ action, principal, sender, user, wanted: { role } }: Ask
   // With this permission alone, ListBuckets shows only the user's own buckets.
   if (action === 's3:ListAllMyBuckets' || action === 'sts:GetSessionToken') return 'default';
   if (action !== 'sts:AssumeRole' || role === undefined || user === undefined) return undefined;
-  const isTrusted = role.trustedUsers.includes(user) || sender.identity?.user.groups.some((group) => role.trustedGroups.includes(group));
-  return isTrusted === true ? 'role trust' : undefined;
+  return sender.identity !== undefined && trusts(role, sender.identity.user) ? 'role trust' : undefined;
 }
 
 export class Authoriser {

@@ -17,9 +17,10 @@ export interface Unreadable {
   readonly unreadable: string;
 }
 
-function parsed(text: string, kind: 'identity' | 'session'): Policy | undefined {
+/** A stored policy can serve as a session policy, so the shorter limit of an inline one is checked only when the session begins. */
+function parsed(text: string): Policy | undefined {
   try {
-    return parsePolicy(text, { kind });
+    return parsePolicy(text, { kind: 'identity' });
   } catch (error) {
     asOperatingError(error);
     return undefined;
@@ -56,7 +57,7 @@ export class IdentityPolicies {
   /** Returns undefined if the text cannot be parsed. */
   ofSession(text: string): Policy | undefined {
     let policy = this.#sessions.get(text);
-    if (policy === undefined) this.#sessions.set(text, (policy = parsed(text, 'session')));
+    if (policy === undefined) this.#sessions.set(text, (policy = parsed(text)));
     return policy;
   }
 
@@ -78,7 +79,7 @@ export class IdentityPolicies {
 
   #storedPolicy(name: string): Policy | undefined {
     const stored = this.accounts.policy(name);
-    if (stored !== undefined && !this.#stored.has(stored)) this.#stored.set(stored, parsed(stored.document, 'identity'));
+    if (stored !== undefined && !this.#stored.has(stored)) this.#stored.set(stored, parsed(stored.document));
     return stored && this.#stored.get(stored);
   }
 }

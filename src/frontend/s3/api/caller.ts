@@ -44,6 +44,8 @@ export interface RequestNotes {
   identity?: Identity | undefined;
   /** Such as "GetObject". */
   operation?: string;
+  /** The role and the session name that a request to STS asked for, and the temporary access key that it got. */
+  requested?: { readonly role?: string; readonly session?: string; readonly keyId?: string };
   /** The key of a form, which is not in the URL. */
   key?: string;
   /** The source of a copy, as BUCKET/KEY. */

@@ -35,6 +35,8 @@ export interface Body {
 }
 
 export interface S3Request {
+  /** It is absent for S3. A request to STS has its parameters in `query`, also those of its body. */
+  readonly service?: 'sts';
   readonly method: string;
   /** From the host name or the path. It is empty for a request to the service. */
   readonly bucket: string;

@@ -2,7 +2,8 @@
 import type { Clock } from '../../../base/async/clock.js';
 import { S3Error } from '../protocol/errors.js';
 import { asBytes } from '../protocol/target.js';
-import type { Directory, Signed, SignedRequest } from './credentials.js';
+import { TOKEN_NAME, type Signed, type SignedRequest } from './credentials.js';
+import { Keyring, type Directory } from './keyring.js';
 import { SignatureV2, V2_PARAMETERS } from './signature-v2.js';
 import { SignatureV4, V4_ALGORITHM, V4_PARAMETERS, type Verified } from './signature-v4.js';
 
@@ -37,26 +38,37 @@ function moveParameters({ target, headers: sent }: SignedRequest, signature: rea
   return { query, headers };
 }
 
-function refuseToken(values: ReadonlyMap<string, string>): void {
-  if (values.get('x-amz-security-token')) throw new S3Error('InvalidToken');
-}
-
 export class Authenticator {
   readonly #v4: SignatureV4;
+  readonly #sts: SignatureV4;
   readonly #v2: SignatureV2 | undefined;
   readonly #clock: AuthenticatorOptions['clock'];
 
   constructor(accounts: Directory, { region, signatureV2, clock }: AuthenticatorOptions) {
-    this.#v4 = new SignatureV4(accounts, region);
-    this.#v2 = signatureV2 ? new SignatureV2(accounts) : undefined;
+    const keyring = new Keyring(accounts);
+    this.#v4 = new SignatureV4(keyring, region, 's3');
+    this.#sts = new SignatureV4(keyring, region, 'sts');
+    this.#v2 = signatureV2 ? new SignatureV2(keyring) : undefined;
     this.#clock = clock;
   }
 
   /** @throws S3Error */
   authenticate(request: SignedRequest): Authenticated {
     const verified = this.#verify(request, this.#clock.now().seconds);
-    refuseToken(verified.headers);
+    if (verified.identity?.session === undefined && verified.headers.get(TOKEN_NAME)) throw new S3Error('InvalidToken');
     return verified;
+  }
+
+  /** Verifies a request to STS, which must be signed with version 4 for that service. @throws S3Error */
+  authenticateSts(request: SignedRequest, bodySha256: string): Authenticated {
+    const { headers, target } = request;
+    const now = this.#clock.now().seconds;
+    const authorization = headers.get('authorization');
+    if (authorization === undefined)
+      return { ...this.#sts.verifyQuery(request, now, bodySha256), ...moveParameters(request, V4_PARAMETERS) };
+    if (!authorization.startsWith(`${V4_ALGORITHM} `) || target.query.has('X-Amz-Signature'))
+      throw new S3Error('AuthorizationHeaderMalformed', `The request must be signed once, with ${V4_ALGORITHM}.`);
+    return { ...this.#sts.verifyHeader(request, authorization, now, bodySha256), query: target.query, headers };
   }
 
   /**
@@ -69,7 +81,6 @@ export class Authenticator {
     const policy = fields.get('policy');
     if (!v4 && !fields.has('signature') && !fields.has('awsaccesskeyid') && policy === undefined) return {};
     if (policy === undefined) throw new S3Error('InvalidArgument', 'A signed form needs a policy.');
-    refuseToken(fields);
     if (!v4 && !fields.has('awsaccesskeyid')) throw new S3Error('InvalidArgument', 'A form with a policy needs a signature.');
     return (v4 ? this.#v4 : this.#allowedV2()).verifyForm(fields, policy, this.#clock.now().seconds);
   }

@@ -1,8 +1,7 @@
-/** What both signature versions need: the lookup of an access key, the check of a request's time, and the comparison of signatures. */
+/** What both signature versions need: the session token of a request, the check of its time, and the comparison of signatures. */
 import { Buffer } from 'node:buffer';
 import { timingSafeEqual } from 'node:crypto';
 import { isoTime } from '../../../base/values/moment.js';
-import type { Accounts } from '../../../namespace/api/accounts.js';
 import type { Identity, Signature } from '../api/caller.js';
 import { S3Error } from '../protocol/errors.js';
 import { CLOCK_SKEW_SECONDS_MAX } from '../protocol/limits.js';
@@ -21,15 +20,16 @@ export interface Signed {
   readonly signature: Signature;
 }
 
-export type Directory = Pick<Accounts, 'accessKey' | 'user'>;
+export const TOKEN_NAME = 'x-amz-security-token';
 
-/** Every request looks its key up again, so a key that is revoked in any way stops working at once. @throws S3Error InvalidAccessKeyId */
-export function findKey(accounts: Directory, id: string, now: number): { readonly secret: string; readonly identity: Identity } {
-  const key = accounts.accessKey(id);
-  const user = key && accounts.user(key.user);
-  if (key === undefined || user === undefined || key.disabled || user.disabled || now >= (key.expiresSeconds ?? Infinity))
-    throw new S3Error('InvalidAccessKeyId', undefined, { fields: { AWSAccessKeyId: id } });
-  return { secret: key.secret, identity: { user, keyId: id } };
+/** Returns the session token in the headers or the URL. Clients spell the parameter in two ways. */
+export function tokenOf({ headers, target: { query } }: SignedRequest): string | undefined {
+  return headers.get(TOKEN_NAME) ?? query.get('X-Amz-Security-Token') ?? query.get(TOKEN_NAME);
+}
+
+/** Removes the token from a text for an error document, because clients write those to their logs. */
+export function withoutToken(text: string, token: string | undefined): string {
+  return token ? text.replaceAll(token, '[token]') : text;
 }
 
 /** Compares in a time that does not depend on where the signatures differ. */

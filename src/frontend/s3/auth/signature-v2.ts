@@ -3,7 +3,8 @@ import { createHmac } from 'node:crypto';
 import type { Identity } from '../api/caller.js';
 import { S3Error } from '../protocol/errors.js';
 import { asBytes, type Target } from '../protocol/target.js';
-import { expired, findKey, requestTime, sameSignature, type Directory, type Signed, type SignedRequest } from './credentials.js';
+import { expired, requestTime, sameSignature, type Signed, type SignedRequest, TOKEN_NAME, withoutToken } from './credentials.js';
+import type { Keyring, Presented } from './keyring.js';
 
 /** The parameters of a presigned URL's signature. */
 export const V2_PARAMETERS = ['AWSAccessKeyId', 'Expires', 'Signature'];
@@ -30,7 +31,7 @@ function resources({ rawPath, bucket, key, virtualHost, query }: Target): string
 }
 
 export class SignatureV2 {
-  constructor(private readonly accounts: Directory) {}
+  constructor(private readonly keyring: Keyring) {}
 
   verifyHeader(request: SignedRequest, authorization: string, now: number): Signed {
     const [, id, signature] = /^AWS ([^:]+):(.+)$/.exec(authorization) ?? [];
@@ -59,7 +60,7 @@ export class SignatureV2 {
     const [id, signature] = [fields.get('awsaccesskeyid'), fields.get('signature')];
     if (id === undefined || signature === undefined) throw new S3Error('InvalidArgument', 'The form needs AWSAccessKeyId and signature.');
     return {
-      identity: this.#match(id, signature, [asBytes(policy)], now),
+      identity: this.#match({ id, token: fields.get(TOKEN_NAME) }, signature, [asBytes(policy)], now),
       signature: { version: 'AWS', type: 'POST', seconds: undefined },
     };
   }
@@ -69,12 +70,13 @@ export class SignatureV2 {
     const amz = names.map((name) => `${name}:${headers.get(name)}\n`).join('');
     const start = `${method}\n${headers.get('content-md5') ?? ''}\n${headers.get('content-type') ?? ''}\n`;
     const texts = dates.flatMap((date) => resources(target).map((resource) => `${start}${date}\n${amz}${resource}`));
-    return this.#match(id, signature, texts, now);
+    return this.#match({ id, token: headers.get(TOKEN_NAME) }, signature, texts, now);
   }
 
-  #match(id: string, signature: string, texts: readonly string[], now: number): Identity {
-    const { secret, identity } = findKey(this.accounts, id, now);
+  #match(presented: Presented, signature: string, texts: readonly string[], now: number): Identity {
+    const { secret, identity } = this.keyring.find(presented, now);
     if (texts.some((text) => sameSignature(createHmac('sha1', secret).update(text, 'latin1').digest('base64'), signature))) return identity;
-    throw new S3Error('SignatureDoesNotMatch', undefined, { fields: { AWSAccessKeyId: id, StringToSign: texts[0] } });
+    const fields = { AWSAccessKeyId: presented.id, StringToSign: withoutToken(texts[0] ?? '', presented.token) };
+    throw new S3Error('SignatureDoesNotMatch', undefined, { fields });
   }
 }

@@ -9,14 +9,16 @@ import { CLOCK_SKEW_SECONDS_MAX, PRESIGNED_SECONDS_MAX, SIGNING_KEYS_KEPT } from
 import { percentEncode, percentEncodePath } from '../protocol/target.js';
 import {
   expired,
-  findKey,
   parseCompactTime,
   requestTime,
   sameSignature,
-  type Directory,
   type Signed,
   type SignedRequest,
+  TOKEN_NAME,
+  tokenOf,
+  withoutToken,
 } from './credentials.js';
+import type { Keyring } from './keyring.js';
 
 export const V4_ALGORITHM = 'AWS4-HMAC-SHA256';
 /** The parameters of a presigned URL's signature. */
@@ -30,8 +32,17 @@ export const V4_PARAMETERS = [
 ];
 
 const sha256 = (bytes: string): string => hash('sha256', Buffer.from(bytes, 'latin1'));
-const sign = (key: Buffer, text: string): string => createHmac('sha256', key).update(text).digest('hex');
+export const sign = (key: Buffer, text: string): string => createHmac('sha256', key).update(text).digest('hex');
 const EMPTY_SHA256 = 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855';
+
+/** @param scope DATE/REGION/SERVICE/aws4_request */
+export function signingKey(secret: string, scope: string): Buffer {
+  return scope.split('/').reduce((key, part) => createHmac('sha256', key).update(part).digest(), Buffer.from(`AWS4${secret}`));
+}
+
+export function stringToSign(timeAndScope: string, canonicalRequest: string): string {
+  return `${V4_ALGORITHM}\n${timeAndScope}\n${sha256(canonicalRequest)}`;
+}
 
 /** The signatures of a body's chunks. Each covers the one before it, and the first covers the request's. */
 export class ChunkSignatures {
@@ -114,12 +125,15 @@ function findsRegion({ method, target }: SignedRequest): boolean {
 export class SignatureV4 {
   readonly #keys = new LRUCache<string, { readonly secret: string; readonly key: Buffer }>({ max: SIGNING_KEYS_KEPT });
 
+  /** @param service the only one for which signatures are accepted */
   constructor(
-    private readonly accounts: Directory,
+    private readonly keyring: Keyring,
     private readonly region: string,
+    private readonly service: 's3' | 'sts',
   ) {}
 
-  verifyHeader(request: SignedRequest, authorization: string, now: number): Verified {
+  /** @param bodySha256 the hash of a body that has been read; by default, the request states it */
+  verifyHeader(request: SignedRequest, authorization: string, now: number, bodySha256?: string): Verified {
     const parts = new Map<string, string>();
     for (const part of authorization.slice(V4_ALGORITHM.length).split(',')) {
       const equals = part.indexOf('=');
@@ -131,13 +145,13 @@ export class SignatureV4 {
     const seconds = requestTime(request.headers, now);
     const sent = request.headers.get('x-amz-date') ?? '';
     const time = /^\d{8}T\d{6}Z$/.test(sent) ? sent : isoTime(seconds).replace(/[-:]/g, '');
-    const payload = request.headers.get('x-amz-content-sha256');
+    const payload = bodySha256 ?? request.headers.get('x-amz-content-sha256');
     if (payload === undefined) throw new S3Error('InvalidRequest', 'Missing required header for this request: x-amz-content-sha256');
     const described = { version: V4_ALGORITHM, type: 'REST-HEADER', seconds } as const;
     return this.#verify(request, { credential, time, signature, described, now, malformed: malformedHeader }, signedHeaders, payload);
   }
 
-  verifyQuery(request: SignedRequest, now: number): Verified {
+  verifyQuery(request: SignedRequest, now: number, bodySha256?: string): Verified {
     const { query } = request.target;
     const [algorithm, credential, time = '', expires = '', signedHeaders, signature] = V4_PARAMETERS.map((name) => query.get(name));
     const invalid = (message: string): S3Error => new S3Error('AuthorizationQueryParametersError', message);
@@ -151,7 +165,7 @@ export class SignatureV4 {
       throw new S3Error('AccessDenied', `X-Amz-Expires must be at most a week, which is ${PRESIGNED_SECONDS_MAX} seconds.`);
     if (start > now + CLOCK_SKEW_SECONDS_MAX) throw new S3Error('AccessDenied', 'Request is not valid yet');
     if (Number(expires) <= 0 || now >= start + Number(expires)) throw expired(now);
-    const payload = query.get('X-Amz-Content-Sha256') ?? request.headers.get('x-amz-content-sha256') ?? 'UNSIGNED-PAYLOAD';
+    const payload = bodySha256 ?? query.get('X-Amz-Content-Sha256') ?? request.headers.get('x-amz-content-sha256') ?? 'UNSIGNED-PAYLOAD';
     const described = { version: V4_ALGORITHM, type: 'REST-QUERY-STRING', seconds: start } as const;
     return this.#verify(request, { credential, time, signature, described, now, malformed: malformedQuery }, signedHeaders, payload);
   }
@@ -167,45 +181,47 @@ export class SignatureV4 {
         `The form needs x-amz-algorithm (${V4_ALGORITHM}), x-amz-credential, x-amz-date and x-amz-signature.`,
       );
     const described = { version: V4_ALGORITHM, type: 'POST', seconds: parseCompactTime(time) || undefined } as const;
-    const { identity, key } = this.#signingKey({ credential, time, signature, described, now, malformed: malformedForm }, false);
+    const claim = { credential, time, signature, described, now, malformed: malformedForm };
+    const { identity, key } = this.#signingKey(claim, fields.get(TOKEN_NAME), false);
     if (!sameSignature(sign(key, policy), signature)) throw new S3Error('SignatureDoesNotMatch');
     return { identity, signature: described };
   }
 
   #verify(request: SignedRequest, claim: Claim, signedHeaders: string, payload: string): Verified {
     const { method, target, headers } = request;
-    const { identity, key, id, scope } = this.#signingKey(claim, findsRegion(request));
+    const token = tokenOf(request);
+    // The global endpoint of STS is in us-east-1.
+    const { identity, key, id, scope } = this.#signingKey(claim, token, this.service === 'sts' || findsRegion(request));
     const rest = `${canonicalQuery(target.query)}\n${canonicalHeaders(headers, signedHeaders)}\n${signedHeaders}\n${payload}`;
     const timeAndScope = `${claim.time}\n${scope}`;
     const canonical = (path: string): string => `${method}\n${path}\n${rest}`;
-    const toSign = (path: string): string => `${V4_ALGORITHM}\n${timeAndScope}\n${sha256(canonical(path))}`;
+    const toSign = (path: string): string => stringToSign(timeAndScope, canonical(path));
     const matches = (path: string): boolean => sameSignature(sign(key, toSign(path)), claim.signature);
     // Some clients sign the path as they send it, and others its standard encoding. Both decode to the same key.
     if (matches(target.rawPath) || matches(percentEncodePath(target.path)))
       return { identity, signature: claim.described, chunks: new ChunkSignatures(key, timeAndScope, claim.signature) };
     const path = percentEncodePath(target.path);
-    const fields = { AWSAccessKeyId: id, StringToSign: toSign(path), CanonicalRequest: canonical(path) };
+    const fields = { AWSAccessKeyId: id, StringToSign: toSign(path), CanonicalRequest: withoutToken(canonical(path), token) };
     throw new S3Error('SignatureDoesNotMatch', undefined, { fields });
   }
 
   #signingKey(
     { credential, time, now, malformed }: Claim,
-    anyBucket: boolean,
+    token: string | undefined,
+    isGlobal: boolean,
   ): { identity: Identity; key: Buffer; id: string; scope: string } {
     const parts = credential.split('/');
     const [id = '', date = '', region = '', service, terminator] = parts;
-    if (parts.length !== 5 || terminator !== 'aws4_request') throw malformed('the credential must be KEY/YYYYMMDD/REGION/s3/aws4_request.');
+    if (parts.length !== 5 || terminator !== 'aws4_request')
+      throw malformed(`the credential must be KEY/YYYYMMDD/REGION/${this.service}/aws4_request.`);
     if (date.length !== 8 || !time.startsWith(date)) throw malformed("the credential's date is not the date of the request.");
-    if (service !== 's3') throw malformed("the credential's service must be 's3'.");
-    if (region !== this.region && !(anyBucket && region === 'us-east-1'))
+    if (service !== this.service) throw malformed(`the credential's service must be '${this.service}'.`);
+    if (region !== this.region && !(isGlobal && region === 'us-east-1'))
       throw malformed(`the region '${region}' is wrong; expecting '${this.region}'`, this.region);
-    const { secret, identity } = findKey(this.accounts, id, now);
+    const { secret, identity } = this.keyring.find({ id, token }, now);
+    const scope = credential.slice(id.length + 1);
     let cached = this.#keys.get(credential);
-    if (cached?.secret !== secret) {
-      let key = Buffer.from(`AWS4${secret}`);
-      for (const part of parts.slice(1)) key = createHmac('sha256', key).update(part).digest();
-      this.#keys.set(credential, (cached = { secret, key }));
-    }
-    return { identity, key: cached.key, id, scope: credential.slice(id.length + 1) };
+    if (cached?.secret !== secret) this.#keys.set(credential, (cached = { secret, key: signingKey(secret, scope) }));
+    return { identity, key: cached.key, id, scope };
   }
 }

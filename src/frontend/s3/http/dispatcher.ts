@@ -16,6 +16,7 @@ import type { Admission } from '../overload/admission.js';
 import { asS3Error, S3Error } from '../protocol/errors.js';
 import { FAILURE_LOG_MS, HEADERS_MAX } from '../protocol/limits.js';
 import { parseTarget, percentEncode } from '../protocol/target.js';
+import { answerSts, isStsRequest, stsErrorResponse } from '../sts/protocol.js';
 import type { Connection } from './connection.js';
 import { Incoming } from './incoming.js';
 import { Outgoing, errorDocument } from './outgoing.js';
@@ -80,7 +81,7 @@ export class Dispatcher {
         answer = preflight(bucket, headers);
       } else {
         outgoing.addHeaders(corsHeaders(bucket, method, headers));
-        answer = await this.#answer({ method, target, headers }, incoming, ticket, { client, notes });
+        answer = await this.#answer({ method, target, headers }, incoming, ticket, { client, notes, id });
       }
       await outgoing.send(answer);
     } catch (thrown) {
@@ -88,6 +89,7 @@ export class Dispatcher {
       record.error = error.s3Code;
       if (error.s3Code === 'InternalError' || outgoing.started) this.#logFailure(error, { id, method, path });
       if (outgoing.started) connection.socket.destroy();
+      else if (record.target && isStsRequest({ method, target: record.target, headers })) await outgoing.send(stsErrorResponse(error, id));
       else await outgoing.send({ status: error.status, headers: error.headers, xml: errorDocument(error, path, id) });
     } finally {
       this.options.audit?.record(record.ended(client.address, incoming, outgoing, answer));
@@ -101,7 +103,7 @@ export class Dispatcher {
     request: SignedRequest,
     incoming: Incoming,
     ticket: Ticket,
-    { client, notes }: Pick<S3Request, 'client' | 'notes'>,
+    { client, notes, id }: Pick<S3Request, 'client' | 'notes'> & { readonly id: string },
   ): Promise<S3Response> {
     const { method, target } = request;
     const { bucket, key } = target;
@@ -110,6 +112,8 @@ export class Dispatcher {
       ticket.admit(notes.identity?.keyId, verified, incoming.length)?.then(() => this.handler(verified)) ?? this.handler(verified);
     const origin = `${client.secure ? 'https' : 'http'}://${request.headers.get('host') ?? ''}`;
     const bucketUrl = target.virtualHost || bucket === '' ? origin : `${origin}/${percentEncode(bucket)}`;
+    if (isStsRequest(request))
+      return answerSts({ authenticator: this.#authenticator, handler }, request, incoming, { bucketUrl, client, notes, id });
     if (isFormUpload(request)) {
       const context = { authenticator: this.#authenticator, resources: this.#resources, handler, clock: this.clock };
       return postObject(context, request, incoming, { bucketUrl, client, notes });

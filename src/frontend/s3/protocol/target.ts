@@ -42,7 +42,8 @@ export function asBytes(text: string): string {
   return Buffer.from(text).toString('latin1');
 }
 
-function parseQuery(raw: string): Map<string, string> {
+/** Decodes the query of a URL, or a form in the same encoding. @throws S3Error */
+export function parseQuery(raw: string): Map<string, string> {
   const query = new Map<string, string>();
   if (raw === '') return query;
   for (const pair of raw.replaceAll('+', ' ').split('&')) {

@@ -3,6 +3,8 @@ import t from 'tap';
 import type { S3 } from '@aws-sdk/client-s3';
 import { AS_COPY, ROUTES, type Route } from '../../../../src/frontend/s3/operations/routes.js';
 import { uploadIdText } from '../../../../src/frontend/s3/operations/uploads.js';
+import { STS_OPERATIONS } from '../../../../src/frontend/s3/sts/operations.js';
+import { assuming, callSts, EARLY, LATE, putRole, shiftedClock, type StsReply } from '../sts/fixture.js';
 import { AccessRig, allow, deny, policyOf, sendRaw, toEveryone, type RawReply } from './fixture.js';
 
 /** The actions of the Amazon S3 API reference, for the operations whose action has another name. */
@@ -24,7 +26,8 @@ const actionOf = ({ name }: Route): string => `s3:${ACTIONS[name] ?? name}`;
 /** The actions for a request that names a version. */
 const versionActionOf = (route: Route): string => actionOf(route).replace(/Object(?!Retention|LegalHold)/, 'ObjectVersion');
 
-const rig = await AccessRig.open(t);
+const clock = shiftedClock();
+const rig = await AccessRig.open(t, { clock });
 const { store, bucket, pool } = rig.objects;
 await rig.objects.put('present');
 await rig.objects.put('source');
@@ -95,6 +98,41 @@ t.test('an explicit deny of just the right action', async (t) => {
   });
   t.strictSame(byBucket, [], "in the bucket's policy, for its owner");
   await rig.configure('policy', undefined);
+});
+
+const sendSts = (client: S3, action: string, role = 'reader'): Promise<StsReply> =>
+  callSts(rig, client, action, action === 'AssumeRole' ? assuming(role) : {});
+
+/** Returns the outcomes of AssumeRole, GetSessionToken and GetCallerIdentity. */
+const walkSts = (client: S3): Promise<string[]> =>
+  Promise.all([...STS_OPERATIONS.keys()].map(async (action) => (await sendSts(client, action)).outcome));
+
+t.test('an expired token', async (t) => {
+  clock.offsetSeconds = EARLY;
+  const { credentials } = await callSts(rig, await rig.user('admin', 'admin'), 'GetSessionToken', { DurationSeconds: '900' });
+  const client = rig.client(credentials);
+  const refusedReads = await walk(async (target) =>
+    /^(GET|HEAD)/.test(target) && /AccessDenied|Token|403/.test((await send(client, target)).outcome) ? [target] : [],
+  );
+  t.strictSame(refusedReads, [], 'the token works until it expires');
+  t.equal((await send(client, 'PUT /bucket/key')).outcome, '200');
+  clock.offsetSeconds = LATE;
+  t.strictSame(await walk((target) => faultsOf(client, target, 'ExpiredToken')), []);
+  t.strictSame(await walkSts(client), ['ExpiredToken', 'ExpiredToken', 'ExpiredToken']);
+  clock.offsetSeconds = 0;
+});
+
+t.test('the operations of STS', async (t) => {
+  const [admin, untrusted] = [await rig.user('admin', 'admin', deny('sts:*')), await rig.user('nobody')];
+  await putRole(rig, 'reader', { policies: ['read-only'], trustedUsers: ['admin'] });
+  t.strictSame(await walkSts(rig.anonymous), Array(3).fill('MissingAuthenticationToken'));
+  t.strictSame(await walkSts(untrusted), ['AccessDenied', 'ok', 'ok']);
+  t.strictSame(await walkSts(admin), ['AccessDenied', 'AccessDenied', 'ok'], 'an explicit deny');
+  const [present, absent] = await Promise.all(
+    ['reader', 'absent'].map(async (role) => (await sendSts(untrusted, 'AssumeRole', role)).text.replace(/<RequestId>\w+/, '')),
+  );
+  t.equal(absent, present, 'a missing role looks the same');
+  t.strictSame(await walkSts(await rig.user('admin')), ['ok', 'ok', 'ok']);
 });
 
 t.test('the source of a copy', async (t) => {

@@ -83,6 +83,8 @@ export function authenticate(example: Example, { region = 'us-east-1', signature
         ? { ...KEY, user: USER.name, createdSeconds: 0, disabled: false, expiresSeconds: undefined, tokenSecret: '' }
         : undefined,
     user: () => USER,
+    role: () => undefined,
+    policy: () => undefined,
   };
   const clock = { now: () => ({ seconds: example.seconds, nanoseconds: 0 }) };
   const target = parseTarget(example.url, example.headers.host ?? '', 's3.amazonaws.com');

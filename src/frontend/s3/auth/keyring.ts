@@ -1,0 +1,85 @@
+/** Finds the secret and the identity of a permanent or temporary access key. Every request does so, and sees any revocation at once. */
+import { LRUCache } from 'lru-cache';
+import type { AccessKey, AccountView, User } from '../../../namespace/api/accounts.js';
+import type { Identity, Session } from '../api/caller.js';
+import { trusts } from '../api/role-trust.js';
+import { BUILT_IN_POLICIES } from '../policy/built-in.js';
+import { S3Error } from '../protocol/errors.js';
+import { openToken, type Claims, type Token } from './session-token.js';
+
+/** The opened tokens that are kept, since opening one costs more than the rest of a request's authentication. Each takes 1 to 10 KiB. */
+const TOKENS_KEPT = 512;
+
+export type Directory = Pick<AccountView, 'accessKey' | 'user' | 'role' | 'policy'>;
+
+/** What a request names as its signer. */
+export interface Presented {
+  readonly id: string;
+  readonly token: string | undefined;
+}
+
+export interface Signer {
+  readonly secret: string;
+  readonly identity: Identity;
+}
+
+/** Returns the document of a built-in or stored policy. */
+export function policyText(accounts: Pick<AccountView, 'policy'>, name: string): string | undefined {
+  return BUILT_IN_POLICIES.get(name) ?? accounts.policy(name)?.document;
+}
+
+/** Returns the user of a key, unless either is disabled or the key has expired. */
+export function activeUser(accounts: Pick<AccountView, 'user'>, key: AccessKey, now: number): User | undefined {
+  const user = accounts.user(key.user);
+  return key.disabled || user?.disabled === true || now >= (key.expiresSeconds ?? Infinity) ? undefined : user;
+}
+
+export class Keyring {
+  readonly #opened = new LRUCache<string, Token>({ max: TOKENS_KEPT });
+
+  constructor(private readonly accounts: Directory) {}
+
+  /** @throws S3Error InvalidAccessKeyId, InvalidToken, ExpiredToken */
+  find({ id, token }: Presented, now: number): Signer {
+    if (token) return this.#findTemporary(id, token, now);
+    const key = this.accounts.accessKey(id);
+    const user = key && activeUser(this.accounts, key, now);
+    if (key === undefined || user === undefined) throw new S3Error('InvalidAccessKeyId', undefined, { fields: { AWSAccessKeyId: id } });
+    return { secret: key.secret, identity: { user, keyId: id } };
+  }
+
+  #findTemporary(id: string, text: string, now: number): Signer {
+    const token = this.#open(text);
+    if (token?.claims.keyId !== id) throw new S3Error('InvalidToken');
+    const { key, claims, secret } = token;
+    if (now >= claims.expiresSeconds) throw new S3Error('ExpiredToken');
+    const user = activeUser(this.accounts, key, now);
+    const session = user && this.#sessionOf(claims, user);
+    if (user === undefined || session === undefined) throw new S3Error('InvalidToken');
+    return { secret, identity: { user, keyId: key.id, session } };
+  }
+
+  #open(text: string): Token | undefined {
+    const kept = this.#opened.get(text);
+    // Any change of a key replaces its object.
+    if (kept !== undefined && this.accounts.accessKey(kept.key.id) === kept.key) return kept;
+    const token = openToken(this.accounts, text);
+    this.#opened.set(text, token);
+    return token;
+  }
+
+  /** Returns undefined if the session's role, the trust that allowed it, or one of its policies is gone. */
+  #sessionOf({ keyId, issuedSeconds, role, policy, policyNames }: Claims, user: User): Session | undefined {
+    if (role !== undefined) {
+      const stored = this.accounts.role(role.name);
+      if (stored?.id !== role.id || (role.byTrust && !trusts(stored, user))) return undefined;
+    }
+    const policies = policy === undefined ? [] : [policy];
+    for (const name of policyNames) {
+      const text = policyText(this.accounts, name);
+      if (text === undefined) return undefined;
+      policies.push(text);
+    }
+    return { keyId, issuedSeconds, role, policies };
+  }
+}

@@ -1,0 +1,22 @@
+/** Presigns the URL of a GetObject with Signature Version 4. */
+import { isoTime } from '../../../base/values/moment.js';
+import type { AccessKey } from '../../../namespace/api/accounts.js';
+import { percentEncode } from '../protocol/target.js';
+import { sign, signingKey, stringToSign, V4_ALGORITHM } from './signature-v4.js';
+
+export interface Presigning {
+  readonly key: Pick<AccessKey, 'id' | 'secret'>;
+  readonly region: string;
+  readonly startSeconds: number;
+  readonly seconds: number;
+}
+
+/** @param path percent-encoded */
+export function presignGet({ origin, host }: URL, path: string, { key, region, startSeconds, seconds }: Presigning): string {
+  const time = isoTime(startSeconds).replace(/[-:]/g, '');
+  const scope = `${time.slice(0, 8)}/${region}/s3/aws4_request`;
+  const credential = percentEncode(`${key.id}/${scope}`);
+  const query = `X-Amz-Algorithm=${V4_ALGORITHM}&X-Amz-Credential=${credential}&X-Amz-Date=${time}&X-Amz-Expires=${seconds}&X-Amz-SignedHeaders=host`;
+  const text = stringToSign(`${time}\n${scope}`, `GET\n${path}\n${query}\nhost:${host}\n\nhost\nUNSIGNED-PAYLOAD`);
+  return `${origin}${path}?${query}&X-Amz-Signature=${sign(signingKey(key.secret, scope), text)}`;
+}

@@ -1,0 +1,53 @@
+/** Validates the parameters of the STS operations. */
+import { asOperatingError } from '../../../base/errors.js';
+import type { AccountView } from '../../../namespace/api/accounts.js';
+import { policyText } from '../auth/keyring.js';
+import type { Claims } from '../auth/session-token.js';
+import { ACCOUNT, NAME } from '../policy/arns.js';
+import { parsePolicy } from '../policy/document.js';
+import { quoted } from '../policy/errors.js';
+import { S3Error } from '../protocol/errors.js';
+import { POLICY_ARNS_MAX } from './limits.js';
+
+type Parameters = ReadonlyMap<string, string>;
+
+const POLICY_MEMBER = /^PolicyArns\.member\.[1-9]\d*\.arn$/;
+const POLICY_ARN = new RegExp(`^arn:aws:iam::(?:${ACCOUNT})?:policy/(${NAME})$`);
+
+export const invalid = (message: string): S3Error => new S3Error('ValidationError', message);
+
+/** A parameter that was ignored, such as the code of an MFA device, could make the client rely on a protection that it lacks. */
+export function refuseOthers(parameters: Parameters, known: readonly string[]): void {
+  for (const name of parameters.keys())
+    if (name !== 'Action' && name !== 'Version' && !known.includes(POLICY_MEMBER.test(name) ? 'PolicyArns' : name))
+      throw invalid(`The parameter ${quoted(name)} is not supported.`);
+}
+
+export function durationOf(
+  parameters: Parameters,
+  range: { readonly min: number; readonly default: number; readonly max: number },
+): number {
+  const text = parameters.get('DurationSeconds') ?? String(range.default);
+  if (/^\d+$/.test(text) && Number(text) >= range.min && Number(text) <= range.max) return Number(text);
+  throw invalid(`DurationSeconds must be a number from ${range.min} to ${range.max}.`);
+}
+
+export function sessionPoliciesOf(parameters: Parameters, accounts: AccountView): Pick<Claims, 'policy' | 'policyNames'> {
+  const policy = parameters.get('Policy');
+  try {
+    if (policy !== undefined) parsePolicy(policy, { kind: 'session' });
+  } catch (error) {
+    throw new S3Error('MalformedPolicyDocument', asOperatingError(error).message);
+  }
+  // Clients send an empty list as the bare name.
+  if (parameters.get('PolicyArns')) throw invalid('PolicyArns is a list, whose first item is PolicyArns.member.1.arn.');
+  const arns = [...parameters].filter(([name]) => POLICY_MEMBER.test(name));
+  if (arns.length > POLICY_ARNS_MAX) throw invalid(`PolicyArns may name at most ${POLICY_ARNS_MAX} policies.`);
+  const names = arns.map(([, arn]) => {
+    const name = POLICY_ARN.exec(arn)?.[1];
+    if (name === undefined) throw invalid(`${quoted(arn)} does not have the form arn:aws:iam::${ACCOUNT}:policy/NAME.`);
+    if (policyText(accounts, name) === undefined) throw new S3Error('MalformedPolicyDocument', `The policy "${name}" does not exist.`);
+    return name;
+  });
+  return { policy, policyNames: [...new Set(names)] };
+}
