@@ -38,6 +38,7 @@ const verbs = new Map<string, () => Promise<Add>>([
   ['key', async () => (await import('./s3/key.js')).addKey],
   ['bucket', async () => (await import('./s3/bucket.js')).addBucket],
   ['versions', async () => (await import('./s3/versions.js')).addVersions],
+  ['share', async () => (await import('./s3/share.js')).addShare],
   ['audit', async () => (await import('./s3/audit.js')).addAudit],
   ['settings', async () => (await import('./pools/settings.js')).addSettings],
   ['check', async () => (await import('./maintenance/check.js')).addCheck],

@@ -391,7 +391,7 @@ export class Daemon {
         return { pid: process.pid, stalled_disks: stalled(), durable: pool.log.hasUndurable !== true, served: this.#served };
       }
       default:
-        return handlePoolRequest(pool, this.#session.mount?.mountpoint, request);
+        return handlePoolRequest(pool, this.#session.mount?.mountpoint, this.#s3?.report ?? null, request);
     }
   }
 

@@ -6,10 +6,12 @@ import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import type { ControlClient } from '../../daemon/client/control-client.js';
 import { requestStatus } from '../../daemon/client/pool-status.js';
 import { readDefinition } from '../../daemon/config/pool-definition.js';
-import type { BucketReport } from '../../daemon/control/s3-report.js';
+import type { BucketReport, BucketAccessReport } from '../../daemon/control/s3-report.js';
 import type { Context } from '../shared/context.js';
 import { allPages } from '../shared/pages.js';
 import { withPool } from '../shared/with-pool.js';
+import { poolCommand } from './account-command.js';
+import { addAccessOptions, parseAccess, printAccess, printAccessChange, type AccessArguments } from './bucket-access.js';
 import { addVersioningOptions, parseVersioning, printVersioning, versioningCells, type VersioningArguments } from './bucket-versioning.js';
 import { formatDay, parseOwner, type OwnerArguments } from './common.js';
 
@@ -28,11 +30,13 @@ Example:
 const SET_HELP = `
 Options that are not given keep their values. Versioning can be suspended but
 not removed, and a bucket with Object Lock cannot be suspended. A change of
---retention applies only to versions that are written later.
+--retention applies only to versions that are written later. --policy and
+--no-policy work even if the present policy refuses every user.
 
 Example:
   ostraka bucket set photos backups --owner alice
   ostraka bucket set photos backups --versioning
+  ostraka bucket set photos backups --private --no-policy
   ostraka bucket set photos backups --object-lock --retention 90d --compliance
 `;
 
@@ -75,9 +79,10 @@ export function addBucket(program: Command, context: Context): void {
     });
   addVersioningOptions(create);
   addSet(buckets, context);
+  addShow(buckets, context);
   buckets
     .command('list')
-    .description('list the buckets with their directories, versioning and Object Lock')
+    .description('list the buckets with their directories, versioning, Object Lock and public access')
     .argument('<NAME>', 'the pool')
     .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  ostraka bucket list photos\n')
@@ -85,7 +90,7 @@ export function addBucket(program: Command, context: Context): void {
       const all = await withPool(context, pool, 'bucket list', (client) => allPages<BucketReport>(client, 'bucket-list'), { quiet: true });
       if (options.json === true) output.json(all);
       else if (all.length === 0) output.line('There are no buckets. Create one with "ostraka bucket create".');
-      else output.table(['BUCKET', 'DIRECTORY', 'OWNER', 'UID:GID', 'CREATED', 'VERSIONING', 'LOCK'], all.map(rowOf));
+      else output.table(['BUCKET', 'DIRECTORY', 'OWNER', 'UID:GID', 'CREATED', 'VERSIONING', 'LOCK', 'PUBLIC'], all.map(rowOf));
     });
   buckets
     .command('delete')
@@ -104,14 +109,32 @@ export function addBucket(program: Command, context: Context): void {
     });
 }
 
+function addShow(buckets: Command, context: Context): void {
+  const { output } = context;
+  poolCommand(buckets, 'show', "show a bucket's policy, ACL, ownership and Block Public Access", ['backups'])
+    .argument('<BUCKET>', 'the name of the bucket')
+    .action(async (pool: string, name: string) => {
+      const answer = await withPool(context, pool, 'bucket show', (client) => client.request({ verb: 'bucket-show', name }), {
+        quiet: true,
+      });
+      const bucket = answer as BucketReport & BucketAccessReport;
+      const [versioning = '-', lock = '-'] = versioningCells(bucket);
+      const fields = { bucket: name, directory: bucket.path ?? '?', owner: bucket.owner ?? '-', versioning, lock };
+      for (const [label, text] of Object.entries(fields)) output.field(label, text);
+      printAccess(output, bucket);
+      output.result({ pool, ...bucket });
+    });
+}
+
 function addSet(buckets: Command, context: Context): void {
   const set = buckets
     .command('set')
-    .description("change a bucket's owner, versioning and Object Lock")
+    .description("change a bucket's owner, policy, public access, versioning and Object Lock")
     .argument('<NAME>', 'the pool')
     .argument('<BUCKET>', 'the name of the bucket')
     .option('--owner <USER>', 'give the bucket to this user')
     .option('--no-owner', 'leave the bucket without an owner');
+  addAccessOptions(set);
   addVersioningOptions(set);
   set
     .addOption(
@@ -119,13 +142,16 @@ function addSet(buckets: Command, context: Context): void {
     )
     .option('--json', 'print JSON')
     .addHelpText('after', SET_HELP)
-    .action(async (pool: string, name: string, options: VersioningArguments & { owner?: string | false }) => {
+    .action(async (pool: string, name: string, options: AccessArguments & VersioningArguments & { owner?: string | false }) => {
       const versioning = parseVersioning(options);
       const owner = options.owner === false ? null : options.owner;
-      if (versioning === undefined && owner === undefined) set.error('error: give an option to change, such as --versioning');
-      const request = { verb: 'bucket-set', name, owner, versioning } as const;
+      const access = await parseAccess(options);
+      if (versioning === undefined && owner === undefined && access === undefined)
+        set.error('error: give an option to change, such as --versioning');
+      const request = { verb: 'bucket-set', name, owner, versioning, ...access } as const;
       const bucket = (await withPool(context, pool, 'bucket set', (client) => client.request(request))) as BucketReport;
       if (owner !== undefined) context.output.line(`Bucket "${name}" belongs to ${owner === null ? 'no user' : `user "${owner}"`}.`);
+      if (access !== undefined) printAccessChange(context.output, bucket, access);
       if (versioning !== undefined) printVersioning(context.output, bucket);
       context.output.result({ pool, ...bucket });
     });
@@ -160,5 +186,6 @@ function rowOf(report: BucketReport): string[] {
     uid === null || gid === null ? '-' : `${uid}:${gid}`,
     formatDay(created),
     ...versioningCells(report),
+    (report as Partial<BucketReport>).public ?? '?',
   ];
 }

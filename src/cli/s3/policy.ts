@@ -1,12 +1,10 @@
 /** `ostraka policy`: stores identity policies, and attaches them to users, groups and roles. */
-import { Buffer, isUtf8 } from 'node:buffer';
-import { createReadStream } from 'node:fs';
 import type { Command } from 'commander';
-import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { AttachmentReport, Holders, PolicyDetails, PolicyReport } from '../../daemon/control/account-report.js';
-import { ACCOUNT_LIMITS } from '../../namespace/limits.js';
 import type { Context } from '../shared/context.js';
 import { fetchAll, namesOption, poolCommand, send, splitNames } from './account-command.js';
+import { readDocument } from './policy-document.js';
+import { addPolicyTest } from './policy-test.js';
 
 const CREATE_HELP = `
 The file is an identity policy in the JSON language of AWS IAM. A policy with an
@@ -52,6 +50,7 @@ export function addPolicy(program: Command, context: Context): void {
     });
   addAttachment(policies, context, 'attach');
   addAttachment(policies, context, 'detach');
+  addPolicyTest(policies, context);
   poolCommand(policies, 'delete', 'delete a stored policy that is not attached', ['uploads'])
     .argument('<POLICY>', 'the policy')
     .action(async (pool: string, name: string) => {
@@ -84,25 +83,4 @@ function formatHolders({ users, groups, roles }: Holders): string {
 
 function attachments(policy: PolicyDetails): string {
   return policy.attachment_count === 0 ? 'It is not attached.' : `It is attached to ${formatHolders(policy)}.`;
-}
-
-/** Reads a file, or standard input. It accepts the AWS CLI's file:// before a path, and drops a byte order mark. */
-async function readDocument(file: string | undefined): Promise<string> {
-  if (file === undefined && process.stdin.isTTY)
-    throw new OperatingError('EINVAL', 'no policy document was given', { hint: 'Name a file, or give - to type the document.' });
-  const path = file === undefined || file === '-' ? undefined : file.replace(/^file:\/\//, '');
-  const where = path === undefined ? {} : { path };
-  let data = Buffer.alloc(0);
-  try {
-    for await (const piece of path === undefined ? process.stdin : createReadStream(path)) {
-      data = Buffer.concat([data, piece as Buffer]);
-      if (data.length > ACCOUNT_LIMITS.policyBytes) break;
-    }
-  } catch (error) {
-    throw asOperatingError(error, where);
-  }
-  if (data.length > ACCOUNT_LIMITS.policyBytes)
-    throw new OperatingError('EFBIG', `a policy can have at most ${ACCOUNT_LIMITS.policyBytes} bytes`, where);
-  if (!isUtf8(data) || data.includes(0)) throw new OperatingError('EINVAL', 'the policy is not text in UTF-8', where);
-  return new TextDecoder().decode(data);
 }

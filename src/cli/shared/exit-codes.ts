@@ -12,6 +12,7 @@ export const exitCodes = {
   permission: { code: 6, meaning: 'permission denied' },
   found: { code: 7, meaning: 'check found a fault that remains, or status --check an unhealthy pool' },
   repaired: { code: 8, meaning: 'check found faults and repaired all of them' },
+  denied: { code: 9, meaning: 'policy test found that the request would be denied' },
   internal: { code: 70, meaning: 'a bug in Ostraka; please report it' },
 } as const;
 

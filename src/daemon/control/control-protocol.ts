@@ -9,6 +9,7 @@ import { BYPASS_CHOICES } from '../../frontend/s3/api/object-lock.js';
 import { DEFAULT_RETENTION_MAX } from '../../namespace/limits.js';
 import { s3SettingsSchema } from '../config/s3-settings.js';
 import { settingsSchema } from '../config/settings.js';
+import { accessRequestSchemas } from './access-protocol.js';
 import { accountRequestSchemas, ownerFields } from './account-protocol.js';
 
 /** A longer request or answer closes the connection. The status of 256 disks takes about 100 KiB. */
@@ -114,6 +115,7 @@ export const requestSchema = v.variant('verb', [
   /** Applies and stores the S3 settings. Without them it disables S3. → S3Report or null */
   v.strictObject({ verb: v.literal('s3'), settings: v.optional(s3SettingsSchema) }),
   ...accountRequestSchemas,
+  ...accessRequestSchemas,
   /** Creates a bucket. `directory` is an existing one: its inode number, or its path from the root of the pool. → BucketReport */
   v.strictObject({
     verb: v.literal('bucket-create'),
@@ -123,13 +125,17 @@ export const requestSchema = v.variant('verb', [
     ...ownerFields,
     versioning: v.optional(versioningSchema),
   }),
-  /** An owner of null leaves the bucket without one. → BucketReport */
+  /** An owner or a policy of null leaves the bucket without one. → BucketReport */
   v.strictObject({
     verb: v.literal('bucket-set'),
     name: v.string(),
     owner: v.nullish(v.string()),
+    policy: v.nullish(v.string()),
+    private: v.optional(v.boolean()),
     versioning: v.optional(versioningSchema),
   }),
+  /** → BucketReport and BucketAccessReport in one object */
+  v.strictObject({ verb: v.literal('bucket-show'), name: v.string() }),
   /** → a Page of BucketReport */
   v.strictObject({ verb: v.literal('bucket-list'), after: v.string() }),
   /** → BucketReport */

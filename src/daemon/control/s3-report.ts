@@ -64,6 +64,20 @@ export interface BucketReport {
     readonly default_retention: { readonly mode: Retention['mode']; readonly days: number | null; readonly years: number | null } | null;
     readonly bypass: Bypass;
   } | null;
+  /** `objects` means that the bucket is not public, but that the ACLs of some of its objects may be. */
+  readonly public: 'yes' | 'objects' | 'no';
+}
+
+export interface BucketAccessReport {
+  /** The document. */
+  readonly policy: string | null;
+  /** If the policy cannot be parsed, every request to the bucket is refused. */
+  readonly policy_unreadable: boolean;
+  /** A grantee is `user NAME`, `bucket-owner`, `everyone`, `authenticated` or `log-delivery`. */
+  readonly acl: readonly { readonly grantee: string; readonly permission: string }[];
+  readonly ownership: string | null;
+  /** The Block Public Access settings that are on, for the bucket or for the server. */
+  readonly public_access_blocks: readonly string[];
 }
 
 export interface ObjectPlace {

@@ -3,8 +3,10 @@ import { systemClock } from '../../base/async/clock.js';
 import { handleAccountRequest } from '../accounts/account-requests.js';
 import { isAccountRequest } from '../control/account-protocol.js';
 import type { ControlRequest } from '../control/control-protocol.js';
+import type { S3Report } from '../control/s3-report.js';
 import { handleDiskRequest, probeDisksNow } from './disk-requests.js';
 import type { Pool } from '../pool/pool.js';
+import { accessContext, handleAccessRequest } from './access-requests.js';
 import { handleLockRequest } from './lock-requests.js';
 import { handleOutageRequest } from './outage-requests.js';
 import { handleQuotaRequest } from './quota-requests.js';
@@ -18,7 +20,12 @@ type PoolRequest = Exclude<
 >;
 
 /** @param mountpoint undefined while the pool is not mounted */
-export async function handlePoolRequest(pool: Pool, mountpoint: string | undefined, request: PoolRequest): Promise<unknown> {
+export async function handlePoolRequest(
+  pool: Pool,
+  mountpoint: string | undefined,
+  s3: S3Report | null,
+  request: PoolRequest,
+): Promise<unknown> {
   if (isAccountRequest(request)) return handleAccountRequest(pool.namespace.objects, systemClock.now().seconds, request);
   switch (request.verb) {
     case 'where':
@@ -53,9 +60,14 @@ export async function handlePoolRequest(pool: Pool, mountpoint: string | undefin
       return handleLockRequest(pool, request);
     case 'bucket-create':
     case 'bucket-list':
+    case 'bucket-show':
     case 'bucket-set':
     case 'bucket-delete':
-      return handleS3Request(pool, request);
+      return handleS3Request(pool, accessContext(pool, s3), request);
+    case 'share-locate':
+    case 'share':
+    case 'policy-test':
+      return handleAccessRequest(pool, s3, request);
     case 'version-locate':
     case 'version-list':
     case 'version-read':

@@ -8,35 +8,44 @@ import { ROOT_INO } from '../../index/schema/inode-row.js';
 import { userNamed } from '../../namespace/accounts/references.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import { ObjectError, type Bucket } from '../../namespace/api/object-store.js';
+import { bucketNamed } from '../access/bucket-names.js';
+import type { AccessContext } from '../access/authoriser.js';
+import type * as BucketAccess from '../access/bucket-access.js';
 import { defaultOwner } from '../accounts/user-requests.js';
 import type { ControlRequest, VersioningRequest } from '../control/control-protocol.js';
 import { type BucketReport, pageOf } from '../control/s3-report.js';
 import { directoryPaths } from '../jobs/inode-paths.js';
 import type { Pool } from '../pool/pool.js';
-import { bucketNamed } from './version-requests.js';
 
 type Request<Verb extends string> = Extract<ControlRequest, { verb: Verb }>;
 
 /** No user has this name, so a bucket with this owner belongs to no user. */
 const NO_OWNER = '';
 
-export async function handleS3Request(pool: Pool, request: Request<`bucket-${string}`>): Promise<unknown> {
+/** It is loaded on demand, because most daemons never parse a policy. */
+const bucketAccess = (): Promise<typeof BucketAccess> => import('../access/bucket-access.js');
+
+export async function handleS3Request(pool: Pool, access: AccessContext, request: Request<`bucket-${string}`>): Promise<unknown> {
   const { buckets } = pool.namespace.objects;
   switch (request.verb) {
     case 'bucket-create':
-      return createBucket(pool, request);
+      return bucketReport(pool, access, await createBucket(pool, request));
     case 'bucket-list': {
       const { items, next } = pageOf(buckets.all(), ({ name }) => name, request.after);
-      return { items: await bucketReports(pool, items), next };
+      return { items: await bucketReports(pool, access, items), next };
+    }
+    case 'bucket-show': {
+      const bucket = bucketNamed(pool.namespace.objects, request.name);
+      return { ...(await bucketReport(pool, access, bucket)), ...(await bucketAccess()).accessReport(access, bucket) };
     }
     case 'bucket-set':
-      return setBucket(pool, request);
+      return bucketReport(pool, access, await setBucket(access, request));
     case 'bucket-delete':
-      return deleteBucket(pool, request);
+      return deleteBucket(pool, access, request);
   }
 }
 
-async function createBucket(pool: Pool, request: Request<'bucket-create'>): Promise<BucketReport> {
+async function createBucket(pool: Pool, request: Request<'bucket-create'>): Promise<Bucket> {
   const { accounts, buckets } = pool.namespace.objects;
   const { name, owner = NO_OWNER, directory: where } = request;
   const creator = request.owner === undefined ? defaultOwner() : userNamed(accounts, owner);
@@ -45,7 +54,7 @@ async function createBucket(pool: Pool, request: Request<'bucket-create'>): Prom
   const directory = typeof where === 'string' ? await directoryAt(pool, where) : where;
   const bypass = newBypass(request.versioning ?? {}, false);
   const settings = new Map(bypass === undefined ? [] : [[BYPASS_SETTING, bypass]]);
-  return bucketReport(pool, await buckets.create({ name, owner, creator, directory, files, settings, versioning: request.versioning }));
+  return buckets.create({ name, owner, creator, directory, files, settings, versioning: request.versioning });
 }
 
 /**
@@ -62,17 +71,20 @@ function newBypass({ objectLock, defaultRetention, bypass }: VersioningRequest, 
   });
 }
 
-async function setBucket(pool: Pool, { name, owner, versioning }: Request<'bucket-set'>): Promise<BucketReport> {
-  const { accounts, buckets } = pool.namespace.objects;
-  let bucket = bucketNamed(pool.namespace.objects, name);
-  // An unknown user is reported before anything changes.
+async function setBucket(access: AccessContext, { name, owner, versioning, ...change }: Request<'bucket-set'>): Promise<Bucket> {
+  const { accounts, buckets } = access.store;
+  const { settingsFor } = await bucketAccess();
+  let bucket = bucketNamed(access.store, name);
+  // A bad policy or an unknown user is reported before anything changes.
+  const settings = settingsFor(access, bucket, change);
   if (typeof owner === 'string') userNamed(accounts, owner);
   const bypass = newBypass(versioning ?? {}, bucket.objectLock === true);
   // The setting comes first, so that a crash cannot leave Object Lock without it. It has no effect until then.
   if (bypass !== undefined) await buckets.configure(bucket, BYPASS_SETTING, bypass);
   if (versioning !== undefined) bucket = await buckets.setVersioning(bucket, versioning);
-  if (owner !== undefined) bucket = await buckets.setOwner(bucket, owner ?? NO_OWNER);
-  return bucketReport(pool, bucket);
+  for (const [setting, value] of settings) await buckets.configure(bucket, setting, value);
+  if (owner !== undefined) await buckets.setOwner(bucket, owner ?? NO_OWNER);
+  return bucketNamed(access.store, name);
 }
 
 /** Resolves a path from the root of the pool. It follows no symbolic links, because their targets may be paths of the machine. */
@@ -92,10 +104,10 @@ async function directoryAt({ namespace: { metadataStore } }: Pool, path: string)
   return ino;
 }
 
-async function deleteBucket(pool: Pool, { name, keepFiles }: Request<'bucket-delete'>): Promise<BucketReport> {
+async function deleteBucket(pool: Pool, access: AccessContext, { name, keepFiles }: Request<'bucket-delete'>): Promise<BucketReport> {
   const { buckets } = pool.namespace.objects;
   const bucket = bucketNamed(pool.namespace.objects, name);
-  const report = await bucketReport(pool, bucket);
+  const report = await bucketReport(pool, access, bucket);
   try {
     await buckets.delete(bucket, keepFiles || !bucket.madeDirectory);
   } catch (error) {
@@ -114,13 +126,14 @@ function lockReport(bucket: Bucket): BucketReport['object_lock'] {
   return { default_retention: retention, bypass: bypassOf(bucket) };
 }
 
-async function bucketReport(pool: Pool, bucket: Bucket): Promise<BucketReport> {
-  return must((await bucketReports(pool, [bucket]))[0], 'each bucket has a report');
+async function bucketReport(pool: Pool, access: AccessContext, bucket: Bucket): Promise<BucketReport> {
+  return must((await bucketReports(pool, access, [bucket]))[0], 'each bucket has a report');
 }
 
-async function bucketReports({ index }: Pool, buckets: readonly Bucket[]): Promise<BucketReport[]> {
+async function bucketReports({ index }: Pool, access: AccessContext, buckets: readonly Bucket[]): Promise<BucketReport[]> {
   const directories = buckets.map(({ directory }) => directory);
   const paths = await directoryPaths(index, systemClock, directories);
+  const exposures = await (await bucketAccess()).exposures(access, buckets);
   return buckets.map((bucket) => {
     const { name, directory, owner, madeDirectory, files, createdSeconds, versioning = null } = bucket;
     const path = paths.get(directory);
@@ -134,6 +147,7 @@ async function bucketReports({ index }: Pool, buckets: readonly Bucket[]): Promi
       created_at: createdSeconds,
       versioning,
       object_lock: lockReport(bucket),
+      public: must(exposures.get(bucket), 'each bucket has an exposure'),
     };
   });
 }

@@ -5,12 +5,12 @@ import { OperatingError } from '../../base/errors.js';
 import { KiB } from '../../base/limits.js';
 import type { Bucket, ListedVersion, ObjectStore, VersionId } from '../../namespace/api/object-store.js';
 import { parseVersionId, versionIdText } from '../../namespace/api/version-ids.js';
-import { keyAt } from '../../namespace/objects/key-places.js';
-import { toBytes, toText } from '../../namespace/objects/keys.js';
+import { toText } from '../../namespace/objects/keys.js';
+import { bucketNamed } from '../access/bucket-names.js';
 import type { ControlRequest } from '../control/control-protocol.js';
 import type { ObjectPlace, VersionPage, VersionPiece, VersionReport } from '../control/s3-report.js';
-import { directoryPaths } from '../jobs/inode-paths.js';
 import type { Pool } from '../pool/pool.js';
+import { placeInBucket } from './bucket-paths.js';
 
 type Request<Verb extends string> = Extract<ControlRequest, { verb: Verb }>;
 
@@ -33,38 +33,19 @@ export async function handleVersionRequest(pool: Pool, request: Request<`version
   return reportOf(store, bucket, { ...restored, isMarker: false, isLatest: true });
 }
 
-/** @throws OperatingError ENOENT */
-export function bucketNamed({ buckets }: ObjectStore, name: string): Bucket {
-  const bucket = buckets.get(name);
-  if (bucket !== undefined) return bucket;
-  throw new OperatingError('ENOENT', `there is no bucket "${name}"`, { hint: '"ostraka bucket list" shows them.' });
-}
-
-/** @param path from the bucket's directory, with one character for each byte */
-function keyOfPath(bucket: Bucket, path: string): string {
-  const key = path === '' ? '' : keyAt({ bucket, names: path.split('/') });
-  if (key === undefined) throw new OperatingError('EINVAL', 'no S3 key maps to this path, so it has no versions');
-  return toText(key);
-}
-
-async function locate({ index, namespace }: Pool, { ino, rest }: Request<'version-locate'>): Promise<ObjectPlace> {
-  const buckets = namespace.objects.buckets.all();
-  const paths = await directoryPaths(index, systemClock, [ino, ...buckets.map(({ directory }) => directory)]);
-  const above = paths.get(ino);
-  if (above === undefined) throw new OperatingError('ENOENT', 'the directory is not part of the current files of the pool');
-  const path = [above, toBytes(rest)].filter((part) => part !== '').join('/');
-  for (const bucket of buckets) {
-    const { name, directory, versioning } = bucket;
-    const top = paths.get(directory);
-    if (top === undefined || (top !== '' && !`${path}/`.startsWith(`${top}/`))) continue;
-    if (versioning !== undefined) return { bucket: name, key: keyOfPath(bucket, top === '' ? path : path.slice(top.length + 1)) };
+async function locate(pool: Pool, { ino, rest }: Request<'version-locate'>): Promise<ObjectPlace> {
+  const place = await placeInBucket(pool, ino, rest);
+  if (place === undefined)
+    throw new OperatingError('EINVAL', 'the path is not in a bucket, so it has no versions', {
+      hint: `"ostraka bucket create POOL BUCKET --path DIR --versioning" makes a directory keep versions.`,
+    });
+  const { name, versioning } = place.bucket;
+  if (versioning === undefined)
     throw new OperatingError('EINVAL', `the bucket "${name}" keeps no versions`, {
       hint: `To keep them from now on, run "ostraka bucket set POOL ${name} --versioning".`,
     });
-  }
-  throw new OperatingError('EINVAL', 'the path is not in a bucket, so it has no versions', {
-    hint: `"ostraka bucket create POOL BUCKET --path DIR --versioning" makes a directory keep versions.`,
-  });
+  if (place.key === undefined) throw new OperatingError('EINVAL', 'no S3 key maps to this path, so it has no versions');
+  return { bucket: name, key: toText(place.key) };
 }
 
 async function reportOf(store: ObjectStore, bucket: Bucket, item: ListedVersion): Promise<VersionReport> {

@@ -1,0 +1,10 @@
+/** Finds the bucket that a command names. */
+import { OperatingError } from '../../base/errors.js';
+import type { Bucket, ObjectStore } from '../../namespace/api/object-store.js';
+
+/** @throws OperatingError ENOENT */
+export function bucketNamed({ buckets }: ObjectStore, name: string): Bucket {
+  const bucket = buckets.get(name);
+  if (bucket !== undefined) return bucket;
+  throw new OperatingError('ENOENT', `there is no bucket "${name}"`, { hint: '"ostraka bucket list" shows them.' });
+}
