@@ -16,7 +16,7 @@ is allowed, and ${exitCodes.denied.code} if it is denied. For a listing, KEY is 
 const EXAMPLES = [
   '--user alice s3:GetObject s3://home/alice/a.txt',
   '--anonymous s3:ListBucket home --source-ip 10.1.2.3',
-  '--role ci PutObject www/a --context s3:x-amz-acl=private',
+  '--role ci ListBucket www --context s3:prefix=a/',
 ];
 
 interface Options {

@@ -3,6 +3,7 @@ import { hostname } from 'node:os';
 import { OperatingError } from '../../base/errors.js';
 import { formatMoment } from '../../base/values/moment.js';
 import { explain } from '../../frontend/s3/access/request.js';
+import { ACCESS_SETTINGS } from '../../frontend/s3/api/access-settings.js';
 import type { Identity } from '../../frontend/s3/api/caller.js';
 import { activeUser } from '../../frontend/s3/auth/keyring.js';
 import { presignGet } from '../../frontend/s3/auth/presign.js';
@@ -12,7 +13,7 @@ import { keysOfUser, keyWithId, userNamed } from '../../namespace/accounts/refer
 import type { AccessKey, AccountView } from '../../namespace/api/accounts.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
 import type { AccessRequest, ShareReport } from '../control/access-protocol.js';
-import { decide, type AccessContext } from './authoriser.js';
+import { decide, type AccessContext, authoriserOf } from './authoriser.js';
 
 type Request = AccessRequest<'share'>;
 type Server = NonNullable<AccessContext['server']>;
@@ -71,29 +72,54 @@ function pathOf(url: URL, { domain }: Server, { bucket, key }: Request): string 
   return `/${/(^|\/)\.\.?(\/|$)|(^|\/)\//.test(path) ? percentEncode(path) : percentEncodePath(path)}`;
 }
 
+/** Returns the bucket without the Deny statements that only some clients meet, which would hide any other reason for a refusal. */
+function forAnyClient(context: AccessContext, bucket: Bucket): Bucket {
+  const { policy } = authoriserOf(context).rulesOf(bucket);
+  if (typeof policy !== 'object') return bucket;
+  const document = JSON.parse(bucket.settings.get(ACCESS_SETTINGS.policy) ?? '{}') as { Statement?: unknown };
+  const Statement = [document.Statement].flat().filter((_, i) => {
+    const statement = policy.statements[i];
+    return statement?.effect !== 'Deny' || !statement.conditions.some(({ key }) => OF_CLIENT.has(key));
+  });
+  const settings = new Map(bucket.settings).set(ACCESS_SETTINGS.policy, JSON.stringify({ ...document, Statement }));
+  if (Statement.length === 0) settings.delete(ACCESS_SETTINGS.policy);
+  return { ...bucket, settings };
+}
+
 /** Returns a warning if only some clients may use the URL. @throws OperatingError EACCES if none may */
 async function checkAccess(context: AccessContext, identity: Identity, bucket: Bucket, key: string, url: URL): Promise<string[]> {
   const action = 's3:GetObject';
   const signature = { version: 'AWS4-HMAC-SHA256', type: 'REST-QUERY-STRING', seconds: context.clock.now().seconds } as const;
-  const ask = async (secure: boolean): Promise<{ allowed: boolean; dependsOnClient: boolean; reason: string }> => {
+  const ask = async (
+    secure: boolean,
+    about = bucket,
+  ): Promise<{ allowed: boolean; dependsOnClient: boolean; hasStatement: boolean; reason: string }> => {
     const asked: ConditionKey[] = [];
     const client = { address: SOME_ADDRESS, secure, tlsVersion: secure ? '1.3' : undefined };
     const decision = await decide(
       context,
       { identity, signature, client },
-      { action, bucket, key, given: (name) => void asked.push(name) },
+      { action, bucket: about, key, given: (name) => void asked.push(name) },
     );
     const names = decision.statement?.conditions.map((condition) => condition.key) ?? asked;
     const dependsOnClient = names.some((name) => OF_CLIENT.has(name));
-    return { allowed: decision.allowed, dependsOnClient, reason: explain(decision, action) };
+    return {
+      allowed: decision.allowed,
+      dependsOnClient,
+      hasStatement: decision.statement !== undefined,
+      reason: explain(decision, action),
+    };
   };
   const plain = url.protocol === 'http:' ? await ask(false) : undefined;
   if (plain?.allowed === true) return [];
   const secure = await ask(true);
   if (secure.allowed) return plain === undefined ? [] : [`the URL is refused without TLS: ${plain.reason}`];
-  if (secure.dependsOnClient || plain?.dependsOnClient === true)
+  const best = secure.dependsOnClient ? await ask(true, forAnyClient(context, bucket)) : secure;
+  if (best.allowed || best.dependsOnClient)
     return [`the URL works only for clients that meet the conditions of the policies; for others, ${secure.reason}`];
-  throw new OperatingError('EACCES', `the user "${identity.user.name}" may not read this object: ${secure.reason}`, {
+  // The statements of the reduced policy have other numbers.
+  const refusal = best.hasStatement && best !== secure ? 'a policy denies it, whatever the client' : best.reason;
+  throw new OperatingError('EACCES', `the user "${identity.user.name}" may not read this object: ${refusal}`, {
     hint: 'Name another user with --user.',
   });
 }

@@ -46,6 +46,7 @@ t.test('a shared URL gives its object', async (t) => {
     await t.rejects(link({ endpoint }), /--endpoint is not valid/);
   await t.rejects(link({}, null), /S3 is not enabled/);
   await t.rejects(link({ key: 'missing' }), /no object "missing"/);
+  await t.rejects(link({ key: 'x'.repeat(2000) }), { code: 'ENAMETOOLONG' });
 });
 
 t.test('share chooses the key that lasts longest', async (t) => {
@@ -79,6 +80,7 @@ t.test('share asks the authoriser', async (t) => {
   await t.rejects(link({ user: 'ann' }), /no policy or ACL/);
   await denyIf({ NotIpAddress: { 'aws:SourceIp': '10.0.0.0/8' } });
   t.match((await link()).warnings, [/only for clients that meet the conditions/]);
+  await t.rejects(link({ user: 'ann' }), /no policy or ACL/);
   await rig.configure('policy', undefined);
 });
 

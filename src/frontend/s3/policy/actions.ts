@@ -99,7 +99,9 @@ export const FOREIGN_ACTIONS: readonly string[] = `
   UpdateBucketMetadataJournalTableConfiguration UpdateJobPriority UpdateJobStatus UpdateObjectEncryption UpdateStorageLensGroup`
   .trim()
   .split(/\s+/)
-  .map((name) => `s3:${name}`);
+  .map((name) => `s3:${name}`)
+  // This operation needs no permission, but policies often list it.
+  .concat('sts:GetCallerIdentity');
 
 const BY_NAME = new Map(ACTIONS.map((action) => [action.toLowerCase(), action]));
 const TARGETS = Object.fromEntries(

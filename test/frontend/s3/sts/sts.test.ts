@@ -127,7 +127,7 @@ t.test('session policies only narrow', async (t) => {
     return [await get(client), await codeOf(client.listObjectsV2({ Bucket })), await put(client)];
   };
   const denied = 'AccessDenied';
-  t.same(await outcomes({ Policy: policyOf(allow(['s3:GetObject', 's3:PutObject'])) }), ['none', denied, denied]);
+  t.same(await outcomes({ Policy: policyOf(allow(['s3:GetObject', 's3:PutObject', 'sts:GetCallerIdentity'])) }), ['none', denied, denied]);
   t.same(await outcomes({ Policy: policyOf(deny('s3:GetObject')), 'PolicyArns.member.1.arn': policyArn('admin') }), [
     denied,
     'none',
