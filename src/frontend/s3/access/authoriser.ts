@@ -42,7 +42,8 @@ function grants({ grants: all }: Acl, needed: Permission | undefined, { principa
 /** Returns what allows an action in a bucket although no policy does. */
 function grantIn(bucket: Bucket, rules: BucketRules, asked: AskedRequest): Decision['by'] | undefined {
   const { action, user } = asked;
-  if (grants(rules.acl, BUCKET_PERMISSIONS[action], asked, rules)) return 'bucket ACL';
+  const isPartOfWrite = asked.wanted.isNew === true && (action === 's3:PutObjectAcl' || action === 's3:PutObjectTagging');
+  if (grants(rules.acl, isPartOfWrite ? 'WRITE' : BUCKET_PERMISSIONS[action], asked, rules)) return 'bucket ACL';
   if (action === 's3:AbortMultipartUpload' || action === 's3:ListMultipartUploadParts')
     return user !== undefined && asked.content()?.initiator === user ? 'upload initiator' : undefined;
   const needed = OBJECT_PERMISSIONS[action];

@@ -31,6 +31,8 @@ export interface Wanted {
   readonly role?: Role | undefined;
   /** Null means that the object does not exist, and undefined that it has not been read. */
   readonly object?: Stored | null | undefined;
+  /** True if the action is part of the request that creates the object. */
+  readonly isNew?: boolean | undefined;
   /** Undefined means that it has not been read. */
   readonly content?: Content | undefined;
   /** Returns the value of a condition key that the sender and the fields above do not provide, or that is to differ from theirs. */

@@ -149,7 +149,7 @@ export async function listUploads(call: BucketCall): Promise<S3Response> {
     throw invalidArgument('upload-id-marker', idMarker, 'is not the id of an upload');
   const { uploads, prefixes, next } = await store.uploads.list(bucket, { ...page.options(marker), afterId });
   const entries = uploads.map((upload) =>
-    group('Upload', page.key('Key', upload.key), uploadXml(upload, bucket.owner), element('Initiated', xmlTime(upload.created))),
+    group('Upload', page.key('Key', upload.key), uploadXml(upload, bucket), element('Initiated', xmlTime(upload.created))),
   );
   const xml = xmlDocument(
     'ListMultipartUploadsResult',

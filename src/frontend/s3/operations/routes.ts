@@ -124,7 +124,8 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map(Object.entries<Route>(
   'DELETE /bucket?ownershipControls':
     onBucket('DeleteBucketOwnershipControls', 's3:PutBucketOwnershipControls', deleteSetting('ownership')),
 
-  'GET /bucket': onBucket('ListObjects', 's3:ListBucket', listObjects, listing('max-keys', 'marker')),
+  // The last three have no effect. They arrive if a form's `success_action_redirect` is the bucket's URL.
+  'GET /bucket': onBucket('ListObjects', 's3:ListBucket', listObjects, listing('max-keys', 'marker', 'bucket', 'key', 'etag')),
   'GET /bucket?list-type':
     onBucket('ListObjectsV2', 's3:ListBucket', listObjectsV2, listing('max-keys', 'continuation-token', 'start-after', 'fetch-owner')),
   'GET /bucket?versions':

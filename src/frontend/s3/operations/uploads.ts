@@ -1,5 +1,6 @@
 /** Starts multipart uploads, receives and lists their parts, and aborts them. */
-import { ObjectError, type Upload, type UploadName } from '../../../namespace/api/object-store.js';
+import { ObjectError, type Bucket, type Upload, type UploadName } from '../../../namespace/api/object-store.js';
+import { decodeAcl } from '../access/acl.js';
 import type { Content } from '../access/request.js';
 import type { S3Request, S3Response } from '../api/exchange.js';
 import { choiceOf, integerOf, pageSizeOf, parseInteger, type BucketCall } from '../calls/call.js';
@@ -46,11 +47,11 @@ export function partNumberOf({ query }: S3Request): number {
 }
 
 /** Returns the elements that describe an upload in both listings. */
-export function uploadXml(upload: Upload, owner: string): string {
+export function uploadXml(upload: Upload, bucket: Bucket): string {
   return [
     element('UploadId', uploadIdText(upload.id)),
     userXml('Initiator', upload.initiator),
-    userXml('Owner', owner),
+    userXml('Owner', decodeAcl(bucket, upload.metadata).owner ?? bucket.owner),
     element('StorageClass', 'STANDARD'),
     element('ChecksumAlgorithm', upload.checksumAlgorithm || undefined),
     element('ChecksumType', upload.checksumType || undefined),
@@ -108,7 +109,7 @@ export async function listParts({ store, bucket, request }: BucketCall): Promise
     'ListPartsResult',
     element('Bucket', bucket.name),
     element('Key', upload.key),
-    uploadXml(upload, bucket.owner),
+    uploadXml(upload, bucket),
     element('PartNumberMarker', after),
     element('NextPartNumberMarker', page.at(-1)?.number ?? after),
     element('MaxParts', limit),

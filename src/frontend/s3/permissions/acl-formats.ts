@@ -41,7 +41,7 @@ export function cannedAcl(name: string, owner: string | undefined): Acl {
   const grants = CANNED_GRANTS.get(name);
   if (grants === undefined) throw invalidArgument(CANNED, name, 'is not a canned ACL');
   if (owner !== undefined) return { owner, grants: [...grantsTo({ user: owner }, 'FULL_CONTROL'), ...grants] };
-  return { grants: [...grants.filter(({ to }) => to !== 'bucket-owner'), ...grantsTo('bucket-owner', 'FULL_CONTROL')] };
+  return { grants: [...grantsTo('bucket-owner', 'FULL_CONTROL'), ...grants.filter(({ to }) => to !== 'bucket-owner')] };
 }
 
 function granteeOf({ store, bucket }: Place, type: string, value: string): Grantee {
@@ -96,7 +96,12 @@ function granteeXml(to: Grantee, bucketOwner: string): string {
   return typed('CanonicalUser', element('ID', user) + element('DisplayName', user));
 }
 
+const isGroup = ({ to }: Grant): number => Number(typeof to === 'string' && to !== 'bucket-owner');
+
+/** The grants to groups come first. */
 export function aclDocument({ owner, grants }: Acl, bucketOwner: string): string {
-  const list = grants.map(({ to, permission }) => group('Grant', granteeXml(to, bucketOwner), element('Permission', permission)));
+  const list = [...grants]
+    .sort((a, b) => isGroup(b) - isGroup(a))
+    .map(({ to, permission }) => group('Grant', granteeXml(to, bucketOwner), element('Permission', permission)));
   return xmlDocument('AccessControlPolicy', userXml('Owner', owner ?? bucketOwner), group('AccessControlList', ...list));
 }

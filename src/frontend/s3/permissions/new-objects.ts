@@ -45,7 +45,7 @@ export async function permitNewObject(call: BucketCall, headers: Headers, descri
   const bucket = stored === undefined ? call.bucket : await useObjectAcls(call);
   // The wanted grants are left out, or they could permit themselves.
   const object = { metadata: new Map(owner === undefined ? [] : [[ACL_ENTRY, encodeAcl(bucket, { owner, grants: [] }) ?? '']]) };
-  const wanted = { bucket, key: call.request.key, object, content: { headers } };
+  const wanted = { bucket, key: call.request.key, object, isNew: true, content: { headers } };
   if (grants.some(({ to }) => (typeof to === 'string' ? to !== 'bucket-owner' : to.user !== owner)))
     demand(call, { action: 's3:PutObjectAcl', ...wanted });
   if (headers.get('x-amz-tagging')) demand(call, { action: 's3:PutObjectTagging', ...wanted });

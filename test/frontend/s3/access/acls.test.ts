@@ -77,7 +77,7 @@ t.test('the owner of an object', async (t) => {
   const { UploadId } = await guest.createMultipartUpload({ Bucket, Key: 'parts', ACL: 'public-read' });
   const upload = { Bucket, Key: 'parts', UploadId };
   const { ETag } = await guest.uploadPart({ ...upload, PartNumber: 1, Body: 'text' });
-  t.equal(await codeOf(guest.listParts(upload)), 'none', 'the initiator may list the parts');
+  t.equal((await guest.listParts(upload)).Owner?.ID, 'guest', 'the initiator may list the parts');
   await guest.completeMultipartUpload({ ...upload, MultipartUpload: { Parts: [{ PartNumber: 1, ETag }] } });
   t.strictSame([await ownerOf(guest, 'parts'), await get(rig.anonymous, { Key: 'parts' })], ['guest', 'none']);
 
@@ -114,6 +114,11 @@ t.test('the ACL of a bucket', async (t) => {
   t.equal(await post(), 204, 'an unsigned form');
   await main.putBucketPolicy({ Bucket, Policy: policyOf(deny('s3:PutObject', toEveryone)) });
   t.equal(await post(), 403, 'a Deny overrides an ACL');
+  await main.putBucketPolicy({ Bucket, Policy: policyOf(allow('s3:PutObject', toEveryone)) });
+  t.equal(await put(anonymous, { ACL: 'public-read' }), 'none', 'WRITE includes the ACL of the new object');
+  t.equal(await codeOf(anonymous.putObjectAcl({ Bucket, Key, ACL: 'private' })), 'AccessDenied', 'but not a later change');
+  await main.putBucketAcl({ Bucket, ACL: 'private' });
+  t.strictSame([await put(anonymous), await put(anonymous, { ACL: 'public-read' })], ['none', 'AccessDenied'], 's3:PutObject does not');
   await main.deleteBucketPolicy({ Bucket });
   await main.putBucketAcl({ Bucket, GrantFullControl: 'id=main', GrantRead: 'uri=http://acs.amazonaws.com/groups/s3/LogDelivery' });
   t.equal(await post(), 403);
