@@ -20,5 +20,6 @@ t.test('every part measures, and cleans up', { skip: longOnly }, async (t) => {
   t.equal(Object.values(report.rates).filter(({ ostraka: [rate = 0] }) => rate > 0).length, 7);
   t.match(report, { pages: [{ keys: 1000 }, { keys: 1500 }], memory: [{ uploads: 1 }, { uploads: 64 }] });
   t.match(stdout, /^\| 64 × 1 MiB +\| +[1-9]\d+ +\|/m);
+  t.match(stdout, /^\| own-buckets +\| +[1-9]/m);
   t.same(await leftovers(folder), []);
 });

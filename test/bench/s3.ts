@@ -1,4 +1,4 @@
-/** `npm run bench:s3` compares Ostraka's S3 server with MinIO and SeaweedFS, and measures its listing pages and its memory. */
+/** `npm run bench:s3` compares Ostraka's S3 server with MinIO and SeaweedFS, and measures its listing pages, its memory and its authorisation. */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { Command, InvalidArgumentError } from 'commander';
@@ -6,12 +6,13 @@ import { packageRoot } from '../../src/base/package-root.js';
 import type { Teardown } from '../support/pool.js';
 import { S3Pool } from '../support/s3-pool.js';
 import { markdownTable, median } from './reports/report.js';
+import { measureAccess } from './s3/access.js';
 import type { BenchClient } from './s3/client.js';
 import { clientOf, servers } from './s3/servers.js';
 import { measureMemory, measurePages, measureRound } from './s3/workloads.js';
 
 const MiB = 1024 ** 2;
-const PARTS = ['rates', 'pages', 'memory'];
+const PARTS = ['rates', 'pages', 'memory', 'access'];
 
 const within = (min: number, max: number) => (text: string) => {
   if (/^\d+$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text);
@@ -105,8 +106,21 @@ async function memory(t: Teardown): Promise<unknown> {
   return results;
 }
 
+async function access(t: Teardown): Promise<unknown> {
+  note('measuring authorisation');
+  const results = await measureAccess(t, options.rounds, options.small);
+  print(
+    ['GET 4 KiB, allowed by', 'Per second', 'Ratio', 'Authorisation, µs', 'Share of a GET, %'],
+    results.map(({ allowedBy, rate, ratio, decisionMicroseconds: time }) => [
+      ...[allowedBy, rounded(rate), ratio.toFixed(2)],
+      ...(time === undefined ? ['', ''] : [time.toFixed(1), ((time * rate) / 10_000).toFixed(1)]),
+    ]),
+  );
+  return results;
+}
+
 const report: Record<string, unknown> = { options };
-for (const [part, measure] of Object.entries({ rates: compare, pages, memory }))
+for (const [part, measure] of Object.entries({ rates: compare, pages, memory, access }))
   if (options.only.includes(part)) report[part] = await withTeardown<unknown>(measure);
 await mkdir(dirname(options.json), { recursive: true });
 await writeFile(options.json, `${JSON.stringify(report, undefined, 2)}\n`);

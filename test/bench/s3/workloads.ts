@@ -14,11 +14,11 @@ const sample = (prefix: string, number: number, bytes: number): Sample => ({
   number,
   bytes,
 });
-const samples = (prefix: string, count: number, bytes: number): Sample[] =>
+export const samples = (prefix: string, count: number, bytes: number): Sample[] =>
   Array.from({ length: count }, (_, i) => sample(prefix, i, bytes));
 
 /** Calls `act` for each item, with that many calls in progress. Returns the items per second. */
-async function rate<T>(items: readonly T[], connections: number, act: (item: T) => Promise<void>): Promise<number> {
+export async function rate<T>(items: readonly T[], connections: number, act: (item: T) => Promise<void>): Promise<number> {
   const [queue, startMs] = [items.values(), performance.now()];
   const work = async (): Promise<void> => {
     for (const item of queue) await act(item);
