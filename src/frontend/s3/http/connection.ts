@@ -97,9 +97,9 @@ export class Connection {
     return this.young ? 'new' : 'unverified';
   }
 
-  /** An estimate of the memory that the client occupies without having shown a key. */
+  /** An estimate of the memory that the client occupies with requests whose signatures are not verified yet. */
   get unverifiedBytes(): number {
-    return this.verified ? 0 : this.#chargedBytes - this.#freedBytes;
+    return this.#busy ? 0 : this.#chargedBytes - this.#freedBytes;
   }
 
   /** True if the next bytes belong to a body that is not collected in memory. */
@@ -128,7 +128,7 @@ export class Connection {
   verify(key: string): void {
     const first = !this.verified;
     this.verified = this.#busy = true;
-    if (first) this.registry.weigh(this);
+    if (first || this.#chargedBytes > this.#freedBytes) this.registry.weigh(this);
     this.registry.classify(this);
     if (!this.registry.assign(this, key)) this.ending = true;
   }
@@ -220,14 +220,16 @@ export class Connection {
 
   #finish(chargedBytes: number): void {
     this.#busy = this.streaming = false;
-    this.#freedBytes = chargedBytes;
+    const wasCharged = this.#chargedBytes > this.#freedBytes;
+    // The bytes that an unverified client has sent since the request began may belong to its next one.
+    this.#freedBytes = this.verified ? this.#chargedBytes : chargedBytes;
     if (--this.#requests === 0) {
       this.#newest = undefined;
       this.#awaitRequest(this.ending ? FIRST_BYTE_MS : IDLE_MS);
       // The last response may have promised to keep the connection open.
       if (this.ending && this.socket.writable) this.socket.end();
     }
-    if (!this.verified) this.registry.weigh(this);
+    if (wasCharged) this.registry.weigh(this);
     // A verified client's next request may be queued already.
     if (this.#requests === 0 || !this.verified) this.registry.classify(this);
   }

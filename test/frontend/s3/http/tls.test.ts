@@ -3,9 +3,11 @@ import t from 'tap';
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { copyFile, readFile, rm } from 'node:fs/promises';
+import { connect as connectTcp } from 'node:net';
 import { join } from 'node:path';
 import { connect } from 'node:tls';
 import { promisify } from 'node:util';
+import { FAILURE_BURST_MS, HANDSHAKE_DELAY_MS_MAX } from '../../../../src/frontend/s3/overload/limits.js';
 import { CERTIFICATE_CHECK_MS } from '../../../../src/frontend/s3/protocol/limits.js';
 import { RawConnection, ServerRig, until } from '../server-rig.js';
 
@@ -64,4 +66,21 @@ t.test('certificates', async (t) => {
   const unfinished = await rig.connect();
   await rig.server.close();
   await unfinished.closed;
+
+  const limited = await ServerRig.open(t, { tls, limits: { address_failures: 1 } });
+  const ca = await readFile(second.cert);
+  const secure = async (localAddress: string): Promise<void> => {
+    const socket = connect({ socket: connectTcp({ host: '127.0.0.1', port: limited.port, localAddress }), host: '127.0.0.1', ca });
+    await once(socket, 'secureConnect');
+    socket.destroy();
+  };
+  for (let count = 0; count < FAILURE_BURST_MS / 1000; count++) await secure('127.0.0.1');
+  await until(() => limited.server.load.connections === 0);
+  const order: string[] = [];
+  const late = secure('127.0.0.1').then(() => order.push('late'));
+  await until(() => limited.server.load.connections === 1);
+  await secure('127.0.0.2').then(() => order.push('other'));
+  await until(async () => (await limited.clock.advance(HANDSHAKE_DELAY_MS_MAX), order.length === 2));
+  await late;
+  t.strictSame(order, ['other', 'late'], 'handshakes without a request delay the next one of their address');
 });

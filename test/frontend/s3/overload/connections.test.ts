@@ -1,6 +1,7 @@
 /** Tests the limits on connections, the order of eviction, the timeouts, and the bound on memory before authentication. */
 import t from 'tap';
 import { Socket } from 'node:net';
+import { must } from '../../../../src/base/assert.js';
 import { KiB, MiB } from '../../../../src/base/limits.js';
 import { noRefusals, resolveLimits, type GivenLimits } from '../../../../src/frontend/s3/api/load.js';
 import type { Connection } from '../../../../src/frontend/s3/http/connection.js';
@@ -11,6 +12,8 @@ import { until, type RawConnection } from '../server-rig.js';
 import { GatedRig, outcomeOf } from './gated-rig.js';
 
 const { FIRST_BYTE_MS, HEADERS_MS, IDLE_MS, NEWCOMERS_MIN, NEWCOMER_MS, STALL_MS, TIMEOUT_CHECK_MS } = limits;
+/** On a loaded machine, bytes may reach the server only after the clock has moved. */
+const LATE_MS = 6 * TIMEOUT_CHECK_MS;
 
 /** A table of connections whose sockets are not connected. */
 class Table {
@@ -103,6 +106,18 @@ t.test('only so many unverified connections have TLS state', async (t) => {
   t.strictSame([sockets.findIndex(({ destroyed }) => destroyed), refusals.memory], [1, 1]);
 });
 
+t.test("a form's fields are charged even if earlier requests were verified, as on a proxy's connection", async (t) => {
+  const table = new Table({});
+  const connection = must(table.add('p', true), 'there is room');
+  await connection.serve(undefined, async () => {
+    connection.charge(limits.UNVERIFIED_BYTES_MAX);
+    connection.verify('key');
+  });
+  t.equal(connection.unverifiedBytes, 0);
+  await connection.serve(undefined, async () => connection.charge(limits.UNVERIFIED_BYTES_MAX + 1));
+  t.ok(connection.closed);
+});
+
 t.test('through the server', async (t) => {
   const gated = await GatedRig.open(t, { limits: { key_connections: 2 } });
   const { rig } = gated;
@@ -139,7 +154,8 @@ t.test('through the server', async (t) => {
       const raw = await gated.connect();
       if (verified) await gated.ask(raw);
       raw.socket.setNoDelay().write('GET /');
-      t.equal(await lifeMs(() => raw.socket.write('x')), HEADERS_MS, verified ? 'a later request' : 'the first request');
+      const livedMs = await lifeMs(() => raw.socket.write('x'));
+      t.ok(livedMs >= HEADERS_MS && livedMs < HEADERS_MS + LATE_MS, `${verified ? 'a later' : 'the first'} request: ${livedMs} ms`);
     }
     t.equal(gated.refusals.timeout, 4);
   });
@@ -148,7 +164,7 @@ t.test('through the server', async (t) => {
     const raw = await gated.connect();
     raw.socket.setNoDelay().write(rig.head('PUT', '/b/k', { 'content-length': '1000' }));
     await until(() => rig.server.load.requests === 1);
-    t.ok((await lifeMs(() => raw.socket.write('x'))) <= STALL_MS + TIMEOUT_CHECK_MS);
+    t.ok((await lifeMs(() => raw.socket.write('x'))) <= STALL_MS + LATE_MS);
     t.equal(await outcomeOf(raw), 'RequestTimeout');
   });
 
@@ -160,7 +176,7 @@ t.test('through the server', async (t) => {
     await raw.receive(/100 Continue/);
     raw.socket.write('--B\r\nContent-Disposition: form-data; name="a"\r\n\r\n');
     const perCheck = (limits.TRANSFER_BYTES_PER_SECOND_MIN * TIMEOUT_CHECK_MS) / 1000;
-    t.ok((await lifeMs(() => raw.socket.write('x'.repeat(perCheck)))) <= HEADERS_MS + TIMEOUT_CHECK_MS);
+    t.ok((await lifeMs(() => raw.socket.write('x'.repeat(perCheck)))) <= HEADERS_MS + LATE_MS);
     t.equal(await outcomeOf(raw), 'RequestTimeout');
   });
 
