@@ -1,5 +1,6 @@
 /** Reads and sets the policy, the Block Public Access configuration and the ownership controls of a bucket. */
 import { Buffer, isUtf8 } from 'node:buffer';
+import { asOperatingError } from '../../../base/errors.js';
 import { encodeBucketAcl, isPublicGrant, type Acl } from '../access/acl.js';
 import { OWNERSHIPS, PUBLIC_BLOCKS, storedBlocks } from '../access/bucket-rules.js';
 import { POLICY_BODY_BYTES_MAX } from '../access/limits.js';
@@ -7,7 +8,7 @@ import { ACCESS_SETTINGS } from '../api/access-settings.js';
 import type { S3Response } from '../api/exchange.js';
 import { accessDenied, demand } from '../calls/access.js';
 import { choiceOf, requiredDocument, type BucketCall } from '../calls/call.js';
-import { parsePolicy, PolicyError, type Policy } from '../policy/document.js';
+import { parsePolicy, type Policy } from '../policy/document.js';
 import { isPublic } from '../policy/public.js';
 import { S3Error, type S3ErrorCode } from '../protocol/errors.js';
 import { element, group, xmlDocument } from '../protocol/xml.js';
@@ -39,7 +40,7 @@ function policyOf(text: string, bucket: string): Policy {
   try {
     return parsePolicy(text, { kind: 'bucket', bucket });
   } catch (error) {
-    throw error instanceof PolicyError ? new S3Error('MalformedPolicy', error.message) : error;
+    throw new S3Error('MalformedPolicy', asOperatingError(error).message);
   }
 }
 

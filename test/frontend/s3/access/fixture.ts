@@ -102,10 +102,10 @@ export async function sendRaw(client: S3, { method, path, query = {}, headers = 
     () => undefined,
     (thrown: unknown) => {
       if (response.statusCode === 0) throw thrown;
-      return thrown instanceof S3ServiceException ? (thrown as S3ServiceException & { Code?: string }) : undefined;
+      return thrown instanceof S3ServiceException ? thrown : undefined;
     },
   );
   const names = Object.keys(response.headers).sort();
   const content = JSON.stringify([response.statusCode, names, error?.message, Object.keys(error ?? {})]);
-  return { status: response.statusCode, outcome: error?.Code ?? String(response.statusCode), content };
+  return { status: response.statusCode, outcome: (error as { Code?: string } | undefined)?.Code ?? String(response.statusCode), content };
 }
