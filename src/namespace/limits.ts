@@ -112,6 +112,8 @@ export const DIRECTORY_DEPTH_MAX = 65_536;
 export const BUCKETS_MAX = 10_000;
 /** The size of a bucket's row. It has room for the CORS rules and tags that Amazon S3 allows. */
 export const BUCKET_SETTINGS_BYTES_MAX = 160 * KiB;
+/** The settings of many buckets together. Without these limits, any user who may create buckets could fill the daemon's heap. */
+export const BUCKET_SETTINGS_CHARS = { ofOwner: 2 * MiB, ofPool: 16 * MiB } as const;
 /** All accounts stay in memory, and a request evaluates every policy of its user and of the user's groups. */
 export const ACCOUNT_LIMITS = {
   users: 10_000,

@@ -8,7 +8,7 @@ import { uploadRange } from '../../index/schema/object-rows.js';
 import { bucketVersionRange } from '../../index/schema/version-rows.js';
 import type { Ino } from '../api/namespace.js';
 import { ObjectError, type Bucket, type Buckets, type NewBucket, type VersioningChange } from '../api/object-store.js';
-import { BUCKET_SETTINGS_BYTES_MAX, BUCKETS_MAX } from '../limits.js';
+import { BUCKET_SETTINGS_BYTES_MAX, BUCKET_SETTINGS_CHARS, BUCKETS_MAX } from '../limits.js';
 import { mayRemoveDirectory } from '../transactions/lock-changes.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
@@ -43,6 +43,12 @@ function checkBucketName(name: string): void {
 /** The user may have been deleted since the caller found it. */
 async function checkNotDeleted(change: MetadataTransaction, owner: string): Promise<void> {
   if ((await change.get(deletedUserKey(owner))) !== undefined) throw new OperatingError('EACCES', `the user "${owner}" was deleted`);
+}
+
+function settingsChars({ settings }: Bucket): number {
+  let chars = 0;
+  for (const text of settings.values()) chars += text.length;
+  return chars;
 }
 
 export class BucketStore implements Buckets {
@@ -115,11 +121,34 @@ export class BucketStore implements Buckets {
     const row = encodeBucket(bucket);
     if (row.length > BUCKET_SETTINGS_BYTES_MAX)
       throw new ObjectError('MetadataTooLarge', `the settings of a bucket have at most ${BUCKET_SETTINGS_BYTES_MAX} bytes`);
+    this.#checkTotals(bucket);
     change.put(bucketKey(bucket.name), row);
     change.onCommit(() => {
       this.remember(bucket);
     });
     return bucket;
+  }
+
+  /** Only growth is refused, so that the operator can give any bucket to any user, and the user can then make room. */
+  #checkTotals(bucket: Bucket): void {
+    const before = this.#byName.get(bucket.name);
+    const growth = settingsChars(bucket) - (before === undefined ? 0 : settingsChars(before));
+    if (growth <= 0) return;
+    const totals = { ofOwner: growth, ofPool: growth };
+    for (const other of this.#byName.values()) {
+      const chars = settingsChars(other);
+      totals.ofPool += chars;
+      if (other.owner === bucket.owner) totals.ofOwner += chars;
+    }
+    for (const [kind, holder] of [
+      ['ofOwner', 'one owner'],
+      ['ofPool', 'a pool'],
+    ] as const)
+      if (totals[kind] > BUCKET_SETTINGS_CHARS[kind])
+        throw new ObjectError(
+          'MetadataTooLarge',
+          `the settings of all buckets of ${holder} have at most ${BUCKET_SETTINGS_CHARS[kind]} characters`,
+        );
   }
 
   async setVersioning(bucket: Bucket, wanted: VersioningChange): Promise<Bucket> {

@@ -12,6 +12,7 @@ import { seesExistingTags, type ConditionKey } from '../policy/keys.js';
 import { decodeTags, objectTags } from '../protocol/tags.js';
 import { decodeCopySource } from '../protocol/target.js';
 import { parseTimestamp } from '../protocol/timestamp.js';
+import { OWNERSHIPS } from './bucket-rules.js';
 import type { Sender, Wanted } from './request.js';
 
 export interface Environment {
@@ -50,7 +51,6 @@ const written =
   (name: string): Reader =>
   (asked) =>
     asked.written(name);
-const requestTags = (asked: AskedRequest): Map<string, string> => new Map(decodeTags(asked.writtenBytes('x-amz-tagging') ?? ''));
 const retainUntilMs = (asked: AskedRequest): number | undefined =>
   parseTimestamp(asked.written('x-amz-object-lock-retain-until-date') ?? '');
 
@@ -71,7 +71,9 @@ const READERS: Readonly<Record<ConditionKey, Reader>> = {
   'aws:requestedregion': ({ environment }) => environment.region,
   's3:prefix': forListing(({ sender, wanted }) => wanted.key ?? sender.query.get('prefix') ?? ''),
   's3:delimiter': forListing(({ sender, wanted }) => (wanted.key === undefined && sender.query.get('delimiter')) || undefined),
-  's3:max-keys': forListing(({ sender, wanted }) => (wanted.key === undefined && sender.query.get('max-keys')) || undefined),
+  's3:max-keys': forListing(
+    ({ sender, wanted }) => (wanted.key === undefined && sender.query.get('max-keys')?.replace(/^0+(?=\d)/, '')) || undefined,
+  ),
   's3:versionid': ({ wanted: { version } }) => (version === undefined ? undefined : versionIdText(version)),
   's3:authtype': ({ sender }) => sender.signature?.type,
   's3:signatureversion': ({ sender }) => sender.signature?.version,
@@ -85,7 +87,10 @@ const READERS: Readonly<Record<ConditionKey, Reader>> = {
   's3:x-amz-grant-read-acp': written('x-amz-grant-read-acp'),
   's3:x-amz-grant-write-acp': written('x-amz-grant-write-acp'),
   's3:x-amz-grant-full-control': written('x-amz-grant-full-control'),
-  's3:x-amz-object-ownership': written('x-amz-object-ownership'),
+  's3:x-amz-object-ownership': (asked) => {
+    const text = asked.written('x-amz-object-ownership');
+    return OWNERSHIPS.find((each) => each.toLowerCase() === text?.toLowerCase()) ?? text;
+  },
   's3:x-amz-copy-source': forPut(({ sender }) => {
     const source = decodeCopySource(sender.headers.get('x-amz-copy-source') ?? '');
     return source && `${source.bucket}/${source.key}`;
@@ -97,14 +102,12 @@ const READERS: Readonly<Record<ConditionKey, Reader>> = {
   's3:x-amz-server-side-encryption-aws-kms-key-id': written('x-amz-server-side-encryption-aws-kms-key-id'),
   's3:locationconstraint': ({ action, environment }) => (action === 's3:CreateBucket' ? environment.region : undefined),
   's3:if-match': header('if-match'),
-  's3:if-none-match': header('if-none-match'),
-  's3:existingobjecttag': (asked, tag) => {
-    const object = seesExistingTags(asked.action) ? asked.object() : undefined;
-    return object && objectTags(object.metadata).find(([key]) => key === tag)?.[1];
-  },
-  's3:requestobjecttag': (asked, tag) => requestTags(asked).get(tag),
+  // Policies demand this key to prevent replacements, which only a star does. AWS accepts no other value in a write.
+  's3:if-none-match': ({ sender }) => (sender.headers.get('if-none-match') === '*' ? '*' : undefined),
+  's3:existingobjecttag': (asked, tag) => asked.existingTags().get(tag),
+  's3:requestobjecttag': (asked, tag) => asked.requestTags().get(tag),
   's3:requestobjecttagkeys': (asked) => {
-    const keys = [...requestTags(asked).keys()];
+    const keys = [...asked.requestTags().keys()];
     return keys.length === 0 ? undefined : keys;
   },
   's3:object-lock-mode': (asked) => asked.written('x-amz-object-lock-mode')?.toUpperCase(),
@@ -142,6 +145,10 @@ export class AskedRequest implements Question {
   /** These become true when a value that is not known yet is asked for. */
   needsObject = false;
   needsContent = false;
+  /** A policy can name a key a thousand times, and decoding a long header takes milliseconds. */
+  #values: Map<ConditionKey, Value> | undefined;
+  #requestTags: ReadonlyMap<string, string> | undefined;
+  #existingTags: ReadonlyMap<string, string> | undefined;
 
   constructor(
     readonly environment: Environment,
@@ -160,7 +167,22 @@ export class AskedRequest implements Question {
   }
 
   value(key: ConditionKey, tag: string): Value {
-    return this.wanted.given?.(key, tag) ?? READERS[key](this, tag);
+    return this.wanted.given?.(key, tag) ?? (tag === '' ? this.#keptValue(key) : READERS[key](this, tag));
+  }
+
+  #keptValue(key: ConditionKey): Value {
+    const values = (this.#values ??= new Map<ConditionKey, Value>());
+    if (!values.has(key)) values.set(key, READERS[key](this, ''));
+    return values.get(key);
+  }
+
+  requestTags(): ReadonlyMap<string, string> {
+    return (this.#requestTags ??= new Map(decodeTags(this.writtenBytes('x-amz-tagging') ?? '')));
+  }
+
+  existingTags(): ReadonlyMap<string, string> {
+    const object = seesExistingTags(this.action) ? this.object() : undefined;
+    return (this.#existingTags ??= new Map(object && objectTags(object.metadata)));
   }
 
   object(): NonNullable<Wanted['object']> | undefined {

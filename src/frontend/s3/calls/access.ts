@@ -33,9 +33,26 @@ export function findBucket(call: Call, name: string, expectedOwner: string | und
   return bucket;
 }
 
+const ACL_HEADER = /^x-amz-(acl$|grant-)/;
+/** The headers that have an effect with each action other than `s3:PutObject`. */
+const EFFECTIVE_HEADERS: Readonly<Partial<Record<Action, RegExp>>> = {
+  's3:PutObjectAcl': ACL_HEADER,
+  's3:PutObjectVersionAcl': ACL_HEADER,
+  's3:PutBucketAcl': ACL_HEADER,
+  's3:CreateBucket': /^x-amz-(acl$|grant-|object-ownership$)/,
+};
+const NO_CONTENT: Content = { headers: new Map() };
+
+/** Returns what the request's own headers write. A client can add any header, so one without an effect must not satisfy a condition. */
+function ownContent({ request }: Call, action: Action): Content {
+  if (action === 's3:PutObject') return request;
+  const effective = EFFECTIVE_HEADERS[action];
+  return effective === undefined ? NO_CONTENT : { headers: new Map([...request.headers].filter(([name]) => effective.test(name))) };
+}
+
 /** Unless `wanted` has content, the request's own headers describe what it writes. */
-export function decide({ authoriser, request }: Call, wanted: Wanted): Decision {
-  return authoriser.authorise(request, wanted.content === undefined ? { ...wanted, content: request } : wanted);
+export function decide(call: Call, wanted: Wanted): Decision {
+  return call.authoriser.authorise(call.request, { ...wanted, content: wanted.content ?? ownContent(call, wanted.action) });
 }
 
 /** @throws S3Error AccessDenied */
@@ -65,7 +82,7 @@ export async function demandOnObject(
   const { authoriser, request, store } = call;
   const { bucket, key, version } = name;
   let object: Stored | null | undefined;
-  let content: Content | undefined = readContent === undefined ? request : undefined;
+  let content: Content | undefined = readContent === undefined ? ownContent(call, action) : undefined;
   for (;;) {
     const wanted = { action, bucket, key, version, object, content };
     const decision = authoriser.authorise(request, wanted);

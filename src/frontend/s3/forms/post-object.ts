@@ -109,6 +109,8 @@ export async function postObject(
   if (key === '') throw new S3Error('InvalidArgument', 'The form needs a field named "key" before its file.');
   const range = identity === undefined ? { min: 0, max: Infinity } : checkPolicy(fields, clock.now().seconds);
   const headers = await headersOf(fields, clock);
+  // Policies can test these two. The request's other headers describe the form, and not the file.
+  for (const [name, value] of request.headers) if (name === 'referer' || name === 'user-agent') headers.set(name, value);
   const body = new VerifiedBody(resources, withinRange(form, range), headers);
   const stored = await handler({
     method: 'PUT',

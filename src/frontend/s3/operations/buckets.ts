@@ -1,8 +1,8 @@
 /** Creates, describes, lists and deletes buckets. */
-import { ObjectError } from '../../../namespace/api/object-store.js';
+import { ObjectError, type Bucket } from '../../../namespace/api/object-store.js';
 import { ACCESS_SETTINGS } from '../api/access-settings.js';
 import type { S3Response } from '../api/exchange.js';
-import { accessDenied, demand } from '../calls/access.js';
+import { accessDenied, decide, demand } from '../calls/access.js';
 import { choiceOf, integerOf, notImplemented, optionalDocument, type BucketCall, type Call } from '../calls/call.js';
 import { userXml, xmlTime } from '../calls/formats.js';
 import { PAGE_BUCKETS_MAX } from '../calls/limits.js';
@@ -48,6 +48,17 @@ async function readConfiguration(call: Call): Promise<Map<string, string>> {
 
 export const WITH_OBJECT_LOCK = 'x-amz-bucket-object-lock-enabled';
 
+/**
+ * Returns true if the sender's own policies let it use the bucket, which makes it like a user of the owner's account on AWS. The bucket's
+ * policy and ACL do not count, or a user could take a name and attract the uploads of another who tries to create it.
+ */
+function actsForOwner(call: Call, bucket: Bucket): boolean {
+  return (['s3:ListBucket', 's3:PutObject'] as const).some((action) => {
+    const { allowed, by } = decide(call, { action, bucket, key: '*' });
+    return allowed && by === 'identity policy';
+  });
+}
+
 export async function createBucket(call: Call): Promise<S3Response> {
   const { bucket: name, identity, headers } = call.request;
   if (identity === undefined) throw accessDenied(call, 'a new bucket needs a user as its owner');
@@ -61,6 +72,10 @@ export async function createBucket(call: Call): Promise<S3Response> {
     files: undefined,
     settings: new Map<string, string>(),
   };
+  const taken = call.store.buckets.get(name);
+  const isRepeated = taken?.owner === user.name && decide(call, { action: 's3:CreateBucket', bucket }).allowed;
+  // rclone creates the bucket before an upload, and continues after this error.
+  if (taken !== undefined && !isRepeated && actsForOwner(call, taken)) throw new S3Error('BucketAlreadyOwnedByYou');
   demand(call, { action: 's3:CreateBucket', bucket });
   const locks = headers.get(WITH_OBJECT_LOCK) !== '' && choiceOf(headers, WITH_OBJECT_LOCK, ['true', 'false']) === 'true';
   const versioning = locks ? ({ state: 'enabled', objectLock: true } as const) : undefined;

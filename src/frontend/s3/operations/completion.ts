@@ -12,6 +12,7 @@ import { fileOwner } from '../calls/access.js';
 import { choiceOf, integerOf, parseInteger, type BucketCall } from '../calls/call.js';
 import { quoted, unquoted, urlEncoded } from '../calls/formats.js';
 import { PART_BYTES_MIN, PARTS_AT_A_TIME, PARTS_MAX } from '../calls/limits.js';
+import { permitNewObject } from '../permissions/new-objects.js';
 import { S3Error } from '../protocol/errors.js';
 import { XML_BYTES_MAX } from '../protocol/limits.js';
 import { element, readXml, xmlDocument, type XmlElement } from '../protocol/xml.js';
@@ -96,6 +97,8 @@ async function complete(call: BucketCall, name: UploadName, listed: readonly Lis
   const { store, bucket, request } = call;
   const upload = await store.uploads.get(bucket, name);
   checkRepeatedLock(call, upload);
+  // The sender need not be the initiator, whose permission for the ACL, the tags and the lock must not pass to it.
+  if (upload.headers !== undefined) await permitNewObject(call, upload.headers, upload.metadata);
   const parts = choose(listed, await store.uploads.parts(bucket, name, 0, PARTS_MAX));
   const size = parts.reduce((sum, part) => sum + part.size, 0);
   if ((integerOf(request.headers, 'x-amz-mp-object-size') ?? size) !== size)

@@ -10,7 +10,7 @@ import { S3Error } from '../protocol/errors.js';
 import { copiedTags, tagsOfHeader } from '../protocol/tags.js';
 import { decodeCopySource } from '../protocol/target.js';
 import { element, xmlDocument } from '../protocol/xml.js';
-import { createdVersion, shownVersion, VERSION_ID, versionOf } from '../versions/naming.js';
+import { createdVersion, namedVersion, shownVersion, VERSION_ID, versionOf } from '../versions/naming.js';
 import { checkRepeatedLock, wantedLock } from '../versions/object-locks.js';
 import { algorithmNamed, checksumValueXml, checksumXml, fullChecksum, wantedAlgorithm } from './checksums.js';
 import { checkRead, preconditionFailed } from './conditions.js';
@@ -34,8 +34,9 @@ async function sourceOf(call: BucketCall): Promise<Source> {
   if (source === undefined) throw invalidArgument(COPY_SOURCE, header, 'must be BUCKET/KEY, in percent-encoded UTF-8');
   notes.source = `${source.bucket}/${source.key}`;
   const bucket = findBucket(call, source.bucket, headers.get('x-amz-source-expected-bucket-owner'));
-  const name = { bucket, key: source.key, version: versionOf(bucket, source.versionId) };
-  return { ...name, recheck: await demandOnObject(call, name.version === undefined ? 's3:GetObject' : 's3:GetObjectVersion', name) };
+  const name = { bucket, key: source.key, version: namedVersion(source.versionId) };
+  const recheck = await demandOnObject(call, name.version === undefined ? 's3:GetObject' : 's3:GetObjectVersion', name);
+  return { ...name, version: versionOf(bucket, source.versionId), recheck };
 }
 
 /** Returns the tags that a copy inherits, if the sender may read them. */

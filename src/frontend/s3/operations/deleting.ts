@@ -1,7 +1,7 @@
 /** DeleteObject and DeleteObjects. */
 import { versionIdText } from '../../../namespace/api/version-ids.js';
 import { isPrivateAcl } from '../access/acl.js';
-import { KEYS_AUTHORISED_AT_A_TIME } from '../access/limits.js';
+import { AUTHORISING_MS_AT_A_TIME } from '../access/limits.js';
 import type { S3Response } from '../api/exchange.js';
 import { accessDenied, bypassesGovernance, demandOnObject, type ObjectName } from '../calls/access.js';
 import { invalidArgument, type BucketCall } from '../calls/call.js';
@@ -9,7 +9,7 @@ import { DELETES_AT_A_TIME, PAGE_ITEMS_MAX } from '../calls/limits.js';
 import { asS3Error, S3Error } from '../protocol/errors.js';
 import { XML_BYTES_MAX } from '../protocol/limits.js';
 import { element, group, readXml, xmlDocument } from '../protocol/xml.js';
-import { DELETE_MARKER, objectNameOf, shownVersion, VERSION_ID, versionOf } from '../versions/naming.js';
+import { DELETE_MARKER, namedVersion, objectNameOf, shownVersion, VERSION_ID, versionOf } from '../versions/naming.js';
 import { deleteCondition, permitConditions } from './conditions.js';
 
 export async function deleteObject(call: BucketCall): Promise<S3Response> {
@@ -54,10 +54,10 @@ type Permitted = (ObjectName & { readonly bypassGovernance: boolean }) | S3Error
 async function permit(call: BucketCall, { key, versionId, conditions }: Deletion): Promise<Permitted> {
   try {
     if (key === '') throw invalidArgument('Key', key, 'must not be empty');
-    const name = { bucket: call.bucket, key, version: versionOf(call.bucket, versionId) };
+    const name = { bucket: call.bucket, key, version: namedVersion(versionId) };
     await demandOnObject(call, name.version === undefined ? 's3:DeleteObject' : 's3:DeleteObjectVersion', name);
     await permitConditions(call, name, conditions);
-    return { ...name, bypassGovernance: bypassesGovernance(call, name) };
+    return { ...name, version: versionOf(call.bucket, versionId), bypassGovernance: bypassesGovernance(call, name) };
   } catch (error) {
     return asS3Error(error);
   }
@@ -82,8 +82,13 @@ export async function deleteObjects(call: BucketCall): Promise<S3Response> {
   if (request.identity === undefined && policy === undefined && isPrivateAcl(acl)) throw accessDenied(call, 'the bucket is private');
   const { deletions, quiet } = await readDeletions(call);
   const checked: [Deletion, Permitted][] = [];
-  for (const deletion of deletions)
-    if (checked.push([deletion, await permit(call, deletion)]) % KEYS_AUTHORISED_AT_A_TIME === 0) await clock.yield();
+  let startMs = clock.monotonicMs();
+  for (const deletion of deletions) {
+    checked.push([deletion, await permit(call, deletion)]);
+    if (clock.monotonicMs() - startMs < AUTHORISING_MS_AT_A_TIME) continue;
+    await clock.yield();
+    startMs = clock.monotonicMs();
+  }
   const outcomes: (string | S3Error)[] = [];
   for (let at = 0; at < checked.length; at += DELETES_AT_A_TIME)
     outcomes.push(...(await Promise.all(checked.slice(at, at + DELETES_AT_A_TIME).map((each) => attempt(call, ...each)))));

@@ -6,7 +6,7 @@ import type { S3Request, S3Response } from '../api/exchange.js';
 import { demand, demandOnObject, findBucket } from '../calls/access.js';
 import { notImplemented, type BucketCall, type Context } from '../calls/call.js';
 import { S3Error } from '../protocol/errors.js';
-import { objectNameOf } from '../versions/naming.js';
+import { namedVersion } from '../versions/naming.js';
 import { asksForLock, LOCK_HEADERS } from '../versions/object-locks.js';
 import { refuseAbsentFeatures } from './absent-features.js';
 import { WITH_OBJECT_LOCK } from './buckets.js';
@@ -56,7 +56,7 @@ export async function route({ store, region, hashing, clock, authoriser }: Conte
   const call: BucketCall = { store, region, hashing, clock, authoriser, request, bucket, recheck: undefined };
   if (found.scope === 'bucket') demand(call, { action, bucket });
   if (found.scope === 'object') {
-    const name = objectNameOf(call);
+    const name = { bucket, key: request.key, version: namedVersion(request.query.get('versionId')) };
     const needed = name.version === undefined ? action : (found.versionAction ?? action);
     call.recheck = await demandOnObject(call, needed, name, content && (() => content(call)));
     if (found.guards?.includes('if-match') === true) await permitConditions(call, name, request.headers);

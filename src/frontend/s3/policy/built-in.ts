@@ -3,7 +3,13 @@
 const LIST = ['s3:ListAllMyBuckets', 's3:ListBucket', 's3:ListBucketVersions', 's3:ListBucketMultipartUploads'];
 
 /** Clients ask for these settings before they use a bucket. The bucket's policy and ACL are not among them. */
-const READ_SETTINGS = ['s3:GetBucketLocation', 's3:GetBucketVersioning', 's3:GetBucketObjectLockConfiguration', 's3:GetBucketTagging'];
+const READ_SETTINGS = [
+  's3:GetBucketLocation',
+  's3:GetBucketVersioning',
+  's3:GetBucketObjectLockConfiguration',
+  's3:GetBucketTagging',
+  's3:GetBucketCORS',
+];
 
 const READ = [
   's3:GetObject',

@@ -84,7 +84,10 @@ export function matcherOf(template: Template): TextTest {
 
 export function anyOf(tests: readonly TextTest[]): TextTest {
   return (text, evaluation) => {
-    for (const test of tests) if (evaluation.stepsLeft >= 0 && test(text, evaluation)) return true;
+    for (const test of tests) {
+      if (evaluation.stepsLeft < 0) break;
+      if (test(text, evaluation)) return true;
+    }
     return false;
   };
 }

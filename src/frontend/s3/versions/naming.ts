@@ -9,12 +9,17 @@ import { S3Error } from '../protocol/errors.js';
 export const VERSION_ID = 'x-amz-version-id';
 export const DELETE_MARKER = 'x-amz-delete-marker';
 
+/** Parses a version for the authorisation, before which a response must not depend on the bucket. @throws S3Error InvalidArgument */
+export function namedVersion(text: string | undefined, name = 'versionId'): VersionId | undefined {
+  const version = text === undefined ? undefined : parseVersionId(text);
+  if (text !== undefined && version === undefined) throw invalidArgument(name, text, 'is not a version in this bucket');
+  return version;
+}
+
 /** A bucket that never had versioning has only the version "null". @throws S3Error InvalidArgument */
 export function versionOf(bucket: Bucket, text: string | undefined, name = 'versionId'): VersionId | undefined {
-  if (text === undefined) return undefined;
-  const version = parseVersionId(text);
-  if (version === undefined || (version !== 0 && bucket.versioning === undefined))
-    throw invalidArgument(name, text, 'is not a version in this bucket');
+  const version = namedVersion(text, name);
+  if ((version ?? 0) !== 0 && bucket.versioning === undefined) throw invalidArgument(name, text, 'is not a version in this bucket');
   return version;
 }
 
