@@ -33,12 +33,9 @@ export function findBucket(call: Call, name: string, expectedOwner: string | und
   return bucket;
 }
 
-const ACL_HEADER = /^x-amz-(acl$|grant-)/;
-/** The headers that have an effect with each action other than `s3:PutObject`. */
+/** The headers that have an effect with the actions on buckets. */
 const EFFECTIVE_HEADERS: Readonly<Partial<Record<Action, RegExp>>> = {
-  's3:PutObjectAcl': ACL_HEADER,
-  's3:PutObjectVersionAcl': ACL_HEADER,
-  's3:PutBucketAcl': ACL_HEADER,
+  's3:PutBucketAcl': /^x-amz-(acl$|grant-)/,
   's3:CreateBucket': /^x-amz-(acl$|grant-|object-ownership$)/,
 };
 const NO_CONTENT: Content = { headers: new Map() };

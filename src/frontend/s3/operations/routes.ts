@@ -4,7 +4,7 @@ import type { Content } from '../access/request.js';
 import type { S3Response } from '../api/exchange.js';
 import type { BucketCall, Call } from '../calls/call.js';
 import { deleteBucketCors, getBucketCors, putBucketCors } from '../cors/configuration.js';
-import { getBucketAcl, getObjectAcl, putBucketAcl, putObjectAcl } from '../permissions/acls.js';
+import { aclContent, getBucketAcl, getObjectAcl, putBucketAcl, putObjectAcl } from '../permissions/acls.js';
 import {
   deleteSetting,
   getBucketPolicy,
@@ -143,7 +143,8 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map(Object.entries<Route>(
   'GET /bucket/key?attributes':
     onObject('GetObjectAttributes', 's3:GetObjectAttributes', getObjectAttributes, versioned('s3:GetObjectVersionAttributes')),
   'GET /bucket/key?acl': onObject('GetObjectAcl', 's3:GetObjectAcl', getObjectAcl, versioned('s3:GetObjectVersionAcl')),
-  'PUT /bucket/key?acl': onObject('PutObjectAcl', 's3:PutObjectAcl', putObjectAcl, versioned('s3:PutObjectVersionAcl')),
+  'PUT /bucket/key?acl': onObject('PutObjectAcl', 's3:PutObjectAcl', putObjectAcl,
+    { ...versioned('s3:PutObjectVersionAcl'), content: aclContent }),
   'GET /bucket/key?tagging': onObject('GetObjectTagging', 's3:GetObjectTagging', getObjectTagging, versioned('s3:GetObjectVersionTagging')),
   'PUT /bucket/key?tagging': onObject('PutObjectTagging', 's3:PutObjectTagging', putObjectTagging,
     { ...versioned('s3:PutObjectVersionTagging'), content: taggingContent }),

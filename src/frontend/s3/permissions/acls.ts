@@ -1,6 +1,7 @@
 /** Reads and sets the ACLs of buckets and objects. */
 import { ACL_ENTRY, type Bucket, type Metadata } from '../../../namespace/api/object-store.js';
 import { decodeAcl, encodeAcl, encodeBucketAcl, isPublicGrant, PRIVATE_ACL, type Acl } from '../access/acl.js';
+import type { Content } from '../access/request.js';
 import { ACCESS_SETTINGS } from '../api/access-settings.js';
 import type { S3Response } from '../api/exchange.js';
 import { accessDenied } from '../calls/access.js';
@@ -8,7 +9,7 @@ import { optionalDocument, type BucketCall } from '../calls/call.js';
 import { S3Error } from '../protocol/errors.js';
 import type { XmlElement } from '../protocol/xml.js';
 import { headObject, notFound, objectNameOf, shownVersion, VERSION_ID } from '../versions/naming.js';
-import { aclDocument, aclOfHeaders, aclOfXml, namesAcl } from './acl-formats.js';
+import { ACL_HEADERS, aclDocument, aclOfHeaders, aclOfXml, namesAcl } from './acl-formats.js';
 
 /** @throws S3Error AccessDenied */
 export function checkNotBlocked(call: BucketCall, acl: Acl): void {
@@ -37,6 +38,19 @@ function wantedAcl(call: BucketCall, document: XmlElement | undefined, owner: st
   const acl = document === undefined ? aclOfHeaders(call, call.request.headers, owner) : aclOfXml(call, document, owner);
   checkNotBlocked(call, acl);
   return acl;
+}
+
+/** Describes the ACL of a PutObjectAcl to policies. A document that only gives the owner full control counts as the canned ACL `private`. */
+export async function aclContent(call: BucketCall): Promise<Content> {
+  const { headers } = call.request;
+  if (namesAcl(headers)) return { headers: new Map([...headers].filter(([name]) => ACL_HEADERS.includes(name))) };
+  const document = await optionalDocument(call, 'AccessControlPolicy');
+  // The operation refuses a document that names another owner.
+  const owner = document?.optional('Owner')?.optional('ID')?.text.trim() ?? call.bucket.owner;
+  const [grant, second] = document?.optional('AccessControlList')?.children ?? [];
+  const isToOwner = grant?.optional('Grantee')?.optional('ID')?.text.trim() === owner;
+  const isPrivate = isToOwner && second === undefined && grant.optional('Permission')?.text.trim() === 'FULL_CONTROL';
+  return { headers: new Map(isPrivate ? [['x-amz-acl', 'private']] : []) };
 }
 
 export function getBucketAcl({ authoriser, bucket }: BucketCall): S3Response {

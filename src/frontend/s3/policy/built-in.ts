@@ -38,10 +38,13 @@ function policy(...Statement: object[]): string {
 
 const READING = [allow('List', LIST), allow('ReadBucketSettings', READ_SETTINGS), allow('Read', READ)];
 
+/** s3cmd sets the ACL of every copy. A writer could also make an object private by replacing it. */
+const KEEP_PRIVATE = allow('KeepPrivate', 's3:PutObjectAcl', { StringEquals: { 's3:x-amz-acl': 'private' } });
+
 /** Maps each policy's name to its JSON text. */
 export const BUILT_IN_POLICIES: ReadonlyMap<string, string> = new Map([
   ['admin', policy(allow('Everything', '*'))],
-  ['read-write', policy(...READING, allow('Upload', UPLOAD), allow('Delete', DELETE), allow('Tag', TAG))],
+  ['read-write', policy(...READING, allow('Upload', UPLOAD), allow('Delete', DELETE), allow('Tag', TAG), KEEP_PRIVATE)],
   ['read-only', policy(...READING)],
   ['write-only', policy(allow('Upload', UPLOAD), allow('FindRegion', 's3:GetBucketLocation'))],
   [

@@ -111,6 +111,19 @@ t.test('a header is decoded once, however often a policy names it', async (t) =>
   t.equal(reads, 2);
 });
 
+t.test('a DeleteObjects yields after each key that takes long to authorise', async (t) => {
+  const state = { addedMs: 0, yields: 0 };
+  const clock = {
+    ...systemClock,
+    monotonicMs: () => systemClock.monotonicMs() + (state.addedMs += 2),
+    yield: () => (state.yields++, systemClock.yield()),
+  };
+  const client = await (await AccessRig.open(t, { clock })).user('other');
+  const Objects = Array.from({ length: 15 }, () => ({ Key }));
+  t.equal(await codeOf(client.deleteObjects({ Bucket, Delete: { Objects } })), 'AccessDenied');
+  t.ok(state.yields >= Objects.length);
+});
+
 t.test('the settings of buckets are limited for each owner and for the pool', async (t) => {
   const settings = new Map([['padding', 'x'.repeat(128 * 1024)]]);
   const fitting = BUCKET_SETTINGS_CHARS.ofOwner / (128 * 1024);
