@@ -114,6 +114,8 @@ export const BUCKETS_MAX = 10_000;
 export const BUCKET_SETTINGS_BYTES_MAX = 160 * KiB;
 /** The settings of many buckets together. Without these limits, any user who may create buckets could fill the daemon's heap. */
 export const BUCKET_SETTINGS_CHARS = { ofOwner: 2 * MiB, ofPool: 16 * MiB } as const;
+/** A setting up to this size does not count there, so that an owner at the limit cannot prevent `bucket set --private`. */
+export const SMALL_SETTING_CHARS = 100;
 /** All accounts stay in memory, and a request evaluates every policy of its user and of the user's groups. */
 export const ACCOUNT_LIMITS = {
   users: 10_000,

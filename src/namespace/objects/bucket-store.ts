@@ -8,7 +8,7 @@ import { uploadRange } from '../../index/schema/object-rows.js';
 import { bucketVersionRange } from '../../index/schema/version-rows.js';
 import type { Ino } from '../api/namespace.js';
 import { ObjectError, type Bucket, type Buckets, type NewBucket, type VersioningChange } from '../api/object-store.js';
-import { BUCKET_SETTINGS_BYTES_MAX, BUCKET_SETTINGS_CHARS, BUCKETS_MAX } from '../limits.js';
+import { BUCKET_SETTINGS_BYTES_MAX, BUCKET_SETTINGS_CHARS, BUCKETS_MAX, SMALL_SETTING_CHARS } from '../limits.js';
 import { mayRemoveDirectory } from '../transactions/lock-changes.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
@@ -47,7 +47,7 @@ async function checkNotDeleted(change: MetadataTransaction, owner: string): Prom
 
 function settingsChars({ settings }: Bucket): number {
   let chars = 0;
-  for (const text of settings.values()) chars += text.length;
+  for (const text of settings.values()) if (text.length > SMALL_SETTING_CHARS) chars += text.length;
   return chars;
 }
 

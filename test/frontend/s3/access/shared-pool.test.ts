@@ -2,7 +2,9 @@
 import t from 'tap';
 import type { S3 } from '@aws-sdk/client-s3';
 import { systemClock } from '../../../../src/base/async/clock.js';
+import { PUBLIC_BLOCKS } from '../../../../src/frontend/s3/access/bucket-rules.js';
 import { AskedRequest } from '../../../../src/frontend/s3/access/question.js';
+import { ACCESS_SETTINGS } from '../../../../src/frontend/s3/api/access-settings.js';
 import { versionIdText } from '../../../../src/namespace/api/version-ids.js';
 import { BUCKET_SETTINGS_CHARS } from '../../../../src/namespace/limits.js';
 import { owner } from '../../../namespace/objects/fixture.js';
@@ -131,10 +133,12 @@ t.test('the settings of buckets are limited for each owner and for the pool', as
   for (let i = 0; i < fitting; i++) await create(`greedy-${i}`, 'greedy');
   await t.rejects(create('greedy-more', 'greedy'), { reason: 'MetadataTooLarge', message: /one owner/ });
   const first = store.buckets.get('greedy-0') ?? rig.objects.bucket;
-  await t.rejects(store.buckets.configure(first, 'tags', 'a=b'), { reason: 'MetadataTooLarge', message: /one owner/ });
-  await t.resolves(rig.configure('tags', 'a=b'), 'another owner is not affected');
+  const tags = `a=${'b'.repeat(200)}`;
+  await t.rejects(store.buckets.configure(first, 'tags', tags), { reason: 'MetadataTooLarge', message: /one owner/ });
+  await t.resolves(rig.configure('tags', tags), 'another owner is not affected');
   await rig.configure('tags', undefined);
   await t.resolves(store.buckets.configure(first, 'padding', 'y'.repeat(128 * 1024)), 'a setting can be replaced');
+  await t.resolves(store.buckets.configure(first, ACCESS_SETTINGS.publicBlocks, PUBLIC_BLOCKS.join()), 'the bucket can be made private');
   const many = async (): Promise<void> => {
     for (let i = 0; i < BUCKET_SETTINGS_CHARS.ofPool / (128 * 1024); i++) await create(`user-${i}`, `user-${i}`);
   };
