@@ -1,4 +1,5 @@
 /** Connects the operations to the authoriser: reads what a decision depends on, and turns a denial into an error. */
+import type { Awaitable } from '../../../base/async/awaitable.js';
 import type { Bucket, Owner, VersionId } from '../../../namespace/api/object-store.js';
 import { ownerMayWeakenLocks } from '../access/question.js';
 import { explain, type Content, type Decision, type Stored, type Wanted } from '../access/request.js';
@@ -92,6 +93,16 @@ export async function demandOnObject(
       throw accessDenied(call, explain(decision, action));
     }
   }
+}
+
+/**
+ * Works like `demandOnObject` for an operation that begins by opening the object. It spares a second lookup: if the decision depends on the
+ * object, the result makes that decision.
+ */
+export function demandOnOpening(call: Call, action: Action, name: ObjectName): Awaitable<Recheck | undefined> {
+  const { allowed, needsObject } = decide(call, { action, ...name });
+  if (allowed) return undefined;
+  return needsObject === true ? (object) => void demand(call, { action, ...name, object }) : demandOnObject(call, action, name);
 }
 
 /** Lifting a legal hold and shortening the default retention weaken a lock as much as a bypass does. @throws S3Error AccessDenied */

@@ -3,7 +3,7 @@
  * understands. A request with another one is refused, so that an unknown sub-resource never runs as a plain PUT, DELETE or listing.
  */
 import type { S3Request, S3Response } from '../api/exchange.js';
-import { demand, demandOnObject, findBucket } from '../calls/access.js';
+import { demand, demandOnObject, demandOnOpening, findBucket } from '../calls/access.js';
 import { notImplemented, type BucketCall, type Context } from '../calls/call.js';
 import { S3Error } from '../protocol/errors.js';
 import { namedVersion } from '../versions/naming.js';
@@ -58,7 +58,9 @@ export async function route({ store, region, hashing, clock, authoriser }: Conte
   if (found.scope === 'object') {
     const name = { bucket, key: request.key, version: namedVersion(request.query.get('versionId')) };
     const needed = name.version === undefined ? action : (found.versionAction ?? action);
-    call.recheck = await demandOnObject(call, needed, name, content && (() => content(call)));
+    // With a version, the operation could fail before it opens the object, and so reveal that the bucket has no versioning.
+    if (found.opens === true && name.version === undefined) call.recheck = await demandOnOpening(call, needed, name);
+    else call.recheck = await demandOnObject(call, needed, name, content && (() => content(call)));
     if (found.guards?.includes('if-match') === true) await permitConditions(call, name, request.headers);
   }
   refuseAbsentFeatures(request.headers);

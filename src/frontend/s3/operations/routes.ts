@@ -62,6 +62,8 @@ interface Details {
   readonly guards?: readonly string[];
   /** The action if the request names a version. */
   readonly versionAction?: Action;
+  /** True if the operation opens the object with `withObject` before it does anything else. */
+  readonly opens?: boolean;
   /** Reads what the request writes, if its headers do not describe that. */
   readonly content?: (call: BucketCall) => Promise<Content>;
 }
@@ -83,7 +85,7 @@ const [onBucket, onObject, onKeys] = [inScope('bucket'), inScope('object'), inSc
 const versioned = (versionAction?: Action, ...more: string[]): Details => ({ versionAction, parameters: ['versionId', ...more] });
 const listing = (...more: string[]): Details => ({ parameters: ['prefix', 'delimiter', 'encoding-type', ...more] });
 const ofUpload = (guards: readonly string[], ...parameters: string[]): Details => ({ guards, parameters, content: uploadContent });
-const READING = versioned('s3:GetObjectVersion', 'partNumber', ...CONTENT_HEADERS.map((name) => `response-${name}`));
+const READING = { ...versioned('s3:GetObjectVersion', 'partNumber', ...CONTENT_HEADERS.map((name) => `response-${name}`)), opens: true };
 const WRITING = [...WRITE_CONDITIONS, ...LOCK_HEADERS];
 
 /** The suffix of a route for the requests with the header `x-amz-copy-source`. */

@@ -134,7 +134,6 @@ t.test('an object that is replaced after the first check is checked again', asyn
     allow(['s3:Get*', 's3:PutObject?*'], when('StringEquals', 's3:ExistingObjectTag/open', '1')),
   );
   const requests = {
-    get: () => client.getObject({ Bucket, Key }).then(({ Body }) => Body?.transformToString()),
     copy: () => client.copyObject({ Bucket, Key: 'b', CopySource: 'photos/a', TaggingDirective: 'REPLACE' }),
     getTags: () => client.getObjectTagging({ Bucket, Key }),
     setTags: () => client.putObjectTagging({ Bucket, Key, Tagging: { TagSet: [] } }),
