@@ -1,10 +1,8 @@
 /** The ACL of a bucket or an object: its stored form, and the actions that its grants allow. */
-import { LRUCache } from 'lru-cache';
 import * as v from 'valibot';
 import { crashOnBug } from '../../../base/errors.js';
 import { ACL_ENTRY, type Bucket, type Metadata } from '../../../namespace/api/object-store.js';
 import type { Action } from '../policy/actions.js';
-import { ACL_CHARS_KEPT } from './limits.js';
 
 export const PERMISSIONS = ['FULL_CONTROL', 'READ', 'WRITE', 'READ_ACP', 'WRITE_ACP'] as const;
 export type Permission = (typeof PERMISSIONS)[number];
@@ -52,27 +50,16 @@ export function encodeBucketAcl(acl: Acl): string | undefined {
   return isPrivateAcl(acl) ? undefined : JSON.stringify({ bucket: '', ...acl });
 }
 
-type StoredAcl = Acl & { readonly bucket: string };
-
 /** Root can store anything through the mount. What is not valid grants nothing. */
-function parse(text: string): StoredAcl {
-  try {
-    const { success, output } = v.safeParse(storedSchema, JSON.parse(text));
-    if (success) return output;
-  } catch (error) {
-    crashOnBug(error);
-  }
-  return { ...PRIVATE_ACL, bucket: '' };
-}
-
-/** The objects of a bucket have few different ACLs. */
-const parsed = new LRUCache<string, StoredAcl>({ maxSize: ACL_CHARS_KEPT, sizeCalculation: (_, text) => text.length + 100 });
-
 function decode(text: string | undefined, id: string): Acl {
   if (text === undefined) return PRIVATE_ACL;
-  let stored = parsed.get(text);
-  if (stored === undefined) parsed.set(text, (stored = parse(text)));
-  return stored.bucket === id ? { owner: stored.owner, grants: stored.grants } : PRIVATE_ACL;
+  try {
+    const { success, output } = v.safeParse(storedSchema, JSON.parse(text));
+    return success && output.bucket === id ? { owner: output.owner, grants: output.grants } : PRIVATE_ACL;
+  } catch (error) {
+    crashOnBug(error);
+    return PRIVATE_ACL;
+  }
 }
 
 export const decodeAcl = (bucket: Bucket, metadata: Metadata): Acl => decode(metadata.get(ACL_ENTRY), idOf(bucket));

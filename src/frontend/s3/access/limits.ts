@@ -7,8 +7,6 @@ export const GRANTS_MAX = 100;
 export const POLICY_BODY_BYTES_MAX = 64 * KiB;
 /** The text of the bucket settings whose parsed form is kept. A parsed policy takes about ten times the memory of its text. */
 export const BUCKET_RULES_CHARS_KEPT = 2 * MiB;
-/** The text of the ACLs whose parsed form is kept. */
-export const ACL_CHARS_KEPT = 256 * KiB;
 /** The text of the session policies whose parsed form is kept. */
 export const SESSION_POLICY_CHARS_KEPT = 512 * KiB;
 /** How long a DeleteObjects authorises keys before it yields. Depending on the policies, a key takes microseconds or milliseconds. */
