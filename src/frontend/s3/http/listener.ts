@@ -131,6 +131,7 @@ class Listener implements S3Server {
   }
 
   #connect(socket: Socket): void {
+    this.#admission.scheduler.accepted();
     // A socket that was reset while it waited to be accepted has no address.
     if (socket.remoteAddress === undefined) {
       socket.destroy();

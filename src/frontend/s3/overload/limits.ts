@@ -23,6 +23,8 @@ export const DISCARD_PIECE_BYTES_MIN = 8 * KiB;
 
 /** The requests that start in one event-loop tick. They take about a millisecond, after which the mount and other sockets are served. */
 export const STARTS_PER_TICK = 8;
+/** The most ticks in a row that start no request because connections are arriving. Each takes about a tenth of a millisecond. */
+export const ACCEPTING_TICKS_MAX = 16;
 /** Sending this much of a response counts as much as starting a request. */
 export const BYTES_PER_START = 512 * KiB;
 

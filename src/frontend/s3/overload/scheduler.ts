@@ -3,7 +3,7 @@
  * a thousand connections would put a thousand requests before each request of the mount, in the event loop and at the metadata lock.
  */
 import type { Clock } from '../../../base/async/clock.js';
-import { STARTS_PER_TICK } from './limits.js';
+import { ACCEPTING_TICKS_MAX, STARTS_PER_TICK } from './limits.js';
 
 interface Waiter {
   readonly cost: number;
@@ -15,6 +15,8 @@ export class Scheduler {
   #left = STARTS_PER_TICK;
   /** Each connection has at most one waiter. */
   readonly #waiting = new Map<string, Waiter[]>();
+  #hasAccepted = false;
+  #acceptingTicks = 0;
 
   constructor(private readonly clock: Pick<Clock, 'yield'>) {}
 
@@ -31,11 +33,23 @@ export class Scheduler {
     });
   }
 
+  /** Node accepts one connection in each tick, and more may be waiting. The next tick starts nothing, so that it is short. */
+  accepted(): void {
+    this.#hasAccepted = true;
+  }
+
   #spend(cost: number): void {
     if ((this.#left -= cost) <= 0) void this.clock.yield().then(() => this.#tick());
   }
 
   #tick(): void {
+    const skips = this.#hasAccepted && this.#acceptingTicks < ACCEPTING_TICKS_MAX;
+    this.#hasAccepted = false;
+    this.#acceptingTicks = skips ? this.#acceptingTicks + 1 : 0;
+    if (skips) {
+      this.#spend(0);
+      return;
+    }
     this.#left = STARTS_PER_TICK;
     // A key that is inserted again moves to the end, and the loop reaches it again.
     for (const [key, queue] of this.#waiting) {
