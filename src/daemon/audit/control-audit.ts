@@ -60,7 +60,7 @@ export class ControlAudit {
 
   #begin(request: ControlRequest, rule: Rule, caller: Caller): Running {
     const { verb, ...fields }: Fields & Pick<ControlRequest, 'verb'> = request;
-    const details = Object.fromEntries(rule.fields.map((name) => [detailName(verb, name), fields[name]]));
+    const details = Object.fromEntries(rule.fields.map((name) => [detailName(verb, name), detailValue(name, fields[name])]));
     const showsMessage = Object.entries(fields).every(([name, value]) => rule.fields.includes(name) || !holdsText(value));
     return { action: this.log.begin(caller, rule.operation?.(request) ?? verb, { path: caller.path, ...details }), rule, showsMessage };
   }
@@ -84,6 +84,11 @@ export class ControlAudit {
     this.#unfinished.set(connection, running);
     if (connection.aborted) abort();
   }
+}
+
+/** A disk is named by its number, id or path. Numbers are never strings in JSON output. */
+function detailValue(field: string, value: unknown): unknown {
+  return field === 'disk' && typeof value === 'string' && /^\d{1,9}$/.test(value) ? Number(value) : value;
 }
 
 function detailName(verb: string, field: string): string {
