@@ -64,8 +64,9 @@ interface Notes {
   readonly blocks: ReadonlyMap<string, string[]>;
 }
 
+/** .EE turns hyphenation on again, which would split option names. */
 function verbatim(lines: readonly string[]): string[] {
-  return ['.PP', '.EX', ...lines.map((line) => roff(line.replace(/^ {2}/, ''))), '.EE'];
+  return ['.PP', '.EX', ...lines.map((line) => roff(line.replace(/^ {2}/, ''))), '.EE', '.nh'];
 }
 
 function notesOf(command: Command): Notes {

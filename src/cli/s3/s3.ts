@@ -59,8 +59,8 @@ export function addS3(program: Command, context: Context): void {
     .option('--region <NAME>', 'the region', DEFAULT_REGION)
     .option('--signature-v2', 'also accept the obsolete Signature Version 2')
     .option('--block-public-access', 'refuse and ignore public ACLs and bucket policies in all buckets')
-    .option('--limit <NAME=COUNT>', 'change a limit on connections, requests or their rate; repeatable', append)
-    .option('--trusted-proxy <CIDR>', 'believe X-Forwarded-For and X-Forwarded-Proto from these addresses; repeatable', append)
+    .option('--limit <NAME=COUNT>', 'change a limit on connections, requests or their rate; may be repeated', append)
+    .option('--trusted-proxy <CIDR>', 'believe X-Forwarded-For and X-Forwarded-Proto from these addresses; may be repeated', append)
     .option('--json', 'print JSON')
     .addHelpText('after', ENABLE_HELP)
     .action((name: string, options: EnableArguments) => enable(context, name, settingsOf(options)));
