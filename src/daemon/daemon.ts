@@ -110,7 +110,7 @@ export class Daemon {
     const paths = poolPaths(folders, definition.name);
     await ensureFolder(folders.run, true);
     const options: PoolOptions = {
-      environment: nativeEnvironment(folders, definition, log, this.#options.workingFailed),
+      environment: nativeEnvironment(folders, definition, log, { workingFailed: this.#options.workingFailed }),
       definition,
       readOnly,
       salvage: mountOptions.salvage,

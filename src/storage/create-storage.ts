@@ -20,6 +20,7 @@ import { Reader } from './operations/reader.js';
 import { geometryOf, recordSeeds, shardBytesOf } from './format/record.js';
 import { Rebuilder } from './operations/rebuilder.js';
 import type {
+  BlobProfile,
   FoundRecord,
   ParityVerdict,
   PoolCapacity,
@@ -125,15 +126,23 @@ class BlobStorage implements Storage {
     if (--this.#running === 0) this.#idle?.();
   };
 
-  store(data: Uint8Array, streamed = false): Promise<StoredBlob> {
+  store(data: Uint8Array, streamed = false, profile = this.#defaultProfile()): Promise<StoredBlob> {
     assert(data.length > 0 && data.length <= this.blobBytesMax, () => `blob of ${data.length} bytes`);
     return this.#run(async () => {
       await this.#boundUnsynced();
       return this.#slots.run(async () => {
-        const { k, m } = this;
+        const { k, m, storageClass } = profile;
         const blob = makeBlobId(this.#pool.options.epoch, this.#blobs++);
         const shards = Array.from({ length: k + m }, (_, shard) => shard);
-        const location: Location = { blob, codec: 0, k, m, bytes: data.length, shards: shards.map(() => MISSING) };
+        const location: Location = {
+          blob,
+          codec: 0,
+          k,
+          m,
+          bytes: data.length,
+          shards: shards.map(() => MISSING),
+          ...(storageClass > 0 && { storageClass }),
+        };
         const { stripeIo, poolId } = this.#pool.options;
         let digests: readonly number[] | undefined;
         const request: DigestRequest = { seeds: recordSeeds(poolId, location), computed: (computed) => (digests = computed) };
@@ -143,6 +152,10 @@ class BlobStorage implements Storage {
         return stored(result.blob.location);
       });
     });
+  }
+
+  #defaultProfile(): BlobProfile {
+    return { storageClass: 0, k: this.k, m: this.m, compressionLevel: this.#pool.options.compressionLevel?.() ?? 0 };
   }
 
   /** Bounds the data that a crash can lose. A flush usually comes long before the bound is reached. */

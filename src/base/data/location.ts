@@ -12,14 +12,25 @@ export interface ShardPlace {
   readonly offset: number;
 }
 
+/** What a reader needs to turn a blob's stored bytes into its content. */
+export interface BlobEncoding {
+  readonly contentBytes: number;
+  /** Only the codec interprets these bytes. */
+  readonly parameters: Uint8Array;
+}
+
 /** Element i of `shards` is the place of shard i. The first k shards are data, and the rest are parity. */
 export interface Location {
   readonly blob: BlobId;
-  /** Always 0, for plain data. Other values are reserved for compression and encryption. */
+  /** 0 for plain data. Other values say how the content was compressed and encrypted. */
   readonly codec: number;
+  /** Present unless the codec is 0, or the location only names places. */
+  readonly encoding?: BlobEncoding;
+  /** The number of the storage class under which the blob was stored. It is absent for class 0, the pool's default. */
+  readonly storageClass?: number;
   readonly k: number;
   readonly m: number;
-  /** Length of the blob's content. Shards are ceil(bytes / k) rounded up to SHARD_ALIGN_BYTES. */
+  /** Length of the blob as it is stored. Shards are ceil(bytes / k) rounded up to SHARD_ALIGN_BYTES. */
   readonly bytes: number;
   readonly shards: readonly ShardPlace[];
   /**
@@ -29,4 +40,9 @@ export interface Location {
   readonly digests?: readonly number[];
   /** The blob has no digests, its parity disagrees with its data, and the wrong shards cannot be identified. */
   readonly inconsistent?: true;
+}
+
+/** Returns the length of a blob's content, which is what extents refer to. */
+export function contentBytesOf({ encoding, bytes }: Location): number {
+  return encoding?.contentBytes ?? bytes;
 }

@@ -5,6 +5,7 @@
 import { mkdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { systemClock, systemRandom, type Clock, type Random } from '../../base/async/clock.js';
+import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { ignoreFailure } from '../../base/errors.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import { KiB } from '../../base/limits.js';
@@ -44,6 +45,8 @@ export interface Owner {
 export interface PoolEnvironment {
   readonly clock: Clock;
   readonly random: Random;
+  /** The keys of an encrypted pool. Every layer that stores data receives them from here (I13). */
+  readonly keys?: PoolKeys | undefined;
   /** Opens the directories of disks. */
   readonly opener: DiskOpener;
   readonly stripeIo: StripeIo;
@@ -84,28 +87,34 @@ export function layersOf({ layers }: PoolEnvironment): Layers {
 }
 
 /** The part of the environment that creating a pool needs. */
-export type CreationEnvironment = Pick<PoolEnvironment, 'clock' | 'random' | 'opener' | 'replicas'>;
+export type CreationEnvironment = Pick<PoolEnvironment, 'clock' | 'random' | 'keys' | 'opener' | 'replicas'>;
 
 /** Returns the real environment for creating a pool. */
-export function creationEnvironment(log: Log, threads = new ReplicaThreads(systemClock)): CreationEnvironment {
+export function creationEnvironment(log: Log, keys?: PoolKeys, threads = new ReplicaThreads(systemClock)): CreationEnvironment {
   return {
     clock: systemClock,
     random: systemRandom,
+    keys,
     opener: nativeOpener(systemClock),
     replicas: new SqliteReplicaStore({ clock: systemClock, log, threads }),
   };
 }
 
-/**
- * Returns the real environment for a pool.
- * @param workingFailed is called if the working replica fails; the next process builds a new one
- */
-export function nativeEnvironment(folders: Folders, definition: PoolDefinition, log: Log, workingFailed?: () => void): PoolEnvironment {
+export interface NativeOptions {
+  /** Required for an encrypted pool. */
+  readonly keys?: PoolKeys | undefined;
+  /** Called if the working replica fails. The next process builds a new one. */
+  readonly workingFailed?: (() => void) | undefined;
+}
+
+/** Returns the real environment for a pool. */
+export function nativeEnvironment(folders: Folders, definition: PoolDefinition, log: Log, options: NativeOptions = {}): PoolEnvironment {
+  const { keys, workingFailed } = options;
   const { name, poolId, code } = definition;
   const journalPath = (): Promise<string> => adoptSharedPath(folders, { name, poolId }, 'journal');
   const threads = new ReplicaThreads(systemClock);
   return {
-    ...creationEnvironment(log, threads),
+    ...creationEnvironment(log, keys, threads),
     stripeIo: new NativeStripeIo(code),
     owner: { uid: process.geteuid?.() ?? 0, gid: process.getegid?.() ?? 0, pid: process.pid },
     changeDefinition: (change) => changeDefinition(folders, name, change),

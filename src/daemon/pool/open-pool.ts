@@ -162,6 +162,7 @@ class PoolOpener {
       epoch: quorum.epoch,
       k,
       m,
+      keys: environment.keys,
       diskSet,
       stripeIo,
       clock,

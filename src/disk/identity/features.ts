@@ -8,10 +8,13 @@ import { OperatingError } from '../../base/errors.js';
 export const BASE_FEATURES: readonly string[] = ['lineage', 'shard-digests'];
 
 /** A pool gains each of these when it is first used. */
-export const OPTIONAL_FEATURES = ['s3', 'snapshots', 'versions', 'locks'] as const;
+export const OPTIONAL_FEATURES = ['s3', 'snapshots', 'versions', 'locks', 'compression', 'classes'] as const;
 export type OptionalFeature = (typeof OPTIONAL_FEATURES)[number];
 
-const KNOWN_FEATURES: ReadonlySet<string> = new Set([...BASE_FEATURES, ...OPTIONAL_FEATURES]);
+/** A pool has this feature from its creation, or never. */
+export const ENCRYPTION_FEATURE = 'encryption';
+
+const KNOWN_FEATURES: ReadonlySet<string> = new Set([...BASE_FEATURES, ...OPTIONAL_FEATURES, ENCRYPTION_FEATURE]);
 
 /** @throws OperatingError ENOTSUP, naming the features that this program does not know. */
 export function checkFeatures(features: readonly string[], directory: string): void {

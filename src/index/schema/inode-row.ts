@@ -44,6 +44,11 @@ export const INODE_APPEND_ONLY = 128;
  * mount may still change the file, because that keeps the version.
  */
 export const INODE_SOFT_RETENTION = 256;
+/** Flag: the content is encrypted with a key that only an S3 client has (SSE-C). */
+export const INODE_CUSTOMER_KEY = 512;
+/** These eight bits of the flags hold the number of the inode's storage class. */
+export const INODE_CLASS_SHIFT = 12;
+export const INODE_CLASS_MASK = 0xff << INODE_CLASS_SHIFT;
 export const INODE_LOCK_FLAGS = INODE_COMPLIANCE | INODE_LEGAL_HOLD | INODE_IMMUTABLE | INODE_APPEND_ONLY;
 
 export interface InodeRow {

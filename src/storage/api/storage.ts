@@ -9,6 +9,16 @@ export interface StoredBlob {
   readonly missing: readonly number[];
 }
 
+/** Says how a new blob is stored. */
+export interface BlobProfile {
+  /** The number of the storage class, from 0 to 255. */
+  readonly storageClass: number;
+  readonly k: number;
+  readonly m: number;
+  /** The zstd level, or 0 for no compression. */
+  readonly compressionLevel: number;
+}
+
 /** A shard record that a scan of segments found. */
 export interface FoundRecord {
   readonly blob: BlobId;
@@ -142,9 +152,10 @@ export interface Storage {
    * to another disk. A shard is left out only after the offline disks have been recorded in the index. `data` must not change until the
    * promise settles.
    * @param streamed see `StripeIo.store`
+   * @param profile the default is class 0, with the pool's code and compression setting
    * @throws OperatingError ENOSPC if too few disks have room; EIO or EROFS if fewer than k shards could be written
    */
-  store(data: Uint8Array, streamed?: boolean): Promise<StoredBlob>;
+  store(data: Uint8Array, streamed?: boolean, profile?: BlobProfile): Promise<StoredBlob>;
   /**
    * Fills `out` with verified bytes from `offset` in the blob, reconstructing them if necessary.
    * @throws OperatingError EIO if fewer than k shards are good

@@ -5,6 +5,7 @@
 import { must } from '../../base/assert.js';
 import type { Clock, Random } from '../../base/async/clock.js';
 import { descriptorLimit, onDescriptorShortage } from '../../base/async/descriptors.js';
+import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { asOperatingError, OperatingError, type ErrnoName } from '../../base/errors.js';
 import { makeSegmentId, type DiskNumber, type Uuid } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
@@ -32,6 +33,10 @@ export interface StorageOptions {
   /** The code of new blobs. */
   readonly k: number;
   readonly m: number;
+  /** Returns the pool's compression setting: a zstd level, or 0 for none. */
+  readonly compressionLevel?: () => number;
+  /** Set in an encrypted pool. */
+  readonly keys?: PoolKeys | undefined;
   readonly diskSet: DiskSet;
   readonly stripeIo: StripeIo;
   /** Overrides SEGMENT_BYTES_MAX, so that tests fill segments sooner. */

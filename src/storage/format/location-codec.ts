@@ -11,6 +11,9 @@ import type { Location, ShardPlace } from '../../base/data/location.js';
 
 /** The first byte of a location tells whether it has digests or is inconsistent. */
 const FORMATS = { plain: 1, digests: 2, inconsistent: 3 } as const;
+/** These bits of the first byte announce the optional fields that end a location. */
+const HAS_CLASS = 0x10;
+const HAS_ENCODING = 0x20;
 const BLOB_COUNTERS = 2 ** 32;
 const SEGMENT_COUNTERS = 2 ** 20;
 
@@ -33,10 +36,11 @@ function unzigzag(value: number): number {
 
 /** Appends a location to a row that is being written. */
 export function writeLocation(writer: ByteWriter, location: Location): void {
-  const { blob, codec, k, m, bytes, shards, digests, inconsistent } = location;
+  const { blob, codec, k, m, bytes, shards, digests, inconsistent, storageClass, encoding } = location;
   assert(shards.length === k + m, () => `location of ${k}+${m} with ${shards.length} shards`);
   assert(digests === undefined || (digests.length === k + m && !inconsistent), () => `digests of blob ${blob}`);
-  writer.u8(digests ? FORMATS.digests : inconsistent ? FORMATS.inconsistent : FORMATS.plain);
+  const format = digests ? FORMATS.digests : inconsistent ? FORMATS.inconsistent : FORMATS.plain;
+  writer.u8(format | (storageClass ? HAS_CLASS : 0) | (encoding ? HAS_ENCODING : 0));
   writer.u8(codec).u8(k).u8(m).varint(bytes).varint(blob);
   for (const { disk, segment, offset } of shards) {
     writer.varint(disk);
@@ -48,6 +52,8 @@ export function writeLocation(writer: ByteWriter, location: Location): void {
       .varint(offset / SHARD_ALIGN_BYTES);
   }
   for (const digest of digests ?? []) writer.u32(digest);
+  if (storageClass) writer.u8(storageClass);
+  if (encoding) writer.varint(encoding.contentBytes).varint(encoding.parameters.length).bytes(encoding.parameters);
 }
 
 /**
@@ -55,8 +61,9 @@ export function writeLocation(writer: ByteWriter, location: Location): void {
  * @throws DecodeError if the bytes are not a valid location
  */
 export function readLocation(reader: ByteReader): Location {
-  const version = reader.u8();
-  if (version < FORMATS.plain || version > FORMATS.inconsistent) throw new DecodeError(`location of version ${version}`);
+  const first = reader.u8();
+  const version = first & ~(HAS_CLASS | HAS_ENCODING);
+  if (version < FORMATS.plain || version > FORMATS.inconsistent) throw new DecodeError(`location of version ${first}`);
   const codec = reader.u8();
   const k = reader.u8();
   const m = reader.u8();
@@ -80,8 +87,18 @@ export function readLocation(reader: ByteReader): Location {
     if (!Number.isSafeInteger(offset)) throw new DecodeError('location too far into a segment');
     shards.push({ disk, segment: makeSegmentId(epoch, counter), offset });
   }
-  if (version === FORMATS.digests) return { blob, codec, k, m, bytes, shards, digests: shards.map(() => reader.u32()) };
-  return { blob, codec, k, m, bytes, shards, ...(version === FORMATS.inconsistent && { inconsistent: true }) };
+  const location: Location =
+    version === FORMATS.digests
+      ? { blob, codec, k, m, bytes, shards, digests: shards.map(() => reader.u32()) }
+      : { blob, codec, k, m, bytes, shards, ...(version === FORMATS.inconsistent && { inconsistent: true }) };
+  if (first === version) return location;
+  return {
+    ...location,
+    ...((first & HAS_CLASS) !== 0 && { storageClass: reader.u8() }),
+    ...((first & HAS_ENCODING) !== 0 && {
+      encoding: { contentBytes: reader.varint(), parameters: Uint8Array.from(reader.bytes(reader.varint())) },
+    }),
+  };
 }
 
 /** Encodes a location into a new buffer. */
@@ -108,8 +125,8 @@ export function missingShards(location: Location): number[] {
 }
 
 /** The location with these digests, which settle any disagreement between its shards. */
-export function withDigests({ blob, codec, k, m, bytes, shards }: Location, digests: readonly number[]): Location {
-  return { blob, codec, k, m, bytes, shards, digests };
+export function withDigests({ blob, codec, k, m, bytes, shards, storageClass, encoding }: Location, digests: readonly number[]): Location {
+  return { blob, codec, k, m, bytes, shards, digests, ...(storageClass !== undefined && { storageClass }), ...(encoding && { encoding }) };
 }
 
 /** The parity shards of an inconsistent blob. They protect nothing, so the blob counts as endangered, and reads do not use them. */
