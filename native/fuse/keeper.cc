@@ -5,6 +5,8 @@
 // (sd_listen_fds(3)). The keeper exits with the daemon's status if the daemon was stopped, never became ready, or died more than DEATHS
 // times in SECONDS.
 //
+// The descriptor that $OSTRAKA_KEY_FD names holds the master key of an encrypted pool. It stays open, and every daemon inherits it.
+//
 // It is a separate program because it needs 1 MB of memory, where an idle Node process needs 40.
 #include <dirent.h>
 #include <fcntl.h>
@@ -80,11 +82,15 @@ int openSocket() {
 void closeInherited() {
   const char* const channel = getenv("NODE_CHANNEL_FD");
   const int kept = channel == nullptr ? -1 : atoi(channel);
+  const char* const keyText = getenv("OSTRAKA_KEY_FD");
+  const int key = keyText == nullptr ? -1 : atoi(keyText);
+  // The user's other processes could otherwise open the key through /proc.
+  if (key >= 0) prctl(PR_SET_DUMPABLE, 0);
   DIR* const all = opendir("/proc/self/fd");
   if (all == nullptr) return;
   while (const dirent* entry = readdir(all)) {
     const int fd = atoi(entry->d_name);
-    if (fd > STDERR_FILENO && fd != kept && fd != dirfd(all)) close(fd);
+    if (fd > STDERR_FILENO && fd != kept && fd != key && fd != dirfd(all)) close(fd);
   }
   closedir(all);
 }

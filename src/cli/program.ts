@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Command } from 'commander';
 import { packageRoot } from '../base/package-root.js';
+import { addKeyOption } from './keys/key-option.js';
 import type { Context } from './shared/context.js';
 import { exitCodeHelp } from './shared/exit-codes.js';
 import { columnsOf } from './shared/terminal.js';
@@ -95,5 +96,6 @@ export async function buildProgram(context: Context, verb?: string): Promise<Com
   const asked = verbs.get(verb ?? '');
   if (verb === '--version') return command;
   for (const load of asked === undefined ? verbs.values() : [asked]) (await load())(command, context);
+  addKeyOption(command, context);
   return command;
 }

@@ -13,6 +13,7 @@
 import { rm } from 'node:fs/promises';
 import { must } from '../base/assert.js';
 import { systemClock, type Cancel } from '../base/async/clock.js';
+import type { PoolKeys } from '../base/crypto/pool-keys.js';
 import { ignoreFailure, isErrno, OperatingError, orElse } from '../base/errors.js';
 import { cleanStaleMount } from '../frontend/fuse/stale-mount.js';
 import { AuditLog } from './audit/audit-log.js';
@@ -42,6 +43,8 @@ import { S3Service } from './s3-service.js';
 export interface DaemonOptions extends MountSessionOptions {
   /** Without a mount: the verb of the command for which the pool is opened. */
   readonly work?: string | undefined;
+  /** The keys of an encrypted pool. */
+  readonly keys?: PoolKeys | undefined;
   /** Whether `start` fails if S3 is enabled and its server cannot start. */
   readonly needsS3?: boolean;
   /** Called if the working replica fails. The next daemon builds a new one. */
@@ -105,12 +108,12 @@ export class Daemon {
   }
 
   async #open(): Promise<void> {
-    const { folders, definition, mountpoint, mountOptions, log, progress } = this.#options;
+    const { folders, definition, mountpoint, mountOptions, log, progress, keys, workingFailed } = this.#options;
     const { readOnly } = mountOptions;
     const paths = poolPaths(folders, definition.name);
     await ensureFolder(folders.run, true);
     const options: PoolOptions = {
-      environment: nativeEnvironment(folders, definition, log, { workingFailed: this.#options.workingFailed }),
+      environment: nativeEnvironment(folders, definition, log, { keys, workingFailed }),
       definition,
       readOnly,
       salvage: mountOptions.salvage,

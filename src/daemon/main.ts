@@ -9,6 +9,7 @@
 import { onBug } from '../base/bugs.js';
 import { systemClock } from '../base/async/clock.js';
 import { descriptorLimit, learnDescriptorLimit } from '../base/async/descriptors.js';
+import type { PoolKeys } from '../base/crypto/pool-keys.js';
 import { asOperatingError } from '../base/errors.js';
 import { DAEMON_NICE_STEPS } from '../base/limits.js';
 import type { Log } from '../base/log.js';
@@ -26,6 +27,7 @@ import { readDefinition } from './config/pool-definition.js';
 import { reopenWhenWritable } from './reopen.js';
 import { serviceManagerOf, type ServiceManager } from './process/service-manager.js';
 import { summaryOf } from './control/status-report.js';
+import { inheritedKeys } from './process/key-descriptor.js';
 import { execNextDaemon, CONNECTION_NAME, takeoverOf, type Takeover } from './process/takeover.js';
 
 const EXIT_CLEAN = 0;
@@ -154,10 +156,12 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
   onBug(crash);
   for (const event of ['uncaughtException', 'unhandledRejection'] as const) process.on(event, crash);
   let daemon: Daemon;
+  let keys: PoolKeys | undefined;
   keepMemory(systemClock);
   nativeIo().goBefore(DAEMON_NICE_STEPS);
   const manager = serviceManagerOf(process.env, process.pid);
   try {
+    keys = inheritedKeys(process.env);
     const definition = await readDefinition(folders, name);
     await learnDescriptorLimit();
     checkDescriptorLimit(descriptorLimit(), definition.members.length);
@@ -173,6 +177,7 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
     daemon = new Daemon({
       folders,
       definition,
+      keys,
       mountpoint: mountpoint === '' ? undefined : mountpoint,
       work,
       // A command can report the failure. After a crash or at boot, it is better to keep trying.
@@ -213,7 +218,7 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
     const { handedOver } = daemon;
     // Without a connection nothing is mounted, so a stop that was asked for is complete.
     if (handedOver !== undefined && (handedOver.connection !== undefined || !stops.waiting)) {
-      const next = { connection: handedOver.connection, stop: stops.waiting };
+      const next = { connection: handedOver.connection, stop: stops.waiting, keys };
       const error = execNextDaemon(next, handedOver.command);
       // Programs that use the mount must not wait for a process that may be unable to exit.
       manager?.discard(CONNECTION_NAME);

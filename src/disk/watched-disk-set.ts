@@ -307,7 +307,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
   /** Makes a directory a disk of this pool. It stays locked until the change is written. */
   async #makeDisk(member: Member, membership: Membership): Promise<OpenDirectory> {
     const other = this.members().find(({ disk }) => disk !== undefined)?.disk;
-    const { settings, features } = await readSuperblock(must(other, 'a pool that is led has a disk'));
+    const { settings, features, keySlots } = await readSuperblock(must(other, 'a pool that is led has a disk'));
     const { seconds } = this.clock.now();
     const created = new Date(seconds * 1000).toISOString();
     return makeDisk(this.#options.opener, member.directory, {
@@ -317,6 +317,7 @@ export class WatchedDiskSet implements DiskSet, WatchHost {
       settings,
       membership,
       features,
+      keySlots,
     });
   }
 

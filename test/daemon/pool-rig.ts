@@ -1,8 +1,11 @@
 /** Opens and closes pools in the test's process, without a mount. Tests access their files through the namespace. */
+import { randomBytes } from 'node:crypto';
 import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { must } from '../../src/base/assert.js';
+import type { PoolKeys } from '../../src/base/crypto/pool-keys.js';
+import { Secret } from '../../src/base/crypto/secret.js';
 import type { Log } from '../../src/base/log.js';
 import { createPool } from '../../src/daemon/offline/create-pool.js';
 import { nativeEnvironment } from '../../src/daemon/pool/environment.js';
@@ -20,13 +23,17 @@ export const O_RDWR = 2;
 export class PoolRig {
   readonly folders: Folders;
   readonly warnings: string[] = [];
+  /** The keys of a pool that was created with `encrypt`. */
+  keys: PoolKeys | undefined;
+  /** The only key of such a pool. */
+  readonly secret = new Secret(randomBytes(256));
   readonly #open = new Set<Pool>();
 
   private constructor(readonly root: string) {
     this.folders = { config: join(root, 'config'), state: join(root, 'state'), run: join(root, 'run') };
   }
 
-  static async create(t: Teardown, disks = 6): Promise<PoolRig> {
+  static async create(t: Teardown, disks = 6, { encrypt = false } = {}): Promise<PoolRig> {
     const rig = new PoolRig(await mkdtemp(join(tmpdir(), 'ostraka-pool-')));
     t.teardown(async () => {
       for (const pool of rig.#open) await pool.close().catch(() => undefined);
@@ -35,7 +42,9 @@ export class PoolRig {
     });
     const directories = rig.disks(disks);
     for (const directory of directories) await mkdir(directory);
-    await createPool({ folders: rig.folders, name: 'p', disks: directories, code: undefined, witnesses: [], zones: [] });
+    const encryption = encrypt ? { secrets: () => Promise.resolve([{ kind: 'key-file' as const, secret: rig.secret }]) } : undefined;
+    const options = { folders: rig.folders, name: 'p', disks: directories, code: undefined, witnesses: [], zones: [], encryption };
+    rig.keys = (await createPool(options)).keys;
     return rig;
   }
 
@@ -49,7 +58,7 @@ export class PoolRig {
       if (level !== 'info') this.warnings.push(message);
     };
     const pool = await openPool({
-      environment: nativeEnvironment(this.folders, definition, log),
+      environment: nativeEnvironment(this.folders, definition, log, { keys: this.keys }),
       definition,
       readOnly,
       log,

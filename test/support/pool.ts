@@ -2,6 +2,7 @@
  * Provides a pool for end-to-end tests, with directories or loop devices as disks and private configuration, state and run directories. It
  * runs the real command in child processes. Its mounts, loop devices, processes and files are always removed after the test.
  */
+import { randomBytes } from 'node:crypto';
 import { mkdtemp, mkdir, rename, rm, readFile, writeFile, stat, statfs } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -53,6 +54,8 @@ export interface PoolOptions {
   readonly fileSystem?: FileSystem;
   /** Creates only the disks, without running `ostraka init`. */
   readonly raw?: boolean;
+  /** Encrypts the pool with `keyFile`. Its definition remembers that file, so commands need no `--key-file`. */
+  readonly encrypt?: boolean;
 }
 
 /** The shared memory that disk images leave free for other programs. */
@@ -66,6 +69,8 @@ export interface Teardown {
 export class TestPool {
   readonly name: string;
   readonly mountpoint: string;
+  /** The key file of a pool that was created with `encrypt`. */
+  readonly keyFile: string;
   readonly disks: string[] = [];
   readonly env: NodeJS.ProcessEnv;
   readonly loops: string[] = [];
@@ -81,6 +86,7 @@ export class TestPool {
   ) {
     this.name = name;
     this.mountpoint = join(root, 'mnt');
+    this.keyFile = join(root, 'key');
     this.env = {
       ...process.env,
       // A row of a table stays on one line, however long the temporary directory's path is.
@@ -106,7 +112,9 @@ export class TestPool {
       const bytes = typeof options.loopBytes === 'object' ? options.loopBytes[i] : options.loopBytes;
       if (bytes !== undefined) await pool.attach(i, bytes, options.fileSystem ?? 'ext4');
     }
-    if (options.raw !== true) await pool.init(options.initArguments ?? []);
+    if (options.encrypt === true) await writeFile(pool.keyFile, randomBytes(256), { mode: 0o600 });
+    const encryption = options.encrypt === true ? ['--encrypt', '--key-file', pool.keyFile, '--remember-key-file'] : [];
+    if (options.raw !== true) await pool.init([...encryption, ...(options.initArguments ?? [])]);
     return pool;
   }
 

@@ -387,6 +387,8 @@ void define(napi_env env, napi_value exports) {
       method<becomeIoFlusher>("setIoFlusher"),
       method<sendDatagramTo>("sendDatagram"),
       method<becomeProgram>("become"),
+      method<newMemoryFile>("createMemoryFile"),
+      method<dumpNoCore>("forbidCoreDumps"),
       {"busyWord", nullptr, nullptr, nullptr, nullptr, word, napi_enumerable, nullptr},
   };
   check(napi_define_properties(env, exports, std::size(properties), properties));

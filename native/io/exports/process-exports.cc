@@ -150,7 +150,16 @@ napi_value sendDatagramTo(const Arguments& args, Environment&) {
 }
 
 napi_value becomeProgram(const Arguments& args, Environment&) {
-  return number(args.env, become(args.text(0), args.texts(1), args.texts(2), static_cast<int>(args.integer(3, -1, INT32_MAX))));
+  const int kept = static_cast<int>(args.integer(3, -1, INT32_MAX));
+  const int key = args.count() > 4 ? static_cast<int>(args.integer(4, -1, INT32_MAX)) : -1;
+  return number(args.env, become(args.text(0), args.texts(1), args.texts(2), kept, key));
+}
+
+napi_value newMemoryFile(const Arguments& args, Environment&) { return number(args.env, createMemoryFile(args.text(0))); }
+
+napi_value dumpNoCore(const Arguments&, Environment&) {
+  forbidCoreDumps();
+  return nullptr;
 }
 
 }  // namespace ostraka

@@ -24,6 +24,8 @@ napi_value isTmpfsDirectory(const Arguments& args, Environment&);
 napi_value becomeIoFlusher(const Arguments& args, Environment&);
 napi_value sendDatagramTo(const Arguments& args, Environment&);
 napi_value becomeProgram(const Arguments& args, Environment&);
+napi_value newMemoryFile(const Arguments& args, Environment&);
+napi_value dumpNoCore(const Arguments& args, Environment&);
 
 }  // namespace ostraka
 

@@ -4,6 +4,8 @@
 #include <dirent.h>
 #include <fcntl.h>
 #include <signal.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
 #include <sys/un.h>
@@ -106,12 +108,14 @@ static bool threadHangs() {
   return !hanging.empty();
 }
 
-int64_t become(const std::string& program, const std::vector<std::string>& arguments, const std::vector<std::string>& environment, int kept) {
+int64_t become(const std::string& program, const std::vector<std::string>& arguments, const std::vector<std::string>& environment, int kept,
+               int key) {
   const std::vector<char*> argv = pointers(arguments);
   const std::vector<char*> envp = pointers(environment);
   if (threadHangs()) return -EBUSY;
   closeOthersOnExec();
-  if (kept >= 0) fcntl(kept, F_SETFD, 0);
+  for (const int fd : {kept, key})
+    if (fd >= 0) fcntl(fd, F_SETFD, 0);
   // Node has them closed on exec, and libuv may have made them non-blocking.
   for (int fd = 0; fd <= 2; fd++) {
     fcntl(fd, F_SETFD, 0);
@@ -123,8 +127,16 @@ int64_t become(const std::string& program, const std::vector<std::string>& argum
   pthread_sigmask(SIG_SETMASK, &none, nullptr);
   execve(program.c_str(), argv.data(), envp.data());
   const int64_t status = -errno;
-  if (kept >= 0) fcntl(kept, F_SETFD, FD_CLOEXEC);
+  for (const int fd : {kept, key})
+    if (fd >= 0) fcntl(fd, F_SETFD, FD_CLOEXEC);
   return status;
 }
+
+int64_t createMemoryFile(const std::string& name) {
+  const int fd = memfd_create(name.c_str(), MFD_CLOEXEC);
+  return fd < 0 ? -errno : fd;
+}
+
+void forbidCoreDumps() { prctl(PR_SET_DUMPABLE, 0); }
 
 }  // namespace ostraka

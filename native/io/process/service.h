@@ -1,4 +1,4 @@
-// System calls that a service needs and Node lacks: sending a datagram to a Unix socket, and execve(2).
+// System calls that a service needs and Node lacks: sending a datagram to a Unix socket, execve(2), and those that protect a key.
 #ifndef OSTRAKA_IO_SERVICE_H
 #define OSTRAKA_IO_SERVICE_H
 
@@ -13,10 +13,17 @@ namespace ostraka {
 // queue is full.
 int64_t sendDatagram(const std::string& path, const std::string& text, int passed);
 
-// Replaces this process with another program (execve). The standard streams stay open and become blocking again. `kept` also stays open
-// unless it is -1, and all other descriptors are closed. The environment keeps the caller's order. Returns only on failure, with a negative
+// Replaces this process with another program (execve). The standard streams stay open and become blocking again. `kept` and `key` also stay
+// open unless they are -1, and all other descriptors are closed. The environment keeps the caller's order. Returns only on failure, with a negative
 // errno. EBUSY means that a thread hangs on a disk, and execve would wait for it.
-int64_t become(const std::string& program, const std::vector<std::string>& arguments, const std::vector<std::string>& environment, int kept);
+int64_t become(const std::string& program, const std::vector<std::string>& arguments, const std::vector<std::string>& environment, int kept,
+               int key);
+
+// Creates an anonymous file in memory that is closed on execve. Returns its descriptor or a negative errno.
+int64_t createMemoryFile(const std::string& name);
+
+// Until the next execve, the process dumps no core, and unprivileged processes cannot read its memory or its descriptors.
+void forbidCoreDumps();
 
 }  // namespace ostraka
 

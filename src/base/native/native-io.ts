@@ -241,8 +241,13 @@ export interface NativeIo {
    * @param args begins with the program's own name
    * @param environment NAME=VALUE strings
    * @param kept one more descriptor that stays open, or -1
+   * @param key another such descriptor
    */
-  become(program: string, args: readonly string[], environment: readonly string[], kept: number): Status;
+  become(program: string, args: readonly string[], environment: readonly string[], kept: number, key?: number): Status;
+  /** Creates an anonymous file in memory that is closed on execve(2). Returns its descriptor or a negative errno. */
+  createMemoryFile(name: string): number;
+  /** Until the next execve(2), the process dumps no core, and unprivileged processes cannot read its memory or its descriptors. */
+  forbidCoreDumps(): void;
 }
 
 let loaded: NativeIo | undefined;

@@ -2,6 +2,7 @@
 import { readdir, stat } from 'node:fs/promises';
 import { join, resolve, sep } from 'node:path';
 import type { Command } from 'commander';
+import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { shellWord } from '../../base/printable.js';
 import type { Folders } from '../../daemon/config/folders.js';
@@ -14,6 +15,7 @@ import { takeoverOf } from '../../daemon/process/takeover.js';
 import { mountsAt } from '../../frontend/fuse/mount-table.js';
 import { isStaleMount, mayMount } from '../../frontend/fuse/stale-mount.js';
 import { BINDINGS } from '../../frontend/api/mount.js';
+import { unlockPool, unlockService } from '../keys/unlock-pool.js';
 import type { Context } from '../shared/context.js';
 import { pathResolver } from '../shared/physical-path.js';
 
@@ -52,20 +54,24 @@ interface CheckedMount {
   readonly pool: string;
   readonly mountpoint: string;
   readonly mountOptions: string;
+  readonly keys: PoolKeys | undefined;
 }
 
 function optionWarnings(lists: readonly string[]): string[] {
   return mountOptionWarnings(lists, { root: mayMount(), byMount8: false });
 }
 
-/** Checks the options, the pool's state and the mount point before a daemon is started. */
+/** Checks the options, the pool's state and the mount point before a daemon is started, and then unlocks an encrypted pool. */
 async function checkMount(
-  { folders, output }: Context,
+  context: Context,
   pool: string,
   mountpoint: string,
   optionLists: readonly string[],
+  unlock = unlockPool,
 ): Promise<CheckedMount> {
-  const { nonEmpty } = parseMountOptions(optionLists);
+  const { folders, output } = context;
+  const { nonEmpty, keyFile } = parseMountOptions(optionLists);
+  context.keyFile ??= keyFile;
   for (const warning of optionWarnings(optionLists)) output.warning(warning);
   const definition = await readDefinition(folders, pool);
   // A symbolic link may lead to the dead or waiting mount of an earlier daemon, which only the mount table can identify.
@@ -76,23 +82,25 @@ async function checkMount(
     await checkMountpoint(target, nonEmpty);
     await refuseOverDisks(folders, resolve(mountpoint), target);
   }
-  return { folders, pool, mountpoint: target, mountOptions: splitMountOptions(optionLists).join(',') };
+  const keys = await unlock(context, definition);
+  return { folders, pool, mountpoint: target, mountOptions: splitMountOptions(optionLists).join(','), keys };
 }
 
 /** Turns this process into the daemon, so that the service manager watches it directly. Returns only on failure, with the error. */
 async function mountAsService(context: Context, name: string, mountpoint: string, optionLists: readonly string[]): Promise<OperatingError> {
-  return becomeDaemon(await checkMount(context, name, mountpoint, optionLists));
+  return becomeDaemon(await checkMount(context, name, mountpoint, optionLists, unlockService));
 }
 
 /** Checks the arguments, starts the daemon and prints its warnings and the JSON result. Resolves when the mount is usable. */
 export async function mountPool(
-  { folders, output }: Context,
+  context: Context,
   name: string,
   mountpoint: string,
   optionLists: readonly string[],
   mode: 'background' | 'foreground' | 'foreground with log file',
 ): Promise<Launched> {
-  const checked = await checkMount({ folders, output }, name, mountpoint, optionLists);
+  const { output } = context;
+  const checked = await checkMount(context, name, mountpoint, optionLists);
   const launched = await launchDaemon({
     ...checked,
     foreground: mode !== 'background',

@@ -4,6 +4,7 @@ import { becomeDaemon, launchDaemon, SERVE } from '../../daemon/client/launch.js
 import { refuseMountedPool } from '../../daemon/client/pool-status.js';
 import { readDefinition } from '../../daemon/config/pool-definition.js';
 import { serviceManagerOf } from '../../daemon/process/service-manager.js';
+import { unlockPool, unlockService } from '../keys/unlock-pool.js';
 import type { Context } from '../shared/context.js';
 import { waitInForeground } from './mount.js';
 
@@ -18,7 +19,8 @@ Example:
   ostraka stop photos
 `;
 
-export function addServe(program: Command, { folders, output }: Context): void {
+export function addServe(program: Command, context: Context): void {
+  const { folders, output } = context;
   program
     .command('serve')
     .description('run a pool without a mount, for S3; needs neither root nor FUSE')
@@ -29,8 +31,10 @@ export function addServe(program: Command, { folders, output }: Context): void {
     .action(async (pool: string, { foreground = false }: { foreground?: boolean }) => {
       const definition = await readDefinition(folders, pool);
       await refuseMountedPool(folders, definition);
-      const daemon = { folders, pool, mountpoint: undefined, work: SERVE, mountOptions: '' };
-      if (foreground && serviceManagerOf(process.env, process.pid) !== undefined) throw await becomeDaemon(daemon);
+      const asService = foreground && serviceManagerOf(process.env, process.pid) !== undefined;
+      const keys = await (asService ? unlockService : unlockPool)(context, definition);
+      const daemon = { folders, pool, mountpoint: undefined, work: SERVE, mountOptions: '', keys };
+      if (asService) throw await becomeDaemon(daemon);
       const launched = await launchDaemon({ ...daemon, foreground, progress: (text) => output.remark(text) });
       const { readOnlyReason = null, endpoint = null } = launched;
       const warnings = [...launched.messages];

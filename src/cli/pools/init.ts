@@ -1,8 +1,14 @@
 /** `ostraka init`: creates a pool from empty directories, each normally on its own disk. */
 import type { Command } from 'commander';
+import { systemRandom } from '../../base/async/clock.js';
+import { newRecoveryKey } from '../../base/crypto/recovery-key.js';
+import { Secret } from '../../base/crypto/secret.js';
+import { OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { formatCode, parseCode } from '../../base/values/code.js';
-import { createPool } from '../../daemon/offline/create-pool.js';
+import { createPool, type NewEncryption } from '../../daemon/offline/create-pool.js';
+import { pathToRemember, printRecoveryKey, REMEMBER_HELP } from '../keys/key-settings.js';
+import { readNewSecret } from '../keys/read-secret.js';
 import { beginAction } from '../shared/audited.js';
 import type { Context } from '../shared/context.js';
 import { definitionReport } from './definition-report.js';
@@ -12,6 +18,32 @@ interface InitOptions {
   readonly code?: string;
   readonly witness?: string[];
   readonly zone?: string[];
+  readonly encrypt?: boolean;
+  readonly keyFile?: string;
+  readonly rememberKeyFile?: boolean;
+}
+
+const HELP = `
+With --encrypt, the command asks for a passphrase unless --key-file is given,
+and prints a recovery key once. A pool cannot be encrypted later.
+
+Examples:
+  ostraka init photos --code 4+2 --disk /mnt/{a,b,c,d,e,f}
+  ostraka init private --encrypt --disk /mnt/{a,b,c,d,e,f}
+`;
+
+/** Returns undefined for a pool without encryption. */
+async function encryptionOf(context: Context, options: InitOptions, recoveryKey: string): Promise<NewEncryption | undefined> {
+  const { encrypt = false, keyFile, rememberKeyFile = false } = options;
+  if (!encrypt && keyFile === undefined && !rememberKeyFile) return undefined;
+  if (!encrypt) throw new OperatingError('EINVAL', 'a key file needs --encrypt', { hint: 'Add --encrypt to create an encrypted pool.' });
+  return {
+    keyFile: rememberKeyFile ? await pathToRemember(keyFile) : undefined,
+    secrets: async (directories) => [
+      await readNewSecret(context, keyFile, '--key-file', { directories }),
+      { kind: 'recovery', secret: new Secret(recoveryKey) },
+    ],
+  };
 }
 
 export function addInit(program: Command, context: Context): void {
@@ -27,17 +59,23 @@ export function addInit(program: Command, context: Context): void {
     )
     .option('--witness <DIR...>', 'small directories on other devices that store the index but no shards')
     .option('--zone <DIR=LABEL...>', 'put a disk in a zone; disks in a zone can fail together, so a zone gets at most M shards of a blob')
+    .option('--encrypt', 'encrypt everything that the pool stores')
+    .option('--key-file <FILE>', 'with --encrypt: the file that holds the key or passphrase; - means standard input')
+    .option('--remember-key-file', REMEMBER_HELP)
     .option('--json', 'print JSON')
-    .addHelpText('after', '\nExample:\n  ostraka init photos --code 4+2 --disk /mnt/{a,b,c,d,e,f}\n')
+    .addHelpText('after', HELP)
     .action(async (name: string, options: InitOptions) => {
-      const { definition, membership, warnings, notes } = await createPool({
+      const recoveryKey = newRecoveryKey(systemRandom);
+      const { definition, membership, keys, warnings, notes } = await createPool({
         folders,
         name,
         disks: options.disk,
         code: options.code === undefined ? undefined : parseCode(options.code),
         witnesses: options.witness ?? [],
         zones: options.zone ?? [],
+        encryption: await encryptionOf(context, options, recoveryKey),
       });
+      if (keys !== undefined) context.unlocked = { poolId: definition.poolId, keys };
       const directories = definition.members.map(({ directory }) => directory);
       await beginAction(context, name, 'init', { code: definition.code, directories })('ok');
       for (const warning of warnings) output.warning(warning);
@@ -46,6 +84,7 @@ export function addInit(program: Command, context: Context): void {
       const voters = membership.members.filter(({ voter }) => voter).length;
       output.line(`Pool "${name}" is ready: ${plural(data, 'disk')}, code ${formatCode(membership)}, ${plural(voters, 'voter')}.`);
       output.line(`Mount it with: ostraka mount ${name} MOUNTPOINT`);
-      output.result({ ...definitionReport(definition), voters, warnings, notes });
+      if (keys !== undefined) printRecoveryKey(output, recoveryKey);
+      output.result({ ...definitionReport(definition), voters, warnings, notes, ...(keys !== undefined && { recovery_key: recoveryKey }) });
     });
 }

@@ -1,8 +1,7 @@
-/** The directories and the output streams that every verb receives. */
-import type { Folders } from '../../daemon/config/folders.js';
+/** The directories, the output streams and the source of keys that every verb receives. */
+import type { KeyContext } from '../keys/key-context.js';
 import type { Output } from './output.js';
 
-export interface Context {
-  readonly folders: Folders;
+export interface Context extends KeyContext {
   readonly output: Output;
 }

@@ -122,6 +122,14 @@ export class Output {
     return undefined;
   }
 
+  /** Works like `ask`, but the terminal does not show the answer, and spaces around it are kept. */
+  async askSecret(question: string): Promise<string | undefined> {
+    const { readHiddenLine } = await import('../keys/hidden-line.js');
+    const line = await readHiddenLine(() => this.errors.write(render(question)));
+    this.note('');
+    return line;
+  }
+
   warning(text: string): void {
     writeLines(this.errors, [`${this.#errorColours.yellow('warning:')} ${text}`]);
   }

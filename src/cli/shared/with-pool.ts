@@ -10,6 +10,7 @@ import { poolPaths, type Folders } from '../../daemon/config/folders.js';
 import { launchDaemon, type Launched } from '../../daemon/client/launch.js';
 import { readDefinition, type PoolDefinition } from '../../daemon/config/pool-definition.js';
 import { refuseMountedPool, refuseOpenPool } from '../../daemon/client/pool-status.js';
+import { unlockPool } from '../keys/unlock-pool.js';
 import type { Context } from './context.js';
 
 /** How long to wait for a daemon that stays up for another command. It exits soon if that command only asked for its status. */
@@ -89,11 +90,12 @@ export async function withPool<T>(
  * @throws OperatingError EBUSY if the pool stays busy
  */
 async function joinOrLaunch(
-  { folders, output }: Context,
+  context: Context,
   definition: PoolDefinition,
   verb: string,
   { quiet = false, showsProgress = true }: WithPoolOptions,
 ): Promise<Joined | Launched> {
+  const { folders, output } = context;
   const progress = (text: string): void => {
     if (showsProgress) output.note(text);
   };
@@ -104,6 +106,8 @@ async function joinOrLaunch(
       const joined = await join(folders, definition, quiet);
       if (joined !== undefined) return joined;
       await refuseMountedPool(folders, definition);
+      // A person may take long to type, so this comes before the lock.
+      const keys = await unlockPool(context, definition);
       // Loaded on demand, because a command that finds a daemon does not need it.
       const { withOpeningLock } = await import('../../daemon/client/opening-lock.js');
       const opened = await withOpeningLock(folders, definition.name, async () => {
@@ -111,7 +115,7 @@ async function joinOrLaunch(
         if (justOpened !== undefined) return justOpened;
         // After a refusal, check the locks first: a new daemon would only be refused again.
         if (endMs < Infinity) await refuseOpenPool(definition);
-        return launchDaemon({ ...launch, progress });
+        return launchDaemon({ ...launch, keys, progress });
       });
       if (opened !== undefined) return opened;
       if (systemClock.monotonicMs() < noteAtMs) continue;

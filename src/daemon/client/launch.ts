@@ -3,10 +3,13 @@
  * an error over Node's IPC channel. If the pool is opened only for the command, the channel stays open, so that each side notices when the
  * other exits. For a mount or `ostraka serve` in the foreground, the keeper process provides that link.
  */
-import { spawn, type ChildProcess } from 'node:child_process';
+import { spawn, type ChildProcess, type StdioOptions } from 'node:child_process';
+import { closeSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import * as v from 'valibot';
+import { systemClock } from '../../base/async/clock.js';
+import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { DEBIAN_DAEMON, isDebianPackage } from '../../base/debian-layout.js';
 import { OperatingError, asOperatingError, errnoName } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
@@ -14,7 +17,9 @@ import { nativeIo } from '../../base/native/native-io.js';
 import { packageRoot } from '../../base/package-root.js';
 import { errorFrom, errorSchema } from '../control/control-protocol.js';
 import { ensureFolder, poolPaths, type Folders } from '../config/folders.js';
-import { environmentWords, takeoverOf } from '../process/takeover.js';
+import { createKeyDescriptor, KEY_DESCRIPTOR, KEY_NAME } from '../process/key-descriptor.js';
+import { serviceManagerOf } from '../process/service-manager.js';
+import { environmentWords, takeoverOf, storedDescriptor } from '../process/takeover.js';
 
 /**
  * V8's heap settings:
@@ -73,6 +78,8 @@ export interface LaunchOptions {
   readonly work?: string;
   /** As given by `-o`. */
   readonly mountOptions: string;
+  /** The keys of an encrypted pool. */
+  readonly keys?: PoolKeys | undefined;
   readonly foreground: boolean;
   /** Whether the daemon logs to its file instead of this process's standard error. By default it does unless it is in the foreground. */
   readonly logsToFile?: boolean;
@@ -108,7 +115,7 @@ function endOf(child: ChildProcess): Promise<number | NodeJS.Signals> {
 /** A service manager that started this command watches the command, so the daemon must not send it notifications. */
 function daemonEnvironment(): NodeJS.ProcessEnv {
   const env = { ...process.env, ...DAEMON_ENVIRONMENT };
-  for (const name of ['NOTIFY_SOCKET', 'WATCHDOG_USEC', 'WATCHDOG_PID']) Reflect.deleteProperty(env, name);
+  for (const name of ['NOTIFY_SOCKET', 'WATCHDOG_USEC', 'WATCHDOG_PID', KEY_DESCRIPTOR]) Reflect.deleteProperty(env, name);
   return env;
 }
 
@@ -139,17 +146,23 @@ function daemonArguments(options: Pick<LaunchOptions, 'pool' | 'mountpoint' | 'm
  * kept. Returns only on failure, with the error.
  */
 export async function becomeDaemon(
-  options: Pick<LaunchOptions, 'folders' | 'pool' | 'mountOptions' | 'mountpoint' | 'work'>,
+  options: Pick<LaunchOptions, 'folders' | 'pool' | 'mountOptions' | 'mountpoint' | 'work' | 'keys'>,
 ): Promise<OperatingError> {
   await ensureFolder(options.folders.state, false);
   const io = nativeIo();
   // This setting survives execve(2). See `launchDaemon` for its purpose.
   io.setIoFlusher();
   process.chdir('/');
-  const environment = environmentWords({ ...process.env, ...DAEMON_ENVIRONMENT });
+  const key = options.keys && createKeyDescriptor(options.keys);
+  // The service manager keeps the key for the next start, because the key file may be gone by then. A second copy would take the
+  // connection's place in its store.
+  if (key !== undefined && storedDescriptor(process.env, process.pid, KEY_NAME) === undefined)
+    await serviceManagerOf(process.env, process.pid)?.keep(systemClock, KEY_NAME, key);
+  const passed = key === undefined ? {} : { [KEY_DESCRIPTOR]: String(key) };
+  const environment = environmentWords({ ...process.env, ...DAEMON_ENVIRONMENT, ...passed });
   // Pass on the connection that the service manager kept from the last daemon.
   const kept = takeoverOf(process.env, process.pid)?.connection ?? -1;
-  const status = io.become(process.execPath, [...daemonCommand(), ...daemonArguments(options)], environment, kept);
+  const status = io.become(process.execPath, [...daemonCommand(), ...daemonArguments(options)], environment, kept, key ?? -1);
   return new OperatingError(errnoName(-status), 'the daemon could not be executed', { path: process.execPath });
 }
 
@@ -167,13 +180,17 @@ export async function launchDaemon(options: LaunchOptions): Promise<Launched> {
   nativeIo().setIoFlusher();
   const lasting = mountpoint !== undefined || options.work === SERVE;
   const [program = '', ...words] = [...(lasting ? keeperCommand() : daemonCommand()), ...daemonArguments(options)];
+  const key = options.keys && createKeyDescriptor(options.keys);
+  const stdio: StdioOptions = ['ignore', log?.fd ?? 'inherit', log?.fd ?? 'inherit', 'ipc'];
+  const passed = key === undefined ? {} : { [KEY_DESCRIPTOR]: String(stdio.push(key) - 1) };
   const child = spawn(program, words, {
     // In its own session the daemon does not receive Ctrl-C. The command does, and asks the daemon to stop.
     detached: true,
-    stdio: ['ignore', log?.fd ?? 'inherit', log?.fd ?? 'inherit', 'ipc'],
+    stdio,
     cwd: '/',
-    env: { ...daemonEnvironment(), ...(foreground && { OSTRAKA_FOREGROUND: '1' }) },
+    env: { ...daemonEnvironment(), ...passed, ...(foreground && { OSTRAKA_FOREGROUND: '1' }) },
   });
+  if (key !== undefined) closeSync(key);
   const ended = endOf(child);
   const ready = await new Promise<Extract<LaunchMessage, { ready: unknown }>['ready']>((resolve, reject) => {
     child.on('error', (error) => {

@@ -18,9 +18,12 @@ export interface MountOptions {
   readonly devices: boolean;
   /** The FUSE binding, which carries requests between the kernel and the daemon. */
   readonly binding: Binding;
+  /** The key file of an encrypted pool. The command reads it, not the daemon. */
+  readonly keyFile?: string;
 }
 
 const BINDING = 'binding=';
+const KEY_FILE = /^key[-_]?file=(?:"(.+)"|(.+))$/s;
 
 const EFFECTIVE = /^(ro|rw|nonempty|salvage|(no)?(allow_other|exec|atime|suid|dev)|users?|owner|group)$/;
 /** Options that ask for what is always so. */
@@ -45,7 +48,8 @@ const REFUSED: readonly (readonly [RegExp, string])[] = [
   [/^([ug]id|[udf]mask|mode)=/, 'A pool stores owners and permissions. Change them with chown and chmod.'],
 ];
 
-export const mountOptionNames = 'ro, rw, allow_other, noallow_other, nonempty, noexec, noatime, suid, dev, salvage, binding=NAME';
+export const mountOptionNames =
+  'ro, rw, allow_other, noallow_other, nonempty, noexec, noatime, suid, dev, salvage, binding=NAME, key-file=FILE';
 
 /** Splits lists into single options. As in fstab(5), a comma between double quotes belongs to the value. */
 export function splitMountOptions(lists: readonly string[]): string[] {
@@ -55,7 +59,7 @@ export function splitMountOptions(lists: readonly string[]): string[] {
 /** Returns whether an option is supported, or accepted and ignored. */
 export function isKnownMountOption(name: string): boolean {
   if (BINDINGS.some((binding) => name === `${BINDING}${binding}`)) return true;
-  return [EFFECTIVE, ALWAYS_SO, FOR_OTHERS, ...WITHOUT_EFFECT.map(([pattern]) => pattern)].some((pattern) => pattern.test(name));
+  return [EFFECTIVE, KEY_FILE, ALWAYS_SO, FOR_OTHERS, ...WITHOUT_EFFECT.map(([pattern]) => pattern)].some((pattern) => pattern.test(name));
 }
 
 function refuseUnknown(name: string): never {
@@ -81,7 +85,9 @@ export function parseMountOptions(lists: readonly string[]): MountOptions {
   /** Of two opposite options, the later one wins. */
   const either = (yes: string, no: string): boolean | undefined =>
     names.includes(yes) || names.includes(no) ? names.lastIndexOf(yes) > names.lastIndexOf(no) : undefined;
+  const keyFile = KEY_FILE.exec(names.findLast((name) => KEY_FILE.test(name)) ?? '');
   return {
+    ...(keyFile !== null && { keyFile: keyFile[1] ?? keyFile[2] ?? '' }),
     readOnly: names.includes('salvage') || (either('ro', 'rw') ?? false),
     salvage: names.includes('salvage'),
     allowOther: either('allow_other', 'noallow_other'),

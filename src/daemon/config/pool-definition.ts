@@ -40,6 +40,8 @@ const definitionSchema = v.strictObject({
   lastMountpoint: v.nullable(path),
   /** Present while S3 is enabled. */
   s3: v.optional(s3SettingsSchema),
+  /** Present if the pool is encrypted. Commands use `keyFile` if they are given no other key. */
+  encryption: v.optional(v.strictObject({ keyFile: v.optional(path) })),
 });
 
 export type PoolDefinition = v.InferOutput<typeof definitionSchema>;

@@ -4,6 +4,11 @@
  */
 import { lstat, mkdir, rm, rmdir, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
+import { must } from '../../base/assert.js';
+import { systemRandom } from '../../base/async/clock.js';
+import type { KeySlot } from '../../base/crypto/key-slot-format.js';
+import { createSlot, type NewSlot } from '../../base/crypto/key-slots.js';
+import { KEY_BYTES, PoolKeys } from '../../base/crypto/pool-keys.js';
 import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { newUuid } from '../../base/data/ids.js';
 import { POOL_DISKS_MAX } from '../../base/limits.js';
@@ -35,11 +40,22 @@ export interface CreateOptions {
   readonly witnesses: readonly string[];
   /** DIR=LABEL */
   readonly zones: readonly string[];
+  /** Makes the pool encrypted. */
+  readonly encryption?: NewEncryption | undefined;
+}
+
+export interface NewEncryption {
+  /** Returns the keys that are to unlock the pool. It is called once the directories have been checked, with all of them. */
+  readonly secrets: (directories: readonly string[]) => Promise<readonly Omit<NewSlot, 'number'>[]>;
+  /** The key file that the definition is to name. */
+  readonly keyFile?: string | undefined;
 }
 
 export interface Created {
   readonly definition: PoolDefinition;
   readonly membership: Membership;
+  /** The keys of an encrypted pool. */
+  readonly keys: PoolKeys | undefined;
   /** Risks in the pool's layout. */
   readonly warnings: readonly string[];
   /** What was done automatically, such as creating a witness. */
@@ -48,7 +64,7 @@ export interface Created {
 
 /** @throws OperatingError with the directory at fault; no pool was created then */
 export async function createPool(options: CreateOptions): Promise<Created> {
-  const { folders, name } = options;
+  const { folders, name, encryption } = options;
   checkPoolName(name);
   if ((await findDefinition(folders, name)) !== undefined) throw nameTaken(name);
   if (options.disks.length + options.witnesses.length > POOL_DISKS_MAX)
@@ -63,7 +79,8 @@ export async function createPool(options: CreateOptions): Promise<Created> {
   const code = options.code ?? defaultCode(disks.length);
   checkCode(code, zoneOf);
   const plan = planVoters(code, zoneOf, options.witnesses.length);
-  const environment = creationEnvironment(() => undefined);
+  const keys = encryption && new PoolKeys(systemRandom.bytes(KEY_BYTES));
+  const environment = creationEnvironment(() => undefined, keys);
   const removed = await removeUnfinished(environment, candidates);
   for (const { directory } of candidates) await withDirectory(environment.opener, directory, checkUnused);
   const own = poolPaths(folders, name).witness;
@@ -77,12 +94,17 @@ export async function createPool(options: CreateOptions): Promise<Created> {
     members: membership.members.map(({ number, id, role, directory }) => ({ number, id, role, directory })),
     settings: {},
     lastMountpoint: null,
+    ...(encryption !== undefined && { encryption: { keyFile: encryption.keyFile } }),
   };
-  await write(environment, membership, definition, folders, plan.ownWitness ? own : undefined);
+  const secrets = (await encryption?.secrets(membership.members.map(({ directory }) => directory))) ?? [];
+  const slots: KeySlot[] = [];
+  for (const secret of secrets)
+    slots.push(await createSlot(environment, must(keys, 'it is encrypted'), membership.poolId, { ...secret, number: slots.length + 1 }));
+  await write(environment, membership, slots, definition, folders, plan.ownWitness ? own : undefined);
   const { warnings, notes } = remarks(code, plan, disks, options.witnesses.length, own);
   warnings.push(...(await sharedDeviceWarnings(disks.map((disk) => ({ ...disk, zone: zones.get(disk.directory) })))));
   if (removed.length > 0) notes.unshift(`Removed the remains of an interrupted "ostraka init" from ${removed.join(', ')}.`);
-  return { definition, membership, warnings, notes };
+  return { definition, membership, keys, warnings, notes };
 }
 
 /** The files that creating a pool puts on a disk, in a safe order for removal. */
@@ -169,6 +191,7 @@ function formMembership(
 async function write(
   environment: CreationEnvironment,
   membership: Membership,
+  slots: KeySlot[],
   definition: PoolDefinition,
   folders: Folders,
   ownWitness: string | undefined,
@@ -185,10 +208,11 @@ async function write(
       });
       undo.push(() => rm(ownWitness, { recursive: true }));
     }
-    await initialisePool(environment, membership, () => {
+    const onOurs = (): void => {
       for (const { directory } of membership.members)
         for (const name of [...MADE_FILES].reverse()) undo.push(() => rm(join(directory, name), { recursive: true, force: true }));
-    });
+    };
+    await initialisePool(environment, membership, onOurs, slots);
     await addDefinition(folders, definition);
   } catch (error) {
     // If the definition could not be removed again, its disks must stay too.

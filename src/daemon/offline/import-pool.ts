@@ -7,18 +7,24 @@ import { formatCode } from '../../base/values/code.js';
 import { withDirectory } from '../../disk/identity/disk-opener.js';
 import { findPools } from '../../disk/identity/find-pools.js';
 import type { Member, Membership } from '../../disk/identity/membership.js';
+import { isEncrypted, type Superblock } from '../../disk/identity/superblock.js';
 import { nativeOpener } from '../../disk/open-disk-set.js';
 import { isMarked } from '../../disk/identity/unfinished.js';
 import type { Folders } from '../config/folders.js';
 import { addDefinition, changeDefinition, findDefinition, type PoolDefinition } from '../config/pool-definition.js';
 import { findForeignDisks } from '../pool/pool-disks.js';
 import { refuseMountedPool } from '../client/pool-status.js';
+import { notEncrypted } from '../pool/key-check.js';
 
 export interface ImportOptions {
   readonly folders: Folders;
   readonly directories: readonly string[];
   /** The pool's name on this machine. If undefined, the name stored on its disks is used. */
   readonly name: string | undefined;
+  /** Called before the definition is written, to verify the operator's key. */
+  readonly verifyKey?: (definition: PoolDefinition, superblocks: readonly Superblock[]) => Promise<void>;
+  /** The key file that the definition of an encrypted pool is to name. */
+  readonly keyFile?: string | undefined;
 }
 
 export interface Imported {
@@ -31,7 +37,8 @@ export interface Imported {
  * @throws OperatingError ENOENT or EBADMSG if a directory is not a disk; EINVAL if the disks belong to several pools; EIO if there are too
  * few; EEXIST if another pool has the name; EBUSY if the pool is mounted; ESTALE if a disk is from another history of the pool
  */
-export async function importPool({ folders, directories, name: chosen }: ImportOptions): Promise<Imported> {
+export async function importPool(options: ImportOptions): Promise<Imported> {
+  const { folders, directories, name: chosen } = options;
   const wanted = [...new Set(directories.map((directory) => resolve(directory)))];
   const { pools, failures } = await findPools(nativeOpener(systemClock), wanted);
   for (const { membership } of pools) await refuseForeignDisks(membership, wanted);
@@ -45,7 +52,8 @@ export async function importPool({ folders, directories, name: chosen }: ImportO
         hint: 'Import one pool at a time.',
       },
     );
-  const { membership, missing } = pool;
+  const { membership, missing, superblocks } = pool;
+  const encrypted = superblocks.some(isEncrypted);
   checkEnough(membership, missing);
   await checkFinished(membership, [...pool.found.values()]);
   const name = chosen ?? membership.poolName;
@@ -54,6 +62,7 @@ export async function importPool({ folders, directories, name: chosen }: ImportO
       throw new OperatingError('EEXIST', `another pool is already named "${name}"`, {
         hint: 'Import this pool under another name with --name NAME.',
       });
+    if (known?.encryption !== undefined && !encrypted) throw notEncrypted(known);
     return {
       version: 1,
       name,
@@ -68,15 +77,15 @@ export async function importPool({ folders, directories, name: chosen }: ImportO
       ...(known?.synced !== undefined && { synced: known.synced }),
       lastMountpoint: known?.lastMountpoint ?? null,
       ...(known?.s3 !== undefined && { s3: known.s3 }),
+      ...(encrypted && { encryption: { keyFile: options.keyFile ?? known?.encryption?.keyFile } }),
     };
   };
   const existing = await findDefinition(folders, name);
   let definition = define(existing);
+  if (existing !== undefined) await refuseMountedPool(folders, existing);
+  await options.verifyKey?.(definition, superblocks);
   if (existing === undefined) await addDefinition(folders, definition);
-  else {
-    await refuseMountedPool(folders, existing);
-    definition = await changeDefinition(folders, name, define);
-  }
+  else definition = await changeDefinition(folders, name, define);
   return { definition, missing: missing.map(({ directory }) => directory) };
 }
 

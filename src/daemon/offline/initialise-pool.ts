@@ -3,6 +3,8 @@
  * of an unfinished pool. `createPool` and the simulation use it.
  */
 import { must } from '../../base/assert.js';
+import type { KeySlot } from '../../base/crypto/key-slot-format.js';
+import { signSlots } from '../../base/crypto/key-slots.js';
 import { OperatingError } from '../../base/errors.js';
 import { initialiseDisks } from '../../disk/identity/initialise-disks.js';
 import type { Membership } from '../../disk/identity/membership.js';
@@ -14,12 +16,19 @@ import type { CreationEnvironment } from '../pool/environment.js';
 /**
  * @param onOurs is called once the superblocks are written. From then on the caller must clean up after a failure; before that,
  * `initialiseDisks` does.
+ * @param slots the key slots, numbered from 1, if the environment has keys
  * @throws OperatingError as `initialiseDisks` and `initialiseVoters` do
  */
-export async function initialisePool(environment: CreationEnvironment, membership: Membership, onOurs: () => void): Promise<void> {
-  const { clock, opener } = environment;
+export async function initialisePool(
+  environment: CreationEnvironment,
+  membership: Membership,
+  onOurs: () => void,
+  slots: KeySlot[] = [],
+): Promise<void> {
+  const { clock, opener, keys } = environment;
   const created = new Date(clock.now().seconds * 1000).toISOString();
-  await initialiseDisks({ opener, membership, settings: {}, created });
+  const keySlots = keys && signSlots(keys, membership.poolId, { epoch: 0, version: 1, lastNumber: slots.length, slots });
+  await initialiseDisks({ opener, membership, settings: {}, created, keySlots });
   onOurs();
   await makeVoters(environment, membership);
   await clearMarks(opener, membership);

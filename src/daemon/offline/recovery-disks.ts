@@ -16,7 +16,7 @@ import { highestEpochOn, initialiseVoters, setVoterAside } from '../../quorum/op
 import { listSegments } from '../../storage/operations/segment-list.js';
 import type { PoolEnvironment } from '../pool/environment.js';
 import type { PoolDefinition } from '../config/pool-definition.js';
-import { findMembership, openPoolDisks } from '../pool/pool-disks.js';
+import { findOwnPool, openPoolDisks } from '../pool/pool-disks.js';
 import { nextVoterStep } from '../members/voter-placement.js';
 
 /** The number of epochs by which missing disks may be ahead of the available ones. A pool has 256 times as many epochs in all. */
@@ -43,7 +43,7 @@ export class RecoveryDisks {
    */
   async membership(): Promise<Membership> {
     const lineage = new Lineage();
-    const membership = await findMembership(this.#environment.opener, this.#options.definition, lineage);
+    const { membership } = await findOwnPool(this.#environment.opener, this.#options.definition, lineage);
     if (lineage.conflict !== undefined) throw new OperatingError('EINVAL', `the pool cannot be recovered yet: ${lineage.conflict}`);
     return membership;
   }

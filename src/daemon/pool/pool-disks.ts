@@ -6,12 +6,13 @@ import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
 import type { DiskOpener } from '../../disk/identity/disk-opener.js';
 import type { DiskSet } from '../../disk/disk-set.js';
-import { findPools } from '../../disk/identity/find-pools.js';
+import { findPools, type FoundPool } from '../../disk/identity/find-pools.js';
 import type { Membership } from '../../disk/identity/membership.js';
 import { openWatchedDiskSet } from '../../disk/watched-disk-set.js';
 import { Lineage } from '../../quorum/lineage/lineage.js';
 import type { CreationEnvironment } from './environment.js';
 import type { PoolDefinition } from '../config/pool-definition.js';
+import { checkKeys } from './key-check.js';
 
 export interface PoolDisks {
   readonly diskSet: DiskSet;
@@ -36,11 +37,15 @@ export async function findForeignDisks(
 }
 
 /**
- * Returns the newest membership on the disks of the pool's own history. Members are searched for in the definition's directories, because
- * the directory that a superblock records may hold the disk from which this one was copied.
+ * Returns the superblocks of the pool's own history, and their newest membership. Members are searched for in the definition's directories,
+ * because the directory that a superblock records may hold the disk from which this one was copied.
  * @throws OperatingError ENXIO if no disk is found; ENOTSUP if a disk needs a newer release
  */
-export async function findMembership(opener: DiskOpener, definition: PoolDefinition, lineage = new Lineage()): Promise<Membership> {
+export async function findOwnPool(
+  opener: DiskOpener,
+  definition: PoolDefinition,
+  lineage = new Lineage(),
+): Promise<Pick<FoundPool, 'membership' | 'superblocks'>> {
   const directories = definition.members.map(({ directory }) => directory);
   const foreign = await findForeignDisks(opener, definition.poolId, directories, lineage);
   const own = directories.filter((directory) => !foreign.has(directory));
@@ -49,12 +54,12 @@ export async function findMembership(opener: DiskOpener, definition: PoolDefinit
   for (const { error } of failures) if (error.code === 'ENOTSUP') throw error;
   const found = pools.find(({ membership }) => membership.poolId === definition.poolId);
   if (found !== undefined) {
-    const { membership } = found;
+    const { membership, superblocks } = found;
     const members = membership.members.map((member) => {
       const known = found.found.has(member.number) ? undefined : definition.members.find(({ id }) => id === member.id);
       return { ...member, directory: known?.directory ?? member.directory };
     });
-    return { ...membership, members };
+    return { membership: { ...membership, members }, superblocks };
   }
   throw new OperatingError(
     'ENXIO',
@@ -69,10 +74,10 @@ export async function findMembership(opener: DiskOpener, definition: PoolDefinit
 /**
  * Locks the pool's disks and watches them until the disk set is closed.
  * @param wanted a membership to put in force, for a recovery; by default the one on the disks
- * @throws OperatingError as `findMembership`; EBUSY if another process owns a disk.
+ * @throws OperatingError as `findOwnPool` and `checkKeys`; EBUSY if another process owns a disk.
  */
 export async function openPoolDisks(
-  { opener, clock, random }: Pick<CreationEnvironment, 'opener' | 'clock' | 'random'>,
+  { opener, clock, random, keys }: Pick<CreationEnvironment, 'opener' | 'clock' | 'random' | 'keys'>,
   definition: PoolDefinition,
   log: Log,
   wanted?: Membership,
@@ -80,7 +85,8 @@ export async function openPoolDisks(
   const lineage = new Lineage();
   const searchDirectories = definition.members.map(({ directory }) => directory);
   for (let tries = 0; ; tries++) {
-    const found = await findMembership(opener, definition, lineage);
+    const { membership: found, superblocks } = await findOwnPool(opener, definition, lineage);
+    checkKeys(definition, superblocks, keys);
     const diskSet = await openWatchedDiskSet({ opener, clock, membership: wanted ?? found, searchDirectories, gate: lineage, log });
     // Disks that could not be read at first may have outvoted one that is open by now. If that keeps happening, the pool opens read-only.
     if (!lineage.admittedForeign || tries >= MEMBERSHIP_TRIES_MAX) {

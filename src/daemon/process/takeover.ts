@@ -9,6 +9,7 @@
 import { Buffer } from 'node:buffer';
 import { closeSync } from 'node:fs';
 import { readFile, rm, writeFile } from 'node:fs/promises';
+import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { errnoName, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { nativeIo } from '../../base/native/native-io.js';
 import { MOUNT_STATE_BYTES, MOUNT_STATE_BYTES_MIN, MountState, WRITTEN_BYTES } from '../../frontend/fuse/session/mount-state.js';
@@ -17,6 +18,7 @@ import { decodeInode, encodeInode, type InodeRow } from '../../index/schema/inod
 import type { LogPoint } from '../../quorum/api/state-machine.js';
 import type { Folders, PoolIdentity } from '../config/folders.js';
 import { adoptSharedPath, sharedPath } from '../config/shared-files.js';
+import { createKeyDescriptor, KEY_DESCRIPTOR } from './key-descriptor.js';
 
 /** The environment variable that passes the connection's descriptor across execve(2). */
 const CONNECTION = 'OSTRAKA_CONNECTION';
@@ -53,9 +55,15 @@ export interface RecoveredState {
 /** Returns the mount that this process must take over, or undefined if there is none. */
 export function takeoverOf(env: NodeJS.ProcessEnv, pid: number): Takeover | undefined {
   if (env[CONNECTION] !== undefined) return { connection: Number(env[CONNECTION]), planned: true, stop: (env[STOP] ?? '') !== '' };
+  const connection = storedDescriptor(env, pid, CONNECTION_NAME);
+  return connection === undefined ? undefined : { connection, planned: false, stop: false };
+}
+
+/** Returns the descriptor that systemd or the keeper has passed to this process under a name. */
+export function storedDescriptor(env: NodeJS.ProcessEnv, pid: number, name: string): number | undefined {
   if (env.LISTEN_PID !== String(pid)) return undefined;
-  const place = (env.LISTEN_FDNAMES ?? '').split(':').indexOf(CONNECTION_NAME);
-  return place < 0 ? undefined : { connection: LISTEN_FDS_START + place, planned: false, stop: false };
+  const place = (env.LISTEN_FDNAMES ?? '').split(':').indexOf(name);
+  return place < 0 ? undefined : LISTEN_FDS_START + place;
 }
 
 /** Converts an environment to the form that execve(2) takes. */
@@ -69,17 +77,19 @@ export function environmentWords(env: NodeJS.ProcessEnv): string[] {
  * @param command program, options and main module
  */
 export function execNextDaemon(
-  next: { readonly connection: number | undefined; readonly stop: boolean },
+  next: { readonly connection: number | undefined; readonly stop: boolean; readonly keys?: PoolKeys | undefined },
   command: readonly string[],
 ): OperatingError {
-  const { connection, stop } = next;
+  const { connection, stop, keys } = next;
   process.chdir('/');
   const [program = ''] = command;
   const words = [...command, ...process.argv.slice(2)];
   const passed = connection === undefined ? {} : { [CONNECTION]: String(connection), [STOP]: stop ? '1' : '' };
   // The priority survives execve(2). Reset it, because the next daemon raises its main thread above its other threads again.
   nativeIo().stayBehind();
-  const status = nativeIo().become(program, words, environmentWords({ ...process.env, ...passed }), connection ?? -1);
+  const key = keys && createKeyDescriptor(keys);
+  const environment = environmentWords({ ...process.env, ...passed, ...(key !== undefined && { [KEY_DESCRIPTOR]: String(key) }) });
+  const status = nativeIo().become(program, words, environment, connection ?? -1, key ?? -1);
   // Close the connection now. A hung thread may keep this process from exiting, and programs on the mount must not wait for it.
   if (connection !== undefined) closeSync(connection);
   return new OperatingError(errnoName(-status), 'the next daemon could not be executed, so the mount ends', { path: program });

@@ -8,13 +8,15 @@ import { compareMemberships, type Member, type Membership } from './membership.j
 import { readSuperblock } from './superblock-file.js';
 import type { PoolSettings, Superblock } from './superblock.js';
 
-interface FoundPool {
+export interface FoundPool {
   /** The newest membership on any of the disks, updated with the directories in which members were found. */
   readonly membership: Membership;
   readonly settings: PoolSettings;
   /** Where members were found. */
   readonly found: ReadonlyMap<DiskNumber, string>;
   readonly missing: readonly Member[];
+  /** The superblocks of all its directories, including duplicates and former members. */
+  readonly superblocks: readonly Superblock[];
 }
 
 export interface FoundPools {
@@ -50,7 +52,8 @@ export async function findPools(opener: DiskOpener, directories: readonly string
       else failures.push({ directory, error: new OperatingError('ESTALE', `${directory} ${problem}`, { disk: directory }) });
     }
     const members = membership.members.map((member) => ({ ...member, directory: found.get(member.number) ?? member.directory }));
-    pools.push({ membership: { ...membership, members }, settings, found, missing: members.filter((member) => !found.has(member.number)) });
+    const missing = members.filter((member) => !found.has(member.number));
+    pools.push({ membership: { ...membership, members }, settings, found, missing, superblocks: disks.map((disk) => disk.superblock) });
   }
   return { pools, failures };
 }

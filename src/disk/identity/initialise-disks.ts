@@ -3,8 +3,10 @@
  * disk's first superblock. Only `init` and the disk set's `changeMembership` call it.
  */
 import { isAbsolute } from 'node:path';
+import type { KeySlotList } from '../../base/crypto/key-slot-format.js';
 import { crashOnBug, OperatingError } from '../../base/errors.js';
 import type { DiskOpener, OpenDirectory } from './disk-opener.js';
+import { ENCRYPTION_FEATURE } from './features.js';
 import type { Membership } from './membership.js';
 import { UNFINISHED_FILE, UNFINISHED_MARK, checkUnused, createSuperblock, holdsOnlySuperblock, readSuperblock } from './superblock-file.js';
 import { markUnfinished } from './unfinished.js';
@@ -17,6 +19,8 @@ export interface InitialiseOptions {
   readonly settings: PoolSettings;
   /** ISO 8601, UTC. */
   readonly created: string;
+  /** Given for an encrypted pool. */
+  readonly keySlots?: KeySlotList | undefined;
 }
 
 /**
@@ -25,7 +29,8 @@ export interface InitialiseOptions {
  * @throws OperatingError ENOENT, ENOTDIR or EACCES if a directory cannot be opened; EEXIST if it is already a disk; ENOTEMPTY; EBUSY if it
  *   is locked or given twice; EINVAL if a path is not absolute; or the error of a failed write.
  */
-export async function initialiseDisks({ opener, membership, settings, created }: InitialiseOptions): Promise<void> {
+export async function initialiseDisks({ opener, membership, settings, created, keySlots }: InitialiseOptions): Promise<void> {
+  const encryption = keySlots && { features: [ENCRYPTION_FEATURE], keySlots };
   const opened: OpenDirectory[] = [];
   const written: OpenDirectory[] = [];
   try {
@@ -42,7 +47,7 @@ export async function initialiseDisks({ opener, membership, settings, created }:
       if (!directory) continue;
       written.push(directory);
       await markUnfinished(directory);
-      await createSuperblock(directory, { diskId: id, diskNumber: number, created, settings, membership });
+      await createSuperblock(directory, { diskId: id, diskNumber: number, created, settings, membership, ...encryption });
     }
   } catch (error) {
     for (const directory of written) await removeSuperblock(directory);

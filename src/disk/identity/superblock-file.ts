@@ -6,9 +6,10 @@
  * A directory without the file is an absent disk (ENOENT). It is never initialised automatically.
  */
 import { assert } from '../../base/assert.js';
+import type { KeySlotList } from '../../base/crypto/key-slot-format.js';
 import { allSettled, ignoreFailure, OperatingError } from '../../base/errors.js';
 import type { Disk, DiskFile } from '../device/disk.js';
-import { checkFeatures } from './features.js';
+import { checkFeatures, ENCRYPTION_FEATURE } from './features.js';
 import { damageOf, withFile, type Inspection } from '../device/media.js';
 import { isNewer, type Membership } from './membership.js';
 import { RESERVE_FILE } from '../device/reserve-file.js';
@@ -186,6 +187,15 @@ export async function addFeatures(directory: SuperblockDirectory, features: read
   await changeSuperblock(directory, (superblock) => ({
     ...superblock,
     features: [...new Set([...(superblock.features ?? []), ...features])].sort(),
+  }));
+}
+
+/** Replaces the key slots of an encrypted pool's disk, durably. The caller holds the disk's lock. */
+export async function writeKeySlots(directory: SuperblockDirectory, keySlots: KeySlotList): Promise<void> {
+  await changeSuperblock(directory, (superblock) => ({
+    ...superblock,
+    features: [...new Set([...(superblock.features ?? []), ENCRYPTION_FEATURE])].sort(),
+    keySlots,
   }));
 }
 

@@ -5,12 +5,14 @@
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import { assert } from '../../base/assert.js';
+import { keySlotListSchema, type KeySlotList } from '../../base/crypto/key-slot-format.js';
 import { ByteReader, ByteWriter } from '../../base/data/bytes.js';
 import { CHECKSUM_BYTES, checksum, sameBytes } from '../../base/native/checksums.js';
 import { crashOnBug, OperatingError } from '../../base/errors.js';
 import { EPOCH_MAX, type DiskNumber, type Uuid } from '../../base/data/ids.js';
 import { BLOB_SHARDS_MAX, KiB, POOL_DISKS_MAX } from '../../base/limits.js';
 import { integer, uuid } from '../../base/data/schemas.js';
+import { ENCRYPTION_FEATURE } from './features.js';
 import type { Membership } from './membership.js';
 
 /** The file's name in a disk's directory. */
@@ -39,6 +41,12 @@ export interface Superblock {
   readonly membership: Membership;
   /** The features that a program must understand to open the pool (features.ts). Omitted if there are none. */
   readonly features?: readonly string[] | undefined;
+  /** The wrapped master key of an encrypted pool. */
+  readonly keySlots?: KeySlotList | undefined;
+}
+
+export function isEncrypted({ features, keySlots }: Superblock): boolean {
+  return keySlots !== undefined || features?.includes(ENCRYPTION_FEATURE) === true;
 }
 
 /** A decoded slot. An `empty` slot was never written. A `newer` slot is intact, but has a later format version. */
@@ -82,6 +90,7 @@ const body = v.object({
   settings: v.record(v.pipe(v.string(), v.maxLength(255)), v.union([v.string(), v.number(), v.boolean()])),
   membership,
   features: v.optional(v.pipe(v.array(text(255)), v.minLength(1))),
+  keySlots: v.optional(keySlotListSchema),
 });
 
 /** Encodes a slot's header and body, without padding. @throws OperatingError E2BIG if paths and zones are too long. */

@@ -1,0 +1,126 @@
+/** Reads keys and passphrases from files, standard input and the terminal. */
+import { Buffer } from 'node:buffer';
+import { createReadStream } from 'node:fs';
+import { realpath, stat } from 'node:fs/promises';
+import { join, resolve, sep } from 'node:path';
+import { Secret } from '../../base/crypto/secret.js';
+import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
+import { MiB } from '../../base/limits.js';
+import { nativeIo } from '../../base/native/native-io.js';
+import { shellWord } from '../../base/printable.js';
+import type { KeyContext } from './key-context.js';
+
+/** The name of a key file that means standard input. */
+export const STANDARD_INPUT = '-';
+/** A longer file was probably named by mistake, and a device such as /dev/urandom has no end. */
+const KEY_FILE_BYTES_MAX = 1 * MiB;
+/** A shorter passphrase gets a warning. */
+const SHORT_PASSPHRASE_BYTES = 12;
+
+/**
+ * Returns the content of a key file, which may be empty. It may also be a pipe.
+ * @throws OperatingError EINVAL if it is too large, or the error of a failed read
+ */
+export async function readSecretFile(file: string): Promise<Secret> {
+  nativeIo().forbidCoreDumps();
+  const path = file === STANDARD_INPUT ? undefined : resolve(file);
+  const pieces: Buffer[] = [];
+  let bytes = 0;
+  try {
+    for await (const piece of (path === undefined ? process.stdin : createReadStream(path)) as AsyncIterable<Buffer>) {
+      pieces.push(piece);
+      if ((bytes += piece.length) > KEY_FILE_BYTES_MAX) break;
+    }
+  } catch (thrown) {
+    const { code, message } = asOperatingError(thrown);
+    if (code === 'ENOENT') throw new OperatingError(code, 'the key file does not exist', { path });
+    if (code === 'EISDIR') throw new OperatingError('EINVAL', 'the key file is a directory', { path });
+    throw new OperatingError(code, `the key file cannot be read: ${message}`, { path });
+  }
+  if (bytes > KEY_FILE_BYTES_MAX) throw new OperatingError('EINVAL', 'the key file is larger than 1 MiB', { path });
+  return new Secret(Buffer.concat(pieces));
+}
+
+/** Whether the key is typed: no file is named, or it is standard input and that is a terminal. */
+export function isTyped({ output }: KeyContext, file: string | undefined): file is undefined {
+  return file === undefined || (file === STANDARD_INPUT && output.interactive);
+}
+
+/** Works like `readSecretFile`, but refuses an empty file, and warns if other users can read it. */
+export async function readKeyFile({ output }: KeyContext, file: string): Promise<Secret> {
+  const secret = await readSecretFile(file);
+  if (file === STANDARD_INPUT && secret.length === 0) throw new OperatingError('EINVAL', 'standard input holds no key');
+  if (secret.length === 0) throw new OperatingError('EINVAL', 'the key file is empty', { path: resolve(file) });
+  const found = file === STANDARD_INPUT ? undefined : await stat(file).catch(ignoreFailure);
+  if (found?.isFile() === true && (found.mode & 0o044) !== 0)
+    output.warning(`other users can read the key file. Protect it: chmod 600 ${shellWord(resolve(file))}`);
+  return secret;
+}
+
+/** @throws OperatingError EACCES if nothing is entered */
+export async function askPassphrase({ output }: KeyContext, question: string): Promise<Secret> {
+  nativeIo().forbidCoreDumps();
+  const secret = new Secret((await output.askSecret(question)) ?? '');
+  if (secret.length === 0) throw new OperatingError('EACCES', 'no passphrase was entered', { hint: 'Nothing was changed.' });
+  return secret;
+}
+
+/** The places of a pool where a key file must not lie. */
+export interface PoolPlaces {
+  /** Those of its disks and witnesses. */
+  readonly directories: readonly string[];
+  readonly mountpoint?: string | null;
+}
+
+/**
+ * Refuses a key file inside the pool or one of its disks' directories, and warns of one on the same file system as a disk.
+ * @throws OperatingError EINVAL
+ */
+export async function checkKeyFilePlace({ output }: KeyContext, file: string, { directories, mountpoint }: PoolPlaces): Promise<void> {
+  const found = file === STANDARD_INPUT ? undefined : await stat(file).catch(ignoreFailure);
+  if (found?.isFile() !== true) return;
+  const path = await realpath(file).catch(orElse(resolve(file)));
+  const isBelow = async (directory: string): Promise<boolean> =>
+    path.startsWith(join(await realpath(directory).catch(orElse(resolve(directory))), sep));
+  const hint = 'Keep the key file on another device.';
+  if (typeof mountpoint === 'string' && (await isBelow(mountpoint)))
+    throw new OperatingError('EINVAL', 'the key file is inside the pool that it would unlock', { path, hint });
+  let sharing: string | undefined;
+  for (const directory of directories) {
+    if (await isBelow(directory))
+      throw new OperatingError('EINVAL', 'the key file is on a disk of the pool, and would be stolen with it', { path, hint });
+    if ((await stat(directory).catch(ignoreFailure))?.dev === found.dev) sharing ??= directory;
+  }
+  if (sharing !== undefined)
+    output.warning(`the key file is on the same file system as ${sharing}, so that device alone reveals the key. ${hint}`);
+}
+
+/**
+ * Reads a new key from `file`, or asks twice for a new passphrase.
+ * @param option the option that names the file, for the error without a terminal
+ */
+export async function readNewSecret(
+  context: KeyContext,
+  file: string | undefined,
+  option: string,
+  places: PoolPlaces,
+): Promise<{ readonly secret: Secret; readonly kind: 'passphrase' | 'key-file' }> {
+  let secret: Secret;
+  if (isTyped(context, file)) secret = await askTwice(context, option);
+  else {
+    secret = await readKeyFile(context, file);
+    await checkKeyFilePlace(context, file, places);
+  }
+  if (secret.length < SHORT_PASSPHRASE_BYTES) context.output.warning('this key is short, so it can be guessed from a stolen disk.');
+  return { secret, kind: file === undefined || file === STANDARD_INPUT ? 'passphrase' : 'key-file' };
+}
+
+async function askTwice(context: KeyContext, option: string): Promise<Secret> {
+  if (!context.output.interactive)
+    throw new OperatingError('EINVAL', 'there is no terminal on which to ask for the new passphrase', {
+      hint: `Give ${option} FILE, or pipe the passphrase to ${option} -`,
+    });
+  const secret = await askPassphrase(context, 'New passphrase: ');
+  if (secret.reveal().equals((await askPassphrase(context, 'Repeat the new passphrase: ')).reveal())) return secret;
+  throw new OperatingError('EINVAL', 'the two passphrases differ', { hint: 'Nothing was changed. Run the command again.' });
+}

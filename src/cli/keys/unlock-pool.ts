@@ -1,0 +1,33 @@
+/** The one place where a command gets the keys with which it opens a pool or starts its daemon. */
+import { join } from 'node:path';
+import type { PoolKeys } from '../../base/crypto/pool-keys.js';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
+import { exists } from '../../daemon/config/folders.js';
+import type { PoolDefinition } from '../../daemon/config/pool-definition.js';
+import { credentialName } from './credential.js';
+import type { KeyContext } from './key-context.js';
+
+async function hasCredential(pool: string): Promise<boolean> {
+  const directory = process.env.CREDENTIALS_DIRECTORY ?? '';
+  return directory !== '' && exists(join(directory, credentialName(pool)));
+}
+
+/**
+ * Returns the keys of an encrypted pool, and undefined for any other. It may ask for a passphrase, but only once in a command. It changes
+ * nothing.
+ * @throws OperatingError EACCES if the key is missing or wrong; EINVAL if a key is given for a pool that is not encrypted
+ */
+export async function unlockPool(context: KeyContext, definition: PoolDefinition): Promise<PoolKeys | undefined> {
+  if (context.unlocked?.poolId === definition.poolId) return context.unlocked.keys;
+  if (definition.encryption === undefined && context.keyFile === undefined && !(await hasCredential(definition.name))) return undefined;
+  // Loaded on demand, because most commands do not need it.
+  return (await import('./find-key.js')).findKey(context, definition);
+}
+
+/** Works like `unlockPool`. A missing or unusable key file gets the exit code of a wrong key, after which the unit does not restart. */
+export async function unlockService(context: KeyContext, definition: PoolDefinition): Promise<PoolKeys | undefined> {
+  return unlockPool(context, definition).catch((thrown: unknown) => {
+    const { code, message, path, hint } = asOperatingError(thrown);
+    throw code === 'ENOENT' || code === 'EINVAL' ? new OperatingError('EACCES', message, { path, hint }) : thrown;
+  });
+}
