@@ -1,0 +1,26 @@
+/** Compression settings, as people read and type them. A setting is a zstd level, or 0 for no compression. */
+import { OperatingError } from '../errors.js';
+import { plainText } from './number.js';
+
+/** zstd's own default. */
+const LEVEL_DEFAULT = 3;
+/** zstd's highest level. */
+export const COMPRESSION_LEVEL_MAX = 22;
+
+export function formatCompression(level: number): string {
+  return level === 0 ? 'off' : `zstd:${level}`;
+}
+
+/** Parses off, none, on, zstd, zstd:9, zstd-9 or zstd9, in any case. @throws OperatingError EINVAL */
+export function parseCompression(text: string): number {
+  const plain = plainText(text).toLowerCase();
+  if (['off', 'none', 'no', 'false', 'disabled', '0'].includes(plain)) return 0;
+  if (['on', 'yes', 'true', 'enabled'].includes(plain)) return LEVEL_DEFAULT;
+  const match = /^(?:zstd|zstandard)(?:(?: ?[:=,] ?|[-_ ])?(\d{1,2}))?$/.exec(plain);
+  const level = Number(match?.[1] ?? LEVEL_DEFAULT);
+  if (match === null || level < 1 || level > COMPRESSION_LEVEL_MAX)
+    throw new OperatingError('EINVAL', `"${text}" is not a valid compression setting`, {
+      hint: `Give off, zstd, or zstd:LEVEL with a level from 1 to ${COMPRESSION_LEVEL_MAX}.`,
+    });
+  return level;
+}
