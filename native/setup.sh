@@ -99,7 +99,8 @@ esac
 
 . native/node-headers.sh
 if ! [ node_modules/.package-lock.json -nt package-lock.json ] ||
-  ! node -e 'new (require("better-sqlite3"))(":memory:").close()' >/dev/null 2>&1; then
+  ! node -e 'for (const name of ["better-sqlite3", "better-sqlite3-multiple-ciphers"]) new (require(name))(":memory:").close()' \
+    >/dev/null 2>&1; then
   say 'installing npm packages (npm ci)'
   # This script does the package's own build below, with its types checked.
   OSTRAKA_SETUP=1 npm ci --include=dev --no-audit --no-fund >&2

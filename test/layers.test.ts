@@ -51,6 +51,7 @@ async function readImports(folder: string): Promise<Map<string, string[]>> {
 /** Packages and Node modules that only some services may use. */
 const owners: Readonly<Record<string, readonly string[]>> = {
   'better-sqlite3': ['index'],
+  'better-sqlite3-multiple-ciphers': ['index'],
   // Only disk/ reads and writes a pool's disks, through native code. The services below use other files: base/ finds the package,
   // index/ keeps the working replica, frontend/ reads the mount table, and daemon/ and cli/ keep the local configuration.
   // packaging/ runs only at build time.

@@ -1,11 +1,12 @@
 /**
  * Encodes and decodes the parts of an index export: the header, chunks of rows in key order, and the trailer. Every part has a checksum,
- * and the trailer's covers the order and number of the chunks, so a truncated, damaged or spliced stream is always detected. These are pure
- * functions. README.md has the layout.
+ * and the trailer's covers the order and number of the chunks, so a truncated, damaged or spliced stream is always detected. In the export of
+ * an encrypted pool every part is also sealed (I13). README.md has the layout.
  */
 import { Buffer } from 'node:buffer';
 import { deflateSync, inflateSync } from 'node:zlib';
 import { assert } from '../base/assert.js';
+import { MESSAGE_OVERHEAD_BYTES, type MessageCipher } from '../base/crypto/message-cipher.js';
 import { ByteReader, ByteWriter, DecodeError } from '../base/data/bytes.js';
 import { crashOnBug } from '../base/errors.js';
 import { checksum, CHECKSUM_BYTES, sameBytes } from '../base/native/checksums.js';
@@ -15,7 +16,9 @@ import { compareKeys } from './kv/keys.js';
 import { EXPORT_CHUNK_BYTES_MAX, INDEX_KEY_BYTES_MAX } from './limits.js';
 
 const MAGIC = Buffer.from('OSTRAIDX', 'latin1');
-const VERSION = 1;
+const PLAIN_VERSION = 1;
+const SEALED_VERSION = 2;
+const NOTHING = Buffer.alloc(0);
 /** The size of the fixed fields that begin the header, each chunk and the trailer. */
 export const PREAMBLE_BYTES = 16;
 const HEADER_BODY_BYTES_MAX = 64 * KiB;
@@ -39,10 +42,46 @@ export interface ExportAbout {
   readonly created: string;
 }
 
-export function encodeHeader(about: ExportAbout): Buffer {
+/** Seals the chunks and the trailer of one export, or unseals them, in their order. Each is bound to the header and to its place. */
+export class PartCipher {
+  readonly #cipher: MessageCipher;
+  readonly #headerSeal: Buffer;
+  #parts = 0;
+
+  /** @param header the encoded header, or its end */
+  constructor(cipher: MessageCipher, header: Buffer) {
+    this.#cipher = cipher;
+    this.#headerSeal = Buffer.from(header.subarray(-CHECKSUM_BYTES - MESSAGE_OVERHEAD_BYTES, -CHECKSUM_BYTES));
+  }
+
+  #nextContext(preamble: Uint8Array): Uint8Array {
+    return new ByteWriter().bytes(this.#headerSeal).u64(this.#parts++).bytes(preamble).view();
+  }
+
+  seal(preamble: Uint8Array, content: Uint8Array): Buffer {
+    return this.#cipher.seal(content, this.#nextContext(preamble));
+  }
+
+  /** @throws DecodeError */
+  unseal(preamble: Uint8Array, sealed: Buffer): Buffer {
+    const content = this.#cipher.unseal(sealed, this.#nextContext(preamble));
+    if (content === undefined) throw new DecodeError('a part of it fails authentication: it was altered, moved or replaced');
+    return content;
+  }
+}
+
+export function encodeHeader(about: ExportAbout, cipher?: MessageCipher): Buffer {
   const { poolId, poolName, code, position, epoch, created } = about;
   const body = Buffer.from(JSON.stringify({ poolId, poolName, code, position, epoch, created }));
-  const writer = new ByteWriter().bytes(MAGIC).u32(VERSION).u32(body.length).bytes(body);
+  const writer = new ByteWriter().bytes(MAGIC);
+  if (cipher === undefined) writer.u32(PLAIN_VERSION).u32(body.length).bytes(body);
+  else {
+    writer
+      .u32(SEALED_VERSION)
+      .u32(body.length + MESSAGE_OVERHEAD_BYTES)
+      .bytes(body);
+    writer.bytes(cipher.seal(NOTHING, writer.view()));
+  }
   return Buffer.concat([writer.view(), checksum(writer.view())]);
 }
 
@@ -54,22 +93,33 @@ export function headerRestBytes(preamble: Buffer): number {
   const reader = new ByteReader(preamble);
   if (!sameBytes(reader.bytes(8), MAGIC)) throw new DecodeError('it is not an index export');
   const version = reader.u32();
-  if (version !== VERSION) throw new DecodeError(`the export has version ${version}, but this program supports version ${VERSION}`);
+  if (version !== PLAIN_VERSION && version !== SEALED_VERSION)
+    throw new DecodeError(`the export has version ${version}, but this program supports versions ${PLAIN_VERSION} and ${SEALED_VERSION}`);
   const bytes = reader.u32();
   if (bytes > HEADER_BODY_BYTES_MAX) throw new DecodeError(`the header is too long (${bytes} bytes)`);
   return bytes + CHECKSUM_BYTES;
 }
 
-/** @throws DecodeError */
-export function decodeHeader(preamble: Buffer, rest: Buffer): ExportAbout {
+/**
+ * @param cipher the export must be sealed with its key. Without it, the export must be plain.
+ * @throws DecodeError
+ */
+export function decodeHeader(preamble: Buffer, rest: Buffer, cipher: MessageCipher | undefined): ExportAbout {
   const body = rest.subarray(0, rest.length - CHECKSUM_BYTES);
   if (!sameBytes(checksum(preamble, body), rest.subarray(body.length))) throw new DecodeError('the header does not match its checksum');
-  const about = JSON.parse(body.toString()) as ExportAbout | null;
+  const sealed = preamble.readUInt32LE(MAGIC.length) === SEALED_VERSION;
+  const text = sealed ? body.subarray(0, -MESSAGE_OVERHEAD_BYTES) : body;
+  const about = JSON.parse(text.toString()) as ExportAbout | null;
   if (about === null) throw new DecodeError('the header is empty');
   const { poolId, poolName, code, position, epoch, created } = about;
-  for (const text of [poolId, poolName, code, created])
-    if (typeof text !== 'string') throw new DecodeError('a header field is missing or invalid');
+  for (const field of [poolId, poolName, code, created])
+    if (typeof field !== 'string') throw new DecodeError('a header field is missing or invalid');
   for (const number of [position, epoch]) if (!Number.isSafeInteger(number)) throw new DecodeError('a header field is missing or invalid');
+  const owner = `the pool "${poolName}" (${poolId})`;
+  if (sealed && cipher === undefined) throw new DecodeError(`it is the encrypted index of ${owner}, and this pool is not encrypted`);
+  if (!sealed && cipher !== undefined) throw new DecodeError(`it is an unencrypted index of ${owner}, and this pool is encrypted`);
+  if (cipher !== undefined && cipher.unseal(body.subarray(text.length), Buffer.concat([preamble, text])) === undefined)
+    throw new DecodeError(`it is the index of ${owner}, and was encrypted with another key or altered`);
   return about;
 }
 
@@ -84,14 +134,14 @@ export interface EncodedChunk {
 }
 
 /** @param rows in ascending key order, and few enough to compress in about a millisecond */
-export function encodeChunk(rows: readonly Row[], compressed = true): EncodedChunk {
+export function encodeChunk(rows: readonly Row[], compressed = true, cipher?: PartCipher): EncodedChunk {
   const writer = new ByteWriter(64 * KiB);
   for (const { key, value } of rows) writer.sized(key).sized(value);
   const raw = writer.view();
   assert(raw.length <= EXPORT_CHUNK_BYTES_MAX, `a chunk of ${raw.length} bytes`);
   const packed = compressed ? deflateSync(raw, { level: COMPRESSION_LEVEL }) : raw;
   const smaller = packed.length < raw.length;
-  const stored = smaller ? packed : raw;
+  const content = smaller ? packed : raw;
   const preamble = new ByteWriter(PREAMBLE_BYTES);
   preamble
     .u8(CHUNK)
@@ -99,14 +149,15 @@ export function encodeChunk(rows: readonly Row[], compressed = true): EncodedChu
     .u16(0)
     .u32(rows.length)
     .u32(raw.length)
-    .u32(stored.length);
+    .u32(content.length);
+  const stored = cipher?.seal(preamble.view(), content) ?? content;
   const sum = checksum(preamble.view(), stored);
   return { bytes: Buffer.concat([preamble.view(), sum, stored]), checksum: sum };
 }
 
-export function encodeTrailer(chunks: number, rows: number, chained: Uint8Array): Buffer {
+export function encodeTrailer(chunks: number, rows: number, chained: Uint8Array, cipher?: PartCipher): Buffer {
   const preamble = new ByteWriter(PREAMBLE_BYTES).u8(TRAILER).u8(0).u16(0).u32(chunks).u64(rows);
-  return Buffer.concat([preamble.view(), checksum(preamble.view(), chained)]);
+  return Buffer.concat([preamble.view(), checksum(preamble.view(), chained), cipher?.seal(preamble.view(), NOTHING) ?? NOTHING]);
 }
 
 export type Preamble =

@@ -6,6 +6,7 @@ import { Buffer } from 'node:buffer';
 import { DecodeError } from '../base/data/bytes.js';
 import { checksum, CHECKSUM_BYTES, sameBytes } from '../base/native/checksums.js';
 import type { Clock } from '../base/async/clock.js';
+import { MESSAGE_OVERHEAD_BYTES, type MessageCipher } from '../base/crypto/message-cipher.js';
 import { OperatingError } from '../base/errors.js';
 import {
   chain,
@@ -16,6 +17,7 @@ import {
   encodeHeader,
   encodeTrailer,
   headerRestBytes,
+  PartCipher,
   PREAMBLE_BYTES,
   type ExportAbout,
 } from './export-format.js';
@@ -31,24 +33,28 @@ const CHUNK_ROWS_MAX = 1024;
 /**
  * Yields the export piece by piece.
  * @param pause called after each chunk with the number of rows so far
+ * @param cipher encrypts the export of an encrypted pool
  */
 export async function* exportRows(
   view: Pick<IndexView, 'scan'>,
   about: ExportAbout,
   pause: (rows: number) => Promise<void>,
+  cipher?: MessageCipher,
 ): AsyncGenerator<Buffer, void, undefined> {
-  yield encodeHeader(about);
+  const header = encodeHeader(about, cipher);
+  const parts = cipher === undefined ? undefined : new PartCipher(cipher, header);
+  yield header;
   let chained: Buffer = Buffer.alloc(CHECKSUM_BYTES);
   let [chunks, count] = [0, 0];
   for await (const rows of chunksOf(view)) {
-    const chunk = encodeChunk(rows);
+    const chunk = encodeChunk(rows, true, parts);
     chained = chain(chained, chunk.checksum);
     chunks++;
     count += rows.length;
     yield chunk.bytes;
     await pause(count);
   }
-  yield encodeTrailer(chunks, count, chained);
+  yield encodeTrailer(chunks, count, chained, parts);
 }
 
 /** Yields all rows in groups that are quick to compress, however large the rows are. */
@@ -107,19 +113,22 @@ export class ExportReader {
     readonly about: ExportAbout,
     private readonly pieces: Pieces,
     private readonly what: string,
+    private readonly parts: PartCipher | undefined,
   ) {}
 
   /**
    * Reads the header.
    * @param what the name of the stream in error messages
-   * @throws OperatingError EBADMSG if the stream is damaged, truncated or not an export; any error of the source
+   * @param cipher that of an encrypted pool, which accepts only exports that were sealed with its key
+   * @throws OperatingError EBADMSG if the stream is damaged, truncated, not an export, or does not fit the key; any error of the source
    */
-  static async open(source: AsyncIterable<Uint8Array>, what: string): Promise<ExportReader> {
+  static async open(source: AsyncIterable<Uint8Array>, what: string, cipher?: MessageCipher): Promise<ExportReader> {
     const pieces = new Pieces(source);
     try {
       const preamble = Buffer.from(await pieces.take(PREAMBLE_BYTES));
       const rest = await pieces.take(headerRestBytes(preamble));
-      return new ExportReader(decodeHeader(preamble, rest), pieces, what);
+      const about = decodeHeader(preamble, rest, cipher);
+      return new ExportReader(about, pieces, what, cipher === undefined ? undefined : new PartCipher(cipher, rest));
     } catch (error) {
       await pieces.close();
       throw damaged(error, what);
@@ -131,7 +140,8 @@ export class ExportReader {
    * @throws the same errors as `open`
    */
   async *rows(): AsyncGenerator<readonly Row[], void, undefined> {
-    const { pieces } = this;
+    const { pieces, parts } = this;
+    const sealBytes = parts === undefined ? 0 : MESSAGE_OVERHEAD_BYTES;
     let chained: Buffer = Buffer.alloc(CHECKSUM_BYTES);
     let [chunks, count] = [0, 0];
     let last: Buffer | undefined;
@@ -144,12 +154,13 @@ export class ExportReader {
           if (!sameBytes(checksum(bytes, chained), sum)) throw new DecodeError('the trailer does not match the preceding chunks');
           if (preamble.chunks !== chunks || preamble.rows !== count)
             throw new DecodeError(`it has ${count} rows instead of ${preamble.rows}`);
+          parts?.unseal(bytes, await pieces.take(sealBytes));
           await pieces.end();
           return;
         }
-        const stored = await pieces.take(preamble.storedBytes);
+        const stored = await pieces.take(preamble.storedBytes + sealBytes);
         if (!sameBytes(checksum(bytes, stored), sum)) throw new DecodeError('a chunk does not match its checksum');
-        const rows = decodeChunk(preamble, stored, last);
+        const rows = decodeChunk(preamble, parts?.unseal(bytes, stored) ?? stored, last);
         chained = chain(chained, sum);
         chunks++;
         count += rows.length;

@@ -82,8 +82,18 @@ async function addPackage(tree: Tree, folder: string): Promise<Licence> {
   return { subject: `${name} ${version}`, text };
 }
 
+/** Returns the comments of SQLite3 Multiple Ciphers that state a copyright and a licence. Its npm package has no separate file for them. */
+async function cipherNotices(): Promise<string> {
+  const source = await readFile(join(packageRoot, 'node_modules/better-sqlite3-multiple-ciphers/deps/sqlite3/sqlite3.c'), 'latin1');
+  const comments = source.replaceAll('\r', '').match(/^\/\*(?:(?!\*\/)[^])*\*\//gm) ?? [];
+  const terms = comments.filter((comment) => /Permission is hereby granted|Redistributions in binary form/.test(comment));
+  return ['Copyright Ulrich Telle and Frank Denis, under the MIT licence. Parts have the following terms.', ...new Set(terms)].join('\n\n');
+}
+
 async function nativeFiles(): Promise<string[]> {
-  const files = ['node_modules/better-sqlite3/build/Release/better_sqlite3.node'];
+  const files = ['better-sqlite3', 'better-sqlite3-multiple-ciphers'].map(
+    (name) => `node_modules/${name}/build/Release/better_sqlite3.node`,
+  );
   for (const folder of ['native/io/build/Release', 'native/fuse/build/Release'])
     for (const name of await readdir(join(packageRoot, folder)))
       if (/^ostraka(_\w+\.node|-\w+)$/.test(name)) files.push(join(folder, name));
@@ -108,6 +118,10 @@ export async function addProgramFiles(tree: Tree): Promise<{ binaries: string[];
     await licenceAt(`Node.js ${process.versions.node}`, nodeLicences),
     await licenceAt('xxHash, which is compiled into the native modules', ['/usr/share/doc/libxxhash-dev/copyright']),
     { subject: 'SQLite, which is compiled into better-sqlite3', text: 'SQLite is in the public domain.' },
+    {
+      subject: 'SQLite3 Multiple Ciphers, which is compiled into better-sqlite3-multiple-ciphers',
+      text: await cipherNotices(),
+    },
   ];
   for (const folder of await packagesOf(code)) licences.push(await addPackage(tree, folder));
   const native = await nativeFiles();

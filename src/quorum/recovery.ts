@@ -55,7 +55,7 @@ class Attempt {
   }
 
   identity(voter: number): VoterIdentity {
-    return { poolId: this.options.poolId, voter };
+    return { poolId: this.options.poolId, voter, cipher: this.options.cipher };
   }
 
   /** Runs `call` on each voter at the same time; those that fail are left out. */

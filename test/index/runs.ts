@@ -2,6 +2,7 @@
 import { rmSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { must } from '../../src/base/assert.js';
+import type { MessageCipher } from '../../src/base/crypto/message-cipher.js';
 import type { Disk } from '../../src/disk/device/disk.js';
 import { emptyPoint } from '../../src/index/kv/point.js';
 import { encodeRecord } from '../../src/quorum/format/record.js';
@@ -14,7 +15,7 @@ let files = 0;
 const WRITES = [1, 3, 40, 7];
 
 /** The entries behind `from` in a new file, which begins with something else. */
-export function writtenRun(disk: Disk, from: LogPoint, entries: readonly LogEntry[]): LogRun {
+export function writtenRun(disk: Disk, from: LogPoint, entries: readonly LogEntry[], cipher?: MessageCipher): LogRun {
   const path = `entries-${++files}`;
   const parts: Buffer[] = [Buffer.alloc(BLOCK_BYTES, 0xee)];
   let at = from;
@@ -22,7 +23,7 @@ export function writtenRun(disk: Disk, from: LogPoint, entries: readonly LogEntr
   let writes = 0;
   let inWrite = 0;
   for (const [index, { point, kind, payload }] of entries.entries()) {
-    const record = encodeRecord(at, point.epoch, kind, kind === 'data' ? 0 : at.position, payload);
+    const record = encodeRecord(at, point.epoch, kind, kind === 'data' ? 0 : at.position, payload, cipher);
     at = record.point;
     parts.push(record.bytes);
     bytes += record.bytes.length;

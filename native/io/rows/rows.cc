@@ -3,16 +3,17 @@
 
 #include <sqlite3ext.h>
 
+#include <atomic>
 #include <cinttypes>
 #include <cstdio>
 #include <memory>
-#include <mutex>
 #include <new>
 #include <string>
 
 #include "codec/format.h"
 
-static const sqlite3_api_routines* sqlite3_api;
+// The macros of sqlite3ext.h call SQLite through this variable. A process can hold two copies of SQLite, so `Library` sets it on each entry.
+static thread_local const sqlite3_api_routines* sqlite3_api;
 
 namespace ostraka {
 
@@ -234,8 +235,30 @@ void endPacking(sqlite3_context* context) {
   sqlite3_result_error_code(context, status);
 }
 
+void copyDatabase(sqlite3_context* context, sqlite3_value** arguments) {
+  const auto text = [arguments](int index) { return reinterpret_cast<const char*>(sqlite3_value_text(arguments[index])); };
+  const auto check = [](int status) {
+    if (status != SQLITE_OK) throw Failure{status, sqlite3_errstr(status)};
+  };
+  if (text(0) == nullptr || text(1) == nullptr) check(SQLITE_MISUSE);
+  sqlite3* const source = sqlite3_context_db_handle(context);
+  sqlite3* opened = nullptr;
+  const int opening = sqlite3_open_v2(text(0), &opened, SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE, nullptr);
+  const std::unique_ptr<sqlite3, int (*)(sqlite3*)> target(opened, sqlite3_close);
+  check(opening);
+  check(sqlite3_extended_result_codes(opened, 1));
+  check(sqlite3_exec(opened, text(1), nullptr, nullptr, nullptr));
+  const std::unique_ptr<sqlite3_backup, int (*)(sqlite3_backup*)> backup(sqlite3_backup_init(opened, "main", source, "main"),
+                                                                         sqlite3_backup_finish);
+  if (!backup) throw Failure{sqlite3_extended_errcode(opened), sqlite3_errmsg(opened)};
+  for (int status; (status = sqlite3_backup_step(backup.get(), sqlite3_value_int(arguments[2]))) != SQLITE_DONE;) {
+    check(status);
+    check(sqlite3_exec(source, "SELECT progress()", nullptr, nullptr, nullptr));
+  }
+}
+
 template <void (*function)(sqlite3_context*, sqlite3_value**)>
-void guarded(sqlite3_context* context, int, sqlite3_value** arguments) {
+void guarded(sqlite3_context* context, sqlite3_value** arguments) {
   try {
     function(context, arguments);
   } catch (const Failure& failure) {
@@ -246,6 +269,39 @@ void guarded(sqlite3_context* context, int, sqlite3_value** arguments) {
   }
 }
 
+// The functions as one copy of SQLite calls them.
+template <bool encrypted>
+class Library {
+ public:
+  static int load(sqlite3* db, const sqlite3_api_routines* api) {
+    sqlite3_api = api_ = api;
+    constexpr int flags = SQLITE_UTF8 | SQLITE_DIRECTONLY;
+    for (const int status : {sqlite3_create_function(db, "write_rows", 2, flags, nullptr, call<writeRows>, nullptr, nullptr),
+                             sqlite3_create_function(db, "staged_through", 1, flags, nullptr, call<stagedThrough>, nullptr, nullptr),
+                             sqlite3_create_function(db, "verified_value", 4, flags, nullptr, call<verifiedValue>, nullptr, nullptr),
+                             sqlite3_create_function(db, "verified_rows", 4, flags, nullptr, nullptr, call<tallyRow>, end<endTally>),
+                             sqlite3_create_function(db, "packed_rows", 2, flags, nullptr, nullptr, call<packRow>, end<endPacking>),
+                             sqlite3_create_function(db, "copy_database", 3, flags, nullptr, call<copyDatabase>, nullptr, nullptr)})
+      if (status != SQLITE_OK) return status;
+    return SQLITE_OK;
+  }
+
+ private:
+  template <void (*function)(sqlite3_context*, sqlite3_value**)>
+  static void call(sqlite3_context* context, int, sqlite3_value** arguments) {
+    sqlite3_api = api_;
+    guarded<function>(context, arguments);
+  }
+
+  template <void (*function)(sqlite3_context*)>
+  static void end(sqlite3_context* context) {
+    sqlite3_api = api_;
+    function(context);
+  }
+
+  static inline std::atomic<const sqlite3_api_routines*> api_;
+};
+
 }  // namespace
 
 std::optional<Batch>& stagedBatch() {
@@ -253,18 +309,12 @@ std::optional<Batch>& stagedBatch() {
   return batch;
 }
 
-extern "C" __attribute__((visibility("default"))) int sqlite3_extension_init(sqlite3* db, char**, const sqlite3_api_routines* api) {
-  // Connections are opened by several threads, all of one SQLite.
-  static std::once_flag once;
-  std::call_once(once, [api] { sqlite3_api = api; });
-  constexpr int flags = SQLITE_UTF8 | SQLITE_DIRECTONLY;
-  for (const int status : {sqlite3_create_function(db, "write_rows", 2, flags, nullptr, guarded<writeRows>, nullptr, nullptr),
-                           sqlite3_create_function(db, "staged_through", 1, flags, nullptr, guarded<stagedThrough>, nullptr, nullptr),
-                           sqlite3_create_function(db, "verified_value", 4, flags, nullptr, guarded<verifiedValue>, nullptr, nullptr),
-                           sqlite3_create_function(db, "verified_rows", 4, flags, nullptr, nullptr, guarded<tallyRow>, endTally),
-                           sqlite3_create_function(db, "packed_rows", 2, flags, nullptr, nullptr, guarded<packRow>, endPacking)})
-    if (status != SQLITE_OK) return status;
-  return SQLITE_OK;
+extern "C" __attribute__((visibility("default"))) int ostraka_plain_init(sqlite3* db, char**, const sqlite3_api_routines* api) {
+  return Library<false>::load(db, api);
+}
+
+extern "C" __attribute__((visibility("default"))) int ostraka_encrypted_init(sqlite3* db, char**, const sqlite3_api_routines* api) {
+  return Library<true>::load(db, api);
 }
 
 }  // namespace ostraka

@@ -13,6 +13,11 @@
 //       keys do not ascend.
 //   packed_rows(key, value)
 //       An aggregate that concatenates keys and values, each preceded by its length (u32, little endian). Returns NULL for no rows.
+//   copy_database(path, statements, pages)
+//       Copies the database to a new file, on whose connection it first runs the statements. It copies `pages` at a time, and then calls
+//       the caller's function progress().
+//
+// The entry point is ostraka_plain_init for better-sqlite3, and ostraka_encrypted_init for better-sqlite3-multiple-ciphers.
 //
 // The functions are SQLITE_DIRECTONLY, so a trigger or view in a crafted database file cannot call them.
 #ifndef OSTRAKA_IO_ROWS_H

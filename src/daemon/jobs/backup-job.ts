@@ -7,6 +7,7 @@ import { open, readdir, rm, stat } from 'node:fs/promises';
 import { basename, dirname, isAbsolute, join } from 'node:path';
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeater.js';
+import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { formatCode } from '../../base/values/code.js';
@@ -27,6 +28,8 @@ export interface BackupJobsOptions {
   readonly diskSet: DiskSet;
   readonly clock: Clock;
   readonly log: Log;
+  /** Encrypts the backups and exports of an encrypted pool. */
+  readonly cipher?: MessageCipher | undefined;
   readonly settings: () => Pick<Settings, 'snapshotIntervalMs' | 'snapshotKeep'>;
 }
 
@@ -62,6 +65,10 @@ export class BackupJobs {
 
   constructor(options: BackupJobsOptions) {
     this.#options = options;
+  }
+
+  get cipher(): MessageCipher | undefined {
+    return this.#options.cipher;
   }
 
   get kinds(): readonly JobKind[] {
@@ -131,7 +138,7 @@ export class BackupJobs {
         disks: this.#candidates(),
         copies: diskSet.membership.m + 1,
         name,
-        pieces: counted.pieces(exportRows(view, about, (rows) => counted.pause(rows))),
+        pieces: counted.pieces(exportRows(view, about, (rows) => counted.pause(rows), this.cipher)),
         onFailure: (disk, error) => {
           log('warn', `the index backup could not be written to a disk: ${error.message}`, { disk: disk.directory });
         },
@@ -172,7 +179,7 @@ export class BackupJobs {
       const about = aboutView(view, diskSet, clock);
       await index.durable(view.position);
       const counted = new Counted(context, clock);
-      await writeFileDurably(path, counted.pieces(exportRows(view, about, (rows) => counted.pause(rows))));
+      await writeFileDurably(path, counted.pieces(exportRows(view, about, (rows) => counted.pause(rows), this.cipher)));
       return { path, position: view.position, rows: counted.rows, bytes: counted.bytes };
     } finally {
       view.close();

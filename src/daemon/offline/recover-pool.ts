@@ -15,6 +15,7 @@ import { createReadStream } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { must } from '../../base/assert.js';
+import { cipherFor } from '../../base/crypto/message-cipher.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
 import { checkRoom } from '../../base/free-space.js';
 import type { Log } from '../../base/log.js';
@@ -198,7 +199,12 @@ export class Recovery {
       try {
         await writeFileDurably(
           this.#path,
-          exportRows(view, aboutView(view, pool.diskSet, this.#environment.clock), () => Promise.resolve()),
+          exportRows(
+            view,
+            aboutView(view, pool.diskSet, this.#environment.clock),
+            () => Promise.resolve(),
+            cipherFor('export', this.#environment),
+          ),
         );
       } finally {
         view.close();
@@ -255,7 +261,7 @@ export class Recovery {
   async #isUsable(disk: Disk, name: string): Promise<boolean> {
     const { log, definition } = this.#options;
     try {
-      const reader = await ExportReader.open(readBackup(disk, name), name);
+      const reader = await ExportReader.open(readBackup(disk, name), name, cipherFor('export', this.#environment));
       await reader.verify(this.#environment.clock);
       if (reader.about.poolId !== definition.poolId)
         throw new OperatingError('EINVAL', `it belongs to another pool ("${reader.about.poolName}")`);
@@ -288,7 +294,7 @@ export class Recovery {
 
   async #reader(): Promise<ExportReader> {
     try {
-      return await ExportReader.open(createReadStream(this.#path), this.#path);
+      return await ExportReader.open(createReadStream(this.#path), this.#path, cipherFor('export', this.#environment));
     } catch (error) {
       throw asOperatingError(error, { path: this.#path });
     }

@@ -90,13 +90,13 @@ export function layersOf({ layers }: PoolEnvironment): Layers {
 export type CreationEnvironment = Pick<PoolEnvironment, 'clock' | 'random' | 'keys' | 'opener' | 'replicas'>;
 
 /** Returns the real environment for creating a pool. */
-export function creationEnvironment(log: Log, keys?: PoolKeys, threads = new ReplicaThreads(systemClock)): CreationEnvironment {
+export function creationEnvironment(log: Log, keys?: PoolKeys): CreationEnvironment {
   return {
     clock: systemClock,
     random: systemRandom,
     keys,
     opener: nativeOpener(systemClock),
-    replicas: new SqliteReplicaStore({ clock: systemClock, log, threads }),
+    replicas: new SqliteReplicaStore({ clock: systemClock, log, threads: new ReplicaThreads(systemClock, keys) }),
   };
 }
 
@@ -112,9 +112,8 @@ export function nativeEnvironment(folders: Folders, definition: PoolDefinition, 
   const { keys, workingFailed } = options;
   const { name, poolId, code } = definition;
   const journalPath = (): Promise<string> => adoptSharedPath(folders, { name, poolId }, 'journal');
-  const threads = new ReplicaThreads(systemClock);
   return {
-    ...creationEnvironment(log, keys, threads),
+    ...creationEnvironment(log, keys),
     stripeIo: new NativeStripeIo(code),
     owner: { uid: process.geteuid?.() ?? 0, gid: process.getegid?.() ?? 0, pid: process.pid },
     changeDefinition: (change) => changeDefinition(folders, name, change),
@@ -131,7 +130,7 @@ export function nativeEnvironment(folders: Folders, definition: PoolDefinition, 
     async openWorkingReplica() {
       await ensureFolder(folders.state, false);
       const directory = join(poolPaths(folders, name).working, poolId);
-      return openWorkingReplica({ directory, bootId: await currentBootId(), clock: systemClock, log, onFailed: workingFailed });
+      return openWorkingReplica({ directory, bootId: await currentBootId(), clock: systemClock, log, keys, onFailed: workingFailed });
     },
     async openJournal() {
       // A daemon of another version may have left a journal of another size, whose entries must be kept.

@@ -8,6 +8,7 @@
  * the storage layer omits a shard for it (I2). Every change of a disk's state is passed on to the layers (I8).
  */
 import { must } from '../../base/assert.js';
+import { cipherFor } from '../../base/crypto/message-cipher.js';
 import { DecodeError } from '../../base/data/bytes.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import type { DiskNumber } from '../../base/data/ids.js';
@@ -190,7 +191,14 @@ class PoolOpener {
     this.#closing.push(() => markCleanStop(wiring.services, index, lastStop, log));
     this.#closing.push(() => namespace.close());
     const jobs = new JobRunner({ index, clock, log, readOnly: readOnly || damage !== undefined });
-    const backups = new BackupJobs({ index, diskSet, clock, log, settings: inForce });
+    const backups = new BackupJobs({
+      index,
+      diskSet,
+      clock,
+      log,
+      settings: inForce,
+      cipher: cipherFor('export', this.#options.environment),
+    });
     const backUp = (): Promise<unknown> => backups.take();
     const common = { index, working, storage, diskSet, clock, log };
     const metadata = new MetadataAudit({ ...common, quorum, lineage: disks.lineage, backups, usage: namespace.activity });
@@ -300,6 +308,7 @@ class PoolOpener {
           voterFailed(diskSet, number, error);
         },
         poolId: definition.poolId,
+        cipher: cipherFor('log', environment),
         clock: environment.clock,
         voters,
         others: diskSet.members().flatMap(({ member, disk }) => (member.voter || disk === undefined ? [] : [disk])),

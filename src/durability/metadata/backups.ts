@@ -3,6 +3,7 @@
  * taken and the damaged file, which no recovery could use, is removed.
  */
 import type { Clock } from '../../base/async/clock.js';
+import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import { isErrno, OperatingError } from '../../base/errors.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Disk } from '../../disk/device/disk.js';
@@ -15,6 +16,8 @@ import type { MetadataItem } from './report.js';
 
 /** Writes index backups. The daemon implements it. */
 export interface BackupWriter {
+  /** Encrypts the backups of an encrypted pool. */
+  readonly cipher?: MessageCipher | undefined;
   copy(name: string, from: Disk, to: Disk): Promise<void>;
   /** Resolves with the new backup's name and the directories of the disks that have it. */
   take(): Promise<{ readonly name: string; readonly disks: readonly string[] }>;
@@ -29,6 +32,8 @@ export interface BackupAuditOptions {
   readonly disks: readonly NumberedDisk[];
   readonly clock: Clock;
   readonly pause: Pause;
+  /** Decrypts the backups of an encrypted pool. */
+  readonly cipher?: MessageCipher | undefined;
   /** Undefined if the audit must not repair anything. */
   readonly writer: BackupWriter | undefined;
 }
@@ -71,7 +76,7 @@ export async function auditBackups(options: BackupAuditOptions): Promise<Metadat
 }
 
 /** Resolves with undefined if the backup has expired since it was listed. */
-async function verifyCopy(disk: Disk, name: string, { pause, clock }: BackupAuditOptions): Promise<Outcome | undefined> {
+async function verifyCopy(disk: Disk, name: string, { pause, clock, cipher }: BackupAuditOptions): Promise<Outcome | undefined> {
   async function* paced(): AsyncGenerator<Uint8Array, void, undefined> {
     for await (const piece of readBackup(disk, name)) {
       yield piece;
@@ -82,7 +87,7 @@ async function verifyCopy(disk: Disk, name: string, { pause, clock }: BackupAudi
   const outcome = await outcomeOf(async () => {
     try {
       await dropCache(disk, `${BACKUP_DIRECTORY}/${name}`);
-      await (await ExportReader.open(paced(), name)).verify(clock);
+      await (await ExportReader.open(paced(), name, cipher)).verify(clock);
       return undefined;
     } catch (error) {
       if (!(error instanceof OperatingError)) throw error;

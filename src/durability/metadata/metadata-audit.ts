@@ -74,7 +74,9 @@ export class MetadataAudit {
     items.push(...(await quorum.audit({ repair, logs: true, pause })));
     // A new backup would be read from the working replica.
     const workingIntact = items.some(({ part, state }) => part === 'working-replica' && state === 'verified');
-    items.push(...(await auditBackups({ disks, clock, pause, writer: repair && workingIntact ? backups : undefined })));
+    items.push(
+      ...(await auditBackups({ disks, clock, pause, cipher: backups.cipher, writer: repair && workingIntact ? backups : undefined })),
+    );
     await this.#conclude(items, beforeDiscard);
     return items;
   }

@@ -4,6 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { closeSync, constants, openSync, readSync } from 'node:fs';
+import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import { LOG_ENTRY_BYTES_MAX, MiB } from '../../base/limits.js';
 import { OperatingError } from '../../base/errors.js';
 import { RunReader } from '../../quorum/files/log-run.js';
@@ -22,6 +23,11 @@ export class LogEntries {
   #packed: Buffer<ArrayBufferLike> = Buffer.alloc(0);
   #used = 0;
   #chunk: Buffer<ArrayBufferLike> = Buffer.alloc(0);
+  readonly #cipher: MessageCipher | undefined;
+
+  constructor(cipher?: MessageCipher) {
+    this.#cipher = cipher;
+  }
 
   /**
    * Reads the data entries of a run and packs them with `putEntry`. The result is valid until the next call.
@@ -30,7 +36,7 @@ export class LogEntries {
    */
   read({ pieces, from, to }: RunFiles, alive: () => void): Buffer {
     this.#used = 0;
-    const reader = new RunReader(from, to);
+    const reader = new RunReader(from, to, this.#cipher);
     // Records are longer than what is kept of them. Memory that is never written is never there.
     const most = pieces.reduce((sum, { bytes }) => sum + bytes, 0);
     if (this.#packed.length < most) this.#packed = Buffer.allocUnsafeSlow(Math.ceil(most / PACKED_STEP_BYTES) * PACKED_STEP_BYTES);

@@ -1,18 +1,46 @@
-/** Opens an SQLite file. */
+/**
+ * Opens an SQLite file. The files of an encrypted pool are opened with better-sqlite3-multiple-ciphers, which has the interface of
+ * better-sqlite3 and a copy of SQLite of its own. Each library loads its native module with its first database.
+ */
 import Database from 'better-sqlite3';
+import EncryptingDatabase from 'better-sqlite3-multiple-ciphers';
+import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { OperatingError } from '../../base/errors.js';
 import { loadFailure } from '../../base/native/load-native.js';
+import { nativeRows } from '../../base/native/native-rows.js';
+
+/**
+ * Returns the statements that make a new connection encrypt its pages. AEGIS-256 is authenticated, and uses the processor's AES
+ * instructions. The prefix "raw:" bypasses the library's derivation of a key from a passphrase.
+ */
+export function keyStatements(keys: PoolKeys): string {
+  return `PRAGMA cipher = 'aegis'; PRAGMA algorithm = 'aegis-256'; PRAGMA key = 'raw:${keys.derive('replica').toString('hex')}';`;
+}
+
+/** Opens a connection that has the functions of native/io/rows/. */
+export function openDatabase(path: string, options: Database.Options, keys?: PoolKeys): Database.Database {
+  const db = connect(path, options, keys !== undefined);
+  try {
+    if (keys !== undefined) db.exec(keyStatements(keys));
+    // The declared type lacks the second parameter, the entry point.
+    const load: (path: string, entry: string) => unknown = db.loadExtension.bind(db);
+    load(nativeRows().path, keys === undefined ? 'ostraka_plain_init' : 'ostraka_encrypted_init');
+  } catch (error) {
+    db.close();
+    throw error;
+  }
+  return db;
+}
 
 /** The library reports a missing directory as a TypeError. Here it means that a disk has gone, which is an operating error. */
-export function openDatabase(path: string, options: Database.Options): Database.Database {
+function connect(path: string, options: Database.Options, encrypted: boolean): Database.Database {
   try {
-    return new Database(path, options);
+    return new (encrypted ? (EncryptingDatabase as unknown as typeof Database) : Database)(path, options);
   } catch (error) {
     if (error instanceof TypeError && error.message.includes('the directory does not exist'))
       throw new OperatingError('EIO', error.message, { path, cause: error });
-    // The library loads its native module with the first database.
     if (error instanceof Error && /NODE_MODULE_VERSION|Could not locate the bindings|did not self-register/.test(error.message))
-      throw loadFailure('better-sqlite3', error);
+      throw loadFailure(encrypted ? 'better-sqlite3-multiple-ciphers' : 'better-sqlite3', error);
     throw error;
   }
 }

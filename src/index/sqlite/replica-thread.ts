@@ -5,9 +5,10 @@
 import { Worker } from 'node:worker_threads';
 import { assert, AssertionError } from '../../base/assert.js';
 import { isBug, reportIfBug } from '../../base/bugs.js';
+import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { OperatingError, type ErrorDetail } from '../../base/errors.js';
 import { nativeIo } from '../../base/native/native-io.js';
-import type { Job, JobAnswers, JobFailure, Reply, Request } from './worker-jobs.js';
+import type { Job, JobAnswers, JobFailure, Reply, Request, ThreadData } from './worker-jobs.js';
 
 /** The error of a job. `damaged` names the file that can no longer be trusted. */
 export class JobError extends OperatingError {
@@ -42,10 +43,13 @@ export class ReplicaThread {
   #lastId = 0;
   #gone: Error | undefined;
 
-  constructor() {
+  constructor(keys?: PoolKeys) {
+    // A copy, because posting a Buffer would clone the whole allocation that it shares with others.
+    const workerData: ThreadData = { master: keys === undefined ? undefined : Uint8Array.from(keys.exportMaster()) };
     this.#worker = new Worker(new URL('./replica-worker.js', import.meta.url), {
       name: 'ostraka-replica',
       resourceLimits: HEAP_MIB,
+      workerData,
       // Not the process's own flags: some of them are for its main module alone.
       execArgv: [`--import=${new URL('../../base/async/limit-imports.js', import.meta.url).href}`],
     });

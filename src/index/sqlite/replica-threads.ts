@@ -15,6 +15,7 @@
 import { assert } from '../../base/assert.js';
 import { limitWait, type Cancel, type Clock } from '../../base/async/clock.js';
 import { retryOnShortage } from '../../base/async/descriptors.js';
+import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { allSettled, ignoreFailure, OperatingError, type ErrorDetail } from '../../base/errors.js';
 import { REPLICA_STALL_MS } from '../../base/limits.js';
 import { REPLICA_STOP_STALL_MS, REPLICA_CALLS_MAX, REPLICA_SLOW_CALL_MS, REPLICA_REST_MS } from '../limits.js';
@@ -41,6 +42,8 @@ interface Task {
 }
 
 export class ReplicaThreads {
+  /** The keys of an encrypted pool. The threads use them for every replica and log. */
+  readonly keys: PoolKeys | undefined;
   readonly #clock: Clock;
   readonly #queue: Task[] = [];
   /** The thread that takes the next job, and what it does now. */
@@ -54,7 +57,8 @@ export class ReplicaThreads {
   /** The number of threads that are hung on a disk. The kernel keeps them until their system calls return. */
   stuck = 0;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, keys?: PoolKeys) {
+    this.keys = keys;
     this.#clock = clock;
   }
 
@@ -102,7 +106,7 @@ export class ReplicaThreads {
       return;
     }
     this.#current = task;
-    this.#shared ??= new ReplicaThread();
+    this.#shared ??= new ReplicaThread(this.keys);
     void this.#run(task, this.#shared);
   }
 

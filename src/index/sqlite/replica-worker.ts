@@ -7,11 +7,13 @@ import { closeSync, openSync, rmSync, writeSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import { parentPort } from 'node:worker_threads';
+import { parentPort, workerData } from 'node:worker_threads';
 import { must } from '../../base/assert.js';
 import { isBug } from '../../base/bugs.js';
 import { DecodeError } from '../../base/data/bytes.js';
-import { systemClock } from '../../base/async/clock.js';
+import { systemClock, systemRandom } from '../../base/async/clock.js';
+import { MessageCipher } from '../../base/crypto/message-cipher.js';
+import { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { crashOnBug, OperatingError } from '../../base/errors.js';
 import { nativeIo } from '../../base/native/native-io.js';
 import { checkRoom } from '../../base/free-space.js';
@@ -31,10 +33,13 @@ import { DamagedLogError, LogEntries } from './log-entries.js';
 import { DamagedFileError, DamagedSourceError, errnoOf, isDamage, isRefusal } from './sqlite-error.js';
 import { namingShortage } from './sqlite-shortage.js';
 import { SqliteFile, stageRows } from './sqlite-file.js';
-import type { Job, JobAnswers, ReplicaUse, Reply, Request, RunFiles, VerifyStep } from './worker-jobs.js';
+import type { Job, JobAnswers, ReplicaUse, Reply, Request, RunFiles, ThreadData, VerifyStep } from './worker-jobs.js';
 
 // Batches are background work: no request waits for them directly.
 nativeIo().stayBehind();
+
+const { master } = workerData as ThreadData;
+const keys = master === undefined ? undefined : new PoolKeys(master);
 
 /** The file that is open: a durable replica, or the working one for writing. */
 let open: SqliteFile | undefined;
@@ -49,7 +54,7 @@ function close(): void {
 function opened(path: string, use: ReplicaUse): SqliteFile {
   if (open?.path === path) return open;
   close();
-  open = new SqliteFile(path, use, false);
+  open = new SqliteFile(path, use, false, keys);
   return open;
 }
 
@@ -65,7 +70,7 @@ function openVerified(
 ): SqliteFile | undefined {
   let file: SqliteFile | undefined;
   try {
-    file = new SqliteFile(path, use, create);
+    file = new SqliteFile(path, use, create, keys);
     const { point, contents } = file.meta();
     // Format version 1 kept no totals in the working replica. They are counted once.
     if (contents === undefined && use === 'working') file.setMeta(point, file.verify(alive));
@@ -107,7 +112,7 @@ function whereRoom(action: () => void, spoils = isDamage): void {
   }
 }
 
-const entries = new LogEntries();
+const entries = new LogEntries(keys === undefined ? undefined : new MessageCipher(keys, 'log', systemRandom));
 
 /** The run that is staged: voters that follow in step are given the same one after the other. */
 let staged: { readonly from: LogPoint; readonly to: LogPoint; readonly rows: number } | undefined;
@@ -219,7 +224,7 @@ function discard(path: string): void {
 function isDamaged(path: string, alive: () => void): boolean {
   let file: SqliteFile | undefined;
   try {
-    file = new SqliteFile(path, 'reading', false);
+    file = new SqliteFile(path, 'reading', false, keys);
     file.verify(alive);
     file.verifyPages(true);
     return false;
@@ -233,7 +238,7 @@ function isDamaged(path: string, alive: () => void): boolean {
 
 /**
  * Clears the WAL flags in bytes 18 and 19 of the header (https://www.sqlite.org/fileformat.html). They are copied with the rest of the
- * file, but a copy has no write-ahead log.
+ * file, but a copy has no write-ahead log. An encrypted file has these bytes in plain text too.
  */
 function leaveWalMode(path: string): void {
   const descriptor = openSync(path, 'r+');
@@ -245,7 +250,7 @@ function leaveWalMode(path: string): void {
 }
 
 async function copyVerified(from: string, to: string, pages: boolean, alive: () => void): Promise<LogPoint> {
-  const source = new SqliteFile(from, 'reading', false);
+  const source = new SqliteFile(from, 'reading', false, keys);
   try {
     // The working replica is written meanwhile, and each write would start the copy over.
     source.beginReading();
@@ -257,7 +262,7 @@ async function copyVerified(from: string, to: string, pages: boolean, alive: () 
     source.close();
   }
   leaveWalMode(to);
-  const made = new SqliteFile(to, 'reading', false);
+  const made = new SqliteFile(to, 'reading', false, keys);
   try {
     made.verify(alive);
     made.verifyPages(pages);
@@ -276,7 +281,7 @@ function check({ path, verifyAll }: Extract<Job, { kind: 'check' }>, alive: () =
 
 function stand(path: string, create: boolean): LogPoint {
   close();
-  const file = new SqliteFile(path, 'working', create);
+  const file = new SqliteFile(path, 'working', create, keys);
   open = file;
   return file.meta().point;
 }

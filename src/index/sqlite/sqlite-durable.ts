@@ -37,7 +37,7 @@ const JOURNAL_MAGIC = Buffer.from('d9d505f920a163d7', 'hex');
 export interface ReplicaStoreOptions {
   readonly clock: Clock;
   readonly log: Log;
-  /** The threads to share with other stores. By default the store creates its own. */
+  /** The threads to share with other stores. They hold an encrypted pool's keys. By default the store creates its own, without keys. */
   readonly threads?: ReplicaThreads;
 }
 

@@ -11,6 +11,7 @@
 import { Buffer } from 'node:buffer';
 import type Database from 'better-sqlite3';
 import { must } from '../../base/assert.js';
+import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { DecodeError, getU32 } from '../../base/data/bytes.js';
 import { KiB, MiB } from '../../base/limits.js';
 import { nativeRows } from '../../base/native/native-rows.js';
@@ -25,7 +26,7 @@ import {
   REPLICA_CACHE_BYTES,
   WORKING_CACHE_BYTES,
 } from '../limits.js';
-import { openDatabase } from './open-database.js';
+import { keyStatements, openDatabase } from './open-database.js';
 import { DamagedFileError } from './sqlite-error.js';
 import { emptyTally } from './verifications.js';
 import type { Tally } from './worker-jobs.js';
@@ -102,7 +103,6 @@ function unpackRows(packed: Buffer): Row[] {
 }
 
 function configure(db: Database.Database, use: FileUse): void {
-  db.loadExtension(nativeRows().path);
   db.pragma('mmap_size = 0');
   // Keep statement journals, a few pages, in memory. If the temporary directory were full, a pool disk with room would appear full too.
   db.pragma('temp_store = MEMORY');
@@ -145,19 +145,23 @@ export class SqliteFile {
   readonly #begin: Database.Statement<[]>;
   readonly #commit: Database.Statement<[]>;
   readonly #scans = new Map<string, ScanStatement>();
+  readonly #keys: PoolKeys | undefined;
   #verify: Database.Statement<[Uint8Array], VerifiedRows> | undefined;
-  #progress = (): void => undefined;
+  #progress: (() => void) | undefined;
 
   /**
    * Opens the file, or creates it with `createNew`.
+   * @param keys encrypt the pages of the file, of its journal or write-ahead log, and of its copies
    * @throws DamagedFileError when it is not a file of rows of this version; SQLite's errors.
    */
   constructor(
     readonly path: string,
     use: FileUse,
     createNew: boolean,
+    keys?: PoolKeys,
   ) {
-    const db = openDatabase(path, { fileMustExist: !createNew, readonly: use === 'reading', timeout: BUSY_TIMEOUT_MS });
+    this.#keys = keys;
+    const db = openDatabase(path, { fileMustExist: !createNew, readonly: use === 'reading', timeout: BUSY_TIMEOUT_MS }, keys);
     this.#db = db;
     try {
       if (createNew) layOut(db);
@@ -290,12 +294,8 @@ export class SqliteFile {
    * @throws DamagedFileError; SQLite's errors
    */
   verifyNext(before: Tally, progress: () => void): { tally: Tally; bytes: number } | undefined {
-    this.#progress = progress;
-    const signal = (): number => {
-      this.#progress();
-      return 1;
-    };
-    this.#verify ??= this.#db.function('progress', { directOnly: true }, signal).prepare(VERIFY);
+    this.#reportTo(progress);
+    this.#verify ??= this.#db.prepare(VERIFY);
     const { found, first, last, bytes } = must(this.#verify.get(before.through), 'an aggregate answers');
     if (first === null || last === null) {
       const { contents } = this.meta();
@@ -307,6 +307,16 @@ export class SqliteFile {
     const tally = { ...before, through: Uint8Array.from(last) };
     count(tally, found);
     return { tally, bytes: bytes ?? 0 };
+  }
+
+  /** Makes the SQL function `progress()` call this callback. */
+  #reportTo(progress: () => void): void {
+    const signal = (): number => {
+      this.#progress?.();
+      return 1;
+    };
+    if (this.#progress === undefined) this.#db.function('progress', { directOnly: true }, signal);
+    this.#progress = progress;
   }
 
   /**
@@ -358,8 +368,8 @@ export class SqliteFile {
   /** Rewrites the file in the current layout, in one transaction. It needs free space of the file's size, and does not work in WAL mode. */
   rewrite(): void {
     layOut(this.#db);
-    // All rows are in it meanwhile.
-    this.#db.pragma('temp_store = FILE');
+    // All rows are in a temporary database meanwhile, whose file would not be encrypted.
+    if (this.#keys === undefined) this.#db.pragma('temp_store = FILE');
     try {
       this.#db.exec('VACUUM');
     } finally {
@@ -388,9 +398,15 @@ export class SqliteFile {
     }
   }
 
-  /** Copies the file to `path`, page by page, calling `progress` after each step. Other jobs of the thread may run between steps. */
+  /** Copies the file to `path`, page by page, calling `progress` after each step. */
   async copyTo(path: string, progress: () => void): Promise<void> {
     const pages = COPY_BYTES / this.#number('page_size');
+    if (this.#keys !== undefined) {
+      // The library's `backup` cannot give a key to the file that it writes.
+      this.#reportTo(progress);
+      this.#db.prepare('SELECT copy_database(?, ?, ?)').get(path, keyStatements(this.#keys), pages);
+      return;
+    }
     await this.#db.backup(path, {
       progress: () => {
         progress();

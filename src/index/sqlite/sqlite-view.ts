@@ -2,6 +2,7 @@
  * A fixed view of the working replica: a read transaction on a separate connection, plus the rows that were not yet in the file. It is read
  * on the main thread, in small steps. The working replica creates it, and invalidates it if it makes the write-ahead log too large.
  */
+import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { OperatingError } from '../../base/errors.js';
 import type { LogPoint } from '../../quorum/api/state-machine.js';
 import type { Range, Row } from '../api/index-store.js';
@@ -30,13 +31,13 @@ export class SqliteView implements ReplicaView {
    * @param onDamage called with an error after which the file cannot be trusted
    * @throws SQLite's errors
    */
-  constructor(path: string, { point, layers }: Above, onClose: () => void, onDamage: (error: unknown) => void) {
+  constructor(path: string, { point, layers }: Above, onClose: () => void, onDamage: (error: unknown) => void, keys: PoolKeys | undefined) {
     this.#path = path;
     this.point = point;
     this.#layers = layers;
     this.#onClose = onClose;
     this.#onDamage = onDamage;
-    this.#file = new SqliteFile(path, 'reading', false);
+    this.#file = new SqliteFile(path, 'reading', false, keys);
     try {
       this.#file.beginReading();
     } catch (error) {

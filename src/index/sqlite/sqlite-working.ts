@@ -22,6 +22,7 @@ import { assert, must } from '../../base/assert.js';
 import { DecodeError } from '../../base/data/bytes.js';
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
+import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { ignoreFailure, OperatingError, type ErrnoName } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { DurableReplica, LogEntry, LogPoint, Pause, WorkingCopy } from '../../quorum/api/state-machine.js';
@@ -47,6 +48,8 @@ export interface WorkingReplicaOptions {
   readonly bootId: string;
   readonly clock: Clock;
   readonly log: Log;
+  /** The keys of an encrypted pool. */
+  readonly keys?: PoolKeys | undefined;
   /**
    * Called when the replica has become unusable, so that a new process can rebuild it. It may not return. Without this callback no process
    * would take over, so an existing file is verified when it is opened, whatever its size.
@@ -133,7 +136,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
   #newThread(): ReplicaClient {
     const options = this.#options;
     const detail = { path: this.#path, hint: HINT };
-    return new ReplicaThreads(options.clock).client(detail, {
+    return new ReplicaThreads(options.clock, options.keys).client(detail, {
       hung() {
         options.log('error', 'the working replica is hung; its thread was abandoned', detail);
       },
@@ -179,7 +182,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
 
   async #stand(create: boolean): Promise<void> {
     const point = await this.#worker.request<'stand'>({ kind: 'stand', path: this.#path, create });
-    this.#file = new SqliteFile(this.#path, 'reading', false);
+    this.#file = new SqliteFile(this.#path, 'reading', false, this.#options.keys);
     this.#point = point;
     this.#filePoint = point;
     this.#verifications.restart();
@@ -268,7 +271,7 @@ export class SqliteWorkingReplica implements ReadableReplica {
       const fail = (error: unknown): void => {
         if (this.#point !== undefined) this.#fail(error);
       };
-      const view = new SqliteView(this.#path, { point, layers }, close, fail);
+      const view = new SqliteView(this.#path, { point, layers }, close, fail, this.#options.keys);
       this.#views.add(view);
       return view;
     } catch (error) {

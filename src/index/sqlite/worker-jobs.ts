@@ -2,6 +2,12 @@
 import type { ErrnoName } from '../../base/errors.js';
 import type { LogPoint } from '../../quorum/api/state-machine.js';
 
+/** What a thread is started with. */
+export interface ThreadData {
+  /** The master key of an encrypted pool. */
+  readonly master: Uint8Array | undefined;
+}
+
 /** A part of a file that the thread reads. */
 export interface FilePiece {
   /** An absolute path. */

@@ -1,6 +1,7 @@
 /** The public interface of the replicated log. ../README.md describes its rules and file formats. */
 import type { Disk } from '../../disk/device/disk.js';
 import type { Clock } from '../../base/async/clock.js';
+import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import type { OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { AuditedPart, AuditOptions } from './audit.js';
@@ -50,6 +51,8 @@ export interface QuorumOptions {
   /** Omitted by tests that exercise only the log. */
   readonly lineage?: LeadershipRecorder | undefined;
   readonly poolId: string;
+  /** Seals every entry of an encrypted pool (I13). The callbacks and the replicas get plaintext. */
+  readonly cipher?: MessageCipher | undefined;
   readonly clock: Clock;
   readonly voters: readonly Voter[];
   /**

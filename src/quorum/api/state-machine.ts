@@ -2,6 +2,7 @@
  * The interfaces of the state machine that the log drives. `index/` implements them with SQLite, and the simulation in memory. The log does
  * not interpret the entries.
  */
+import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import type { Disk } from '../../disk/device/disk.js';
 
 /** Identifies an entry and the history up to it. The empty history has position 0, epoch 0 and a chain of zeros. */
@@ -44,6 +45,8 @@ export interface LogRun {
   readonly to: LogPoint;
   readonly disk: Disk;
   readonly pieces: readonly LogPiece[];
+  /** Decrypts the entries of an encrypted pool. Another thread needs a cipher of its own. */
+  readonly cipher?: MessageCipher | undefined;
 }
 
 /** Called between two steps of a verification with the bytes that the step read. It may wait, or throw to end the verification. */

@@ -4,6 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { assert, must } from '../../base/assert.js';
+import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
 import type { Disk } from '../../disk/device/disk.js';
 import type { EntryTable } from '../format/entry-table.js';
@@ -26,7 +27,7 @@ export function runOf(disk: Disk, table: EntryTable, from: LogPoint, to: number)
     pieces.push({ path: voterPath(logName(start.file)), offset: start.offset, bytes: end.offset + end.bytes - start.offset });
     first = last + 1;
   }
-  return { from, to: must(table.pointAt(to), 'it has it'), disk, pieces };
+  return { from, to: must(table.pointAt(to), 'it has it'), disk, pieces, cipher: table.cipher };
 }
 
 /**
@@ -59,9 +60,11 @@ export function lastOfFile(table: EntryTable, first: number, to: number): number
 /** Verifies and decodes the records of a run incrementally. */
 export class RunReader {
   readonly #to: LogPoint;
+  readonly #cipher: MessageCipher | undefined;
   #at: LogPoint;
 
-  constructor(from: LogPoint, to: LogPoint) {
+  constructor(from: LogPoint, to: LogPoint, cipher?: MessageCipher) {
+    this.#cipher = cipher;
     this.#at = from;
     this.#to = to;
   }
@@ -87,7 +90,7 @@ export class RunReader {
       if (length === undefined) {
         if (needed === BLOCK_BYTES || ZEROS.compare(rest, 0, needed, 0, needed) !== 0) throw this.#damaged();
       } else {
-        const record = decodeRecord(rest);
+        const record = decodeRecord(rest, this.#cipher);
         if (record === undefined || !followsPoint(record, this.#at)) throw this.#damaged();
         this.#at = record.point;
         visit(record);
@@ -111,7 +114,7 @@ export class RunReader {
 
 /** Reads a whole run, for in-memory replicas. @throws OperatingError EBADMSG if the log does not hold these entries. */
 export async function readRun(run: LogRun): Promise<LogEntry[]> {
-  const reader = new RunReader(run.from, run.to);
+  const reader = new RunReader(run.from, run.to, run.cipher);
   const entries: LogEntry[] = [];
   for (const { path, offset, bytes } of run.pieces) {
     const file = await run.disk.open(path);

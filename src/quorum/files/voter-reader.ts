@@ -9,6 +9,7 @@
  * broken and not merely behind.
  */
 import { Buffer } from 'node:buffer';
+import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import { asOperatingError, crashOnBug, OperatingError } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
 import type { Disk, DiskFile } from '../../disk/device/disk.js';
@@ -89,7 +90,7 @@ export async function readMark(disk: VoterDirectory, identity: VoterIdentity): P
 }
 
 class ImageReader {
-  table = new EntryTable(originPoint);
+  table: EntryTable;
   mark: Mark | undefined;
   /** Set if the promise or the mark is missing or unreadable. */
   missing: string | undefined;
@@ -99,7 +100,9 @@ class ImageReader {
     readonly disk: VoterDirectory,
     readonly identity: VoterIdentity,
     readonly names: VoterNames,
-  ) {}
+  ) {
+    this.table = new EntryTable(originPoint, identity.cipher);
+  }
 
   get broken(): string | undefined {
     return this.missing ?? this.#damage;
@@ -159,11 +162,11 @@ class ImageReader {
     const file = await this.#open(logName(id));
     if (file === undefined) return false;
     try {
-      const scan = new LogFileScan(file);
+      const scan = new LogFileScan(file, this.identity.cipher);
       const block = await scan.header();
       const header = this.#decode(() => decodeLogHeader(block, this.identity));
       if (header === undefined || compareFiles(header.id, id) !== 0) return false;
-      if (!started) this.table = new EntryTable(header.base);
+      if (!started) this.table = new EntryTable(header.base, this.identity.cipher);
       else if (!this.table.holds(header.base)) return false;
       await this.#readEntries(scan, header);
       return true;
@@ -228,13 +231,15 @@ class ImageReader {
 /** Iterates over the records of one log file. */
 class LogFileScan {
   readonly #file: DiskFile;
+  readonly #cipher: MessageCipher | undefined;
   #buffer: Buffer<ArrayBufferLike> = Buffer.alloc(0);
   /** Offset of the buffer in the file. */
   #start = 0;
   #at = BLOCK_BYTES;
 
-  constructor(file: DiskFile) {
+  constructor(file: DiskFile, cipher: MessageCipher | undefined) {
     this.#file = file;
+    this.#cipher = cipher;
   }
 
   async header(): Promise<Buffer> {
@@ -261,7 +266,7 @@ class LogFileScan {
 
   async #recordAt(offset: number): Promise<LogRecord | undefined> {
     const length = recordLength(await this.#view(offset, BLOCK_BYTES));
-    return length === undefined ? undefined : decodeRecord(await this.#view(offset, length));
+    return length === undefined ? undefined : decodeRecord(await this.#view(offset, length), this.#cipher);
   }
 
   /** The file's bytes from `offset`. There are at least `bytes` of them unless the file ends first. */
@@ -306,7 +311,7 @@ export async function readRecords(disk: Disk, table: EntryTable, from: number, t
       const bytes = await file.read(start, (places[records.length + some.length]?.offset ?? end) - start);
       for (const place of some) {
         const position = from + records.length;
-        const record = decodeRecord(bytes.subarray(place.offset - start, place.offset - start + place.bytes));
+        const record = decodeRecord(bytes.subarray(place.offset - start, place.offset - start + place.bytes), table.cipher);
         if (record === undefined || !table.holds(record.point) || record.position !== position)
           throw asOperatingError(new Error(`log entry ${position} is damaged`), { disk: disk.directory, path });
         records.push(record);

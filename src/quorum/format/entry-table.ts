@@ -4,6 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { assert, must } from '../../base/assert.js';
+import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import { CHECKSUM_BYTES, sameBytes } from '../../base/native/checksums.js';
 import { CHAIN_AT, type LogRecord } from './record.js';
 import type { EntryKind, LogPoint } from '../api/state-machine.js';
@@ -51,6 +52,8 @@ export interface EntryPlace {
 }
 
 export class EntryTable {
+  /** Decrypts the records of this log, in an encrypted pool. */
+  readonly cipher: MessageCipher | undefined;
   #base: LogPoint;
   readonly #pieces: Buffer[] = [];
   /** Rows at the beginning of the first piece that were dropped. */
@@ -62,7 +65,8 @@ export class EntryTable {
   #filesDropped = 0;
 
   /** @param base the point before the first entry */
-  constructor(base: LogPoint) {
+  constructor(base: LogPoint, cipher?: MessageCipher) {
+    this.cipher = cipher;
     this.#base = base;
   }
 

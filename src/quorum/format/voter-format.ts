@@ -4,6 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { assert } from '../../base/assert.js';
+import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import { ByteReader, ByteWriter, DecodeError } from '../../base/data/bytes.js';
 import { checksum, CHECKSUM_BYTES, sameBytes } from '../../base/native/checksums.js';
 import { isUuid, uuidBytes } from '../../base/data/ids.js';
@@ -23,6 +24,8 @@ const VERSION = 1;
 export interface VoterIdentity {
   readonly poolId: string;
   readonly voter: number;
+  /** Authenticates the log records of an encrypted pool. */
+  readonly cipher?: MessageCipher | undefined;
 }
 
 /** Identifies a log or mark file. Each writer of each epoch creates its own files. Files are ordered by epoch, then sequence. */

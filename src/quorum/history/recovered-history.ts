@@ -89,7 +89,7 @@ function fromJournal(options: QuorumOptions, end: LogPoint): LogRecord[] {
   const carried: LogRecord[] = [];
   let before = end;
   for (const bytes of options.journal.recover()) {
-    const record = decodeRecord(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength));
+    const record = decodeRecord(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength), options.cipher);
     if (record === undefined) break;
     if (record.position <= end.position) continue;
     if (!followsPoint(record, before)) break;

@@ -21,7 +21,7 @@ import type { LinkContext } from '../voters/link-context.js';
 import { LogUpkeep } from '../voters/log-upkeep.js';
 import type { Journal, QuorumLog, QuorumOptions, VoterChange, VoterStatus } from '../api/quorum-log.js';
 import { PromptVoters } from '../voters/prompt-voters.js';
-import { encodeRecord, RECORD_HEADER_BYTES } from '../format/record.js';
+import { encodeRecord, recordBytes } from '../format/record.js';
 import { ReplicaFeeder } from '../voters/replica-feeder.js';
 import { replicasOn, type ReplicaHolder } from '../history/replica-holder.js';
 import type { EntryKind, LogPoint, WorkingReplica } from '../api/state-machine.js';
@@ -115,7 +115,7 @@ export class LeadingLog implements QuorumLog {
    */
   async lead(): Promise<boolean> {
     const covers = this.#history.head.position;
-    const record = encodeRecord(this.#history.head, this.epoch, 'lead', covers, nothing);
+    const record = encodeRecord(this.#history.head, this.epoch, 'lead', covers, nothing, this.#options.cipher);
     this.#history.push(record);
     const { position } = record;
     this.#covered = covers;
@@ -283,7 +283,7 @@ export class LeadingLog implements QuorumLog {
   // ── Appending and flushing ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
   #put(kind: EntryKind, covers: number, payload: Uint8Array): number {
-    const record = encodeRecord(this.#history.head, this.epoch, kind, covers, payload);
+    const record = encodeRecord(this.#history.head, this.epoch, kind, covers, payload, this.#options.cipher);
     this.#journal.append(record.bytes);
     this.#history.push(record);
     this.#working.apply({ kind, point: this.#history.head, payload: record.payload });
@@ -292,7 +292,7 @@ export class LeadingLog implements QuorumLog {
 
   #hasRoom(payloadBytes: number): boolean {
     const journal = this.#journal;
-    const bytes = RECORD_HEADER_BYTES + payloadBytes;
+    const bytes = recordBytes(payloadBytes, this.#options.cipher);
     assert(bytes + this.#headroom <= journal.capacityBytes / 2, () => `an entry of ${payloadBytes} bytes is too large for the journal`);
     if (journal.freeBytes() - this.#headroom < bytes) return false;
     // `syncData` may have to append, and must not wait for a limit that only its own flush can lift.
@@ -399,9 +399,10 @@ export class LeadingLog implements QuorumLog {
   // ── Voters ───────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
   #context(): LinkContext<VoterLink> {
-    const { poolId, clock, replicas, log } = this.#options;
+    const { poolId, cipher, clock, replicas, log } = this.#options;
     return {
       poolId,
+      cipher,
       clock,
       markIntervalMs: this.#options.markIntervalMs ?? MARK_INTERVAL_MS,
       replicas,

@@ -1,5 +1,6 @@
 /** The interface through which a `VoterLink` reaches its log. */
 import type { Clock } from '../../base/async/clock.js';
+import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import type { OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { History } from '../history/history.js';
@@ -9,6 +10,7 @@ import type { ReplicaStore, WorkingReplica } from '../api/state-machine.js';
 /** The parts of the leading log that a link uses. */
 export interface LinkContext<Link> {
   readonly poolId: string;
+  readonly cipher?: MessageCipher | undefined;
   readonly epoch: number;
   readonly clock: Clock;
   /** The minimum time between mark updates while the voter is being written. */

@@ -82,7 +82,7 @@ export class VoterLink {
     this.#context = context;
     this.#retry = new VoterRetry(context);
     this.#learner = learner;
-    this.identity = { poolId: context.poolId, voter };
+    this.identity = { poolId: context.poolId, voter, cipher: context.cipher };
     this.#reason = absentReason;
   }
 

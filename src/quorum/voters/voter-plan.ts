@@ -53,9 +53,10 @@ export async function planVoter<Link extends { readonly number: number; readonly
     const base = must(table.pointAt(Math.min(synced, common)), 'the log holds what lies at its mark');
     // A log whose mark names no file may have files that were never synced, so it starts again.
     const first = mark?.first;
-    if (first === undefined || first.epoch === 0) return new VoterWriter({ ...start, table: new EntryTable(base), base, first: undefined });
+    if (first === undefined || first.epoch === 0)
+      return new VoterWriter({ ...start, table: new EntryTable(base, context.cipher), base, first: undefined });
     return new VoterWriter({ ...start, table, base, first });
   }
   context.log('info', `voter ${link.number} gets a new log that starts at entry ${pointText(replica)}`, { disk: disk.directory });
-  return new VoterWriter({ ...start, table: new EntryTable(replica), base: replica, first: undefined });
+  return new VoterWriter({ ...start, table: new EntryTable(replica, context.cipher), base: replica, first: undefined });
 }
