@@ -7,7 +7,7 @@ import { constants } from 'node:os';
 import { isBug, reportIfBug } from './bugs.js';
 
 /** Symbolic errno names as in errno(3). */
-export type ErrnoName = keyof typeof constants.errno | 'ENOTSUP' | 'EDQUOT' | 'ENODATA' | 'ESTALE';
+export type ErrnoName = keyof typeof constants.errno | 'ENOTSUP' | 'EDQUOT' | 'ENODATA' | 'ESTALE' | 'ENOKEY';
 
 /** The optional fields of an operating error. */
 export interface ErrorDetail {
@@ -51,7 +51,8 @@ export function isErrno(thrown: unknown, code: ErrnoName): boolean {
   return thrown instanceof OperatingError && thrown.code === code;
 }
 
-const numbers = constants.errno as Readonly<Record<string, number>>;
+/** Node lacks ENOKEY. This is its number on all architectures for which Node is built. */
+const numbers: Readonly<Record<string, number>> = { ...constants.errno, ENOKEY: 126 };
 const names = new Map<number, ErrnoName>();
 for (const [name, number] of Object.entries(numbers)) if (!names.has(number)) names.set(number, name as ErrnoName);
 

@@ -30,6 +30,7 @@ export interface S3ServiceOptions {
   readonly folders: Folders;
   readonly definition: PoolDefinition;
   readonly store: ObjectStore;
+  readonly encrypted?: boolean;
   readonly log: Log;
   readonly audit?: RequestAudit | undefined;
 }
@@ -118,11 +119,11 @@ export class S3Service {
   }
 
   async #listen(settings: S3Settings): Promise<S3Server> {
-    const { store, log, audit } = this.#options;
+    const { store, encrypted, log, audit } = this.#options;
     await checkCertificate(settings);
     const { startS3Server } = await import('../frontend/s3/server.js');
     try {
-      return await startS3Server({ ...settings, store, clock: systemClock, random: systemRandom, log, audit });
+      return await startS3Server({ ...settings, store, encrypted, clock: systemClock, random: systemRandom, log, audit });
     } catch (thrown) {
       const { code: errno, message, path, hint } = asOperatingError(thrown);
       // A name that does not resolve has no errno, and EIO would point to the disks.

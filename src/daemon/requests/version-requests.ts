@@ -3,7 +3,7 @@ import { Buffer } from 'node:buffer';
 import { systemClock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
 import { KiB } from '../../base/limits.js';
-import type { Bucket, ListedVersion, ObjectStore, VersionId } from '../../namespace/api/object-store.js';
+import { needsCustomerKey, type Bucket, type ListedVersion, type ObjectStore, type VersionId } from '../../namespace/api/object-store.js';
 import { parseVersionId, versionIdText } from '../../namespace/api/version-ids.js';
 import { toText } from '../../namespace/objects/keys.js';
 import { bucketNamed } from '../access/bucket-names.js';
@@ -93,7 +93,8 @@ async function read(store: ObjectStore, bucket: Bucket, version: VersionId, requ
   const reader = await store.open(bucket, request.key, version);
   if (reader === undefined) throw noContent(request.id);
   try {
-    const { size, etag, modified } = reader.info;
+    const { size, etag, modified, customerKey } = reader.info;
+    if (customerKey !== undefined) throw needsCustomerKey();
     const start = Math.min(request.from, size);
     const pieces: Buffer[] = [];
     for await (const piece of reader.read(start, Math.min(start + PIECE_BYTES, size))) pieces.push(Buffer.from(piece));

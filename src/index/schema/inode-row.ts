@@ -44,8 +44,6 @@ export const INODE_APPEND_ONLY = 128;
  * mount may still change the file, because that keeps the version.
  */
 export const INODE_SOFT_RETENTION = 256;
-/** Flag: the content is encrypted with a key that only an S3 client has (SSE-C). */
-export const INODE_CUSTOMER_KEY = 512;
 /** These eight bits of the flags hold the number of the inode's storage class. */
 export const INODE_CLASS_SHIFT = 12;
 export const INODE_CLASS_MASK = 0xff << INODE_CLASS_SHIFT;
@@ -79,7 +77,10 @@ export interface InodeRow {
   readonly quota: number;
   /** Counts the commits that changed the content, in a pool that uses the S3 API. */
   readonly changes: number;
-  /** The ETag that S3 gave the content, or empty if the mount wrote it. A directory has one if it is an object. */
+  /**
+   * The ETag that S3 gave the content, or empty if the mount wrote it. A directory has one if it is an object.
+   * For an object with a customer key, more follows the ETag; see `parseEtag`.
+   */
   readonly etag: string;
   /**
    * With `parent`, the order row that holds a name of this inode. This is only a hint, which `nameOf` verifies: it is 0 for inodes of

@@ -64,6 +64,27 @@ export interface PartRow extends ObjectPart {
   readonly modified: Time;
 }
 
+/** Describes content that the S3 front end has encrypted with a client's key (SSE-C). */
+export interface CustomerEncryption {
+  /** Lets the front end recognise the key. It has no space and no hyphen. */
+  readonly check: string;
+  /** The size of the plaintext. */
+  readonly size: number;
+}
+
+/** The description is stored with the ETag, because that stays with the content in every copy, version and snapshot. */
+export function storedEtag(etag: string, encryption: CustomerEncryption | undefined): string {
+  return encryption === undefined ? etag : `${etag} ${encryption.size} ${encryption.check}`;
+}
+
+export const hasCustomerKey = ({ etag }: { readonly etag: string }): boolean => etag.includes(' ');
+
+export function parseEtag(stored: string): { readonly etag: string; readonly encryption: CustomerEncryption | undefined } {
+  if (!stored.includes(' ')) return { etag: stored, encryption: undefined };
+  const [etag = '', size, check = ''] = stored.split(' ');
+  return { etag, encryption: { size: Number(size), check } };
+}
+
 export const objectKey = (ino: number): Buffer => keyOf(TABLES.object).number(ino).end();
 export const objectPartsKey = (ino: number): Buffer => keyOf(TABLES.objectParts).number(ino).end();
 export const uploadKey = (bucket: number, key: string, id: number): Buffer =>

@@ -9,7 +9,7 @@
 import type { Time } from '../../base/async/clock.js';
 import { OperatingError, type ErrnoName } from '../../base/errors.js';
 import type { BucketRow, DefaultRetention } from '../../index/schema/bucket-rows.js';
-import type { Checksum, Metadata, ObjectPart } from '../../index/schema/object-rows.js';
+import type { Checksum, CustomerEncryption, Metadata, ObjectPart } from '../../index/schema/object-rows.js';
 import type { Accounts, User } from './accounts.js';
 import type { Lock, LockChange } from './locks.js';
 import type { Ino } from './namespace.js';
@@ -67,6 +67,13 @@ export class ObjectError extends OperatingError {
   }
 }
 
+/** Refuses access to the content of an object with a customer key, for all but the S3 front end. */
+export function needsCustomerKey(): OperatingError {
+  return new OperatingError('ENOKEY', 'the file is encrypted with a key that only its S3 client has (SSE-C)', {
+    hint: 'Read it through the S3 API, with that key.',
+  });
+}
+
 /** The owner of the files that a request creates, unless the bucket names one. */
 export type Owner = Pick<User, 'uid' | 'gid'>;
 
@@ -87,6 +94,8 @@ export interface ObjectInfo extends ObjectSummary {
   /** The multipart upload that made the content, or 0. */
   readonly upload: number;
   readonly lock: ObjectLock;
+  /** Set if the content is encrypted with a customer key. `size` is then that of the plaintext, but a reader yields the stored bytes. */
+  readonly customerKey?: { readonly check: string; readonly storedBytes: number } | undefined;
 }
 
 export interface DeleteMarker {
@@ -133,6 +142,8 @@ export interface PutOptions {
   readonly owner: Owner;
   readonly etag: string;
   readonly checksum?: Checksum | undefined;
+  /** Set if the caller has encrypted the content. The mount cannot open such a file. */
+  readonly encryption?: CustomerEncryption | undefined;
   readonly metadata: Metadata;
   readonly precondition?: Precondition | undefined;
   /** It needs a bucket with Object Lock. Without a retention, the bucket's default applies. */
@@ -251,12 +262,14 @@ export interface MultipartUploads {
   /**
    * Joins parts without moving data, and publishes the object with the upload's metadata and lock. The upload stays if that fails.
    * @param parts as `parts` returned them; the caller has checked their order and sizes
+   * @param trailer bytes that follow the last part
    */
   complete(
     bucket: Bucket,
     name: UploadName,
     parts: readonly Part[],
     options: Omit<PutOptions, 'metadata' | 'lock'>,
+    trailer?: Uint8Array,
   ): Promise<ObjectSummary>;
   abort(bucket: Bucket, name: UploadName): Promise<void>;
 }

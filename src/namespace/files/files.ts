@@ -10,6 +10,8 @@ import { NumberMap } from '../../base/data/number-map.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { type InodeRow, hasName } from '../../index/schema/inode-row.js';
 import type { Committer } from '../write/commits.js';
+import { hasCustomerKey } from '../../index/schema/object-rows.js';
+import { needsCustomerKey } from '../api/object-store.js';
 import { isDirectory, isRegular, opensForWrite, staysUnnamed, truncatesOnOpen, privilegesLost, appends } from '../api/modes.js';
 import type { Attributes, Caller, Handle, Ino } from '../api/namespace.js';
 import type { NamespaceSettings } from '../api/settings.js';
@@ -115,6 +117,7 @@ export class Files {
     return this.#options.activeInodes.attach(ino, (active) => {
       if (isDirectory(active.row.mode)) refuse('EISDIR', `inode ${ino} is a directory`);
       if (!isRegular(active.row.mode)) refuse('EINVAL', `inode ${ino} is not a regular file`);
+      if (hasCustomerKey(active.row)) throw needsCustomerKey();
       this.#options.lockedFiles.checkOpen(active, flags);
       const file = this.#add(active, flags);
       file.openerPid = caller.pid;
@@ -194,6 +197,7 @@ export class Files {
     const attached = this.#options.activeInodes.attach(ino, (found) => {
       if (isDirectory(found.row.mode)) refuse('EISDIR', `inode ${ino} is a directory`);
       if (!isRegular(found.row.mode)) refuse('EINVAL', `inode ${ino} is not a regular file`);
+      if (hasCustomerKey(found.row)) throw needsCustomerKey();
       this.#options.lockedFiles.checkChange(found);
       refused = this.#options.writeBack.staleSizes.asking(found);
       // The kernel sends O_TRUNC without a handle, from the thread that has just opened the file.

@@ -201,7 +201,7 @@ export class ContentDraft implements Draft {
   async takeCopy(change: MetadataTransaction, file: InodeRow): Promise<InodeRow> {
     const { ino, allocatedBytes, generation, flags: copied } = await this.take(change);
     const flags = (file.flags & ~(INODE_HAS_XATTRS | INODE_IMMUTABLE | INODE_APPEND_ONLY)) | copied;
-    const { etag } = summaryOf('', file);
+    const etag = file.etag || summaryOf('', file).etag;
     return changedInode(
       { ...file, ino },
       { links: 0, allocatedBytes, generation, flags, etag, quota: change.quotas.effective(file.quota) },

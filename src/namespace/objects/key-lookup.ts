@@ -3,6 +3,7 @@ import type { Awaitable } from '../../base/async/awaitable.js';
 import { refuse } from '../../base/errors.js';
 import type { DirentRow } from '../../index/schema/dirent-row.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
+import { parseEtag } from '../../index/schema/object-rows.js';
 import { isDirectory, S_IFDIR, S_IFREG } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import type { ObjectSummary } from '../api/object-store.js';
@@ -69,11 +70,12 @@ export async function findObject(tree: TreeReader, bucket: Ino, key: string): Pr
 const hex = (value: number, digits: number): string => value.toString(16).padStart(digits, '0');
 
 export function summaryOf(key: string, row: InodeRow): ObjectSummary {
+  const { etag: given, encryption } = parseEtag(row.etag);
   // A directory's modification time changes with its entries, which are other objects.
-  if (isDirectory(row.mode)) return { key: toText(key), size: 0, etag: row.etag, modified: row.btime ?? row.mtime, version: row.version };
+  if (isDirectory(row.mode)) return { key: toText(key), size: 0, etag: given, modified: row.btime ?? row.mtime, version: row.version };
   // The suffix keeps clients from taking this for an MD5. The creation time distinguishes the files of different pools.
-  const etag = row.etag === '' ? `${hex(row.btime?.nanoseconds ?? 0, 8)}${hex(row.ino, 12)}${hex(row.changes, 12)}-1` : row.etag;
-  return { key: toText(key), size: row.size, etag, modified: row.mtime, version: row.version };
+  const etag = given === '' ? `${hex(row.btime?.nanoseconds ?? 0, 8)}${hex(row.ino, 12)}${hex(row.changes, 12)}-1` : given;
+  return { key: toText(key), size: encryption?.size ?? row.size, etag, modified: row.mtime, version: row.version };
 }
 
 /** Returns the quota in which a new file with this key would count, or 0. */

@@ -5,7 +5,7 @@
 import { must } from '../../base/assert.js';
 import type { Time } from '../../base/async/clock.js';
 import { changedInode, INODE_IMPLICIT, type InodeRow, INODE_HAS_XATTRS, INODE_HIDDEN } from '../../index/schema/inode-row.js';
-import { encodeObject, objectKey } from '../../index/schema/object-rows.js';
+import { encodeObject, objectKey, storedEtag } from '../../index/schema/object-rows.js';
 import { hasLock, toMs, withLock, type LockChange } from '../api/locks.js';
 import { fileType, isDirectory, S_IFDIR, S_IFREG } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
@@ -116,16 +116,13 @@ export class KeyTree {
     // A lock on a directory would also affect the other objects in it.
     const { path, isDir } = await this.#vacate(at, isEmpty && lock === undefined, options.precondition);
     const version = await this.history.nextId(at);
+    const etag = storedEtag(options.etag, options.encryption);
     const row = isDir
-      ? await this.#putDirectory(at, path, owner, { ...options, version, modified: now })
+      ? await this.#putDirectory(at, path, owner, { ...options, etag, version, modified: now })
       : await this.#putFile(at, path, owner, async (parent) => {
           const { ino, size, allocatedBytes, generation } = await content();
           const made = await newRow(change, parent, S_IFREG | 0o666, owner, now, ino);
-          return writeMetadata(
-            change,
-            changedInode(made, { size, allocatedBytes, generation, etag: options.etag, version }),
-            options.metadata,
-          );
+          return writeMetadata(change, changedInode(made, { size, allocatedBytes, generation, etag, version }), options.metadata);
         });
     if (options.checksum !== undefined || upload !== 0)
       change.put(objectKey(row.ino), encodeObject({ checksum: options.checksum, upload }));

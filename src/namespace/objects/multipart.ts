@@ -154,6 +154,7 @@ export class Multipart implements api.MultipartUploads {
     name: api.UploadName,
     parts: readonly api.Part[],
     options: Omit<api.PutOptions, 'metadata' | 'lock'>,
+    trailer?: Uint8Array,
   ): Promise<api.ObjectSummary> {
     const { changes, tree } = this.#options;
     const draft = new ContentDraft(this.#options, undefined);
@@ -169,6 +170,7 @@ export class Multipart implements api.MultipartUploads {
           0,
           size,
         );
+      if (trailer !== undefined) await draft.write(trailer);
       await draft.seal();
       const summary = await changes.run(async (change, now) => {
         const upload = await this.#row(change, bucket, name);

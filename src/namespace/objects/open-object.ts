@@ -63,7 +63,7 @@ export class OpenObject implements ObjectReader {
   ) {
     this.#options = options;
     // A directory has no content, and may be removed at any time.
-    if (info.size === 0) return;
+    if ((info.customerKey?.storedBytes ?? info.size) === 0) return;
     this.#active = options.activeInodes.get(row.ino) ?? options.activeInodes.adopt(row);
     this.#active.holds++;
   }

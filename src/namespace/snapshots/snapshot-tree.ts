@@ -9,6 +9,8 @@ import { decodeBytes, decodeOrder, FIRST_COOKIE } from '../../index/schema/diren
 import type { Extent } from '../../index/schema/extent-row.js';
 import { INODE_HAS_XATTRS, type InodeRow } from '../../index/schema/inode-row.js';
 import { orderKey, orderRange, parseOrderKey, parseXattrKey, symlinkKey, xattrKey, xattrRange } from '../../index/schema/tables.js';
+import { hasCustomerKey } from '../../index/schema/object-rows.js';
+import { needsCustomerKey } from '../api/object-store.js';
 import { isDirectory, S_IFDIR } from '../api/modes.js';
 import type { Attributes, DirectoryEntry, Ino } from '../api/namespace.js';
 import type { Activity } from '../api/activity.js';
@@ -102,6 +104,7 @@ export class SnapshotFiles implements SnapshotTree {
 
   async read(ino: Ino, offset: number, bytes: number): Promise<Fetched> {
     const row = await this.#row(ino);
+    if (hasCustomerKey(row)) throw needsCustomerKey();
     for (let tries = 1; ; tries++)
       try {
         return await this.options.activity.during(() => this.#read(row, offset, Math.min(offset + bytes, row.size)));

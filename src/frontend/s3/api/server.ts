@@ -7,6 +7,8 @@ import type { GivenLimits, Limits, Load } from './load.js';
 
 export interface S3ServerOptions {
   readonly store: ObjectStore;
+  /** Whether the pool is encrypted, which SSE-S3 needs. */
+  readonly encrypted?: boolean | undefined;
   readonly host: string;
   /** 0 lets the kernel choose. */
   readonly port: number;

@@ -1,5 +1,5 @@
 /** What every operation receives, and the readers of its arguments. */
-import type { Clock } from '../../../base/async/clock.js';
+import type { Clock, Random } from '../../../base/async/clock.js';
 import type { Bucket, MetadataCheck, ObjectStore } from '../../../namespace/api/object-store.js';
 import type { Authoriser } from '../access/authoriser.js';
 import type { Stored } from '../access/request.js';
@@ -13,6 +13,9 @@ export interface Context {
   readonly region: string;
   readonly hashing: Hashing;
   readonly clock: Clock;
+  readonly random: Random;
+  /** Whether the pool is encrypted. */
+  readonly encrypted: boolean;
   readonly authoriser: Authoriser;
 }
 

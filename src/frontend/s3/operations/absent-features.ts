@@ -16,7 +16,6 @@ const ACCEPTED_VALUES: ReadonlyMap<string, readonly string[]> = new Map([
 /** The beginnings of the headers that always ask for one. */
 const REFUSED = new RegExp(
   `^content-range$|^x-amz-(${[
-    '(copy-source-)?server-side-encryption',
     'object-lock-(?!(mode|retain-until-date|legal-hold)$)',
     'website-redirect-location',
     'write-offset-bytes',

@@ -12,6 +12,8 @@ import { fileOwner } from '../calls/access.js';
 import { choiceOf, integerOf, parseInteger, type BucketCall } from '../calls/call.js';
 import { quoted, unquoted, urlEncoded } from '../calls/formats.js';
 import { PART_BYTES_MIN, PARTS_AT_A_TIME, PARTS_MAX } from '../calls/limits.js';
+import { plainPart, tableOfParts } from '../encryption/content.js';
+import type { CustomerKey } from '../encryption/customer-key.js';
 import { permitNewObject } from '../permissions/new-objects.js';
 import { S3Error } from '../protocol/errors.js';
 import { XML_BYTES_MAX } from '../protocol/limits.js';
@@ -20,7 +22,7 @@ import { createdVersion, VERSION_ID } from '../versions/naming.js';
 import { checkRepeatedLock } from '../versions/object-locks.js';
 import { algorithmNamed, CHECKSUM_TYPES, checksumHeader, checksumType, checksumXml, joinChecksums, joinEtags } from './checksums.js';
 import { writeCondition } from './conditions.js';
-import { uploadNameOf } from './uploads.js';
+import { keyCheckOf, optionalKeyOfUpload, uploadNameOf } from './uploads.js';
 
 /** A part as the client names it. */
 interface ListedPart {
@@ -91,6 +93,12 @@ async function verifiedChecksum(call: BucketCall, upload: Upload, parts: readonl
   return checksum;
 }
 
+async function plainParts({ clock }: BucketCall, stored: readonly Part[], key: CustomerKey | undefined): Promise<Part[]> {
+  const parts: Part[] = [];
+  for (const part of stored) if (parts.push(plainPart(part, key)) % (8 * PARTS_AT_A_TIME) === 0) await clock.yield();
+  return parts;
+}
+
 type Completed = Pick<ObjectInfo, 'checksum' | 'version'>;
 
 async function complete(call: BucketCall, name: UploadName, listed: readonly ListedPart[], etag: string): Promise<Completed> {
@@ -99,13 +107,31 @@ async function complete(call: BucketCall, name: UploadName, listed: readonly Lis
   checkRepeatedLock(call, upload);
   // The sender need not be the initiator, whose permission for the ACL, the tags and the lock must not pass to it.
   if (upload.headers !== undefined) await permitNewObject(call, upload.headers, upload.metadata);
-  const parts = choose(listed, await store.uploads.parts(bucket, name, 0, PARTS_MAX));
+  const stored = await store.uploads.parts(bucket, name, 0, PARTS_MAX);
+  const [check, key] = [keyCheckOf(upload), optionalKeyOfUpload(call, upload)];
+  // Without the key, the checksums of encrypted parts cannot be read. Their ETags identify them, and the object gets no checksum.
+  const isSealed = check !== undefined && key === undefined;
+  if (isSealed && CHECKSUM_ALGORITHMS.some((each) => request.headers.has(checksumHeader(each))))
+    throw new S3Error('InvalidRequest', 'The checksum cannot be verified without the customer key of the upload.');
+  const parts = choose(
+    isSealed ? listed.map((part) => ({ ...part, checksums: [] })) : listed,
+    check === undefined ? stored : await plainParts(call, stored, key),
+  );
   const size = parts.reduce((sum, part) => sum + part.size, 0);
   if ((integerOf(request.headers, 'x-amz-mp-object-size') ?? size) !== size)
     throw new S3Error('InvalidRequest', `The parts have ${size} bytes, which differs from x-amz-mp-object-size.`);
-  const checksum = await verifiedChecksum(call, upload, parts);
+  const checksum = isSealed ? undefined : await verifiedChecksum(call, upload, parts);
   const precondition = writeCondition(request.headers, name.key);
-  const { version } = await store.uploads.complete(bucket, name, parts, { owner: fileOwner(call), etag, checksum, precondition });
+  const options = {
+    owner: fileOwner(call),
+    etag,
+    checksum: checksum && key ? { ...checksum, value: key.sealChecksum(checksum.value) } : checksum,
+    encryption: check === undefined ? undefined : { check, size },
+    precondition,
+  };
+  const numbers = new Set(parts.map(({ number }) => number));
+  const joined = stored.filter(({ number }) => numbers.has(number));
+  const { version } = await store.uploads.complete(bucket, name, joined, options, options.encryption && tableOfParts(parts));
   return { checksum, version };
 }
 
@@ -121,7 +147,7 @@ export async function completeUpload(call: BucketCall): Promise<S3Response> {
     if (info?.upload !== name.id || info.etag !== etag) throw error;
     // The first request may still be waiting for the disks. This empty change waits with it.
     await store.updateMetadata(bucket, name.key, new Map());
-    return info;
+    return { version: info.version, checksum: info.customerKey === undefined ? info.checksum : undefined };
   });
   const xml = xmlDocument(
     'CompleteMultipartUploadResult',

@@ -1,10 +1,16 @@
-/** CopyObject and UploadPartCopy. A copy shares the blobs of its source, and reads them only for a digest that the source lacks. */
+/**
+ * CopyObject and UploadPartCopy. A copy shares the blobs of its source, and reads them only for a digest that the source lacks. If
+ * either side has a customer key, the data is read and written.
+ */
 import type { Draft, ObjectInfo, ObjectReader } from '../../../namespace/api/object-store.js';
 import type { ChecksumAlgorithm, Digests, S3Response } from '../api/exchange.js';
 import { demand, demandOnObject, fileOwner, findBucket, type ObjectName } from '../calls/access.js';
 import { choiceOf, invalidArgument, type BucketCall, type Recheck } from '../calls/call.js';
 import { quoted, xmlTime } from '../calls/formats.js';
 import { PUT_BYTES_MAX } from '../calls/limits.js';
+import { keyOfNewObject } from '../encryption/configuration.js';
+import { Encrypter, sealedSize, WHOLE_OBJECT } from '../encryption/content.js';
+import { SOURCE_KEY, SSE } from '../encryption/headers.js';
 import { permitNewObject } from '../permissions/new-objects.js';
 import { S3Error } from '../protocol/errors.js';
 import { copiedTags, tagsOfHeader } from '../protocol/tags.js';
@@ -17,8 +23,8 @@ import { checkRead, preconditionFailed } from './conditions.js';
 import { copiedDescription, describedBy, withTags } from './metadata.js';
 import { parseCopyRange, type ByteRange } from './ranges.js';
 import { withObject } from './reading.js';
-import { partNumberOf, uploadNameOf } from './uploads.js';
-import { checkedCondition } from './writing.js';
+import { keyOfUpload, partNumberOf, uploadNameOf } from './uploads.js';
+import { checkedCondition, describeContent, type Destination } from './writing.js';
 
 export const COPY_SOURCE = 'x-amz-copy-source';
 
@@ -50,10 +56,16 @@ function tagsOfSource(call: BucketCall, { bucket, key, version }: Source, object
 /** Opens the source for `use`, and adds its version to the response. */
 async function withSource(call: BucketCall, from: Source, use: (source: ObjectReader) => Promise<S3Response>): Promise<S3Response> {
   try {
-    return await withObject(call, from, from.recheck, async (source) => {
-      const { headers, xml } = await use(source);
-      return { headers: { ...headers, [`${COPY_SOURCE}-version-id`]: shownVersion(from.bucket, source.info.version) }, xml };
-    });
+    return await withObject(
+      call,
+      from,
+      from.recheck,
+      async (source) => {
+        const { headers, xml } = await use(source);
+        return { headers: { ...headers, [`${COPY_SOURCE}-version-id`]: shownVersion(from.bucket, source.info.version) }, xml };
+      },
+      SOURCE_KEY,
+    );
   } catch (error) {
     if (!(error instanceof S3Error) || error.s3Code !== 'MethodNotAllowed') throw error;
     throw new S3Error('InvalidRequest', 'The source of a copy cannot be a delete marker.');
@@ -74,19 +86,34 @@ function knownDigests(info: ObjectInfo, bytes: number, algorithm: ChecksumAlgori
   return { bytes, md5: info.etag, checksum: { algorithm, value: info.checksum.value } };
 }
 
+/** Yields the pieces after it has written each. */
+async function* writing(pieces: AsyncIterable<Uint8Array>, sink: Pick<Draft, 'write'>): AsyncGenerator<Uint8Array, void, undefined> {
+  for await (const piece of pieces) {
+    await sink.write(piece);
+    yield piece;
+  }
+}
+
 /** Fills a draft with a range of the source, and calls `publish`. */
 async function withCopy(
   { store, bucket, request, hashing }: BucketCall,
   source: ObjectReader,
   { start, end }: ByteRange,
-  algorithm: ChecksumAlgorithm | undefined,
+  { algorithm, key, part }: Destination,
   publish: (draft: Draft, digests: Digests) => Promise<S3Response>,
 ): Promise<S3Response> {
   if (end - start > PUT_BYTES_MAX)
     throw new S3Error('InvalidRequest', `One request copies at most ${PUT_BYTES_MAX} bytes. Copy a larger object in parts.`);
-  // The draft has no announced size, because shared blobs need no free space.
-  const draft = await store.draft(bucket, request.key, undefined);
+  const shares = key === undefined && source.info.customerKey === undefined;
+  // Shared blobs need no free space, so their size is not announced.
+  const draft = await store.draft(bucket, request.key, shares ? undefined : key ? sealedSize(end - start) : end - start);
   try {
+    if (!shares) {
+      const encrypter = key && new Encrypter(draft, key, part);
+      const digests = await hashing.digest(writing(source.read(start, end), encrypter ?? draft), algorithm);
+      await encrypter?.end();
+      return await publish(draft, digests);
+    }
     await draft.share(source, start, end);
     const digests = knownDigests(source.info, end - start, algorithm) ?? (await hashing.digest(source.read(start, end), algorithm));
     return await publish(draft, digests);
@@ -106,26 +133,34 @@ export async function copyObject(call: BucketCall): Promise<S3Response> {
   const range = headers.get(`${COPY_SOURCE}-range`);
   if (range !== undefined) throw invalidArgument(`${COPY_SOURCE}-range`, range, 'is only for the parts of a multipart upload');
   const lock = wantedLock(call);
+  const customerKey = keyOfNewObject(call);
   const precondition = await checkedCondition(call);
   return withSource(call, from, async (source) => {
     const { info } = source;
-    const changes = description ?? tagging ?? wanted ?? lock ?? headers.get('x-amz-storage-class');
+    const changes =
+      description ?? tagging ?? wanted ?? lock ?? customerKey ?? info.customerKey ?? headers.get(SSE) ?? headers.get('x-amz-storage-class');
     // A copy of a version to its own key is how clients restore it.
     const restores = from.version !== undefined && bucket.versioning !== undefined;
     if (from.bucket.name === bucket.name && from.key === key && changes === undefined && !restores)
-      throw new S3Error('InvalidRequest', 'A copy of an object to itself must replace its metadata, tags or checksum.');
+      throw new S3Error('InvalidRequest', 'A copy of an object to itself must replace its metadata, tags, checksum or encryption.');
     checkSource(call, info);
     const tags = tagging ? tagging.tags : tagsOfSource(call, from, info);
     const described = withTags(new Map(description ?? copiedDescription(info.metadata)), tags);
     const metadata = await permitNewObject(call, new Map(headers).set('x-amz-tagging', tags ?? ''), described);
     const algorithm = wanted ?? algorithmNamed(info.checksum?.algorithm);
-    return withCopy(call, source, { start: 0, end: info.size }, algorithm, async (draft, digests) => {
-      const checksum = fullChecksum(digests);
-      const options = { owner: fileOwner(call), etag: digests.md5, checksum, metadata, precondition, lock };
-      const { etag, modified, version } = await store.put(bucket, key, draft, options);
-      const result = [element('LastModified', xmlTime(modified)), element('ETag', quoted(etag)), checksumXml(checksum)];
-      return { headers: { [VERSION_ID]: createdVersion(version) }, xml: xmlDocument('CopyObjectResult', ...result) };
-    });
+    return withCopy(
+      call,
+      source,
+      { start: 0, end: info.size },
+      { algorithm, key: customerKey, part: WHOLE_OBJECT },
+      async (draft, digests) => {
+        const checksum = fullChecksum(digests);
+        const options = { owner: fileOwner(call), ...describeContent(digests, customerKey), metadata, precondition, lock };
+        const { etag, modified, version } = await store.put(bucket, key, draft, options);
+        const result = [element('LastModified', xmlTime(modified)), element('ETag', quoted(etag)), checksumXml(checksum)];
+        return { headers: { [VERSION_ID]: createdVersion(version) }, xml: xmlDocument('CopyObjectResult', ...result) };
+      },
+    );
   });
 }
 
@@ -135,13 +170,16 @@ export async function uploadPartCopy(call: BucketCall): Promise<S3Response> {
   const from = await sourceOf(call);
   const upload = await store.uploads.get(bucket, uploadNameOf(request));
   checkRepeatedLock(call, upload);
+  const destination = { algorithm: algorithmNamed(upload.checksumAlgorithm), key: keyOfUpload(call, upload), part: number };
   return withSource(call, from, async (source) => {
     checkSource(call, source.info);
     const header = request.headers.get(`${COPY_SOURCE}-range`);
     const range = header === undefined ? { start: 0, end: source.info.size } : parseCopyRange(header, source.info.size);
-    return withCopy(call, source, range, algorithmNamed(upload.checksumAlgorithm), async (draft, { md5, checksum }) => {
-      const { modified } = await store.uploads.putPart(bucket, upload, draft, { number, etag: md5, checksum: checksum?.value ?? '' });
-      const result = [element('LastModified', xmlTime(modified)), element('ETag', quoted(md5))];
+    return withCopy(call, source, range, destination, async (draft, digests) => {
+      const { etag, checksum: stored } = describeContent(digests, destination.key);
+      const { modified } = await store.uploads.putPart(bucket, upload, draft, { number, etag, checksum: stored?.value ?? '' });
+      const { checksum } = digests;
+      const result = [element('LastModified', xmlTime(modified)), element('ETag', quoted(etag))];
       return { xml: xmlDocument('CopyPartResult', ...result, checksumValueXml(checksum?.algorithm, checksum?.value)) };
     });
   });

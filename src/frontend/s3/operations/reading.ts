@@ -6,6 +6,9 @@ import { type ObjectName, decide, demandOnObject } from '../calls/access.js';
 import { choiceOf, integerOf, invalidArgument, pageSizeOf, type BucketCall, type Call, type Recheck } from '../calls/call.js';
 import { httpTime, quoted } from '../calls/formats.js';
 import { OPEN_ATTEMPTS_MAX, PARTS_MAX } from '../calls/limits.js';
+import { decrypting } from '../encryption/content.js';
+import { CustomerKey } from '../encryption/customer-key.js';
+import { clientKeyOf } from '../encryption/headers.js';
 import type { Action } from '../policy/actions.js';
 import { S3Error } from '../protocol/errors.js';
 import { element, group, xmlDocument } from '../protocol/xml.js';
@@ -19,12 +22,14 @@ import { parseRange, type ByteRange } from './ranges.js';
 /**
  * Opens an object for `use`, and starts again if the mount changes the file meanwhile. It closes the reader afterwards, unless the response
  * has a `close` of its own.
+ * @param keyHeaders see `clientKeyOf`; if the request has a customer key, `use` reads the plaintext
  */
 export async function withObject(
   call: Call,
   name: ObjectName,
   recheck: Recheck | undefined,
   use: (reader: ObjectReader) => Promise<S3Response>,
+  keyHeaders?: string,
 ): Promise<S3Response> {
   for (let attempt = 1; ; attempt++) {
     const reader = await call.store.open(name.bucket, name.key, name.version);
@@ -32,7 +37,8 @@ export async function withObject(
     let response: S3Response | undefined;
     try {
       recheck?.(reader.info);
-      return (response = await use(reader));
+      const key = CustomerKey.open(clientKeyOf(call.request, keyHeaders), reader.info.customerKey?.check, call.random);
+      return (response = await use(key === undefined ? reader : decrypting(reader, key)));
     } catch (error) {
       if (!(error instanceof ObjectError) || error.reason !== 'ObjectChanged' || attempt === OPEN_ATTEMPTS_MAX) throw error;
     } finally {

@@ -5,6 +5,7 @@
 import type { S3Request, S3Response } from '../api/exchange.js';
 import { demand, demandOnObject, demandOnOpening, findBucket } from '../calls/access.js';
 import { notImplemented, type BucketCall, type Context } from '../calls/call.js';
+import { checkEncryption, withEncryptionHeaders } from '../encryption/headers.js';
 import { S3Error } from '../protocol/errors.js';
 import { namedVersion } from '../versions/naming.js';
 import { asksForLock, LOCK_HEADERS } from '../versions/object-locks.js';
@@ -43,17 +44,18 @@ function routeOf({ method, bucket, key, query, headers }: S3Request): Route {
 }
 
 /** Runs the operation that an authenticated request asks for. @throws OperatingError, which `asS3Error` translates */
-export async function route({ store, region, hashing, clock, authoriser }: Context, request: S3Request): Promise<S3Response> {
+export async function route(context: Context, request: S3Request): Promise<S3Response> {
+  const { store, region, hashing, clock, random, encrypted, authoriser } = context;
   const found = routeOf(request);
   const { action, content } = found;
   request.notes.operation ??= found.name;
-  const outer = { store, region, hashing, clock, authoriser, request };
+  const outer = { store, region, hashing, clock, random, encrypted, authoriser, request };
   if (found.scope === 'service') {
     refuseAbsentFeatures(request.headers);
     return found.run(outer);
   }
   const bucket = findBucket(outer, request.bucket, request.headers.get('x-amz-expected-bucket-owner'));
-  const call: BucketCall = { store, region, hashing, clock, authoriser, request, bucket, recheck: undefined };
+  const call: BucketCall = { store, region, hashing, clock, random, encrypted, authoriser, request, bucket, recheck: undefined };
   if (found.scope === 'bucket') demand(call, { action, bucket });
   if (found.scope === 'object') {
     const name = { bucket, key: request.key, version: namedVersion(request.query.get('versionId')) };
@@ -64,5 +66,7 @@ export async function route({ store, region, hashing, clock, authoriser }: Conte
     if (found.guards?.includes('if-match') === true) await permitConditions(call, name, request.headers);
   }
   refuseAbsentFeatures(request.headers);
-  return found.run(call);
+  if (found.encryption === undefined) return found.run(call);
+  checkEncryption(call, found.encryption);
+  return withEncryptionHeaders(call, await found.run(call));
 }

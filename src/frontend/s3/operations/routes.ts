@@ -4,6 +4,8 @@ import type { Content } from '../access/request.js';
 import type { S3Response } from '../api/exchange.js';
 import type { BucketCall, Call } from '../calls/call.js';
 import { deleteBucketCors, getBucketCors, putBucketCors } from '../cors/configuration.js';
+import { deleteBucketEncryption, getBucketEncryption, putBucketEncryption } from '../encryption/configuration.js';
+import type { EncryptionUse } from '../encryption/headers.js';
 import { aclContent, getBucketAcl, getObjectAcl, putBucketAcl, putObjectAcl } from '../permissions/acls.js';
 import {
   deleteSetting,
@@ -64,6 +66,8 @@ interface Details {
   readonly versionAction?: Action;
   /** True if the operation opens the object with `withObject` before it does anything else. */
   readonly opens?: boolean;
+  /** Set if the operation evaluates the headers of server-side encryption. */
+  readonly encryption?: EncryptionUse;
   /** Reads what the request writes, if its headers do not describe that. */
   readonly content?: (call: BucketCall) => Promise<Content>;
 }
@@ -85,7 +89,16 @@ const [onBucket, onObject, onKeys] = [inScope('bucket'), inScope('object'), inSc
 const versioned = (versionAction?: Action, ...more: string[]): Details => ({ versionAction, parameters: ['versionId', ...more] });
 const listing = (...more: string[]): Details => ({ parameters: ['prefix', 'delimiter', 'encoding-type', ...more] });
 const ofUpload = (guards: readonly string[], ...parameters: string[]): Details => ({ guards, parameters, content: uploadContent });
-const READING = { ...versioned('s3:GetObjectVersion', 'partNumber', ...CONTENT_HEADERS.map((name) => `response-${name}`)), opens: true };
+const creating = (guards: readonly string[]): Details => ({ guards, encryption: 'creates' });
+const continuing = (guards: readonly string[], ...parameters: string[]): Details => ({
+  ...ofUpload(guards, ...parameters),
+  encryption: 'continues',
+});
+const READING: Details = {
+  ...versioned('s3:GetObjectVersion', 'partNumber', ...CONTENT_HEADERS.map((name) => `response-${name}`)),
+  opens: true,
+  encryption: 'reads',
+};
 const WRITING = [...WRITE_CONDITIONS, ...LOCK_HEADERS];
 
 /** The suffix of a route for the requests with the header `x-amz-copy-source`. */
@@ -111,6 +124,9 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map(Object.entries<Route>(
   'PUT /bucket?versioning': onBucket('PutBucketVersioning', 's3:PutBucketVersioning', putBucketVersioning),
   'GET /bucket?object-lock': onBucket('GetObjectLockConfiguration', 's3:GetBucketObjectLockConfiguration', getObjectLockConfiguration),
   'PUT /bucket?object-lock': onBucket('PutObjectLockConfiguration', 's3:PutBucketObjectLockConfiguration', putObjectLockConfiguration),
+  'GET /bucket?encryption': onBucket('GetBucketEncryption', 's3:GetEncryptionConfiguration', getBucketEncryption),
+  'PUT /bucket?encryption': onBucket('PutBucketEncryption', 's3:PutEncryptionConfiguration', putBucketEncryption),
+  'DELETE /bucket?encryption': onBucket('DeleteBucketEncryption', 's3:PutEncryptionConfiguration', deleteBucketEncryption),
 
   'GET /bucket?acl': onBucket('GetBucketAcl', 's3:GetBucketAcl', getBucketAcl),
   'PUT /bucket?acl': onBucket('PutBucketAcl', 's3:PutBucketAcl', putBucketAcl),
@@ -137,13 +153,13 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map(Object.entries<Route>(
 
   'GET /bucket/key': onObject('GetObject', 's3:GetObject', getObject, READING),
   'HEAD /bucket/key': onObject('HeadObject', 's3:GetObject', getObject, READING),
-  'PUT /bucket/key': onObject('PutObject', 's3:PutObject', putObject, { guards: WRITING }),
-  [`PUT /bucket/key${AS_COPY}`]: onObject('CopyObject', 's3:PutObject', copyObject, { guards: [...WRITING, COPY_SOURCE] }),
+  'PUT /bucket/key': onObject('PutObject', 's3:PutObject', putObject, creating(WRITING)),
+  [`PUT /bucket/key${AS_COPY}`]: onObject('CopyObject', 's3:PutObject', copyObject, creating([...WRITING, COPY_SOURCE])),
   'DELETE /bucket/key':
     onObject('DeleteObject', 's3:DeleteObject', deleteObject, { ...versioned('s3:DeleteObjectVersion'), guards: DELETE_CONDITIONS }),
   'POST /bucket?delete': onKeys('DeleteObjects', 's3:DeleteObject', deleteObjects),
-  'GET /bucket/key?attributes':
-    onObject('GetObjectAttributes', 's3:GetObjectAttributes', getObjectAttributes, versioned('s3:GetObjectVersionAttributes')),
+  'GET /bucket/key?attributes': onObject('GetObjectAttributes', 's3:GetObjectAttributes', getObjectAttributes,
+    { ...versioned('s3:GetObjectVersionAttributes'), encryption: 'reads' }),
   'GET /bucket/key?acl': onObject('GetObjectAcl', 's3:GetObjectAcl', getObjectAcl, versioned('s3:GetObjectVersionAcl')),
   'PUT /bucket/key?acl': onObject('PutObjectAcl', 's3:PutObjectAcl', putObjectAcl,
     { ...versioned('s3:PutObjectVersionAcl'), content: aclContent }),
@@ -159,20 +175,18 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map(Object.entries<Route>(
   'PUT /bucket/key?legal-hold':
     onObject('PutObjectLegalHold', 's3:PutObjectLegalHold', putObjectLegalHold, { ...versioned(), content: legalHoldContent }),
 
-  'POST /bucket/key?uploads': onObject('CreateMultipartUpload', 's3:PutObject', createUpload, { guards: LOCK_HEADERS }),
-  'PUT /bucket/key?uploadId': onObject('UploadPart', 's3:PutObject', uploadPart, ofUpload(LOCK_HEADERS, 'partNumber')),
+  'POST /bucket/key?uploads': onObject('CreateMultipartUpload', 's3:PutObject', createUpload, creating(LOCK_HEADERS)),
+  'PUT /bucket/key?uploadId': onObject('UploadPart', 's3:PutObject', uploadPart, continuing(LOCK_HEADERS, 'partNumber')),
   [`PUT /bucket/key?uploadId${AS_COPY}`]:
-    onObject('UploadPartCopy', 's3:PutObject', uploadPartCopy, ofUpload([...LOCK_HEADERS, COPY_SOURCE], 'partNumber')),
+    onObject('UploadPartCopy', 's3:PutObject', uploadPartCopy, continuing([...LOCK_HEADERS, COPY_SOURCE], 'partNumber')),
   'GET /bucket/key?uploadId':
     onObject('ListParts', 's3:ListMultipartUploadParts', listParts, ofUpload([], 'max-parts', 'part-number-marker')),
-  'POST /bucket/key?uploadId': onObject('CompleteMultipartUpload', 's3:PutObject', completeUpload, ofUpload(WRITING)),
+  'POST /bucket/key?uploadId': onObject('CompleteMultipartUpload', 's3:PutObject', completeUpload, continuing(WRITING)),
   'DELETE /bucket/key?uploadId':
     onObject('AbortMultipartUpload', 's3:AbortMultipartUpload', abortUpload, ofUpload(['x-amz-if-match-initiated-time'])),
 
   'GET /bucket?accelerate':
     onBucket('GetBucketAccelerateConfiguration', 's3:GetAccelerateConfiguration', fixed('AccelerateConfiguration')),
-  'GET /bucket?encryption':
-    onBucket('GetBucketEncryption', 's3:GetEncryptionConfiguration', lacking('ServerSideEncryptionConfigurationNotFoundError')),
   'GET /bucket?lifecycle':
     onBucket('GetBucketLifecycleConfiguration', 's3:GetLifecycleConfiguration', lacking('NoSuchLifecycleConfiguration')),
   'GET /bucket?logging': onBucket('GetBucketLogging', 's3:GetBucketLogging', fixed('BucketLoggingStatus')),

@@ -6,6 +6,10 @@ import type { S3Request, S3Response } from '../api/exchange.js';
 import { choiceOf, integerOf, pageSizeOf, parseInteger, type BucketCall } from '../calls/call.js';
 import { quoted, userXml, xmlTime } from '../calls/formats.js';
 import { PARTS_MAX } from '../calls/limits.js';
+import { keyOfNewObject } from '../encryption/configuration.js';
+import { plainPart } from '../encryption/content.js';
+import { CustomerKey } from '../encryption/customer-key.js';
+import { clientKeyOf } from '../encryption/headers.js';
 import { permitNewObject, policyHeaders } from '../permissions/new-objects.js';
 import { S3Error } from '../protocol/errors.js';
 import { element, group, xmlDocument } from '../protocol/xml.js';
@@ -13,7 +17,7 @@ import { checkRepeatedLock, wantedLock } from '../versions/object-locks.js';
 import { algorithmNamed, CHECKSUM_TYPES, checksumHeader, checksumType, checksumValueXml, wantedAlgorithm } from './checksums.js';
 import { preconditionFailed, requiredSeconds } from './conditions.js';
 import { metadataOf } from './metadata.js';
-import { withBody } from './writing.js';
+import { describeContent, withBody } from './writing.js';
 
 /** The fixed width makes the order of the texts that of the numbers. */
 export const uploadIdText = (id: number): string => id.toString(16).padStart(16, '0');
@@ -40,6 +44,21 @@ export async function uploadContent({ store, bucket, request: { key, query } }: 
     if (error instanceof ObjectError && error.reason === 'NoSuchUpload') return { headers: new Map() };
     throw error;
   }
+}
+
+/** The entry of an upload's headers that holds the check value of its customer key. */
+const KEY_CHECK = 'customer-key-check';
+
+export const keyCheckOf = (upload: Upload): string | undefined => upload.headers?.get(KEY_CHECK);
+
+/** Returns the customer key of an upload, if it has one. @throws S3Error unless the request has the same */
+export function keyOfUpload({ request, random }: BucketCall, upload: Upload): CustomerKey | undefined {
+  return CustomerKey.open(clientKeyOf(request), keyCheckOf(upload), random);
+}
+
+/** Works like `keyOfUpload` for a request that moves no content, and so need not have the key. */
+export function optionalKeyOfUpload(call: BucketCall, upload: Upload): CustomerKey | undefined {
+  return clientKeyOf(call.request) && keyOfUpload(call, upload);
 }
 
 export function partNumberOf({ query }: S3Request): number {
@@ -70,7 +89,10 @@ export async function createUpload(call: BucketCall): Promise<S3Response> {
   const checksum = { checksumAlgorithm: algorithm ?? '', checksumType: type ?? '' };
   const metadata = await permitNewObject(call, headers, metadataOf(headers));
   const initiator = identity?.user.name ?? '';
-  const { id } = await store.uploads.create(bucket, { key, initiator, metadata, lock, headers: policyHeaders(headers), ...checksum });
+  const kept = new Map(policyHeaders(headers));
+  const customerKey = keyOfNewObject(call);
+  if (customerKey !== undefined) kept.set(KEY_CHECK, customerKey.check);
+  const { id } = await store.uploads.create(bucket, { key, initiator, metadata, lock, headers: kept, ...checksum });
   const name = [element('Bucket', bucket.name), element('Key', key), element('UploadId', uploadIdText(id))];
   return {
     headers: { 'x-amz-checksum-algorithm': algorithm, 'x-amz-checksum-type': type },
@@ -83,18 +105,23 @@ export async function uploadPart(call: BucketCall): Promise<S3Response> {
   const number = partNumberOf(request);
   const upload = await store.uploads.get(bucket, uploadNameOf(request));
   checkRepeatedLock(call, upload);
-  return withBody(call, algorithmNamed(upload.checksumAlgorithm), async (draft, { md5, checksum }) => {
-    await store.uploads.putPart(bucket, upload, draft, { number, etag: md5, checksum: checksum?.value ?? '' });
-    return { headers: { etag: quoted(md5), ...(checksum && { [checksumHeader(checksum.algorithm)]: checksum.value }) } };
+  const key = keyOfUpload(call, upload);
+  return withBody(call, { algorithm: algorithmNamed(upload.checksumAlgorithm), key, part: number }, async (draft, digests) => {
+    const { etag, checksum: stored } = describeContent(digests, key);
+    await store.uploads.putPart(bucket, upload, draft, { number, etag, checksum: stored?.value ?? '' });
+    const { checksum } = digests;
+    return { headers: { etag: quoted(etag), ...(checksum && { [checksumHeader(checksum.algorithm)]: checksum.value }) } };
   });
 }
 
-export async function listParts({ store, bucket, request }: BucketCall): Promise<S3Response> {
+export async function listParts(call: BucketCall): Promise<S3Response> {
+  const { store, bucket, request } = call;
   const limit = pageSizeOf(request.query, 'max-parts');
   const after = integerOf(request.query, 'part-number-marker') ?? 0;
   const upload = await store.uploads.get(bucket, uploadNameOf(request));
   const found = await store.uploads.parts(bucket, upload, Math.min(after, PARTS_MAX), limit + 1);
-  const page = found.slice(0, limit);
+  const key = optionalKeyOfUpload(call, upload);
+  const page = found.slice(0, limit).map((part) => (keyCheckOf(upload) === undefined ? part : plainPart(part, key)));
   const entries = page.map(({ number, modified, etag, size, checksum }) =>
     group(
       'Part',

@@ -1,10 +1,13 @@
 /** PutObject, and the steps that it shares with the other operations that store content. */
-import type { Draft, Precondition } from '../../../namespace/api/object-store.js';
+import type { Draft, Precondition, PutOptions } from '../../../namespace/api/object-store.js';
 import type { ChecksumAlgorithm, Digests, S3Response } from '../api/exchange.js';
 import { fileOwner } from '../calls/access.js';
 import type { BucketCall } from '../calls/call.js';
 import { quoted } from '../calls/formats.js';
 import { PUT_BYTES_MAX } from '../calls/limits.js';
+import { keyOfNewObject } from '../encryption/configuration.js';
+import { Encrypter, sealedSize, WHOLE_OBJECT } from '../encryption/content.js';
+import type { CustomerKey } from '../encryption/customer-key.js';
 import { permitNewObject } from '../permissions/new-objects.js';
 import { S3Error } from '../protocol/errors.js';
 import { createdVersion, VERSION_ID } from '../versions/naming.js';
@@ -25,26 +28,47 @@ export async function checkedCondition({ store, bucket, request }: BucketCall): 
   return precondition;
 }
 
-/**
- * Receives the request's body, and calls `publish` once it is verified.
- * @param algorithm the checksum to compute if the client sends none
- */
+/** Says how an object or a part is stored. */
+export interface Destination {
+  /** The checksum to compute if the client sends none. */
+  readonly algorithm: ChecksumAlgorithm | undefined;
+  readonly key: CustomerKey | undefined;
+  /** The number of the part, or WHOLE_OBJECT. */
+  readonly part: number;
+}
+
+/** Returns what the store keeps about the content of an object or a part. With a customer key, none of it reveals the plaintext. */
+export function describeContent(digests: Digests, key: CustomerKey | undefined): Pick<PutOptions, 'etag' | 'checksum' | 'encryption'> {
+  const checksum = fullChecksum(digests);
+  if (key === undefined) return { etag: digests.md5, checksum };
+  return {
+    etag: key.etagOf(digests.md5),
+    checksum: checksum && { ...checksum, value: key.sealChecksum(checksum.value) },
+    encryption: { check: key.check, size: digests.bytes },
+  };
+}
+
+/** Receives the request's body, and calls `publish` once it is verified. */
 export async function withBody<T>(
   { store, bucket, request }: BucketCall,
-  algorithm: ChecksumAlgorithm | undefined,
+  { algorithm, key, part }: Destination,
   publish: (draft: Draft, digests: Digests) => Promise<T>,
 ): Promise<T> {
   const { body } = request;
   if (algorithm !== undefined && (body.algorithm ?? algorithm) !== algorithm)
     throw new S3Error('InvalidRequest', `The checksum must be ${algorithm}, not ${body.algorithm}.`);
   checkSize(body.bytes ?? 0);
-  const draft = await store.draft(bucket, request.key, body.bytes);
+  const draft = await store.draft(bucket, request.key, key && body.bytes ? sealedSize(body.bytes) : body.bytes);
   try {
+    const encrypter = key && new Encrypter(draft, key, part);
+    let bytes = 0;
     const digests = await body.receive(async (data) => {
-      if (draft.size + data.length > (body.bytes ?? Infinity)) throw new S3Error('IncompleteBody');
-      checkSize(draft.size + data.length);
-      await draft.write(data);
+      bytes += data.length;
+      if (bytes > (body.bytes ?? Infinity)) throw new S3Error('IncompleteBody');
+      checkSize(bytes);
+      await (encrypter ?? draft).write(data);
     }, algorithm);
+    if (encrypter !== undefined) await encrypter.end();
     return await publish(draft, digests);
   } finally {
     await draft.close();
@@ -55,11 +79,11 @@ export async function putObject(call: BucketCall): Promise<S3Response> {
   const { store, bucket, request } = call;
   const lock = wantedLock(call);
   const metadata = await permitNewObject(call, request.headers, metadataOf(request.headers));
+  const key = keyOfNewObject(call);
   const precondition = await checkedCondition(call);
-  return withBody(call, wantedAlgorithm(request.headers), async (draft, digests) => {
-    const checksum = fullChecksum(digests);
-    const options = { owner: fileOwner(call), etag: digests.md5, checksum, metadata, precondition, lock };
+  return withBody(call, { algorithm: wantedAlgorithm(request.headers), key, part: WHOLE_OBJECT }, async (draft, digests) => {
+    const options = { owner: fileOwner(call), ...describeContent(digests, key), metadata, precondition, lock };
     const { version } = await store.put(bucket, request.key, draft, options);
-    return { headers: { etag: quoted(digests.md5), [VERSION_ID]: createdVersion(version), ...checksumHeaders(checksum) } };
+    return { headers: { etag: quoted(options.etag), [VERSION_ID]: createdVersion(version), ...checksumHeaders(fullChecksum(digests)) } };
   });
 }

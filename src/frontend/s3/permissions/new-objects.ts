@@ -3,6 +3,7 @@ import { ACL_ENTRY, type Metadata } from '../../../namespace/api/object-store.js
 import { encodeAcl, PRIVATE_ACL, type Acl } from '../access/acl.js';
 import { demand } from '../calls/access.js';
 import type { BucketCall } from '../calls/call.js';
+import { CUSTOMER_ALGORITHM, SSE } from '../encryption/headers.js';
 import { S3Error } from '../protocol/errors.js';
 import { asksForLock, LEGAL_HOLD, LOCK_HEADERS } from '../versions/object-locks.js';
 import { ACL_HEADERS, aclOfHeaders, cannedName, namesAcl } from './acl-formats.js';
@@ -10,7 +11,7 @@ import { checkNotBlocked, useObjectAcls } from './acls.js';
 
 type Headers = ReadonlyMap<string, string>;
 
-const CONTENT_HEADERS = [...ACL_HEADERS, ...LOCK_HEADERS, 'x-amz-tagging', 'x-amz-storage-class'];
+const CONTENT_HEADERS = [...ACL_HEADERS, ...LOCK_HEADERS, 'x-amz-tagging', 'x-amz-storage-class', SSE, CUSTOMER_ALGORITHM];
 
 /** Returns the headers that a policy can test. A multipart upload keeps them, since its later requests do not repeat them. */
 export function policyHeaders(headers: Headers): Headers {

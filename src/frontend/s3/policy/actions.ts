@@ -30,6 +30,7 @@ const BY_TARGET = {
     's3:PutBucketObjectLockConfiguration',
     's3:GetAccelerateConfiguration',
     's3:GetEncryptionConfiguration',
+    's3:PutEncryptionConfiguration',
     's3:GetLifecycleConfiguration',
     's3:GetReplicationConfiguration',
     's3:GetBucketLogging',
@@ -92,7 +93,7 @@ export const FOREIGN_ACTIONS: readonly string[] = `
   PauseReplication PutAccelerateConfiguration PutAccessGrantsInstanceResourcePolicy PutAccessPointConfigurationForObjectLambda
   PutAccessPointPolicy PutAccessPointPolicyForObjectLambda PutAccessPointPublicAccessBlock PutAccountPublicAccessBlock
   PutAnalyticsConfiguration PutBucketAbac PutBucketLogging PutBucketNotification PutBucketRequestPayment PutBucketWebsite
-  PutEncryptionConfiguration PutIntelligentTieringConfiguration PutInventoryConfiguration PutJobTagging PutLifecycleConfiguration
+  PutIntelligentTieringConfiguration PutInventoryConfiguration PutJobTagging PutLifecycleConfiguration
   PutMetricsConfiguration PutMultiRegionAccessPointPolicy PutReplicationConfiguration PutStorageLensConfiguration
   PutStorageLensConfigurationTagging ReplicateDelete ReplicateObject ReplicateTags RestoreObject SubmitMultiRegionAccessPointRoutes
   TagResource UntagResource UpdateAccessGrantsLocation UpdateBucketMetadataInventoryTableConfiguration

@@ -32,6 +32,7 @@ const CODES = {
   InvalidBucketName: [400, 'The bucket name is not valid.'],
   InvalidBucketState: [409, 'The request is not valid in the current state of the bucket.'],
   InvalidDigest: [400, 'The Content-MD5 header is not valid.'],
+  InvalidEncryptionAlgorithmError: [400, 'The algorithm of a customer key must be AES256.'],
   InvalidLocationConstraint: [400, 'The location constraint is not valid.'],
   InvalidPart: [400, 'A part was not found, or its ETag does not match.'],
   InvalidPartOrder: [400, 'The parts are not in ascending order.'],

@@ -19,6 +19,7 @@ const ACTIONS: Record<string, string> = {
   ...{ UploadPart: 'PutObject', UploadPartCopy: 'PutObject', CompleteMultipartUpload: 'PutObject' },
   ...{ GetBucketAccelerateConfiguration: 'GetAccelerateConfiguration', GetBucketEncryption: 'GetEncryptionConfiguration' },
   ...{ GetBucketLifecycleConfiguration: 'GetLifecycleConfiguration', GetBucketReplication: 'GetReplicationConfiguration' },
+  ...{ PutBucketEncryption: 'PutEncryptionConfiguration', DeleteBucketEncryption: 'PutEncryptionConfiguration' },
   GetBucketNotificationConfiguration: 'GetBucketNotification',
 };
 const actionOf = ({ name }: Route): string => `s3:${ACTIONS[name] ?? name}`;

@@ -140,8 +140,7 @@ t.test('what is not implemented is refused, and changes nothing', async (t) => {
       requests.push(...['PUT', 'DELETE'].map((method) => ({ method, path, query: { [name]: '' } })));
   for (const [name, value] of Object.entries({
     'x-amz-storage-class': 'GLACIER',
-    'x-amz-server-side-encryption': 'AES256',
-    'x-amz-server-side-encryption-customer-algorithm': 'AES256',
+    'x-amz-server-side-encryption': 'aws:kms',
     'x-amz-object-lock-unknown': 'ON',
     'x-amz-bucket-object-lock-enabled': 'true',
     'x-amz-website-redirect-location': '/a',

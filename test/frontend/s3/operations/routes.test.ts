@@ -1,6 +1,6 @@
 /** Sends random requests to the routing table. A programmer error would end the daemon, so each must succeed or be refused. */
 import t from 'tap';
-import { seededRandom, systemClock } from '../../../../src/base/async/clock.js';
+import { seededRandom, systemClock, systemRandom } from '../../../../src/base/async/clock.js';
 import { Authoriser } from '../../../../src/frontend/s3/access/authoriser.js';
 import type { Digests, S3Request } from '../../../../src/frontend/s3/api/exchange.js';
 import { route } from '../../../../src/frontend/s3/operations/router.js';
@@ -53,6 +53,8 @@ t.test('no request causes a programmer error', async (t) => {
   const context = {
     store,
     ...environment,
+    random: systemRandom,
+    encrypted: true,
     authoriser: new Authoriser(store.accounts, environment),
     hashing: { digest: async () => digests },
   };
