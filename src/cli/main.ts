@@ -30,7 +30,11 @@ async function main(): Promise<void> {
     const context = { folders: ownFolders(), output };
     const command = await buildProgram(context, process.argv[2]);
     command.hook('preAction', async (_, verb) => (await import('./shared/pool-arguments.js')).resolveArguments(context, verb));
-    await command.parseAsync();
+    const [verb, ...words] = process.argv.slice(2);
+    if (verb === 'encryption') {
+      const { withCommandFirst } = await import('./maintenance/encryption.js');
+      await command.parseAsync([verb, ...(await withCommandFirst(command, context.folders, words))], { from: 'user' });
+    } else await command.parseAsync();
   } catch (error) {
     reportIfBug(error);
     // commander prints its own errors, and `crash` prints a programmer error.

@@ -42,6 +42,7 @@ const verbs = new Map<string, () => Promise<Add>>([
   ['share', async () => (await import('./s3/share.js')).addShare],
   ['audit', async () => (await import('./s3/audit.js')).addAudit],
   ['settings', async () => (await import('./pools/settings.js')).addSettings],
+  ['encryption', async () => (await import('./maintenance/encryption.js')).addEncryption],
   ['check', async () => (await import('./maintenance/check.js')).addCheck],
   ['recover', async () => (await import('./maintenance/recover.js')).addRecover],
   ['index', async () => (await import('./maintenance/index-command.js')).addIndex],

@@ -28,7 +28,8 @@ function described(word: string, description: string): string {
 }
 
 function mountOptions(): string[] {
-  return mountOptionNames.split(', ').flatMap((name) => (name === 'binding=NAME' ? BINDINGS.map((each) => `binding=${each}`) : name));
+  const names = mountOptionNames.split(', ').filter((name) => !name.endsWith('=FILE'));
+  return names.flatMap((name) => (name === 'binding=NAME' ? BINDINGS.map((each) => `binding=${each}`) : name));
 }
 
 /** Returns the values for a placeholder of the help, such as DIR or NAME|MOUNTPOINT. A word in lower case stands for itself. */

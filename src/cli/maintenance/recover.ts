@@ -20,6 +20,7 @@ import {
 } from '../../daemon/offline/recover-pool.js';
 import { Progress } from '../../durability/jobs/progress.js';
 import { checkDescriptorLimit } from '../../storage/segments/descriptor-budget.js';
+import { unlockPool } from '../keys/unlock-pool.js';
 import { audited } from '../shared/audited.js';
 import type { Context } from '../shared/context.js';
 import { hasUsedLocks } from '../shared/locked-pool.js';
@@ -71,8 +72,9 @@ export function addRecover(program: Command, context: Context): void {
         const definition = await takePool(folders, name, 'recover');
         if (await hasUsedLocks(folders, name)) output.warning('this data may include the content of locked files that the index has lost.');
         if (options.yes !== true) throw needsConfirmation('Data that belongs to no file would be deleted permanently.');
+        const keys = await unlockPool(context, definition);
         const kept = await audited(context, name, 'discard-unknown', {}, () =>
-          discardUnknownData({ folders, definition, log: quiet, progress: quiet }),
+          discardUnknownData({ folders, definition, keys, log: quiet, progress: quiet }),
         );
         output.line(kept ? 'The data is discarded. Its space is freed after the next mount.' : 'There is no data to discard.');
         output.result({ pool: name, discarded: kept });
@@ -113,8 +115,9 @@ export async function recoverFrom(context: Context, name: string, source: Recove
   const definition = await takePool(folders, name, source.kind === 'import' ? 'index import' : 'recover');
   await learnDescriptorLimit();
   checkDescriptorLimit(descriptorLimit(), definition.members.length);
+  const keys = await unlockPool(context, definition);
   const view = progressView();
-  const recovery = new Recovery({ folders, definition, source, log: quiet, progress: stepPrinter(output, view) });
+  const recovery = new Recovery({ folders, definition, keys, source, log: quiet, progress: stepPrinter(output, view) });
   const plan = await recovery.plan();
   printPlan(output, plan);
   if (await hasUsedLocks(folders, name)) output.warning('locks that were set after that position are lost, and so are newer locked files.');

@@ -8,6 +8,15 @@
 import { dirname } from 'node:path';
 import { assert } from '../../base/assert.js';
 import { DAEMON_NICE_STEPS } from '../../base/limits.js';
+import { credentialName } from '../keys/credential.js';
+import { exitCodes } from '../shared/exit-codes.js';
+
+/** Where the units of an encrypted pool find its key. With neither field, they rely on the pool's definition or on a drop-in. */
+export interface UnitKey {
+  readonly file?: string;
+  /** The file of a credential that systemd-creds(1) has encrypted. */
+  readonly credential?: string;
+}
 
 export interface UnitOptions {
   readonly pool: string;
@@ -27,6 +36,8 @@ export interface UnitOptions {
   readonly scrubCalendar: string;
   /** The units are for a user's service manager, where mounting goes through fusermount3. */
   readonly user: boolean;
+  /** Present if the pool is encrypted. */
+  readonly key?: UnitKey | undefined;
 }
 
 export interface Unit {
@@ -105,6 +116,21 @@ function environmentLines({ environment }: UnitOptions): string[] {
   return Object.entries(environment).map(([name, value]) => `Environment=${quoted(`${name}=${value}`)}`);
 }
 
+/** Returns the [Service] settings that load the credential of an encrypted pool. */
+function credentialLines({ pool, key }: UnitOptions): string[] {
+  if (key === undefined) return [];
+  const name = credentialName(pool);
+  return [
+    '# With this empty default, systemd runs the command even if the file of the credential is missing.',
+    `SetCredential=${name}:\\n`,
+    ...(key.credential === undefined ? [] : [`LoadCredentialEncrypted=${name}:${key.credential.replaceAll('%', '%%')}`]),
+  ];
+}
+
+function keyArguments({ key }: UnitOptions): string[] {
+  return key?.file === undefined ? [] : ['--key-file', key.file];
+}
+
 /**
  * Returns the [Service] settings that remove the privileges the daemon does not need.
  * @param network the daemon may serve S3, which can be enabled while it runs
@@ -145,7 +171,7 @@ function hardening(user: boolean, network: boolean): string[] {
 function serviceText(options: UnitOptions): string {
   const { pool, mountpoint, mountOptions, command, user } = options;
   const verb = mountpoint === undefined ? ['serve', pool] : ['mount', pool, mountpoint];
-  const start = [...command, ...verb, '--foreground', ...(mountOptions === '' ? [] : ['-o', mountOptions])];
+  const start = [...command, ...verb, '--foreground', ...(mountOptions === '' ? [] : ['-o', mountOptions]), ...keyArguments(options)];
   return lines(
     head(options, 'The service'),
     '[Unit]',
@@ -163,6 +189,7 @@ function serviceText(options: UnitOptions): string {
     'Type=notify',
     'NotifyAccess=main',
     environmentLines(options),
+    credentialLines(options),
     '# Stop a scrub that has opened the unmounted pool. If it does not release the disks in time, the next start attempt succeeds.',
     `ExecStartPre=-systemctl ${user ? '--user ' : ''}kill --kill-whom=main ${unitNames(pool).scrub}`,
     `ExecStart=${commandLine(start)}`,
@@ -179,7 +206,14 @@ function serviceText(options: UnitOptions): string {
     'Restart=on-failure',
     'RestartSec=1s',
     '# systemd keeps the FUSE connection, so that the mount survives a crash and programs wait for the next daemon (Linux 6.9 or later).',
-    'FileDescriptorStoreMax=1',
+    options.key === undefined
+      ? 'FileDescriptorStoreMax=1'
+      : [
+          '# It also keeps the master key until the service stops.',
+          'FileDescriptorStoreMax=2',
+          '# A missing or wrong key has this exit code, and another start would not help.',
+          `RestartPreventExitStatus=${exitCodes.permission.code}`,
+        ],
     '# The installed version takes over, and the mount and its open files are kept.',
     `ExecReload=${commandLine([...command, 'restart', pool])}`,
     '# A helper that waits on the mount cannot be killed and exits only when the next daemon serves it, so systemd must not wait for it.',
@@ -209,7 +243,8 @@ function scrubText(options: UnitOptions): string {
     '[Service]',
     'Type=oneshot',
     environmentLines(options),
-    `ExecStart=${commandLine([...command, 'scrub', pool, '--watch'])}`,
+    credentialLines(options),
+    `ExecStart=${commandLine([...command, 'scrub', pool, '--watch', ...keyArguments(options)])}`,
     `# Stopping this unit does not stop the scrub of a mounted pool. Use "ostraka scrub ${pool} --pause" for that.`,
     'TimeoutStartSec=infinity',
     'TimeoutStopSec=5min',
@@ -241,12 +276,15 @@ function timerText(options: UnitOptions): string {
 }
 
 /** Returns the fstab(5) line that mounts the pool at boot without a service. */
-export function fstabLine({ pool, mountpoint, mountOptions, diskMounts }: UnitOptions): string {
+export function fstabLine({ pool, mountpoint, mountOptions, diskMounts, key }: UnitOptions): string {
   assert(mountpoint !== undefined, 'a line of fstab has a mount point');
   const field = (text: string): string =>
     text.replace(/[\\ \t\n]/g, (character) => `\\${character.charCodeAt(0).toString(8).padStart(3, '0')}`);
   // A comma would end the option.
   const after = [...new Set(diskMounts)].filter((path) => !path.includes(',')).map((path) => `x-systemd.after=${path}`);
-  const options = [mountOptions === '' ? 'defaults' : mountOptions, 'nofail', 'x-systemd.mount-timeout=10min', ...after].join(',');
+  const keyFile = key?.file === undefined ? [] : [`key-file=${key.file.includes(',') ? `"${key.file}"` : key.file}`];
+  const options = [mountOptions === '' ? 'defaults' : mountOptions, ...keyFile, 'nofail', 'x-systemd.mount-timeout=10min', ...after].join(
+    ',',
+  );
   return [pool, mountpoint, 'ostraka', options, '0', '0'].map(field).join(' ');
 }

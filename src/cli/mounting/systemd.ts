@@ -5,8 +5,8 @@ import { dirname, isAbsolute, join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import { asOperatingError, crashOnBug, OperatingError, orElse } from '../../base/errors.js';
 import { printable, shellWord } from '../../base/printable.js';
-import { ownUid, type Folders } from '../../daemon/config/folders.js';
-import { mountOptionWarnings, splitMountOptions } from '../../daemon/config/mount-options.js';
+import { ownUid } from '../../daemon/config/folders.js';
+import { mountOptionWarnings, splitMountOptions, parseMountOptions } from '../../daemon/config/mount-options.js';
 import { checkPoolName, readDefinition } from '../../daemon/config/pool-definition.js';
 import { mountTable } from '../../frontend/fuse/mount-table.js';
 import { beginAction } from '../shared/audited.js';
@@ -16,6 +16,7 @@ import { HELPER_FOLDER, installHelpers, ownCommand } from './install-helper.js';
 import { fstabEntries, mountsToWaitFor } from './mounts-to-wait-for.js';
 import { runProgram } from '../shared/run-program.js';
 import { checkScrubCalendar } from './scrub-calendar.js';
+import { unitKeyOf } from './service-key.js';
 import { fstabLine, unitNames, unitsOf, type UnitOptions } from './service-units.js';
 
 interface InstallArguments {
@@ -25,6 +26,7 @@ interface InstallArguments {
   readonly enable?: boolean;
   readonly unitDir?: string;
   readonly scrub: string;
+  readonly credential?: string;
 }
 
 const collect = (value: string, before: string[]): string[] => [...before, value];
@@ -45,6 +47,7 @@ export function addSystemd(program: Command, context: Context): void {
     .option('--enable', 'start the service now and at every boot')
     .option('--unit-dir <DIR>', 'the directory for the units (default: /etc/systemd/system for root, otherwise ~/.config/systemd/user)')
     .option('--scrub <CALENDAR>', 'when to scrub, as a calendar event of systemd.time(7)', 'monthly')
+    .option('--credential <FILE>', 'unlock an encrypted pool with this file from "systemd-creds encrypt --name=ostraka-NAME"')
     .option('--json', 'print JSON')
     .addHelpText(
       'after',
@@ -70,7 +73,7 @@ export function addSystemd(program: Command, context: Context): void {
     .addHelpText('after', '\nExample:\n  ostraka install-helper\n  ostraka systemd fstab photos /srv/photos >>/etc/fstab\n')
     .action(async (name: string, mountpoint: string, options: { options: string[] }) => {
       warnOfOptions(context, options.options, true);
-      const line = fstabLine(await unitOptions(context.folders, name, mountpoint, options.options, 'monthly'));
+      const line = fstabLine(await unitOptions(context, name, mountpoint, { ...options, scrub: 'monthly' }));
       context.output.fileText(line);
       context.output.result({ pool: name, mountpoint: resolve(mountpoint), line });
     });
@@ -91,16 +94,21 @@ function warnOfOptions({ output }: Context, lists: readonly string[], byMount8: 
 }
 
 async function unitOptions(
-  folders: Folders,
+  context: Context,
   pool: string,
   mountpoint: string | undefined,
-  optionLists: readonly string[],
-  scrubCalendar: string,
+  { options: optionLists, scrub: scrubCalendar, credential }: InstallArguments,
 ): Promise<UnitOptions> {
+  const { folders } = context;
   await checkScrubCalendar(scrubCalendar);
   const physical = await pathResolver();
-  const { members } = await readDefinition(folders, pool);
-  const disks = await Promise.all(members.map(({ directory }) => physical(directory)));
+  const definition = await readDefinition(folders, pool);
+  context.keyFile ??= parseMountOptions(optionLists).keyFile;
+  const key = await unitKeyOf(context, definition, credential);
+  // The file system of the key is wanted like those of the disks.
+  const keyPath = key?.file ?? key?.credential ?? definition.encryption?.keyFile;
+  const directories = [...definition.members.map(({ directory }) => directory), ...(keyPath === undefined ? [] : [dirname(keyPath)])];
+  const disks = await Promise.all(directories.map((directory) => physical(directory)));
   const real = async (path: string): Promise<string> => (await physical(path)).path;
   // RequiresMountsFor= does not follow symbolic links.
   const behindLinks = [await real(folders.config), await real(folders.state)];
@@ -108,13 +116,16 @@ async function unitOptions(
   return {
     pool,
     mountpoint: mountpoint === undefined ? undefined : resolve(mountpoint),
-    mountOptions: splitMountOptions(optionLists).join(','),
+    mountOptions: splitMountOptions(optionLists)
+      .filter((option) => parseMountOptions([option]).keyFile === undefined)
+      .join(','),
     diskMounts: mountsToWaitFor(disks, await mountpoints(), await fstab(physical)),
     folders: [folders.config, folders.state, ...behindLinks],
     command: ownCommand(),
     environment: folderVariables(),
     scrubCalendar: scrubCalendar.trim(),
     user: ownUid() !== 0,
+    key,
   };
 }
 
@@ -136,13 +147,13 @@ export function unitFolder(given: string | undefined): string {
 }
 
 async function install(context: Context, name: string, mountpoint: string | undefined, given: InstallArguments): Promise<void> {
-  const { folders, output } = context;
+  const { output } = context;
   if (given.serve !== true && mountpoint === undefined)
     throw new OperatingError('EINVAL', 'no mount point is given', { hint: 'Give MOUNTPOINT, or --serve to run the pool without a mount.' });
   if (given.serve === true && (mountpoint !== undefined || given.options.length > 0))
     throw new OperatingError('EINVAL', '--serve takes no mount point and no mount options', { hint: 'A mounted pool serves S3 too.' });
   warnOfOptions(context, given.options, false);
-  const options = await unitOptions(folders, name, mountpoint, given.options, given.scrub);
+  const options = await unitOptions(context, name, mountpoint, given);
   const units = unitsOf(options);
   const folder = unitFolder(given.unitDir);
   const result = {

@@ -75,6 +75,7 @@ function print(output: Output, report: StatusReport): void {
   ];
   fields.push(['health', report.health === 'unknown' ? 'unknown (the pool is not open)' : healthWord(output, report.health)]);
   fields.push(['code', report.code]);
+  if (report.encrypted === true) fields.push(['encrypted', 'yes']);
   const { s3 = null } = report;
   if (s3 !== null) fields.push(...s3Fields(s3));
   if (report.log !== null) {

@@ -5,7 +5,18 @@
 import type { ControlRequest } from '../control/control-protocol.js';
 
 /** The fields of an answer that may be recorded. Never add one that holds a secret, a token or a signed URL. */
-type AnswerField = 'access_key' | 'old_key' | 'user' | 'name' | 'id' | 'changed' | 'unchanged' | 'refused' | 'state' | 'document';
+type AnswerField =
+  | 'access_key'
+  | 'old_key'
+  | 'user'
+  | 'name'
+  | 'id'
+  | 'changed'
+  | 'unchanged'
+  | 'refused'
+  | 'state'
+  | 'document'
+  | `${'added' | 'removed'}_slots`;
 
 export interface Rule<Request = ControlRequest, Field = string> {
   /**
@@ -50,6 +61,8 @@ const RULES: Rules = {
   'disk-remove': { fields: ['disk', 'force'] },
   offline: { fields: ['disk'], operation: () => 'disk-offline' },
   online: { fields: ['disk'], operation: () => 'disk-online' },
+  'encryption-slots': UNRECORDED,
+  'encryption-change': { fields: [], answer: ['added_slots', 'removed_slots'], operation: ({ action }) => `encryption-${action}` },
   'quota-set': { fields: ['ino', 'bytes', 'inodes'] },
   'quota-clear': { fields: ['ino'] },
   'quota-show': UNRECORDED,

@@ -3,6 +3,7 @@ import { systemClock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
 import { parseCode } from '../../base/values/code.js';
 import type { Member } from '../../disk/identity/membership.js';
+import { isEncrypted } from '../../disk/identity/superblock.js';
 import { nativeOpener } from '../../disk/open-disk-set.js';
 import { votersOf } from '../../quorum/change-membership.js';
 import { isBeingDestroyed } from '../config/destroy-record.js';
@@ -65,6 +66,7 @@ export async function reportClosedPool(folders: Folders, known: PoolDefinition, 
     warnings: await sharedDeviceWarnings(examined.filter(({ report }) => report.role === 'data')),
     messages: problems.map(({ message }) => message),
     code: definition.code,
+    encrypted: definition.encryption !== undefined || found.some(({ superblock }) => isEncrypted(superblock)),
     mountpoint: deadMount ?? null,
     work: null,
     disks,

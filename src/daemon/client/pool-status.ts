@@ -25,7 +25,7 @@ export async function poolStatus(folders: Folders, definition: PoolDefinition): 
 /** Asks a daemon for the status. One of an older version, which runs until "ostraka restart", lists no problems or warnings. */
 export async function requestStatus(client: ControlClient): Promise<StatusReport> {
   const report = (await client.request({ verb: 'status' })) as Omit<StatusReport, 'problems' | 'warnings'> & Partial<StatusReport>;
-  return { ...report, problems: report.problems ?? [], warnings: report.warnings ?? [] };
+  return { ...report, problems: report.problems ?? [], warnings: report.warnings ?? [], encrypted: report.encrypted ?? false };
 }
 
 /** Returns the daemon's status report, or undefined if no daemon runs. */

@@ -11,6 +11,7 @@ import { s3SettingsSchema } from '../config/s3-settings.js';
 import { settingsSchema } from '../config/settings.js';
 import { accessRequestSchemas } from './access-protocol.js';
 import { accountRequestSchemas, ownerFields } from './account-protocol.js';
+import { encryptionRequestSchemas } from './encryption-protocol.js';
 
 /** A longer request or answer closes the connection. The status of 256 disks takes about 100 KiB. */
 export const CONTROL_LINE_BYTES_MAX = 1024 * 1024;
@@ -116,6 +117,7 @@ export const requestSchema = v.variant('verb', [
   v.strictObject({ verb: v.literal('s3'), settings: v.optional(s3SettingsSchema) }),
   ...accountRequestSchemas,
   ...accessRequestSchemas,
+  ...encryptionRequestSchemas,
   /** Creates a bucket. `directory` is an existing one: its inode number, or its path from the root of the pool. → BucketReport */
   v.strictObject({
     verb: v.literal('bucket-create'),

@@ -203,6 +203,8 @@ export interface StatusReport {
   readonly messages: readonly string[];
   /** K+M */
   readonly code: string;
+  /** A daemon of an earlier version omits it. */
+  readonly encrypted?: boolean;
   readonly mountpoint: string | null;
   /** While the pool is not mounted: the verb of the command that has it open, or null. */
   readonly work: string | null;

@@ -16,6 +16,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { must } from '../../base/assert.js';
 import { cipherFor } from '../../base/crypto/message-cipher.js';
+import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
 import { checkRoom } from '../../base/free-space.js';
 import type { Log } from '../../base/log.js';
@@ -54,6 +55,8 @@ export type RecoverySource = { readonly kind: 'survivor' | 'latest' } | { readon
 export interface RecoveryOptions {
   readonly folders: Folders;
   readonly definition: PoolDefinition;
+  /** The keys of an encrypted pool. */
+  readonly keys?: PoolKeys | undefined;
   readonly source: RecoverySource;
   readonly log: Log;
   /** Called before each slow step, and repeatedly during a step whose work can be counted. The total may be an estimate. */
@@ -102,9 +105,9 @@ export class Recovery {
   #epochSeen = Infinity;
 
   constructor(options: RecoveryOptions) {
-    const { folders, definition, source, log } = options;
+    const { folders, definition, keys, source, log } = options;
     this.#options = options;
-    this.#environment = nativeEnvironment(folders, definition, log);
+    this.#environment = nativeEnvironment(folders, definition, log, { keys });
     this.#disks = new RecoveryDisks(options, this.#environment);
     this.#plannedCopy = join(folders.state, `recover-${definition.name}.ostraka`);
     this.#activeCopy = join(folders.state, `recover-${definition.name}-begun.ostraka`);
@@ -368,8 +371,8 @@ export class Recovery {
  * Discards the data that a recovery kept although it belongs to no file. Returns whether there was any.
  * @throws OperatingError EROFS without a majority of voters
  */
-export async function discardUnknownData({ folders, definition, log, progress }: Omit<RecoveryOptions, 'source'>): Promise<boolean> {
-  const environment = nativeEnvironment(folders, definition, log);
+export async function discardUnknownData({ folders, definition, keys, log, progress }: Omit<RecoveryOptions, 'source'>): Promise<boolean> {
+  const environment = nativeEnvironment(folders, definition, log, { keys });
   const pool = await openPool({ environment, definition, readOnly: true, log, progress, onInvalidate: () => undefined });
   try {
     return await discardUnknown(pool.index);

@@ -18,6 +18,7 @@ import { plural } from '../../base/plural.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import type { Membership } from '../../disk/identity/membership.js';
 import { clearMark } from '../../disk/identity/unfinished.js';
+import { PoolKeySlots } from '../../disk/pool-key-slots.js';
 import { TrafficMeter } from '../../disk/traffic-meter.js';
 import { blobsThatNeed, namesDisk } from '../../durability/survey/disk-use.js';
 import { MetadataAudit } from '../../durability/metadata/metadata-audit.js';
@@ -145,6 +146,7 @@ class PoolOpener {
     if (this.#options.restoring !== true && diskSet.membership.recovering === true) throw interrupted(definition.name);
     const wiring = new Wiring(diskSet);
     const { quorum, working, doubtful } = await this.#openLog(disks, wiring);
+    const keySlots = await this.#openKeySlots(diskSet, quorum);
     const index = this.#layers.createIndexStore(quorum, working);
     if (this.#options.restoring !== true && (await isRestoring(index))) throw interrupted(definition.name);
     // Record these before any other entry, because recovery does not verify entries that the next barrier covers.
@@ -201,7 +203,7 @@ class PoolOpener {
     });
     const backUp = (): Promise<unknown> => backups.take();
     const common = { index, working, storage, diskSet, clock, log };
-    const metadata = new MetadataAudit({ ...common, quorum, lineage: disks.lineage, backups, usage: namespace.activity });
+    const metadata = new MetadataAudit({ ...common, quorum, lineage: disks.lineage, keySlots, backups, usage: namespace.activity });
     const check = new CheckJob({ ...common, metadataStore: namespace.metadataStore, metadata, backUp, quiet: readOnly });
     for (const kind of [check.kind, ...backups.kinds]) jobs.register(kind);
     if (!unwritable) {
@@ -223,8 +225,16 @@ class PoolOpener {
     this.#closing.push(() => contents.stop());
     this.#closing.push(() => environment.replicas.hurry?.());
     const parts = { diskSet, log: quorum, index, storage, namespace, jobs, contents, services, members, check, settings, damage };
-    wiring.pool = new Pool({ ...parts, settingsStore, traffic, outages }, this.#closing);
+    wiring.pool = new Pool({ ...parts, settingsStore, traffic, outages, keySlots }, this.#closing);
     return wiring.pool;
+  }
+
+  async #openKeySlots(diskSet: DiskSet, leader: QuorumLog): Promise<PoolKeySlots | undefined> {
+    const { environment, readOnly, log } = this.#options;
+    if (environment.keys === undefined) return undefined;
+    const keySlots = await PoolKeySlots.open({ diskSet, keys: environment.keys, leader, readOnly, log });
+    this.#closing.push(() => keySlots.close());
+    return keySlots;
   }
 
   async #openMembers({ quorum, diskSet, index, namespace, offlineDisks }: MembersDependencies): Promise<MembershipChanger> {

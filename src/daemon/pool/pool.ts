@@ -4,6 +4,7 @@
  */
 import { crashOnBug } from '../../base/errors.js';
 import type { DiskSet } from '../../disk/disk-set.js';
+import type { PoolKeySlots } from '../../disk/pool-key-slots.js';
 import type { TrafficMeter } from '../../disk/traffic-meter.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import type { PoolNamespace } from '../../namespace/pool-namespace.js';
@@ -30,6 +31,8 @@ export class Pool {
   readonly traffic: TrafficMeter;
   /** Undefined in simulation. */
   readonly outages: PlannedOutages | undefined;
+  /** Undefined unless the pool is encrypted. */
+  readonly keySlots: PoolKeySlots | undefined;
   readonly log: QuorumLog;
   readonly index: IndexStore;
   readonly storage: Storage;
@@ -52,6 +55,7 @@ export class Pool {
     this.diskSet = parts.diskSet;
     this.traffic = parts.traffic;
     this.outages = parts.outages;
+    this.keySlots = parts.keySlots;
     this.log = parts.log;
     this.index = parts.index;
     this.storage = parts.storage;

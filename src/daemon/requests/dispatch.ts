@@ -7,6 +7,7 @@ import type { S3Report } from '../control/s3-report.js';
 import { handleDiskRequest, probeDisksNow } from './disk-requests.js';
 import type { Pool } from '../pool/pool.js';
 import { accessContext, handleAccessRequest } from './access-requests.js';
+import { handleEncryptionRequest } from './encryption-requests.js';
 import { handleLockRequest } from './lock-requests.js';
 import { handleOutageRequest } from './outage-requests.js';
 import { handleQuotaRequest } from './quota-requests.js';
@@ -48,6 +49,9 @@ export async function handlePoolRequest(
     case 'offline':
     case 'online':
       return handleOutageRequest(pool, request);
+    case 'encryption-slots':
+    case 'encryption-change':
+      return handleEncryptionRequest(pool, request);
     case 'quota-set':
     case 'quota-clear':
     case 'quota-show':

@@ -132,6 +132,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     front_end: options.frontEnd ?? null,
     s3: options.s3?.report ?? null,
     snapshots: options.snapshots ?? null,
+    encrypted: pool.keySlots !== undefined,
     audit: { dropped_lines: options.audit?.dropped ?? 0 },
   };
 }

@@ -28,6 +28,8 @@ export interface MetadataAuditOptions {
   readonly working: Pick<ReadableReplica, 'discard'>;
   readonly diskSet: Pick<DiskSet, 'members'>;
   readonly lineage: { inspect(disk: Disk): Promise<Inspection> };
+  /** In an encrypted pool, it inspects the superblocks together with their key slots. */
+  readonly keySlots?: { inspect(disk: Disk): Promise<Inspection> } | undefined;
   readonly backups: BackupWriter;
   readonly usage: Usage;
   readonly clock: Clock;
@@ -57,6 +59,7 @@ export class MetadataAudit {
    */
   async run({ repair, pause, beforeDiscard }: AuditRequest): Promise<MetadataItem[]> {
     const { diskSet, quorum, lineage, backups, clock } = this.#options;
+    const inspect = (disk: Disk): Promise<Inspection> => this.#options.keySlots?.inspect(disk) ?? inspectSuperblock(disk);
     const items: MetadataItem[] = [];
     const disks: NumberedDisk[] = [];
     for (const { member, disk, reason } of diskSet.members()) {
@@ -68,7 +71,7 @@ export class MetadataAudit {
         continue;
       }
       disks.push({ number, disk });
-      items.push({ part: 'superblock', disk: number, ...(await auditFile(disk, inspectSuperblock, repair)) });
+      items.push({ part: 'superblock', disk: number, ...(await auditFile(disk, inspect, repair)) });
       items.push({ part: 'lineage', disk: number, ...(await auditFile(disk, (each) => lineage.inspect(each), repair)) });
     }
     items.push(...(await quorum.audit({ repair, logs: true, pause })));
