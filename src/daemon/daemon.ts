@@ -13,7 +13,7 @@
 import { rm } from 'node:fs/promises';
 import { must } from '../base/assert.js';
 import { systemClock, type Cancel } from '../base/async/clock.js';
-import type { PoolKeys } from '../base/crypto/pool-keys.js';
+import { cipherFor } from '../base/crypto/message-cipher.js';
 import { ignoreFailure, isErrno, OperatingError, orElse } from '../base/errors.js';
 import { cleanStaleMount } from '../frontend/fuse/stale-mount.js';
 import { AuditLog } from './audit/audit-log.js';
@@ -43,8 +43,6 @@ import { S3Service } from './s3-service.js';
 export interface DaemonOptions extends MountSessionOptions {
   /** Without a mount: the verb of the command for which the pool is opened. */
   readonly work?: string | undefined;
-  /** The keys of an encrypted pool. */
-  readonly keys?: PoolKeys | undefined;
   /** Whether `start` fails if S3 is enabled and its server cannot start. */
   readonly needsS3?: boolean;
   /** Called if the working replica fails. The next daemon builds a new one. */
@@ -132,6 +130,7 @@ export class Daemon {
     const store = pool.namespace.objects;
     const audit = (this.#audit = new AuditLog({
       folder: paths.audit,
+      cipher: cipherFor('audit', options.environment),
       clock: systemClock,
       log,
       sizeBytes: () => pool.settings.auditBytes,
@@ -275,7 +274,7 @@ export class Daemon {
     // Include unlinked files, because the programs that have them open continue to use them.
     const { namespace } = must(this.#pool, 'it is mounted');
     await namespace.syncAll(true).catch(ignoreFailure);
-    await keepGhosts(this.#options.folders, this.#options.definition, namespace.ghosts());
+    await keepGhosts(this.#options.folders, this.#options.definition, namespace.ghosts(), this.#options.keys);
     await this.#close();
   }
 

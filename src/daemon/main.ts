@@ -27,6 +27,7 @@ import { readDefinition } from './config/pool-definition.js';
 import { reopenWhenWritable } from './reopen.js';
 import { serviceManagerOf, type ServiceManager } from './process/service-manager.js';
 import { summaryOf } from './control/status-report.js';
+import { concealedLog } from './process/concealed-log.js';
 import { inheritedKeys } from './process/key-descriptor.js';
 import { execNextDaemon, CONNECTION_NAME, takeoverOf, type Takeover } from './process/takeover.js';
 
@@ -149,14 +150,14 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
   process.title = `ostraka ${work ?? 'mount'} ${name}`;
   const lasting = work === undefined || work === SERVE;
   const folders = ownFolders();
-  const log = await stderrLog(name, poolPaths(folders, name).log);
+  let keys: PoolKeys | undefined;
+  const log = concealedLog(await stderrLog(name, poolPaths(folders, name).log), () => keys !== undefined);
   const takeover = takeoverOf(process.env, process.pid);
   const stops = new StopRequests(takeover, log);
   const crash = (thrown: unknown): never => die(log, 'internal error', { error: thrown instanceof Error ? thrown.stack : String(thrown) });
   onBug(crash);
   for (const event of ['uncaughtException', 'unhandledRejection'] as const) process.on(event, crash);
   let daemon: Daemon;
-  let keys: PoolKeys | undefined;
   keepMemory(systemClock);
   nativeIo().goBefore(DAEMON_NICE_STEPS);
   const manager = serviceManagerOf(process.env, process.pid);

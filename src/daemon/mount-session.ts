@@ -4,6 +4,7 @@
  */
 import { closeSync } from 'node:fs';
 import { systemClock } from '../base/async/clock.js';
+import type { PoolKeys } from '../base/crypto/pool-keys.js';
 import { asOperatingError, ignoreFailure } from '../base/errors.js';
 import type { Log } from '../base/log.js';
 import { probePath } from '../base/native/native-fuse.js';
@@ -33,6 +34,8 @@ const HASTY_DEATHS_MAX = 2;
 export interface MountSessionOptions {
   readonly folders: Folders;
   readonly definition: PoolDefinition;
+  /** The keys of an encrypted pool. */
+  readonly keys?: PoolKeys | undefined;
   /** An absolute path, or undefined to open the pool without a mount. */
   readonly mountpoint: string | undefined;
   readonly mountOptions: MountOptions;
@@ -90,10 +93,10 @@ export class MountSession {
    * `mountAt` creates a new one.
    */
   async openState(recovered: RecoveredState): Promise<Pick<NamespaceOptions, 'unsaved' | 'written' | 'inherited'>> {
-    const { folders, definition, log } = this.#options;
+    const { folders, definition, log, keys } = this.#options;
     const outdated = recovered.lostChanges || (await viewChanged(folders, definition, recovered));
     const open = (): Promise<MountState | undefined> =>
-      openMountState(folders, definition, this.#takeover !== undefined, recovered).catch((error: unknown) => {
+      openMountState(folders, definition, this.#takeover !== undefined, recovered, keys).catch((error: unknown) => {
         this.#endsBecause = asOperatingError(error).message;
         log('warn', `this mount will end with its daemon: ${this.#endsBecause}`);
         return undefined;
@@ -112,7 +115,7 @@ export class MountSession {
     if (this.#state === undefined) return {};
     const { unsaved, written } = this.#state;
     if (this.#takeover === undefined) return { unsaved, written };
-    const inherited = { ...this.#state.inherited(), ghosts: await takeGhosts(folders, definition) };
+    const inherited = { ...this.#state.inherited(), ghosts: await takeGhosts(folders, definition, keys) };
     this.#lost = inherited.unsaved.map(({ ino }) => ino);
     return { unsaved, written, inherited };
   }

@@ -121,7 +121,7 @@ async function runScrub(
     const summary = await requestHealth(client);
     if (options.json === true) output.json({ job: jobReport(answer.job), history: answer.history, ...summary }, RELEASED_JOB_FIELDS);
     else {
-      print(output, answer);
+      print(output, answer, !(await hidesNames(context, name)));
       output.line();
       printHealth(output, summary);
     }
@@ -144,10 +144,17 @@ async function nextDaemon({ folders }: Context, name: string): Promise<boolean> 
   return false;
 }
 
-function print(output: Output, { job, history }: JobAnswer): void {
+/** The output of the scheduled scrub goes to the systemd journal, which must not hold the names in an encrypted pool (I13). */
+async function hidesNames({ folders }: Context, name: string): Promise<boolean> {
+  return (
+    process.env.JOURNAL_STREAM !== undefined && !process.stdout.isTTY && (await readDefinition(folders, name)).encryption !== undefined
+  );
+}
+
+function print(output: Output, { job, history }: JobAnswer, showsNames: boolean): void {
   if (isActive(job)) output.line(`scrub: ${describeJob(job)}`);
   else if (job.state === 'idle') output.line('This pool has never been scrubbed.');
-  else if (job.result !== null) printResult(output, job.result as FullScrubResult, job.state === 'done');
+  else if (job.result !== null) printResult(output, job.result as FullScrubResult, job.state === 'done', showsNames);
   else output.line(`The last scrub ${job.state === 'failed' ? `failed: ${job.message ?? ''}` : 'was cancelled.'}`);
   if (history.length === 0) return;
   output.line();
@@ -176,7 +183,7 @@ function historyRow(run: JobRun): string[] {
 }
 
 /** @param clean the scrub read everything and left no damage */
-function printResult(output: Output, found: FullScrubResult, clean: boolean): void {
+function printResult(output: Output, found: FullScrubResult, clean: boolean, showsNames: boolean): void {
   const { colours } = output;
   if (found.metadata !== undefined) printMetadata(output, found.metadata, ['damaged', 'unverified', 'repaired']);
   output.line(
@@ -200,7 +207,8 @@ function printResult(output: Output, found: FullScrubResult, clean: boolean): vo
         `In ${plural(found.inconsistentBlobs, 'blob')} parity and data disagree beyond repair. These files may have wrong content:`,
       ),
     );
-    for (const path of typedPaths(found.inconsistentFiles)) output.line(`  ${path}`);
+    for (const path of showsNames ? typedPaths(found.inconsistentFiles) : ['(not shown, because the pool is encrypted)'])
+      output.line(`  ${path}`);
     output.line('"ostraka check" lists all such files. Reading the affected parts fails with EIO.');
     output.line('Restore the files from a backup, or delete them. To copy them as they are, mount the pool with "-o salvage".');
   }

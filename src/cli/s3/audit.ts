@@ -1,7 +1,8 @@
 /** `ostraka audit`: searches the audit log of a pool. */
 import { BlockList, isIP } from 'node:net';
 import type { Command } from 'commander';
-import { systemClock } from '../../base/async/clock.js';
+import { systemClock, systemRandom } from '../../base/async/clock.js';
+import { cipherFor } from '../../base/crypto/message-cipher.js';
 import { OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { printable, shellWord } from '../../base/printable.js';
@@ -12,6 +13,7 @@ import { AuditSearch, type SearchOptions } from '../../daemon/audit/search.js';
 import { poolPaths } from '../../daemon/config/folders.js';
 import { readDefinition } from '../../daemon/config/pool-definition.js';
 import { toMs } from '../../namespace/api/locks.js';
+import { unlockPool } from '../keys/unlock-pool.js';
 import type { Context } from '../shared/context.js';
 
 interface AuditArguments extends Omit<SearchOptions, 'address' | 'last'> {
@@ -83,9 +85,10 @@ function addressMatcher(text: string): (address: string) => boolean {
   return (address) => isIP(address) !== 0 && list.check(address, familyOf(address));
 }
 
-async function audit({ folders, output }: Context, name: string, options: SearchOptions): Promise<void> {
-  await readDefinition(folders, name);
-  const search = new AuditSearch(poolPaths(folders, name).audit, options, systemClock);
+async function audit(context: Context, name: string, options: SearchOptions): Promise<void> {
+  const { folders, output } = context;
+  const keys = await unlockPool(context, await readDefinition(folders, name));
+  const search = new AuditSearch(poolPaths(folders, name).audit, options, systemClock, cipherFor('audit', { keys, random: systemRandom }));
   const follows = options.follow === true;
   let [printed, dropped] = [0, 0];
   const warnOfDropped = (): void => {
@@ -131,7 +134,7 @@ function describe(line: FoundLine): string[] {
     ...(typeof bucket === 'string' ? [word(typeof key === 'string' ? `${bucket}/${key}` : bucket)] : []),
     ...labelled({ sudo_user: line.sudo_user, claimed_key: line.claimed_key, role, version, source }),
     ...labelled(fieldsOf(line.details)),
-    ...labelled({ status, error, reason, dropped }),
+    ...labelled({ status, error, reason, dropped, unauthenticated: line.unauthenticated }),
   ];
   return [
     columns.join(' '),

@@ -1,10 +1,11 @@
 /** Records in a pool's audit log what a command changes without a daemon. The daemon records everything that it is asked to do. */
-import { systemClock } from '../../base/async/clock.js';
-import { asOperatingError } from '../../base/errors.js';
-import { AdminLog, type Failure } from '../../daemon/audit/admin-log.js';
+import { systemClock, systemRandom } from '../../base/async/clock.js';
+import { cipherFor } from '../../base/crypto/message-cipher.js';
+import { asOperatingError, ignoreFailure, type OperatingError } from '../../base/errors.js';
+import { AdminLog, beginAdminAction, type Failure } from '../../daemon/audit/admin-log.js';
 import type { Result } from '../../daemon/audit/line.js';
 import { exists, poolPaths } from '../../daemon/config/folders.js';
-import { definitionPath, isPoolName } from '../../daemon/config/pool-definition.js';
+import { definitionPath, isPoolName, readDefinition } from '../../daemon/config/pool-definition.js';
 import { ownCaller } from '../../daemon/control/caller.js';
 import type { Context } from './context.js';
 
@@ -15,17 +16,24 @@ type Details = Readonly<Record<string, unknown>>;
  * for a pool that is not defined, since its log would be left behind.
  */
 export function beginAction(
-  { folders, output }: Context,
+  context: Context,
   pool: string,
   operation: string,
   details: Details = {},
 ): (outcome: Result | Failure) => Promise<void> {
-  const log = new AdminLog(poolPaths(folders, pool).audit, systemClock, ({ message }) => {
+  const { folders, output } = context;
+  const failed = ({ message }: OperatingError): void => {
     output.warning(`the audit log cannot be written: ${message}`);
-  });
-  const action = log.begin(ownCaller(), operation, details);
+  };
+  const action = beginAdminAction(systemClock, ownCaller(), operation, details);
   return async (outcome) => {
-    if (isPoolName(pool) && (await exists(definitionPath(folders, pool)))) await log.record(action, outcome);
+    if (!isPoolName(pool) || !(await exists(definitionPath(folders, pool)))) return;
+    const definition = await readDefinition(folders, pool).catch(ignoreFailure);
+    const keys = context.unlocked?.poolId === definition?.poolId ? context.unlocked?.keys : undefined;
+    // Without the key, the line of an encrypted pool is not sealed. Only its error message could name something in the pool.
+    const exposed = definition?.encryption !== undefined && keys === undefined && typeof outcome !== 'string';
+    const log = new AdminLog(poolPaths(folders, pool).audit, systemClock, failed, cipherFor('audit', { keys, random: systemRandom }));
+    await log.record(action, exposed ? { code: outcome.code } : outcome);
   };
 }
 

@@ -1,6 +1,7 @@
 /** Records administrative actions. The daemon and the commands that need no daemon both use it, and append to the same files. */
 import { Buffer } from 'node:buffer';
 import { limitWait, systemRandom, type Clock } from '../../base/async/clock.js';
+import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import type { OperatingError } from '../../base/errors.js';
 import { printableJson } from '../../base/printable.js';
 import { snakeCase } from '../../base/values/snake-case.js';
@@ -28,6 +29,12 @@ export interface Failure {
   readonly message?: string | undefined;
 }
 
+/** Gives an action its id. Nothing is written yet. */
+export function beginAdminAction(clock: Clock, caller: Caller, operation: string, details: Readonly<Record<string, unknown>>): Action {
+  const id = Buffer.from(systemRandom.bytes(8)).toString('hex').toUpperCase();
+  return { id, startedMs: clock.monotonicMs(), caller, operation, details: { ...details } };
+}
+
 export class AdminLog {
   readonly queue: LineQueue;
 
@@ -36,15 +43,14 @@ export class AdminLog {
     folder: string,
     private readonly clock: Clock,
     failed: (failure: OperatingError) => void,
+    cipher?: MessageCipher,
   ) {
     const limits = { budgetBytes: ADMIN_BYTES, spareBytes: 0 };
-    this.queue = new LineQueue({ kind: 'admin', writer: new FileWriter(folder, 'admin'), clock, limits: () => limits, failed });
+    this.queue = new LineQueue({ kind: 'admin', writer: new FileWriter(folder, 'admin'), clock, cipher, limits: () => limits, failed });
   }
 
-  /** Gives an action its id. Nothing is written yet. */
   begin(caller: Caller, operation: string, details: Readonly<Record<string, unknown>> = {}): Action {
-    const id = Buffer.from(systemRandom.bytes(8)).toString('hex').toUpperCase();
-    return { id, startedMs: this.clock.monotonicMs(), caller, operation, details: { ...details } };
+    return beginAdminAction(this.clock, caller, operation, details);
   }
 
   /** Resolves when the line is durable or dropped, or when the system disk has not answered in time. */

@@ -1,5 +1,6 @@
 /** The audit log of a running daemon: the three kinds of lines, and their state for the status report. */
 import type { Clock } from '../../base/async/clock.js';
+import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import type { OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { EndedRequest, RequestAudit } from '../../frontend/s3/api/audit.js';
@@ -16,6 +17,8 @@ export interface AuditLogOptions {
   readonly folder: string;
   readonly clock: Clock;
   readonly log: Log;
+  /** Encrypts the lines of an encrypted pool. */
+  readonly cipher?: MessageCipher | undefined;
   /** The setting `audit-size`. With 0, requests are not recorded. */
   readonly sizeBytes: () => number;
   readonly keyExists: (id: string) => boolean;
@@ -30,15 +33,22 @@ export class AuditLog implements RequestAudit {
   #started = false;
 
   constructor(options: AuditLogOptions) {
-    const { folder, clock, log, sizeBytes } = (this.#options = options);
+    const { folder, clock, log, cipher, sizeBytes } = (this.#options = options);
     const failed = ({ message, path }: OperatingError): void => {
       log('error', `the audit log cannot be written: ${message}`, { path });
     };
     const queue = (kind: Kind, share: number): LineQueue => {
       const writer = new FileWriter(folder, kind);
-      return new LineQueue({ kind, writer, clock, failed, limits: () => ({ budgetBytes: sizeBytes() * share, spareBytes: SPARE_BYTES }) });
+      return new LineQueue({
+        kind,
+        writer,
+        clock,
+        cipher,
+        failed,
+        limits: () => ({ budgetBytes: sizeBytes() * share, spareBytes: SPARE_BYTES }),
+      });
     };
-    this.#admin = new AdminLog(folder, clock, failed);
+    this.#admin = new AdminLog(folder, clock, failed, cipher);
     this.control = new ControlAudit(this.#admin, { uid: this.#self.uid, user: this.#self.user });
     this.#queues = {
       admin: this.#admin.queue,

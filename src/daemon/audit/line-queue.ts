@@ -2,15 +2,19 @@
 import { Buffer } from 'node:buffer';
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
+import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import type { OperatingError } from '../../base/errors.js';
 import type { AppendOptions, FileWriter } from './file-writer.js';
 import { BATCH_BYTES, BATCH_WAIT_MS, KEPT_BYTES_MAX, QUEUE_BYTES_MAX, RETRY_MS } from './limits.js';
 import { LINES_DROPPED, lineText, timeText, type Kind } from './line.js';
+import { sealLine } from './sealed-line.js';
 
 export interface LineQueueOptions {
   readonly kind: Kind;
   readonly writer: Pick<FileWriter, 'append'>;
   readonly clock: Clock;
+  /** Encrypts the lines of an encrypted pool. */
+  readonly cipher?: MessageCipher | undefined;
   /** It is asked for each batch, because the budget is a setting. With a budget of 0 nothing is written. */
   readonly limits: () => Omit<AppendOptions, 'sync'>;
   readonly failed: (failure: OperatingError) => void;
@@ -55,7 +59,9 @@ export class LineQueue {
     return this.#writing.enqueue(() => this.#write(true));
   }
 
-  #append(text: string): void {
+  #append(line: string): void {
+    const { cipher, kind } = this.#options;
+    const text = cipher === undefined ? line : sealLine(cipher, kind, line);
     // One unit of UTF-16 takes at most three bytes.
     const neededBytes = this.#bytes + 3 * text.length;
     if (neededBytes > this.#buffer.length) {

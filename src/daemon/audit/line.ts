@@ -46,6 +46,8 @@ export interface AuditLine {
   /** The line holds more of the `deletions` of the line before. */
   readonly continued?: true | undefined;
   readonly dropped?: number;
+  /** A search sets this on an unencrypted line of an encrypted pool. */
+  readonly unauthenticated?: true;
 }
 
 /** The operation of the line that counts dropped lines. */

@@ -1,10 +1,12 @@
 /** Searches a pool's audit log. It needs no daemon, merges the kinds by time, and holds only one piece of each kind in memory. */
 import type { Clock } from '../../base/async/clock.js';
+import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import { crashOnBug } from '../../base/errors.js';
 import { FileReader, START, type Position, type StoredLine } from './file-reader.js';
 import { droppedBy, matches, type AuditFilter, type FoundLine } from './filter.js';
 import { FOLLOW_POLL_MS } from './limits.js';
-import { KINDS } from './line.js';
+import { KINDS, type Kind } from './line.js';
+import { isSealedLine, unsealLine } from './sealed-line.js';
 
 const TIME_FIELD = /^\{"time":"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z)"/;
 /** The last millisecond of the year 9999. A later time would not sort as text. */
@@ -24,6 +26,7 @@ interface Match {
 
 /** One kind of lines. `matches` are in reverse order of delivery. */
 interface Source {
+  readonly kind: Kind;
   readonly reader: FileReader;
   matches: Match[];
   ended: boolean;
@@ -42,11 +45,12 @@ export class AuditSearch {
     folder: string,
     private readonly options: SearchOptions,
     private readonly clock: Pick<Clock, 'sleep'>,
+    private readonly cipher?: MessageCipher,
   ) {
     const text = (ms: number): string => new Date(Math.max(0, Math.min(ms, TIME_MS_MAX))).toISOString();
     [this.#since, this.#until] = [text(options.sinceMs ?? 0), text(options.untilMs ?? TIME_MS_MAX)];
     const kinds = KINDS.filter((kind) => options.admin !== true || kind === 'admin');
-    this.#sources = kinds.map((kind) => ({ reader: new FileReader(folder, kind), matches: [], ended: false }));
+    this.#sources = kinds.map((kind) => ({ kind, reader: new FileReader(folder, kind), matches: [], ended: false }));
   }
 
   /**
@@ -94,7 +98,7 @@ export class AuditSearch {
       if (source.ended || source.matches.length > 0) continue;
       const lines = await source.reader[direction]();
       source.ended = lines === undefined;
-      source.matches = (lines ?? []).flatMap((stored) => this.#match(stored, counts) ?? []).reverse();
+      source.matches = (lines ?? []).flatMap((stored) => this.#match(source.kind, stored, counts) ?? []).reverse();
     }
     return this.#sources.some(({ ended }) => !ended);
   }
@@ -117,10 +121,15 @@ export class AuditSearch {
     return merged;
   }
 
-  #match({ text, file, offset }: StoredLine, counts: boolean): Match | undefined {
+  #match(kind: Kind, { text: stored, file, offset }: StoredLine, counts: boolean): Match | undefined {
+    const { cipher } = this;
+    // A command that runs without the key writes its action unencrypted.
+    const unauthenticated = cipher !== undefined && kind === 'admin' && !isSealedLine(stored);
+    const text = cipher === undefined || unauthenticated ? stored : (unsealLine(cipher, kind, stored) ?? '');
     const time = TIME_FIELD.exec(text)?.[1];
     if (time !== undefined && (time < this.#since || time >= this.#until)) return undefined;
-    const line = time === undefined ? undefined : parse(text, time);
+    const parsed = time === undefined ? undefined : parse(text, time);
+    const line = parsed !== undefined && unauthenticated ? { ...parsed, kind, unauthenticated } : parsed;
     if (counts && line === undefined) this.damaged++;
     if (counts && line !== undefined) this.dropped += droppedBy(line);
     return line !== undefined && matches(this.options, line) ? { line, position: { file, offset } } : undefined;

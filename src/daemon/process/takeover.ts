@@ -9,11 +9,13 @@
 import { Buffer } from 'node:buffer';
 import { closeSync } from 'node:fs';
 import { readFile, rm, writeFile } from 'node:fs/promises';
+import { systemRandom } from '../../base/async/clock.js';
+import { cipherFor, type MessageCipher } from '../../base/crypto/message-cipher.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { errnoName, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { nativeIo } from '../../base/native/native-io.js';
 import { MOUNT_STATE_BYTES, MOUNT_STATE_BYTES_MIN, MountState, WRITTEN_BYTES } from '../../frontend/fuse/session/mount-state.js';
-import { OUTDATED_BYTES } from '../../frontend/fuse/session/outdated-records.js';
+import { OUTDATED_BYTES, OutdatedRecords } from '../../frontend/fuse/session/outdated-records.js';
 import { decodeInode, encodeInode, type InodeRow } from '../../index/schema/inode-row.js';
 import type { LogPoint } from '../../quorum/api/state-machine.js';
 import type { Folders, PoolIdentity } from '../config/folders.js';
@@ -106,6 +108,7 @@ export async function openMountState(
   pool: PoolIdentity,
   inherited: boolean,
   recovered?: RecoveredState,
+  keys?: PoolKeys,
 ): Promise<MountState> {
   const path = await adoptSharedPath(folders, pool, 'mount');
   if (!inherited) await removeMountState(folders, pool);
@@ -122,7 +125,17 @@ export async function openMountState(
   // Map the fixed-size files first, because the last one can fall back to a smaller size.
   const written = map(await adoptSharedPath(folders, pool, 'written'), WRITTEN_BYTES);
   const outdated = map(await adoptSharedPath(folders, pool, 'outdated'), OUTDATED_BYTES);
-  return new MountState(map(path, MOUNT_STATE_BYTES, MOUNT_STATE_BYTES_MIN), !inherited, written, outdated);
+  return new MountState(
+    map(path, MOUNT_STATE_BYTES, MOUNT_STATE_BYTES_MIN),
+    !inherited,
+    written,
+    new OutdatedRecords(outdated, stateCipher(keys)),
+  );
+}
+
+/** Shared memory can be swapped to a disk, and outlives the daemon, so the names and attributes in it are sealed (I13). */
+function stateCipher(keys: PoolKeys | undefined): MessageCipher | undefined {
+  return cipherFor('mount-state', { keys, random: systemRandom });
 }
 
 /** Deletes the shared state of a mount that has ended. */
@@ -145,18 +158,23 @@ export async function viewChanged(folders: Folders, pool: PoolIdentity, { point 
  * Saves the deleted inodes that programs still refer to (`PoolNamespace.ghosts`). Each line has an inode number and its row in base64.
  * After a crash there is no such file, and those inodes fail with ESTALE.
  */
-export async function keepGhosts(folders: Folders, pool: PoolIdentity, ghosts: readonly InodeRow[]): Promise<void> {
-  const lines = ghosts.slice(0, GHOSTS_MAX).map((row) => `${row.ino} ${encodeInode(row).toString('base64')}\n`);
+export async function keepGhosts(folders: Folders, pool: PoolIdentity, ghosts: readonly InodeRow[], keys?: PoolKeys): Promise<void> {
+  const cipher = stateCipher(keys);
+  const stored = (row: InodeRow): Buffer => cipher?.seal(encodeInode(row), Buffer.from(String(row.ino))) ?? encodeInode(row);
+  const lines = ghosts.slice(0, GHOSTS_MAX).map((row) => `${row.ino} ${stored(row).toString('base64')}\n`);
   await writeFile(await sharedPath(folders, pool, 'ghosts'), lines.join(''), { mode: 0o600 }).catch(ignoreFailure);
 }
 
 /** Reads and deletes the file that `keepGhosts` wrote. */
-export async function takeGhosts(folders: Folders, pool: PoolIdentity): Promise<InodeRow[]> {
+export async function takeGhosts(folders: Folders, pool: PoolIdentity, keys?: PoolKeys): Promise<InodeRow[]> {
   const path = await adoptSharedPath(folders, pool, 'ghosts');
   const lines = (await readFile(path, 'latin1').catch(orElse(''))).split('\n').slice(0, -1);
   await rm(path, { force: true });
-  return lines.map((line) => {
+  const cipher = stateCipher(keys);
+  return lines.flatMap((line) => {
     const [ino = '', row = ''] = line.split(' ');
-    return decodeInode(Number(ino), Buffer.from(row, 'base64'));
+    const stored = Buffer.from(row, 'base64');
+    const encoded = cipher === undefined ? stored : cipher.unseal(stored, Buffer.from(ino));
+    return encoded === undefined ? [] : [decodeInode(Number(ino), encoded)];
   });
 }

@@ -2,13 +2,18 @@
 import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import t from 'tap';
+import { must } from '../../../src/base/assert.js';
 import { DAEMON_NICE_STEPS } from '../../../src/base/limits.js';
 import { nativeIo } from '../../../src/base/native/native-io.js';
 import { journalFolder, ownFolders } from '../../../src/daemon/config/folders.js';
-import { openMountState, removeMountState } from '../../../src/daemon/process/takeover.js';
+import { openMountState, removeMountState, keepGhosts, takeGhosts } from '../../../src/daemon/process/takeover.js';
 import { MOUNT_STATE_BYTES, MOUNT_STATE_BYTES_MIN, MountState, WRITTEN_BYTES } from '../../../src/frontend/fuse/session/mount-state.js';
 import { OUTDATED_BYTES } from '../../../src/frontend/fuse/session/outdated-records.js';
+import { decodeInode } from '../../../src/index/schema/inode-row.js';
+import { inodeKey } from '../../../src/index/schema/tables.js';
+import { otherKeys, testKeys } from '../../support/ciphers.js';
 import { run } from '../../support/run.js';
+import { PoolRig } from '../pool-rig.js';
 
 const source = (path: string): string => JSON.stringify(join(import.meta.dirname, '../../../src', path));
 
@@ -54,4 +59,18 @@ t.test('it has fewer places where there is little shared memory', { skip: proces
   const inside = `mount -t tmpfs -o size=${bytes} none /dev/shm && exec "$@"`;
   const { stdout } = await run('unshare', ['-m', 'sh', '-c', inside, 'sh', process.execPath, '--input-type=module', '-e', LITTLE_ROOM]);
   t.equal(stdout.trim(), `mount-p ${MOUNT_STATE_BYTES_MIN},outdated-p ${OUTDATED_BYTES},written-p ${WRITTEN_BYTES}`);
+});
+
+t.test("the deleted inodes that an encrypted pool's daemon passes on are sealed", async (t) => {
+  const rig = await PoolRig.create(t, 3);
+  const { index } = await rig.open();
+  const root = decodeInode(1, must(await index.get(inodeKey(1)), 'the root'));
+  const pool = { name: 'p', poolId: randomUUID() };
+  for (const [keys, expected] of [
+    [testKeys, [root]],
+    [otherKeys, []],
+  ] as const) {
+    await keepGhosts(rig.folders, pool, [root], testKeys);
+    t.same(await takeGhosts(rig.folders, pool, keys), expected);
+  }
 });

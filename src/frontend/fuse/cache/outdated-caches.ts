@@ -29,7 +29,7 @@ import { errnoName, errnoNumber, ignoreFailure, OperatingError } from '../../../
 import type { Log } from '../../../base/log.js';
 import type { Ino } from '../../../namespace/api/namespace.js';
 import type { ObjectChangeFeed, Outdated } from '../../../namespace/api/object-store.js';
-import { PREPARED, recordBytes, type OutdatedRecords } from '../session/outdated-records.js';
+import { PREPARED, type OutdatedRecords } from '../session/outdated-records.js';
 import { encodeInvalidateEntry, encodeInvalidateInode, encodePrune } from '../wire/encode.js';
 import type { Negotiated } from '../wire/negotiate.js';
 import { FUSE_MINOR_PRUNE } from '../wire/protocol.js';
@@ -106,7 +106,7 @@ export class OutdatedCaches {
     this.#options = options;
     const { changes, records } = options;
     changes.beforeCommit = (outdated) => {
-      if (recordBytes(outdated) + RENAME_ROOM_BYTES > records.room(this.#filling.area))
+      if (records.bytesOf(outdated) + RENAME_ROOM_BYTES > records.room(this.#filling.area))
         throw new OperatingError('EAGAIN', 'too many changes are waiting for the kernel to update the mount');
       records.clear(PREPARED);
       records.add(PREPARED, outdated);

@@ -65,10 +65,15 @@ export class MountState {
    * @param memory MOUNT_STATE_BYTES or MOUNT_STATE_BYTES_MIN long
    * @param isNew true if the memory holds only zeros; otherwise it holds the state of an earlier process
    * @param written WRITTEN_BYTES long; all zeros if the earlier process was of a version without this table
-   * @param outdated OUTDATED_BYTES long; the same applies
+   * @param outdated empty if the earlier process was of a version without these records
    */
-  constructor(memory = new ArrayBuffer(MOUNT_STATE_BYTES), isNew = true, written = new ArrayBuffer(WRITTEN_BYTES), outdated?: ArrayBuffer) {
-    this.outdated = new OutdatedRecords(outdated);
+  constructor(
+    memory = new ArrayBuffer(MOUNT_STATE_BYTES),
+    isNew = true,
+    written = new ArrayBuffer(WRITTEN_BYTES),
+    outdated = new OutdatedRecords(),
+  ) {
+    this.outdated = outdated;
     const rows = [ROWS, ROWS_MIN].find((count) => bytesFor(count) === memory.byteLength);
     const tableWords = COLUMNS * must(rows, 'the state of a mount has its size');
     this.#header = new Float64Array(memory, 0, HEADER_WORDS);

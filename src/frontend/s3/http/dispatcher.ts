@@ -87,7 +87,7 @@ export class Dispatcher {
     } catch (thrown) {
       const error = outgoing.started ? asS3Error(thrown) : await ticket.refuse(asS3Error(thrown));
       record.error = error.s3Code;
-      if (error.s3Code === 'InternalError' || outgoing.started) this.#logFailure(error, { id, method, path });
+      if (error.s3Code === 'InternalError' || outgoing.started) this.#logFailure(error, { id, method, resource: path });
       if (outgoing.started) connection.socket.destroy();
       else if (record.target && isStsRequest({ method, target: record.target, headers })) await outgoing.send(stsErrorResponse(error, id));
       else await outgoing.send({ status: error.status, headers: error.headers, xml: errorDocument(error, path, id) });
