@@ -135,7 +135,7 @@ export async function recoverFrom(context: Context, name: string, source: Recove
     view.end();
   });
   await recovery.forget();
-  await printReport(output, name, report, join(folders.state, `recover-${name}-lost-files.txt`));
+  await printReport(output, name, report, keys === undefined ? join(folders.state, `recover-${name}-lost-files.txt`) : undefined);
   output.result(recoveryDocument(name, plan, report));
 }
 
@@ -201,7 +201,8 @@ function printPlan(output: Output, { from, about, rows, voters, newVoters, given
   output.line('Data that belongs to no file is kept.');
 }
 
-async function printReport(output: Output, name: string, report: RecoveryReport, listPath: string): Promise<void> {
+/** @param listPath receives the names of the lost files. An encrypted pool has no such file (I13), so all names are printed. */
+async function printReport(output: Output, name: string, report: RecoveryReport, listPath: string | undefined): Promise<void> {
   const { colours } = output;
   output.line();
   output.line(colours.green(`Pool "${name}" can be mounted again.`));
@@ -227,7 +228,8 @@ async function printReport(output: Output, name: string, report: RecoveryReport,
       `${plural(paths.length, 'file has', 'files have')} lost data (${plural(report.lostBlobCount, 'blob')}); reading it fails with EIO:`,
     ),
   );
-  for (const path of paths.slice(0, SHOWN_FILES)) output.line(`  ${path}`);
+  for (const path of listPath === undefined ? paths : paths.slice(0, SHOWN_FILES)) output.line(`  ${path}`);
+  if (listPath === undefined) return;
   await writeFile(listPath, report.lostFiles.map((path) => `/${path}\n`).join(''), { mode: 0o600, encoding: 'latin1' });
   output.line(`All of them are listed in ${listPath}`);
 }

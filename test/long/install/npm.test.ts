@@ -10,8 +10,8 @@ import { packageRoot } from '../../../src/base/package-root.js';
 import { lacking, shell } from '../../support/place.js';
 import { TestPool } from '../../support/pool.js';
 
-/** Without a network, better-sqlite3 is compiled too. */
-const INSTALL_LIMIT_MS = 15 * 60_000;
+/** Without a network, both SQLite libraries are compiled too. */
+const INSTALL_LIMIT_MS = 25 * 60_000;
 
 const skip = await lacking('git', 'npm');
 const scratch = await mkdtemp(join(tmpdir(), 'ostraka-npm-'));
