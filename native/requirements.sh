@@ -40,6 +40,8 @@ need_for_build() {
   command -v python3 >/dev/null 2>&1 || need python3 'runs node-gyp, which builds them' python3 python
   has_header isa-l/erasure_code.h || need libisal-dev 'erasure code and checksums (Intel ISA-L)' isa-l-devel isa-l
   has_header xxhash.h || need libxxhash-dev 'checksums (xxHash)' xxhash-devel xxhash
+  has_header zstd.h || need libzstd-dev 'compression (Zstandard)' libzstd-devel zstd
+  has_header openssl/evp.h || need libssl-dev 'encryption (OpenSSL)' openssl-devel openssl
 }
 
 # Prints the missing packages and the command that installs them.

@@ -33,9 +33,9 @@ t.test('package.json has none of the scripts that break "npm install -g GIT_URL"
 });
 
 for (const [manager, command] of [
-  ['apt-get', 'apt-get install -y --no-install-recommends build-essential python3 libisal-dev libxxhash-dev'],
-  ['dnf', 'dnf install gcc-c++ make python3 isa-l-devel xxhash-devel'],
-  ['pacman', 'pacman -S --needed base-devel python isa-l xxhash'],
+  ['apt-get', 'apt-get install -y --no-install-recommends build-essential python3 libisal-dev libxxhash-dev libzstd-dev libssl-dev'],
+  ['dnf', 'dnf install gcc-c++ make python3 isa-l-devel xxhash-devel libzstd-devel openssl-devel'],
+  ['pacman', 'pacman -S --needed base-devel python isa-l xxhash zstd openssl'],
   ['none', "These are Debian's names."],
 ] as const)
   t.test(`missing packages are named for the package manager ${manager}`, async (t) => {

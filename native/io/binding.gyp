@@ -23,7 +23,24 @@
   },
   "targets": [
     {
+      "target_name": "ostraka_chunks",
+      "type": "static_library",
+      "sources": [
+        "content/chunks.cc"
+      ],
+      "include_dirs/": [
+        ["exclude", "(include/node|/src|/deps/.*)$"]
+      ]
+    },
+    {
       "target_name": "ostraka_io",
+      "dependencies": [
+        "ostraka_chunks"
+      ],
+      "libraries": [
+        "-lzstd",
+        "-lcrypto"
+      ],
       "sources": [
         "codec/codec-check.cc",
         "codec/codec.cc",
@@ -33,6 +50,7 @@
         "engine/memory.cc",
         "exports/addon.cc",
         "exports/codec-exports.cc",
+        "exports/content-exports.cc",
         "exports/environment.cc",
         "exports/process-exports.cc",
         "exports/stripe-exports.cc",

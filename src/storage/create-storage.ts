@@ -33,9 +33,13 @@ import type {
   Storage,
   StoredBlob,
 } from './api/storage.js';
+import { synchronousCodec } from './codec/chunk-codec.js';
+import { Encoder, type Encoded } from './codec/encoder.js';
+import { StoredBuffers } from './codec/stored-buffers.js';
 import { Syncer } from './operations/sync.js';
 import { VoterSpace } from './disks/voter-space.js';
-import { RECORD_FRAMES_MAX, UNSYNCED_BYTES_MAX, REBUILD_BYTES_MAX } from './limits.js';
+import { UNSYNCED_BYTES_MAX, REBUILD_BYTES_MAX } from './limits.js';
+import { Decoder } from './operations/decoder.js';
 import { Writer, type Fill } from './operations/writer.js';
 
 export type { StorageOptions } from './disks/pool.js';
@@ -47,6 +51,9 @@ class BlobStorage implements Storage {
   readonly smallBytesMax: number;
   readonly #pool: Pool;
   readonly #reader: Reader;
+  readonly #buffers: StoredBuffers;
+  readonly #encoder: Encoder;
+  readonly #decoder: Decoder;
   readonly #writer: Writer;
   readonly #syncer: Syncer;
   readonly #freeing: Freeing;
@@ -69,11 +76,15 @@ class BlobStorage implements Storage {
     assert(k > 0 && m >= 0 && k + m <= BLOB_SHARDS_MAX, `code ${k}+${m}`);
     this.k = k;
     this.m = m;
-    this.blobBytesMax = Math.min(options.blobBytesMax ?? BLOB_BYTES_MAX, k * RECORD_FRAMES_MAX * FRAME_BYTES);
+    this.blobBytesMax = Math.min(options.blobBytesMax ?? BLOB_BYTES_MAX, BLOB_BYTES_MAX);
     this.smallBytesMax = Math.min(k * FRAME_BYTES, COMMIT_INLINE_BYTES_MAX);
     this.#pool = new Pool(options);
     this.#voterSpace = new VoterSpace(options.diskSet, options.clock);
     this.#reader = new Reader(this.#pool);
+    const { chunkCodec: codec = synchronousCodec, keys, random, mayCompress } = options;
+    this.#buffers = new StoredBuffers(options.clock);
+    this.#encoder = new Encoder({ codec, buffers: this.#buffers, keys, random, mayCompress });
+    this.#decoder = new Decoder(this.#pool, this.#reader, codec, this.#buffers);
     this.#writer = new Writer(this.#pool, (bytes) => {
       this.#syncer.writtenBytes += bytes;
     });
@@ -83,6 +94,7 @@ class BlobStorage implements Storage {
     this.#rebuilder = new Rebuilder({
       pool: this.#pool,
       reader: this.#reader,
+      decoder: this.#decoder,
       writer: this.#writer,
       damaged: this.#damaged,
       freeing: this.#freeing,
@@ -130,28 +142,23 @@ class BlobStorage implements Storage {
     assert(data.length > 0 && data.length <= this.blobBytesMax, () => `blob of ${data.length} bytes`);
     return this.#run(async () => {
       await this.#boundUnsynced();
-      return this.#slots.run(async () => {
-        const { k, m, storageClass } = profile;
+      return this.#slots.run(() => {
         const blob = makeBlobId(this.#pool.options.epoch, this.#blobs++);
-        const shards = Array.from({ length: k + m }, (_, shard) => shard);
-        const location: Location = {
-          blob,
-          codec: 0,
-          k,
-          m,
-          bytes: data.length,
-          shards: shards.map(() => MISSING),
-          ...(storageClass > 0 && { storageClass }),
-        };
-        const { stripeIo, poolId } = this.#pool.options;
-        let digests: readonly number[] | undefined;
-        const request: DigestRequest = { seeds: recordSeeds(poolId, location), computed: (computed) => (digests = computed) };
-        const fill: Fill = (records, watch) =>
-          stripeIo.store(geometryOf(location), data, records, watch, streamed, digests ? undefined : request);
-        const result = await this.#writer.write({ purpose: 'store', location, shards, fill, streamed, digests: () => digests });
-        return stored(result.blob.location);
+        return this.#encoder.with(blob, data, profile, (encoded) => this.#write(blob, encoded, profile, streamed));
       });
     });
+  }
+
+  async #write(blob: BlobId, { fields, data }: Encoded, { k, m, storageClass }: BlobProfile, streamed: boolean): Promise<StoredBlob> {
+    const shards = Array.from({ length: k + m }, (_, shard) => shard);
+    const location: Location = { blob, ...fields, k, m, shards: shards.map(() => MISSING), ...(storageClass > 0 && { storageClass }) };
+    const { stripeIo, poolId } = this.#pool.options;
+    let digests: readonly number[] | undefined;
+    const request: DigestRequest = { seeds: recordSeeds(poolId, location), computed: (computed) => (digests = computed) };
+    const fill: Fill = (records, watch) =>
+      stripeIo.store(geometryOf(location), data, records, watch, streamed, digests ? undefined : request);
+    const result = await this.#writer.write({ purpose: 'store', location, shards, fill, streamed, digests: () => digests });
+    return stored(result.blob.location);
   }
 
   #defaultProfile(): BlobProfile {
@@ -164,7 +171,8 @@ class BlobStorage implements Storage {
   }
 
   read(location: Location, offset: number, out: Uint8Array): Promise<void> {
-    return this.#runOn(location, () => this.#reader.read(location, offset, out));
+    const reader = this.#decoder.isPlain(location) ? this.#reader : this.#decoder;
+    return this.#runOn(location, () => reader.read(location, offset, out));
   }
 
   verify(location: Location): Promise<boolean> {
@@ -231,6 +239,14 @@ class BlobStorage implements Storage {
     return this.#runOn(location, () => this.#inspector.inspect(location, depth, shards));
   }
 
+  alteredShards(location: Location): Promise<number[] | undefined> {
+    return this.#runOn(location, () => this.#decoder.alteredShards(location));
+  }
+
+  withEncoding(location: Location): Promise<Location> {
+    return this.#runOn(location, () => this.#decoder.withEncoding(location));
+  }
+
   compareParity(location: Location): Promise<ParityVerdict> {
     return this.#runOn(location, () => this.#rebuilds.run(() => this.#reader.compareParity(location), comparedBytes(location)));
   }
@@ -286,6 +302,7 @@ class BlobStorage implements Storage {
     for (const diskSegments of this.#pool.allDiskSegments()) await diskSegments.retireAll();
     await this.#freeing.retry();
     await this.#freeing.sweep();
+    this.#buffers.close();
     this.#pool.close();
   }
 }

@@ -1,10 +1,12 @@
 /** The bounds of blob storage, each with the reason for its size. */
-import { GiB, KiB, MiB } from '../base/limits.js';
+import { BLOB_BYTES_MAX, FRAME_BYTES, GiB, KiB, MiB } from '../base/limits.js';
 
 /** A shard record's header takes one block: identity, lengths, the frames' CRC table. */
 export const RECORD_HEADER_BYTES = 4 * KiB;
-/** Frames that the CRC table of one header can hold: (4096 - 256 - 4) / 4, rounded down. */
-export const RECORD_FRAMES_MAX = 512;
+/** Encryption adds at most this much to a blob: a tag for each chunk, the trailer, and zeros up to the end of a block. */
+export const ENCODING_OVERHEAD_BYTES_MAX = 64 * KiB;
+/** The frames of one record. With a 1+m code, a record holds the largest blob and what encryption adds to it. */
+export const RECORD_FRAMES_MAX = (BLOB_BYTES_MAX + ENCODING_OVERHEAD_BYTES_MAX) / FRAME_BYTES;
 /** A segment is closed once it exceeds this size, which bounds the scan of one file. It grows after 128 TiB in one epoch (segment.ts). */
 export const SEGMENT_BYTES_MAX = 1 * GiB;
 /** Segment files kept open for reading on each disk. */
@@ -63,3 +65,18 @@ export const MOVED_BLOBS_MAX = 16_384;
 export const MOVES_IN_FLIGHT_MAX = 2;
 /** The native memory of concurrent rebuilds: four 8 MiB blobs of a 4+2 code, so that some are read while others are written. */
 export const REBUILD_BYTES_MAX = 48 * MiB;
+
+/** The chunks of a compressed blob. Larger ones would compress a few percent better, but each small read decompresses a whole chunk. */
+export const COMPRESSED_CHUNK_BYTES = 32 * KiB;
+/** The chunks of a blob that is only encrypted. Their tags take 0.2 % of the space, and half of all chunks lie within one frame. */
+export const ENCRYPTED_CHUNK_BYTES = 8 * KiB;
+/** A blob is compressed in slices of this size, so that several threads share the work. */
+export const COMPRESS_SLICE_BYTES = 1 * MiB;
+/** Up to this much is encrypted or decoded on the event loop, which takes less time than handing it to a thread and back. */
+export const CODEC_INLINE_BYTES_MAX = 64 * KiB;
+/** The stored bytes that large reads of encoded blobs hold in memory: four full blobs, so that some are read while others are decoded. */
+export const DECODING_BYTES_MAX = 34 * MiB;
+/** The blobs whose key and chunk offsets are cached, at 1 to 3 KiB each. A miss costs about a tenth of a small read. */
+export const DECODED_BLOBS_MAX = 2048;
+/** The sets of shards that are tried for a chunk that fails to decode. This covers every set up to a 6+3 code, and any pair up to 22 shards. */
+export const SHARD_SEARCH_TRIES_MAX = 256;

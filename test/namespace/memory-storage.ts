@@ -107,6 +107,14 @@ export class MemoryStorage implements Storage {
     for (const go of held) go();
   }
 
+  async alteredShards(): Promise<number[]> {
+    return [];
+  }
+
+  async withEncoding(location: Location): Promise<Location> {
+    return location;
+  }
+
   async store(data: Uint8Array): Promise<StoredBlob> {
     assert(data.length > 0 && data.length <= this.blobBytesMax, `blob of ${data.length} bytes`);
     this.stores++;

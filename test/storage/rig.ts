@@ -10,7 +10,7 @@ import { seededRandom, type Clock, type Random } from '../../src/base/async/cloc
 import { OperatingError } from '../../src/base/errors.js';
 import { newUuid, type BlobId, type DiskNumber, type Uuid } from '../../src/base/data/ids.js';
 import { KiB, MiB } from '../../src/base/limits.js';
-import type { Location } from '../../src/base/data/location.js';
+import { type Location, contentBytesOf } from '../../src/base/data/location.js';
 import type { Disk } from '../../src/disk/device/disk.js';
 import type { DiskChange, DiskSet, DiskState, SetMember } from '../../src/disk/disk-set.js';
 import type { Membership } from '../../src/disk/identity/membership.js';
@@ -21,13 +21,15 @@ import { SimulatedMachine } from '../support/simulated/machine.js';
 import type { SimulatedMedium } from '../support/simulated/medium.js';
 import { SimulatedStripeIo } from '../support/simulated/stripe.js';
 import type { StripeIo } from '../../src/disk/device/stripe.js';
-import { createStorage } from '../../src/storage/create-storage.js';
+import { createStorage, type StorageOptions } from '../../src/storage/create-storage.js';
 import type { DamageReport, Storage, StoredBlob } from '../../src/storage/api/storage.js';
+import { threadedCodec, type ChunkCodec } from '../../src/storage/codec/chunk-codec.js';
 import { ManualClock } from '../disk/manual-clock.js';
 
 /** Gives access to a pool's disks, simulated or real. */
 export interface Backend {
   readonly stripeIo: StripeIo;
+  readonly chunkCodec?: ChunkCodec;
   readonly directories: readonly string[];
   open(directory: string): Promise<Disk>;
   cleanUp(): Promise<void>;
@@ -43,6 +45,8 @@ export interface PoolShape {
   readonly zones?: readonly (string | undefined)[];
   /** The default is small, so that every test fills a segment and starts another. */
   readonly segmentBytesMax?: number;
+  /** Further options of the storage layer, such as keys. */
+  readonly options?: Partial<StorageOptions> | undefined;
 }
 
 /** A disk set that the test controls. A reported failure takes a disk offline immediately. */
@@ -250,6 +254,8 @@ export class Rig {
       onFileGone: () => {
         this.filesGone++;
       },
+      chunkCodec: this.backend.chunkCodec,
+      ...this.shape.options,
     });
     return this;
   }
@@ -265,7 +271,7 @@ export class Rig {
     return location;
   }
 
-  async get(location: Location, offset = 0, bytes = location.bytes - offset): Promise<Buffer> {
+  async get(location: Location, offset = 0, bytes = contentBytesOf(location) - offset): Promise<Buffer> {
     const out = Buffer.alloc(bytes, 0xee);
     await this.storage.read(location, offset, out);
     return out;
@@ -330,6 +336,7 @@ export async function nativeRig(shape: PoolShape): Promise<Rig> {
   const rig = new Rig(
     {
       stripeIo: new NativeStripeIo(),
+      chunkCodec: threadedCodec,
       directories,
       open: (directory) => openNativeDisk(directory, async () => must(ids.get(directory), 'id')),
       cleanUp: () => rm(root, { recursive: true, force: true }),

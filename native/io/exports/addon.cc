@@ -2,6 +2,7 @@
 // calls the plain C++ code. src/base/native/native-io.ts is the typed binding and documents each function.
 #include "exports/arguments.h"
 #include "exports/codec-exports.h"
+#include "exports/content-exports.h"
 #include "exports/environment.h"
 #include "exports/process-exports.h"
 #include "exports/stripe-exports.h"
@@ -329,6 +330,9 @@ void define(napi_env env, napi_value exports) {
       method<putXxh128>("putXxh128"),
       method<frameSeedOf>("frameSeed"),
       method<frameCrcs>("frameCrcs"),
+      method<compressChunksOf>("compressChunks"),
+      method<packChunksOf>("packChunks"),
+      method<decodeChunksOf>("decodeChunks"),
       method<createDisk>("createDisk"),
       method<openDirectory>("openDirectory"),
       method<identityStillAt>("identityStillAt"),

@@ -3,6 +3,9 @@
 
 #include <dlfcn.h>
 
+#include <algorithm>
+#include <thread>
+
 #include "exports/arguments.h"
 
 namespace ostraka {
@@ -23,8 +26,15 @@ static void pinModule() {
   if (dladdr(reinterpret_cast<void*>(&pinModule), &info) != 0) dlopen(info.dli_fname, RTLD_NOW | RTLD_NODELETE);
 }
 
+// One thread for each processor, but no more than the slices of one blob that are compressed in parallel.
+static int contentThreads() { return static_cast<int>(std::clamp(std::thread::hardware_concurrency(), 1u, 8u)); }
+
 Environment::Environment(napi_env env)
-    : core(std::make_shared<Core>([this] { uv_async_send(&async_); })), codec(std::make_shared<Queue>(core, 2, Haste::kSteady, "ostraka-codec")), env_(env) {}
+    : core(std::make_shared<Core>([this] { uv_async_send(&async_); })),
+      codec(std::make_shared<Queue>(core, 2, Haste::kSteady, "ostraka-codec")),
+      encoders(std::make_shared<Queue>(core, contentThreads(), Haste::kSteady, "ostraka-zstd")),
+      decoders(std::make_shared<Queue>(core, contentThreads(), Haste::kSteady, "ostraka-decode")),
+      env_(env) {}
 
 Environment& Environment::create(napi_env env) {
   pinModule();
@@ -60,6 +70,8 @@ void Environment::teardown(napi_async_cleanup_hook_handle, void* argument) {
   self->core->close();
   // After this no thread writes to memory of JavaScript any more.
   self->codec->abandon();
+  self->encoders->abandon();
+  self->decoders->abandon();
   for (auto& [handle, entry] : self->disks_) {
     entry.disk->abandon();
     entry.disk->unlock();

@@ -48,6 +48,9 @@ class Environment {
 
   const std::shared_ptr<Core> core;
   const std::shared_ptr<Queue> codec;
+  // Compression has its own threads, so that a slow level delays neither parity nor reads.
+  const std::shared_ptr<Queue> encoders;
+  const std::shared_ptr<Queue> decoders;
 
   // The number of jobs in the whole process that were submitted and not yet delivered.
   static std::atomic<int32_t>& busyWord();

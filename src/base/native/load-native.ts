@@ -7,6 +7,8 @@ import { packageRoot } from '../package-root.js';
 /** The packages of the shared libraries that the modules need, by the library's name. */
 const PACKAGES: Readonly<Record<string, string>> = {
   libisal: 'libisal2 (Debian) or isa-l (Fedora, Arch)',
+  libzstd: 'libzstd1 (Debian), libzstd (Fedora) or zstd (Arch)',
+  libcrypto: 'libssl3 (Debian), openssl-libs (Fedora) or openssl (Arch)',
   'libstdc++': 'libstdc++6 (Debian), libstdc++ (Fedora) or gcc-libs (Arch)',
 };
 

@@ -3,6 +3,7 @@ import * as v from 'valibot';
 import { OperatingError } from '../../base/errors.js';
 import { MiB, GiB } from '../../base/limits.js';
 import { integer } from '../../base/data/schemas.js';
+import { COMPRESSION_LEVEL_MAX, formatCompression, parseCompression } from '../../base/values/compression.js';
 import { parseDuration } from '../../base/values/duration.js';
 import { parseCount, plainText } from '../../base/values/number.js';
 import { formatExactBytes, parseSize } from '../../base/values/size.js';
@@ -29,6 +30,8 @@ export const settingsSchema = v.strictObject({
   snapshotKeep: v.optional(integer(1, BACKUP_KEEP_MAX)),
   /** 0 means that requests are not recorded. */
   auditBytes: v.optional(v.union([v.literal(0), integer(AUDIT_BYTES_MIN, AUDIT_BYTES_MAX)])),
+  /** The zstd level, or 0 for no compression. */
+  compressionLevel: v.optional(integer(0, COMPRESSION_LEVEL_MAX)),
 });
 
 export type StoredSettings = v.InferOutput<typeof settingsSchema>;
@@ -44,6 +47,7 @@ export const defaultSettings: Settings = {
   snapshotIntervalMs: 24 * HOUR_MS,
   snapshotKeep: 7,
   auditBytes: AUDIT_BYTES_DEFAULT,
+  compressionLevel: 0,
 };
 
 export function effectiveSettings(stored: StoredSettings): Settings {
@@ -180,6 +184,15 @@ export const settingKeys: readonly SettingKey[] = [
       return checked(this, text, plainText(text).toLowerCase() === 'off' ? 0 : parseSize(text));
     },
     format: ({ auditBytes }) => (auditBytes === 0 ? 'off' : formatExactBytes(auditBytes)),
+  },
+  {
+    key: 'compression',
+    field: 'compressionLevel',
+    summary: 'how file data is compressed when it is written',
+    values: `off, zstd, or zstd:LEVEL with a level from 1 to ${COMPRESSION_LEVEL_MAX}`,
+    live: true,
+    parse: (text) => ({ compressionLevel: parseCompression(text) }),
+    format: ({ compressionLevel }) => formatCompression(compressionLevel),
   },
 ];
 

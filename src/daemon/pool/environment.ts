@@ -24,6 +24,7 @@ import { openSharedJournal } from '../../quorum/files/journal.js';
 import { openQuorumLog } from '../../quorum/open.js';
 import type { Journal, OpenQuorumLog } from '../../quorum/api/quorum-log.js';
 import type { ReplicaStore } from '../../quorum/api/state-machine.js';
+import { threadedCodec, type ChunkCodec } from '../../storage/codec/chunk-codec.js';
 import { createStorage } from '../../storage/create-storage.js';
 import { refuseDestroyed } from '../config/destroy-record.js';
 import { ensureFolder, poolPaths, type Folders } from '../config/folders.js';
@@ -50,6 +51,8 @@ export interface PoolEnvironment {
   /** Opens the directories of disks. */
   readonly opener: DiskOpener;
   readonly stripeIo: StripeIo;
+  /** Compresses and encrypts blobs. The default works without threads. */
+  readonly chunkCodec?: ChunkCodec;
   /** Opens the voters' durable replicas. */
   readonly replicas: ReplicaStore;
   /** The user who first mounts a pool becomes the owner of its root directory. */
@@ -115,6 +118,7 @@ export function nativeEnvironment(folders: Folders, definition: PoolDefinition, 
   return {
     ...creationEnvironment(log, keys),
     stripeIo: new NativeStripeIo(code),
+    chunkCodec: threadedCodec,
     owner: { uid: process.geteuid?.() ?? 0, gid: process.getegid?.() ?? 0, pid: process.pid },
     changeDefinition: (change) => changeDefinition(folders, name, change),
     async loadOutages() {

@@ -140,7 +140,7 @@ class PoolOpener {
 
   async open(): Promise<Pool> {
     const { definition, environment, log, readOnly } = this.#options;
-    const { clock, random, stripeIo } = environment;
+    const { clock } = environment;
     const disks = await this.#openDisks();
     const { diskSet, traffic, outages } = disks;
     if (this.#options.restoring !== true && diskSet.membership.recovering === true) throw interrupted(definition.name);
@@ -159,33 +159,14 @@ class PoolOpener {
     const lastStop = await takeCleanStop(index, readOnly);
     const offlineDisks = new OfflineDisks(index, quorum.epoch, clock, log);
     await offlineDisks.recover((disk) => diskSet.disk(disk) !== undefined);
-    const { k, m } = diskSet.membership;
-    const storage = await this.#layers.createStorage({
-      poolId: definition.poolId,
-      epoch: quorum.epoch,
-      k,
-      m,
-      keys: environment.keys,
-      diskSet,
-      stripeIo,
-      clock,
-      random,
-      log,
-      salvage: this.#options.salvage,
-      onDiskOut: (disk) => offlineDisks.declare(disk),
-      onMoved: (old, now) => wiring.moved(old, now),
-      onDamage: (report) => {
-        log('warn', `shard ${report.shard} of blob ${report.blob} on disk ${report.disk} cannot be used`, { ...report });
-        wiring.services?.damaged(report);
-      },
-      onFileGone: () => wiring.services?.fileGone(),
-    });
+    const inForce = (): Settings => wiring.pool?.settings ?? settings;
+    const features = new OptionalFeatures(diskSet, log);
+    const storage = await this.#openStorage({ index, quorum, diskSet, offlineDisks }, wiring, features, inForce);
     wiring.storage = storage;
     diskSet.onChange((number, disk) => {
       if (disk !== undefined) void offlineDisks.returned(number);
     });
-    const inForce = (): Settings => wiring.pool?.settings ?? settings;
-    const { namespace, damage } = await this.#openNamespace({ index, storage, quorum, diskSet }, inForce, readOnly || !quorum.writable);
+    const { namespace, damage } = await this.#openNamespace({ index, storage, quorum }, features, inForce, readOnly || !quorum.writable);
     /** The pool is read-only, for whatever reason. */
     const unwritable = readOnly || !quorum.writable || damage !== undefined;
     wiring.namespace = namespace;
@@ -368,15 +349,49 @@ class PoolOpener {
     await this.#options.environment.removeJournal();
   }
 
+  #openStorage(
+    { index, quorum, diskSet, offlineDisks }: Pick<MembersDependencies, 'index' | 'quorum' | 'diskSet' | 'offlineDisks'>,
+    wiring: Wiring,
+    features: OptionalFeatures,
+    inForce: () => Settings,
+  ): Promise<Storage> {
+    const { definition, environment, log } = this.#options;
+    const { clock, random, stripeIo, chunkCodec } = environment;
+    const { k, m } = diskSet.membership;
+    return this.#layers.createStorage({
+      poolId: definition.poolId,
+      epoch: quorum.epoch,
+      k,
+      m,
+      keys: environment.keys,
+      compressionLevel: () => inForce().compressionLevel,
+      mayCompress: features.recorder(index, 'compression'),
+      chunkCodec,
+      diskSet,
+      stripeIo,
+      clock,
+      random,
+      log,
+      salvage: this.#options.salvage,
+      onDiskOut: (disk) => offlineDisks.declare(disk),
+      onMoved: (old, now) => wiring.moved(old, now),
+      onDamage: (report) => {
+        log('warn', `shard ${report.shard} of blob ${report.blob} on disk ${report.disk} cannot be used`, { ...report });
+        wiring.services?.damaged(report);
+      },
+      onFileGone: () => wiring.services?.fileGone(),
+    });
+  }
+
   async #openNamespace(
-    { index, storage, quorum, diskSet }: Pick<MembersDependencies, 'index' | 'quorum' | 'diskSet'> & { readonly storage: Storage },
+    { index, storage, quorum }: Pick<MembersDependencies, 'index' | 'quorum'> & { readonly storage: Storage },
+    features: OptionalFeatures,
     inForce: () => Settings,
     readOnly: boolean,
   ): Promise<{ namespace: PoolNamespace; damage: string | undefined }> {
     const { log } = this.#options;
     const { clock, owner, random } = this.#options.environment;
     const fresh = (await index.get(inodeKey(ROOT_INO))) === undefined;
-    const features = new OptionalFeatures(diskSet, log);
     this.#closing.push(() => features.close());
     if (quorum.writable) await features.follow(index);
     const options: NamespaceOptions = {

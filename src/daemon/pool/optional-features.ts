@@ -9,7 +9,7 @@ import type { DiskSet } from '../../disk/disk-set.js';
 import type { OptionalFeature } from '../../disk/identity/features.js';
 import { addFeatures, readSuperblock, type SuperblockDirectory } from '../../disk/identity/superblock-file.js';
 import type { IndexStore } from '../../index/api/index-store.js';
-import { featuresOf } from '../../index/schema/pool-rows.js';
+import { encodeSetting, featureKey, featuresOf } from '../../index/schema/pool-rows.js';
 import { votersOf } from '../../quorum/change-membership.js';
 
 export class OptionalFeatures {
@@ -38,6 +38,27 @@ export class OptionalFeatures {
     const { voters, failure } = await this.#addToAll(features);
     if (voters < votersOf(this.#diskSet.membership).acknowledgements)
       throw failure ?? new OperatingError('EROFS', `too few voters are online to record that the pool uses ${features.join(' and ')}`);
+  }
+
+  /**
+   * Returns a function that records a feature on the disks and in the index, unless it has done so before. The function resolves to false
+   * if the feature cannot be recorded now, and tries again at its next call.
+   */
+  recorder(index: IndexStore, feature: OptionalFeature): () => Promise<boolean> {
+    let recording: Promise<boolean> | undefined;
+    const record = async (): Promise<boolean> => {
+      await this.require([feature]);
+      await index.transact(async (tx) => {
+        if ((await tx.get(featureKey(feature))) === undefined) tx.put(featureKey(feature), encodeSetting('yes'));
+      });
+      return true;
+    };
+    return () =>
+      (recording ??= record().catch((thrown: unknown) => {
+        recording = undefined;
+        this.#log('warn', `the pool cannot begin to use ${feature}: ${asOperatingError(thrown).message}`);
+        return false;
+      }));
   }
 
   /** Brings the disks up to date with an index that already has such rows. A disk that cannot be written is tried at the next start. */

@@ -4,7 +4,7 @@
  * extents for each run.
  */
 import type { BlobId } from '../../base/data/ids.js';
-import type { Location } from '../../base/data/location.js';
+import { type Location, contentBytesOf } from '../../base/data/location.js';
 import { plural } from '../../base/plural.js';
 import { decodeEndangered, decodeReferences, encodeEndangered, encodeReferences } from '../../index/schema/blob-rows.js';
 import { SAVED_GENERATION } from '../../index/schema/snapshot-rows.js';
@@ -85,7 +85,7 @@ export async function checkBlobs(reading: Reading, findings: Findings, options: 
       const { value } = next;
       await checkLocation(reading, findings, options, value.blob, value.location);
       run.ids[run.size] = value.blob;
-      run.bytes[run.size] = value.location?.bytes ?? Infinity;
+      run.bytes[run.size] = value.location === undefined ? Infinity : contentBytesOf(value.location);
       if (++run.size < CHECK_BLOBS_MAX) continue;
       run.end = value.blob;
       more = true;

@@ -13,7 +13,6 @@ import type { IndexStore } from '../../index/api/index-store.js';
 import { blobKey, TABLES } from '../../index/schema/tables.js';
 import { exemptFromLocks } from '../../namespace/transactions/lock-changes.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
-import type { Storage } from '../../storage/api/storage.js';
 import { CHECK_FINDINGS_MAX, CHECK_ROUNDS_MAX } from '../limits.js';
 import { checkBlobs } from './blobs.js';
 import { checkContents } from './contents.js';
@@ -22,7 +21,7 @@ import { Findings, RULES, type Finding, type FindingCode, type Repairable } from
 import { checkNames } from './names.js';
 import { checkObjects } from './objects.js';
 import { checkQuotas } from './quotas.js';
-import { checkRecords, type RecordDepth, type RecordsReport } from './records.js';
+import { checkRecords, type RecordDepth, type RecordsReport, type RecordsOptions } from './records.js';
 import type { Reading } from '../survey/rows.js';
 import { checkAccounts } from './accounts.js';
 import { checkLocks } from './locks.js';
@@ -37,7 +36,7 @@ export interface CheckOptions {
   /** The disks that are marked as failed. */
   readonly failedDisks?: ReadonlySet<number>;
   /** How to read the records. Without it, only the index is checked. */
-  readonly records?: { readonly storage: Pick<Storage, 'inspect' | 'scanRecords' | 'compareParity'>; readonly depth: RecordDepth };
+  readonly records?: { readonly storage: RecordsOptions['storage']; readonly depth: RecordDepth };
   /** Called with the current phase and its progress in rows, or in blobs while records are read. */
   readonly progress?: (phase: CheckPhase, done: number, total: number) => void;
   /** Called often. It may throw to end the check early. */

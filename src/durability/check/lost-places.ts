@@ -17,7 +17,7 @@ import type { Findings, Repair } from './finding.js';
 import { locationIn, type Reading } from '../survey/rows.js';
 
 export interface LostPlacesOptions extends Reading {
-  readonly storage: Pick<Storage, 'scanRecords'>;
+  readonly storage: Pick<Storage, 'scanRecords' | 'withEncoding'>;
   readonly disks: ReadonlySet<DiskNumber>;
   readonly findings: Findings;
 }
@@ -37,14 +37,19 @@ export async function findPlaces(options: LostPlacesOptions, blobs: ReadonlySet<
         { blob },
         `the index row of blob ${blob} is damaged, and only ${plural(shards, 'of its shards was', 'of its shards were')} found on the online disks`,
       );
-    else
-      findings.add(
-        'location',
-        { blob },
-        `the index row of blob ${blob} is damaged; the disks hold ${shards} of its ${plural(location.shards.length, 'shard')}`,
-        'the row is rebuilt from those shards',
-        rewritten(location),
-      );
+    else await offerRepair(options, location, shards);
+  }
+}
+
+/** The headers do not say how a blob is compressed or encrypted, so that part of the location comes from the blob's trailer. */
+async function offerRepair({ storage, findings }: LostPlacesOptions, location: Location, shards: number): Promise<void> {
+  const { blob } = location;
+  const message = `the index row of blob ${blob} is damaged; the disks hold ${shards} of its ${plural(location.shards.length, 'shard')}`;
+  try {
+    findings.add('location', { blob }, message, 'the row is rebuilt from those shards', rewritten(await storage.withEncoding(location)));
+  } catch (error) {
+    if (!(error instanceof OperatingError)) throw error;
+    findings.add('location', { blob }, `${message}, but ${error.message}`);
   }
 }
 

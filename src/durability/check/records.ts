@@ -8,7 +8,7 @@ import { plural } from '../../base/plural.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { decodeEndangered } from '../../index/schema/blob-rows.js';
 import { blobKey, endangeredKey } from '../../index/schema/tables.js';
-import { samePlace } from '../../storage/format/location-codec.js';
+import { samePlace, samePlaces } from '../../storage/format/location-codec.js';
 import type { ShardDamage, Storage } from '../../storage/api/storage.js';
 import { CHECK_FINDINGS_MAX } from '../limits.js';
 import { judgeBlob, recordVerdict } from '../survey/parity.js';
@@ -26,8 +26,8 @@ export interface RecordsReport {
   readonly damagedBlobs: number;
 }
 
-interface RecordsOptions extends Reading {
-  readonly storage: Pick<Storage, 'inspect' | 'scanRecords' | 'compareParity'>;
+export interface RecordsOptions extends Reading {
+  readonly storage: Pick<Storage, 'inspect' | 'scanRecords' | 'compareParity' | 'alteredShards' | 'withEncoding'>;
   /** The pool's disks, if they are known. */
   readonly disks: ReadonlySet<number> | undefined;
   readonly depth: RecordDepth;
@@ -52,11 +52,37 @@ export async function checkRecords(options: RecordsOptions): Promise<RecordsRepo
     const damage = await storage.inspect(location, depth);
     const damaged = (damage.length > 0 || left(options, location, []) < location.k) && (await confirm(options, location, damage));
     const disagrees = depth === 'frames' && location.digests === undefined && !location.inconsistent && (await checkParity(options, blob));
-    if (damaged || disagrees) damagedBlobs++;
+    const altered = depth === 'frames' && !location.inconsistent && (await checkDecoding(options, location));
+    if (damaged || disagrees || altered) damagedBlobs++;
     await options.pause(1);
   }
   if (lost.size > 0 && disks !== undefined) await findPlaces({ ...options, disks }, lost);
   return { depth, blobs: count, damagedBlobs };
+}
+
+/** Decodes a compressed or encrypted blob, and returns whether that reveals damage which its checksums do not. */
+async function checkDecoding({ index, storage, findings }: RecordsOptions, location: Location): Promise<boolean> {
+  const { blob } = location;
+  const altered = await storage.alteredShards(location);
+  // A blob that was deleted or moved in the meantime proves nothing.
+  if (altered?.length === 0 || !(await isCurrent(index, location))) return false;
+  if (altered === undefined) {
+    findings.add(
+      'blob-lost',
+      { blob },
+      `blob ${blob} has valid checksums but cannot be decrypted or decompressed: its data cannot be read`,
+    );
+    return true;
+  }
+  const message = `blob ${blob} has ${plural(altered.length, 'shard that was', 'shards that were')} altered despite valid checksums: ${altered.join(', ')}`;
+  findings.add('record', { blob }, message, 'the shards are recorded as bad, so that heal rebuilds them', recordMissing(blob, altered));
+  return true;
+}
+
+async function isCurrent(index: RecordsOptions['index'], location: Location): Promise<boolean> {
+  const row = await index.get(blobKey(location.blob));
+  const now = row === undefined ? undefined : locationIn(row);
+  return now !== undefined && samePlaces(now, location);
 }
 
 /** Returns whether the shards of a blob without digests disagree. */

@@ -12,6 +12,7 @@ import type { Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { allSettled, asOperatingError, crashOnBug } from '../../base/errors.js';
 import type { Location } from '../../base/data/location.js';
+import { endangeredKey } from '../../index/schema/tables.js';
 import type { PoolNamespace } from '../../namespace/pool-namespace.js';
 import { replacedShards, samePlaces } from '../../storage/format/location-codec.js';
 import { recordBytesOf } from '../../storage/format/record.js';
@@ -81,7 +82,10 @@ export class Rebuilder {
     pins.pin(location.blob);
     try {
       const now = await metadataStore.locations.find(location.blob);
-      return now !== undefined && samePlaces(now, location) ? await storage.rebuild(location, shards, options) : undefined;
+      if (now === undefined || !samePlaces(now, location)) return undefined;
+      if (location.codec === 0) return await storage.rebuild(location, shards, options);
+      const healthy = (await metadataStore.index.get(endangeredKey(location.blob))) === undefined;
+      return await storage.rebuild(location, shards, { ...options, healthy });
     } finally {
       pins.unpin(location.blob);
     }

@@ -7,6 +7,7 @@ import { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
 import type { BlobId } from '../../base/data/ids.js';
+import { contentBytesOf } from '../../base/data/location.js';
 import type { Pins } from '../../base/data/pins.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Row } from '../../index/api/index-store.js';
@@ -230,7 +231,8 @@ export class Repacker {
       if (shared === undefined) {
         const use = uses.get(blob) ?? { extents: 1, bytes: extent.bytes };
         const references = referencesOf(await metadataStore.index.get(referencesKey(blob)));
-        const blobBytes = (await metadataStore.locations.find(blob))?.bytes ?? 0;
+        const location = await metadataStore.locations.find(blob);
+        const blobBytes = location === undefined ? 0 : contentBytesOf(location);
         shared = blobBytes > PACK_BYTES_MAX ? references > use.extents : references >= 2 * use.extents && 2 * use.bytes >= blobBytes;
         known.set(blob, shared);
       }

@@ -5,6 +5,7 @@
  */
 import type { Clock } from '../../base/async/clock.js';
 import type { BlobId } from '../../base/data/ids.js';
+import { contentBytesOf } from '../../base/data/location.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Extent } from '../../index/schema/extent-row.js';
 import { referencesOf } from '../../index/schema/blob-rows.js';
@@ -64,7 +65,7 @@ export class SparsePacks {
     if (extents > PACK_EXTENTS_MAX) return false;
     const { index, locations } = this.#metadataStore;
     const location = await locations.find(blob);
-    if (location === undefined || liveBytes >= location.bytes * REPACK_LIVE_SHARE) return false;
+    if (location === undefined || liveBytes >= contentBytesOf(location) * REPACK_LIVE_SHARE) return false;
     return referencesOf(await index.get(referencesKey(blob))) === extents;
   }
 }

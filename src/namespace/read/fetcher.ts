@@ -15,6 +15,7 @@ import { FUSE_IO_BYTES_MAX, KiB } from '../../base/limits.js';
 import type { Extent } from '../../index/schema/extent-row.js';
 import type { Storage } from '../../storage/api/storage.js';
 import { BufferPool } from '../../base/data/buffers.js';
+import { contentBytesOf } from '../../base/data/location.js';
 import type { Pins } from '../../base/data/pins.js';
 import { READ_GRANULE_BYTES } from '../limits.js';
 import type { Locations } from '../transactions/locations.js';
@@ -103,10 +104,10 @@ export class Fetcher {
   /** Returns a range of a pack if all of it is cached. It fetches and pins nothing. */
   peek(blob: BlobId, offset: number, bytes: number): Uint8Array[] | undefined {
     const location = this.#locations.known(blob);
-    if (location === undefined || offset + bytes > location.bytes) return undefined;
+    if (location === undefined || offset + bytes > contentBytesOf(location)) return undefined;
     const pieces: Uint8Array[] = [];
     for (let at = offset; at < offset + bytes;) {
-      const granule = pieceAt(at, { offset: 0, bytes: location.bytes }, this.#granules.bytes);
+      const granule = pieceAt(at, { offset: 0, bytes: contentBytesOf(location) }, this.#granules.bytes);
       const entry = this.#cache.refresh(keyOf(blob, granule));
       if (entry === undefined || entry.ready !== undefined) return undefined;
       const end = Math.min(granule.offset + granule.bytes, offset + bytes);
@@ -162,7 +163,7 @@ export class Fetcher {
   #fromPack(blob: BlobId, offset: number, bytes: number): Awaitable<Fetched | undefined> {
     return when(this.#locations.known(blob) ?? this.#locations.find(blob), (location) => {
       if (location === undefined) throw new BlobGone(`blob ${blob}`);
-      return this.#cached(blob, { offset, bytes }, { offset: 0, bytes: location.bytes }, this.#granules);
+      return this.#cached(blob, { offset, bytes }, { offset: 0, bytes: contentBytesOf(location) }, this.#granules);
     });
   }
 

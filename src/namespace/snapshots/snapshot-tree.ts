@@ -1,6 +1,7 @@
 /** Serves the files of one snapshot. It shares the cache, the locations and the pins of blobs with the readers of the live tree (I5). */
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
+import { contentBytesOf } from '../../base/data/location.js';
 import { refuse } from '../../base/errors.js';
 import { NAME_BYTES_MAX } from '../../base/limits.js';
 import type { Pins } from '../../base/data/pins.js';
@@ -137,7 +138,8 @@ export class SnapshotFiles implements SnapshotTree {
     const { fetcher, pins, metadataStore } = this.options;
     const { blob, blobOffset, bytes } = extent;
     try {
-      const whole = isSequential ? { offset: 0, bytes: (await metadataStore.locations.find(blob))?.bytes ?? 0 } : undefined;
+      const location = isSequential ? await metadataStore.locations.find(blob) : undefined;
+      const whole = isSequential ? { offset: 0, bytes: location === undefined ? 0 : contentBytesOf(location) } : undefined;
       const fetched = await fetcher.fetch(blob, blobOffset, bytes, {
         extent: whole ?? { offset: blobOffset, bytes },
         access: isSequential ? 'sequential' : 'random',

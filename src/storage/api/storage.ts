@@ -106,6 +106,8 @@ export type ParityVerdict =
 export interface RebuildOptions {
   /** Disks that must not receive any of the shards. */
   readonly avoid?: ReadonlySet<DiskNumber>;
+  /** No shard of the blob is recorded as damaged. A shard of an encoded blob is then copied without decoding the blob first. */
+  readonly healthy?: boolean;
 }
 
 /** The space usage of one segment file. */
@@ -157,8 +159,8 @@ export interface Storage {
    */
   store(data: Uint8Array, streamed?: boolean, profile?: BlobProfile): Promise<StoredBlob>;
   /**
-   * Fills `out` with verified bytes from `offset` in the blob, reconstructing them if necessary.
-   * @throws OperatingError EIO if fewer than k shards are good
+   * Fills `out` with verified bytes from `offset` in the blob's content, reconstructing them if necessary.
+   * @throws OperatingError EIO if fewer than k shards are good, or the blob cannot be decoded
    */
   read(location: Location, offset: number, out: Uint8Array): Promise<void>;
   /** Checks that at least k shards are present and intact. Recovery uses this. */
@@ -230,6 +232,17 @@ export interface Storage {
    * @param shards limits the check to these shards
    */
   inspect(location: Location, depth: 'headers' | 'frames', shards?: readonly number[]): Promise<ShardDamage[]>;
+  /**
+   * Decodes all of an encoded blob, and returns the shards that have valid checksums but do not belong to the result. Damage that the
+   * checksums reveal may be reported to `onDamage`. A plain blob of an unencrypted pool is not read.
+   * @returns undefined if k shards can be read, but the blob cannot be decoded from them
+   */
+  alteredShards(location: Location): Promise<number[] | undefined>;
+  /**
+   * Completes a location that was rebuilt from record headers with the encoding in the blob's trailer.
+   * @throws OperatingError EIO if the trailer cannot be read or is not authentic
+   */
+  withEncoding(location: Location): Promise<Location>;
   /** Reads all shards of a blob without digests and compares its parity with its data. Changes nothing and reports nothing to `onDamage`. */
   compareParity(location: Location): Promise<ParityVerdict>;
   /**

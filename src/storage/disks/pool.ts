@@ -24,6 +24,7 @@ import type { Log } from '../../base/log.js';
 import { SlowDisks } from './slow-disks.js';
 import { Space } from './space.js';
 import type { DamageReport, StoredBlob } from '../api/storage.js';
+import type { ChunkCodec } from '../codec/chunk-codec.js';
 import { BAD_SECTORS_MAX, BAD_SECTORS_MS, LATE_BUDGET_MS, LATE_SPARE_BUDGET_MS, SEGMENT_BYTES_MAX } from '../limits.js';
 
 export interface StorageOptions {
@@ -35,6 +36,10 @@ export interface StorageOptions {
   readonly m: number;
   /** Returns the pool's compression setting: a zstd level, or 0 for none. */
   readonly compressionLevel?: () => number;
+  /** Awaited before a compressed blob is written. It records the feature, or resolves to false, and the blob is then not compressed. */
+  readonly mayCompress?: () => Promise<boolean>;
+  /** The default works without threads. */
+  readonly chunkCodec?: ChunkCodec | undefined;
   /** Set in an encrypted pool. */
   readonly keys?: PoolKeys | undefined;
   readonly diskSet: DiskSet;

@@ -45,6 +45,11 @@ function trustedShards(location: Location): number[] {
   return location.digests ? present : present.filter((shard) => shard < location.k + parityRows);
 }
 
+function unreadable(thrown: unknown): false {
+  if (!(thrown instanceof OperatingError)) throw thrown;
+  return false;
+}
+
 export class Reader {
   readonly #pool: Pool;
   /** Made with the first: it takes all of its memory at once, and mostly nothing is damaged. */
@@ -59,7 +64,7 @@ export class Reader {
     this.#prefetcher = new Prefetcher(pool);
   }
 
-  /** See `Storage.read`. */
+  /** Works like `Storage.read`, on a blob's stored bytes. */
   read(location: Location, offset: number, out: Uint8Array): Promise<void> {
     assert(offset >= 0 && offset + out.length <= location.bytes, () => `read ${offset}+${out.length} of ${location.bytes}`);
     if (out.length === 0) return Promise.resolve();
@@ -149,20 +154,26 @@ export class Reader {
 
   /** What one shard did not answer in time. */
   async #fetchLate(location: Location, { shard, disk }: Opened, offset: number, out: Uint8Array, timed: TimedFetch): Promise<void> {
-    if (await this.#fetchAround(location, shard, offset, out)) timed.ended([disk], this.#probes(location, [shard]));
+    const rest = trustedShards(location).filter((other) => other !== shard);
+    if (await this.readFrom(location, rest, offset, out)) timed.ended([disk], this.#probes(location, [shard]));
     else await this.#fetchFromAll(location, offset, out);
   }
 
-  /** Without a shard. False where the others are not enough. */
-  async #fetchAround(location: Location, shard: number, offset: number, out: Uint8Array): Promise<boolean> {
-    const rest = trustedShards(location).filter((other) => other !== shard);
-    if (rest.length < location.k) return false;
+  /** Reads from only these shards, and reports no damage. Returns false if they are not enough. The caller pins the blob. */
+  async readFrom(location: Location, shards: readonly number[], offset: number, out: Uint8Array): Promise<boolean> {
+    if (shards.length < location.k) return false;
+    return this.#fetch(location, shards, offset, out, 'quiet').then(() => true, unreadable);
+  }
+
+  /** Reads a range of one data or parity shard as it is, and reports no damage. Returns false if it cannot. The caller pins the blob. */
+  async readShard(location: Location, shard: number, offset: number, out: Uint8Array): Promise<boolean> {
+    const [one] = (await this.#open(location, [shard], 'quiet')).opened;
+    if (one === undefined) return false;
     try {
-      await this.#fetch(location, rest, offset, out, 'quiet');
-      return true;
-    } catch (thrown) {
-      if (!(thrown instanceof OperatingError)) throw thrown;
-      return false;
+      const records = [this.#record(location, one, 0)];
+      return await this.#pool.options.stripeIo.fetch(aloneGeometry(location), records, offset, out).then(() => true, unreadable);
+    } finally {
+      one.held.release();
     }
   }
 
@@ -254,7 +265,7 @@ export class Reader {
     });
   }
 
-  /** Reports shards that a comparison has found to be wrong. */
+  /** Reports shards that have valid checksums and wrong content. */
   reportWrong(location: Location, shards: readonly number[]): void {
     for (const shard of shards) this.#report(location, shard, 'EBADMSG');
   }

@@ -5,6 +5,9 @@
  *   shard ──no place, or disk offline──▶ reconstructed ──▶ written elsewhere
  *     ├────damaged──▶ set aside ──▶ reconstructed ──▶ written elsewhere
  *     └────intact──▶ copied elsewhere
+ *
+ * A shard of an encoded blob may have been altered together with its checksums. It counts as damaged if decoding the blob shows that, and
+ * the shards of an encrypted blob are reconstructed only from stored bytes that have been authenticated.
  */
 import { must } from '../../base/assert.js';
 import { crashOnBug, OperatingError, type ErrnoName } from '../../base/errors.js';
@@ -16,14 +19,17 @@ import type { Freeing } from './freeing.js';
 import { MISSING, missingShards, replacedShards, withDigests } from '../format/location-codec.js';
 import { placeOf, type Pool } from '../disks/pool.js';
 import type { Reader } from './reader.js';
-import { recordBytesOf } from '../format/record.js';
+import { geometryOf, recordBytesOf } from '../format/record.js';
 import type { RebuildOptions, StoredBlob } from '../api/storage.js';
+import { isEncrypted, Undecodable } from '../codec/layout.js';
+import type { Decoder } from './decoder.js';
 import { disagreement } from './unverified-parity.js';
 import type { WriteResult, Writer } from './writer.js';
 
 export interface RebuilderParts {
   readonly pool: Pool;
   readonly reader: Reader;
+  readonly decoder: Decoder;
   readonly writer: Writer;
   readonly damaged: Damaged;
   readonly freeing: Freeing;
@@ -51,12 +57,16 @@ export class Rebuilder {
     const there = (shard: number): boolean => diskSet.disk(placeOf(location, shard).disk) !== undefined;
     const lost = shards.filter((shard) => !there(shard));
     const progress: Progress = { before: location, now: location, unplaced: [], placed: 0, reason: undefined };
+    const altered = options.healthy === true || lost.length === shards.length ? [] : await this.#altered(location, shards);
     try {
       // Lost shards come first, because they need a place more than shards that are only moving.
       if (lost.length > 0) await this.#remake(progress, lost, options);
       const bad: number[] = [];
-      for (const shard of shards)
-        if (there(shard) && !lost.includes(shard) && !(await this.#copy(progress, shard, options))) bad.push(shard);
+      for (const shard of shards) {
+        if (!there(shard) || lost.includes(shard)) continue;
+        if (altered.includes(shard)) await this.#parts.damaged.setAside(recordOf(location, shard));
+        if (altered.includes(shard) || !(await this.#copy(progress, shard, options))) bad.push(shard);
+      }
       if (bad.length > 0) await this.#remake(progress, bad, options);
     } catch (error) {
       await this.#parts.freeing.discard(replacedShards(progress.now, location));
@@ -69,11 +79,37 @@ export class Rebuilder {
     return { location: now, missing: [...missing].sort((a, b) => a - b) };
   }
 
+  /** Returns the altered shards of a blob, and reports those that this rebuild does not replace. */
+  async #altered(location: Location, shards: readonly number[]): Promise<number[]> {
+    const altered = await this.#parts.decoder.alteredShards(location);
+    // A copy would pass for a repair, and the blob would count as healthy again.
+    if (altered === undefined) throw new Undecodable(location.blob, 'too many of its shards are altered or offline');
+    this.#parts.reader.reportWrong(
+      location,
+      altered.filter((shard) => !shards.includes(shard)),
+    );
+    return altered;
+  }
+
+  /** Writes shards from stored bytes that have been decoded. The shards being replaced are read only if the others are not enough. */
+  async #storeDecoded(location: Location, shards: readonly number[], records: readonly ShardRecord[]): Promise<readonly ShardFailure[]> {
+    const { pool, decoder } = this.#parts;
+    const store = (stored: Uint8Array): Promise<ShardFailure[]> => pool.options.stripeIo.store(geometryOf(location), stored, records);
+    try {
+      return await decoder.withStored(without(location, shards), store);
+    } catch (error) {
+      crashOnBug(error);
+      if (!shards.some((shard) => pool.options.diskSet.disk(placeOf(location, shard).disk))) throw error;
+      return decoder.withStored(location, store);
+    }
+  }
+
   /** Makes shards of the others. */
   async #remake(progress: Progress, shards: readonly number[], { avoid }: RebuildOptions): Promise<void> {
     const { reader, writer } = this.#parts;
     const from = progress.now.digests ? progress.now : await this.#compared(progress, shards);
-    const fill = (records: readonly ShardRecord[]): Promise<readonly ShardFailure[]> => reader.remake(from, shards, records);
+    const fill = (records: readonly ShardRecord[]): Promise<readonly ShardFailure[]> =>
+      isEncrypted(from) ? this.#storeDecoded(from, shards, records) : reader.remake(from, shards, records);
     const result = await writer.write({ purpose: 'heal', location: without(from, shards), shards, fill, avoid });
     progress.now = this.#keepPlaces(withPlaces(progress.now, result, shards), progress.before, result.unplaced);
     progress.unplaced.push(...result.unplaced);

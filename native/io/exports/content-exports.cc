@@ -1,0 +1,92 @@
+// See content-exports.h. src/base/native/native-chunks.ts documents each function.
+#include "exports/content-exports.h"
+
+#include <cstring>
+
+#include "content/chunks.h"
+#include "content/lent-call.h"
+
+namespace ostraka {
+
+namespace {
+
+constexpr int64_t kContentBytesMax = 64 * 1024 * 1024;
+constexpr int kLevelMax = 22;
+
+// The shape of the chunks, without their table and key.
+Chunks shapeAt(const Arguments& args) {
+  size_t count;
+  const double* numbers = args.doubles(1, &count);
+  if (count != 4) throwType(args.env, "four numbers describe the chunks");
+  static const auto* const what = new std::string("a number that describes the chunks");
+  Chunks chunks;
+  chunks.chunkBytes = static_cast<size_t>(args.whole(numbers[0], 1, kChunkBytesMax, *what));
+  chunks.contentBytes = static_cast<size_t>(args.whole(numbers[1], 1, kContentBytesMax, *what));
+  chunks.blob = static_cast<uint64_t>(args.whole(numbers[2], 0, kSafe, *what));
+  chunks.first = static_cast<uint32_t>(args.whole(numbers[3], 0, INT32_MAX, *what));
+  return chunks;
+}
+
+// The bounds of all later accesses follow from the table, so the call works on a copy that JavaScript cannot change.
+struct Described {
+  Chunks chunks;
+  std::vector<uint8_t> table;
+};
+
+std::shared_ptr<const Described> describedAt(const Arguments& args) {
+  const Bytes table = args.bytes(2);
+  const Bytes key = args.bytes(3);
+  auto described = std::make_shared<Described>(Described{shapeAt(args), {table.data, table.data + table.count}});
+  Chunks& chunks = described->chunks;
+  if (table.count != 0 && table.count != 2 * chunks.count()) throwType(args.env, "the table must have two bytes for each chunk");
+  if (key.count != 0 && key.count != kChunkKeyBytes) throwType(args.env, "a key has 32 bytes");
+  if (table.count != 0) chunks.table = described->table.data();
+  chunks.encrypted = key.count != 0;
+  std::memcpy(chunks.key.data(), key.data, key.count);
+  if (!chunks.valid()) throwType(args.env, "a compressed chunk must be smaller than its content");
+  return described;
+}
+
+Bytes bytesAt(const Arguments& args, size_t at, size_t least) {
+  const Bytes bytes = args.bytes(at);
+  if (bytes.count < least) throwType(args.env, "argument " + std::to_string(at) + " is too short for these chunks");
+  return bytes;
+}
+
+// Computes at once, or on the queue if the first argument is true.
+template <typename Compute>
+napi_value run(const Arguments& args, Environment& environment, Queue& queue, Compute compute) {
+  if (!args.boolean(0)) return number(args.env, compute());
+  const auto call = std::make_shared<LentCall>(environment.core);
+  return environment.submit(call, {args.value(2), args.value(4), args.value(5)}, [&] { call->start(queue, std::move(compute)); });
+}
+
+}  // namespace
+
+napi_value compressChunksOf(const Arguments& args, Environment& environment) {
+  const Chunks chunks = shapeAt(args);
+  const Bytes table = bytesAt(args, 2, 2 * chunks.count());
+  const auto level = static_cast<int>(args.integer(3, 1, kLevelMax));
+  const Bytes content = bytesAt(args, 4, chunks.contentBytes);
+  const Bytes work = bytesAt(args, 5, chunks.workBytes());
+  return run(args, environment, *environment.encoders, [=] { return compressChunks(chunks, level, content.data, work.data, table.data); });
+}
+
+napi_value packChunksOf(const Arguments& args, Environment& environment) {
+  const auto described = describedAt(args);
+  const Bytes content = bytesAt(args, 4, described->chunks.contentBytes);
+  const Bytes work = bytesAt(args, 5, described->chunks.workBytes());
+  // This is as quick as computing parity, and must not wait for another blob's slow compression.
+  return run(args, environment, *environment.codec, [=] { return packChunks(described->chunks, content.data, work.data); });
+}
+
+napi_value decodeChunksOf(const Arguments& args, Environment& environment) {
+  const auto described = describedAt(args);
+  const Bytes stored = bytesAt(args, 4, described->chunks.storedBytes());
+  const Bytes out = args.bytes(5);
+  const auto skip = static_cast<size_t>(args.integer(6, 0, kContentBytesMax));
+  if (skip + out.count > described->chunks.contentBytes) throwType(args.env, "the range extends beyond the chunks");
+  return run(args, environment, *environment.decoders, [=] { return decodeChunks(described->chunks, stored.data, skip, out.data, out.count); });
+}
+
+}  // namespace ostraka
