@@ -34,6 +34,7 @@ export function templateUnits(): Unit[] {
     environment: {},
     scrubCalendar: 'monthly',
     user: false,
+    key: {},
   });
   const head = '# "ostraka systemd install" writes a unit for one pool, which takes precedence over this template.\n[Unit]\n';
   const { service, scrub } = unitNames(pool);

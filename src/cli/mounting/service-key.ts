@@ -34,9 +34,9 @@ export async function unitKeyOf(context: Context, definition: PoolDefinition, cr
     await checkKeyFilePlace(context, file, { directories: members.map(({ directory }) => directory), mountpoint: lastMountpoint });
     return { file };
   }
-  if (encryption.keyFile === undefined)
-    context.output.warning(
-      `pool "${name}" is encrypted, and cannot start at boot without a key. Give --key-file FILE, or load the credential "${credentialName(name)}" in a drop-in.`,
-    );
-  return {};
+  if (encryption.keyFile !== undefined) return {};
+  context.output.warning(
+    `pool "${name}" is encrypted, and cannot start at boot without a key. Give --key-file FILE, or load the credential "${credentialName(name)}" in a drop-in.`,
+  );
+  return { dropIn: true };
 }

@@ -11,11 +11,13 @@ import { DAEMON_NICE_STEPS } from '../../base/limits.js';
 import { credentialName } from '../keys/credential.js';
 import { exitCodes } from '../shared/exit-codes.js';
 
-/** Where the units of an encrypted pool find its key. With neither field, they rely on the pool's definition or on a drop-in. */
+/** Where the units of an encrypted pool find its key. Without any field, they rely on the pool's definition. */
 export interface UnitKey {
   readonly file?: string;
   /** The file of a credential that systemd-creds(1) has encrypted. */
   readonly credential?: string;
+  /** The operator is expected to load the credential in a drop-in. */
+  readonly dropIn?: true;
 }
 
 export interface UnitOptions {
@@ -36,7 +38,7 @@ export interface UnitOptions {
   readonly scrubCalendar: string;
   /** The units are for a user's service manager, where mounting goes through fusermount3. */
   readonly user: boolean;
-  /** Present if the pool is encrypted. */
+  /** Present if the pool is encrypted, or may be. */
   readonly key?: UnitKey | undefined;
 }
 
@@ -118,7 +120,7 @@ function environmentLines({ environment }: UnitOptions): string[] {
 
 /** Returns the [Service] settings that load the credential of an encrypted pool. */
 function credentialLines({ pool, key }: UnitOptions): string[] {
-  if (key === undefined) return [];
+  if (key?.credential === undefined && key?.dropIn !== true) return [];
   const name = credentialName(pool);
   return [
     '# With this empty default, systemd runs the command even if the file of the credential is missing.',
@@ -209,7 +211,7 @@ function serviceText(options: UnitOptions): string {
     options.key === undefined
       ? 'FileDescriptorStoreMax=1'
       : [
-          '# It also keeps the master key until the service stops.',
+          '# It also keeps the master key of an encrypted pool until the service stops.',
           'FileDescriptorStoreMax=2',
           '# A missing or wrong key has this exit code, and another start would not help.',
           `RestartPreventExitStatus=${exitCodes.permission.code}`,

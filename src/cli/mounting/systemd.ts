@@ -105,10 +105,12 @@ async function unitOptions(
   const definition = await readDefinition(folders, pool);
   context.keyFile ??= parseMountOptions(optionLists).keyFile;
   const key = await unitKeyOf(context, definition, credential);
+  const disks = await Promise.all(definition.members.map(({ directory }) => physical(directory)));
+  const [mounted, listed] = [await mountpoints(), await fstab(physical)];
   // The file system of the key is wanted like those of the disks.
   const keyPath = key?.file ?? key?.credential ?? definition.encryption?.keyFile;
-  const directories = [...definition.members.map(({ directory }) => directory), ...(keyPath === undefined ? [] : [dirname(keyPath)])];
-  const disks = await Promise.all(directories.map((directory) => physical(directory)));
+  const keyPlaces = keyPath === undefined ? [] : [await physical(keyPath)];
+  const keyMounts = mountsToWaitFor(keyPlaces, mounted, listed).filter((path) => mounted.has(path) || listed.has(path));
   const real = async (path: string): Promise<string> => (await physical(path)).path;
   // RequiresMountsFor= does not follow symbolic links.
   const behindLinks = [await real(folders.config), await real(folders.state)];
@@ -119,7 +121,7 @@ async function unitOptions(
     mountOptions: splitMountOptions(optionLists)
       .filter((option) => parseMountOptions([option]).keyFile === undefined)
       .join(','),
-    diskMounts: mountsToWaitFor(disks, await mountpoints(), await fstab(physical)),
+    diskMounts: [...new Set([...mountsToWaitFor(disks, mounted, listed), ...keyMounts])],
     folders: [folders.config, folders.state, ...behindLinks],
     command: ownCommand(),
     environment: folderVariables(),

@@ -102,7 +102,7 @@ async function exchange(context: Context, name: string, changed: StoredSettings)
       changeDefinition(folders, name, (before) => ({ ...before, settings: { ...before.settings, ...changed } }));
     return (await audited(context, name, 'settings', { settings: changed, local: true }, change)).settings;
   };
-  const pool = { mounted: false };
+  const pool = { mounted: false, reached: false };
   let answer: SettingsAnswer;
   try {
     answer = await withPool(
@@ -110,6 +110,7 @@ async function exchange(context: Context, name: string, changed: StoredSettings)
       name,
       'settings',
       async (client, { unmounted }) => {
+        pool.reached = true;
         pool.mounted = !unmounted;
         return (await client.request({ verb: 'settings', settings: changed })) as SettingsAnswer;
       },
@@ -117,6 +118,9 @@ async function exchange(context: Context, name: string, changed: StoredSettings)
     );
   } catch (thrown) {
     const { code, message } = asOperatingError(thrown);
+    const needsKey = definition.encryption !== undefined || context.keyFile !== undefined;
+    // A missing or wrong key must change nothing.
+    if (needsKey && !pool.reached && context.unlocked === undefined && code !== 'ENXIO' && code !== 'EBUSY') throw thrown;
     const settings = await keepLocally();
     const problem = `the settings could not be ${changes ? 'stored on' : 'read from'} the disks: ${message}`;
     const consequence = changes

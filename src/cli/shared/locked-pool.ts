@@ -10,6 +10,7 @@ import { inspectDisks } from '../../daemon/members/inspect.js';
 import { PlannedOutages } from '../../daemon/members/planned-outages.js';
 import type { LocksBelow } from '../../daemon/requests/lock-requests.js';
 import type { OptionalFeature } from '../../disk/identity/features.js';
+import { unlockPool } from '../keys/unlock-pool.js';
 import { beginAction } from './audited.js';
 import type { Context } from './context.js';
 import { taskPages } from './snapshot-pages.js';
@@ -38,6 +39,9 @@ async function hasUsed(folders: Folders, name: string, feature: OptionalFeature)
  * @throws OperatingError EPERM if a lock or a hold is in force, or if the pool has had locks and cannot be opened
  */
 export async function refuseLockedPool(context: Context, name: string, verb: string): Promise<void> {
+  // A wrong key is an error of its own, and must not pass for a pool that cannot be opened.
+  const definition = context.keyFile === undefined ? undefined : await findDefinition(context.folders, name);
+  if (definition !== undefined) await unlockPool(context, definition);
   await refuseLocks(context, name, verb).catch(async (thrown: unknown) => {
     const error = asOperatingError(thrown);
     if (error.code === 'EPERM') await beginAction(context, name, verb.replace(' ', '-'))(error);

@@ -9,6 +9,7 @@ import { exitCodes } from '../../../src/cli/shared/exit-codes.js';
 import { fstabEntries, mountsToWaitFor } from '../../../src/cli/mounting/mounts-to-wait-for.js';
 import { checkScrubCalendar } from '../../../src/cli/mounting/scrub-calendar.js';
 import { fstabLine, mountUnitName, unitsOf, type UnitOptions } from '../../../src/cli/mounting/service-units.js';
+import { parseMountOptions } from '../../../src/daemon/config/mount-options.js';
 import { TestPool, exists, mainProgram } from '../../support/pool.js';
 
 const options: UnitOptions = {
@@ -27,6 +28,23 @@ const options: UnitOptions = {
 function values(text: string, key: string): string[] {
   return text.split('\n').flatMap((line) => (line.startsWith(`${key}=`) ? [line.slice(key.length + 1)] : []));
 }
+
+t.test('the units and the fstab line of an encrypted pool', async (t) => {
+  const [plain = ''] = unitsOf(options).map(({ text }) => text);
+  t.notMatch(plain, /Credential|RestartPreventExitStatus|key-file/);
+  const withFile = { ...options, key: { file: '/root/a,b key' } };
+  const [service = '', scrub = ''] = unitsOf(withFile).map(({ text }) => text);
+  for (const text of [service, scrub]) t.match(values(text, 'ExecStart')[0], / --key-file "\/root\/a,b key"$/);
+  t.same(values(service, 'FileDescriptorStoreMax'), ['2']);
+  t.same(values(service, 'RestartPreventExitStatus'), [String(exitCodes.permission.code)]);
+  const listed = fstabLine(withFile).split(' ')[3] ?? '';
+  t.equal(parseMountOptions([listed.replaceAll('\\040', ' ')]).keyFile, '/root/a,b key');
+  const units = unitsOf({ ...options, key: { credential: '/etc/100%.cred' } });
+  for (const { text } of units.slice(0, 2)) {
+    t.same(values(text, 'LoadCredentialEncrypted'), ['ostraka-photos:/etc/100%%.cred']);
+    t.same(values(text, 'SetCredential'), ['ostraka-photos:\\n']);
+  }
+});
 
 t.test('units', async (t) => {
   const units = unitsOf(options);

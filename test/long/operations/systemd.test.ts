@@ -294,6 +294,51 @@ t.test('S3 in a service, with and without a mount', { skip }, async (t) => {
   await machine.powerOff();
 });
 
+t.test('an encrypted pool as a service', { skip }, async (t) => {
+  const machine = await Machine.create(t);
+  const { container } = machine;
+  const sh = (script: string): Promise<RunResult> => container.run(['sh', '-c', script]);
+  await machine.boot();
+  await sh('umask 077; head -c 256 /dev/urandom >/root/key');
+  const disks = Array.from({ length: DISKS }, (_, i) => diskPath(i));
+  await machine.ostraka('init', 'photos', '--encrypt', '--key-file', '/root/key', '--disk', ...disks);
+  t.match((await machine.ostraka('systemd', 'install', 'photos', MOUNTPOINT)).stderr, /cannot start at boot without a key/);
+  t.equal((await container.run(['systemd-analyze', 'verify', SERVICE, 'ostraka-scrub@photos.timer'])).stderr, '');
+  const failsAtOnce = async (what: string): Promise<void> => {
+    t.not((await container.run(['systemctl', 'start', SERVICE], { mayFail: true })).code, 0, what);
+    t.equal(await container.show(SERVICE, 'ExecMainStatus'), '6');
+    t.equal(await container.show(SERVICE, 'ActiveState'), 'failed', 'no restart is pending');
+    await machine.systemctl('reset-failed', SERVICE);
+  };
+  await failsAtOnce('without a key');
+  await until('the cause is logged', async () => (await container.journal('-u', SERVICE)).includes('is encrypted, and no key was given'));
+
+  await machine.dropIn(SERVICE, '[Service]\nLoadCredential=ostraka-photos:/root/key\n');
+  await machine.systemctl('start', SERVICE);
+  await machine.write('file', MiB);
+  const want = await machine.digests();
+  await sh('mv /root/key /root/away');
+  await machine.systemctl('reload', SERVICE);
+  for (let crashes = 0; crashes < 2; crashes++) {
+    const pid = await machine.mainPid();
+    await sh(`kill -KILL ${pid}`);
+    await machine.untilRestarted(pid);
+    t.equal(await machine.digests(), want, 'after a crash, although the key file is gone');
+  }
+  await machine.systemctl('stop', SERVICE);
+  t.equal(await container.show(SERVICE, 'NFileDescriptorStore'), '0', 'the key ends with the service');
+  await failsAtOnce('a stopped service needs the key again');
+
+  await machine.dropIn(SERVICE, '');
+  await sh('systemd-creds encrypt --with-key=host --name=ostraka-photos /root/away /root/key.cred');
+  await machine.ostraka('systemd', 'install', 'photos', MOUNTPOINT, '--credential', '/root/key.cred', '--enable');
+  await machine.powerOff();
+  await machine.boot([1, 4]);
+  await until('it is mounted at boot', async () => (await container.show(SERVICE, 'ActiveState')) === 'active', 120_000);
+  t.equal(await machine.digests(), want, 'from an encrypted credential, without two disks');
+  await machine.powerOff();
+});
+
 t.test('mount(8), umount(8) and fstab', { skip }, async (t) => {
   const machine = await Machine.create(t);
   const { container } = machine;
