@@ -410,6 +410,7 @@ int main(int count, char** arguments) {
   paths();
   shared();
   engine();
+  chunks();
   stripes();
   remakes();
   scans();

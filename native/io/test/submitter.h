@@ -22,6 +22,8 @@
 
 // The tests of engine-test.cc.
 void engine();
+// The tests of chunks-test.cc.
+void chunks();
 
 namespace ostraka {
 

@@ -1,6 +1,7 @@
 /** Compression settings, as people read and type them. A setting is a zstd level, or 0 for no compression. */
 import { OperatingError } from '../errors.js';
 import { plainText } from './number.js';
+import { formatBytes } from './size.js';
 
 /** zstd's own default. */
 const LEVEL_DEFAULT = 3;
@@ -23,4 +24,14 @@ export function parseCompression(text: string): number {
       hint: `Give off, zstd, or zstd:LEVEL with a level from 1 to ${COMPRESSION_LEVEL_MAX}.`,
     });
   return level;
+}
+
+/** Returns how many times larger content is than its stored form, to two decimal places. It is 1 if nothing is stored. */
+export function compressionRatio(contentBytes: number, storedBytes: number): number {
+  return storedBytes === 0 ? 1 : Math.round((100 * contentBytes) / storedBytes) / 100;
+}
+
+/** Describes a compression, such as "120 MiB stored as 30.0 MiB (ratio 4.00)". */
+export function formatCompressed(contentBytes: number, storedBytes: number): string {
+  return `${formatBytes(contentBytes)} stored as ${formatBytes(storedBytes)} (ratio ${compressionRatio(contentBytes, storedBytes).toFixed(2)})`;
 }

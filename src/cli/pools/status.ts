@@ -1,6 +1,7 @@
 /** `ostraka status`: shows the disks, health and space of a pool, as text or JSON. */
 import type { Command } from 'commander';
 import { plural } from '../../base/plural.js';
+import { formatCompressed } from '../../base/values/compression.js';
 import { formatBytes } from '../../base/values/size.js';
 import { readDefinition } from '../../daemon/config/pool-definition.js';
 import { poolStatus } from '../../daemon/client/pool-status.js';
@@ -66,6 +67,13 @@ export function addStatus(program: Command, { folders, output }: Context): void 
     });
 }
 
+/** A pool that neither compresses nor holds compressed data has no such line. */
+function compressionFields({ compression }: StatusReport): [string, string][] {
+  if (!compression || (compression.setting === 'off' && !compression.compressed_blobs)) return [];
+  const { setting, content_bytes: content, stored_bytes: stored } = compression;
+  return [['compression', content && stored ? `${setting}; ${formatCompressed(content, stored)}` : setting]];
+}
+
 function print(output: Output, report: StatusReport): void {
   const { colours } = output;
   const mark = (text: string, fine: boolean): string => (fine ? colours.green(text) : colours.red(text));
@@ -84,6 +92,7 @@ function print(output: Output, report: StatusReport): void {
         'space',
         `${formatBytes(report.used_bytes)} used, ${formatBytes(report.free_bytes)} free of ${formatBytes(report.usable_bytes)} usable`,
       ],
+      ...compressionFields(report),
       ...snapshotFields(report),
       ['objects', String(report.objects)],
       ['endangered', endangeredText(output, report)],

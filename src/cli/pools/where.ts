@@ -2,6 +2,7 @@
 import type { Command } from 'commander';
 import { plural } from '../../base/plural.js';
 import { parseCode } from '../../base/values/code.js';
+import { compressionRatio, formatCompressed } from '../../base/values/compression.js';
 import { formatBytes } from '../../base/values/size.js';
 import type { ControlClient } from '../../daemon/client/control-client.js';
 import type { BlobPlace, WhereAnswer } from '../../daemon/requests/where.js';
@@ -26,7 +27,7 @@ export function addWhere(program: Command, { folders, output }: Context): void {
     .addHelpText('after', '\nExample:\n  ostraka where /srv/photos/film.mkv\n')
     .action(async (file: string, options: { json?: boolean }) => {
       const found = await withPath(folders, file, async (client, { pool, ino }) => ({ file, pool, ...(await ask(client, ino)) }));
-      if (options.json === true) output.json(found);
+      if (options.json === true) output.json({ ...found, compression_ratio: compressionRatio(...sizesOf(found.blobs)) });
       else print(output, found);
     });
 }
@@ -48,6 +49,16 @@ async function ask(client: ControlClient, ino: number): Promise<Omit<WhereAnswer
   return { size, pending_bytes, extents, inline_bytes, blobs: [...blobs.values()], disks: sorted };
 }
 
+/** Returns the size of the file's data in these blobs, and its share of their stored size. */
+function sizesOf(blobs: readonly BlobPlace[]): [fileBytes: number, storedBytes: number] {
+  let [fileBytes, storedBytes] = [0, 0];
+  for (const { file_bytes: bytes, content_bytes: content = 1, stored_bytes: stored = 1 } of blobs) {
+    fileBytes += bytes;
+    storedBytes += (bytes * stored) / content;
+  }
+  return [fileBytes, Math.round(storedBytes)];
+}
+
 /** Names the shards of a blob that a disk holds: D0, D1 … for data and P0, P1 … for parity. */
 function shardText({ shards, code }: BlobPlace, disk: number): string {
   const { k } = parseCode(code);
@@ -59,6 +70,7 @@ function print(output: Output, { file, blobs, disks, ...found }: Found): void {
   const codes = [...new Set(blobs.map(({ code }) => code))].join(', ');
   const parts = [`${formatBytes(found.size)} in ${plural(found.extents, 'extent')}`];
   if (blobs.length > 0) parts.push(`${plural(blobs.length, 'blob')} (${codes})`);
+  if (blobs.some(({ compressed }) => compressed)) parts.push(formatCompressed(...sizesOf(blobs)));
   if (found.inline_bytes > 0) parts.push(`${formatBytes(found.inline_bytes)} in the index itself, on every voter`);
   if (found.pending_bytes > 0) parts.push(`${formatBytes(found.pending_bytes)} not committed yet`);
   output.line(`${output.colours.bold(file)}: ${parts.join('; ')}`);

@@ -7,6 +7,7 @@ import type { DiskState } from '../../disk/disk-set.js';
 import type { MemberState } from '../../disk/identity/membership.js';
 import type { Job, JobState } from '../../durability/jobs/progress.js';
 import type { VoterState } from '../../quorum/api/quorum-log.js';
+import type { CompressionReport } from './compression-report.js';
 import type { FrontEndReport } from './front-end-report.js';
 import type { S3Report } from './s3-report.js';
 import type { SnapshotsStatus } from './snapshot-report.js';
@@ -214,6 +215,8 @@ export interface StatusReport {
   readonly usable_bytes: number;
   readonly used_bytes: number;
   readonly free_bytes: number;
+  /** Null while the pool is closed. Older daemons omit this. */
+  readonly compression?: CompressionReport | null;
   readonly endangered_blobs: number;
   /** Null before the first count, and while the pool is closed. */
   readonly last_count: CountReport | null;

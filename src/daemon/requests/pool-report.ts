@@ -21,6 +21,7 @@ import { countDamagedBlobs, scrubDamage, unresolvedFindings } from '../health/kn
 import { fileSystemState, probeDisk, takeOffline, type Probe } from '../health/probe.js';
 import { deriveHealth, type DiskFacts } from '../health/verdict.js';
 import type { MountOptions } from '../config/mount-options.js';
+import { compressionReport } from '../control/compression-report.js';
 import { reasonWithoutPath } from '../control/disk-reason.js';
 import type { S3Report } from '../control/s3-report.js';
 import type { SnapshotsStatus } from '../control/snapshot-report.js';
@@ -119,6 +120,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     usable_bytes: capacity.usableBytes,
     used_bytes: status.usedBytes,
     free_bytes: capacity.usableFreeBytes,
+    compression: compressionReport(pool.settings.compressionLevel, counted?.totals),
     endangered_blobs: endangered,
     last_count: lastCount(pool),
     troubles,

@@ -1,8 +1,9 @@
 /** Reports where a file's data is stored: in pages for `ostraka where`, and as the values of the `user.ostraka.*` extended attributes. */
 import { systemClock } from '../../base/async/clock.js';
 import { XATTR_VALUE_BYTES_MAX } from '../../base/limits.js';
-import type { Location } from '../../base/data/location.js';
+import { type Location, contentBytesOf } from '../../base/data/location.js';
 import { isRegular } from '../../namespace/api/modes.js';
+import { isCompressed } from '../../storage/codec/layout.js';
 import type { Pool } from '../pool/pool.js';
 
 /** One blob of a file, as `ostraka where --json` prints it. */
@@ -12,6 +13,11 @@ export interface BlobPlace {
   readonly code: string;
   /** The number of the file's bytes in this blob. */
   readonly file_bytes: number;
+  /** This field and the next two describe the entire blob, which may hold other files too. Older daemons omit them. */
+  readonly compressed?: boolean;
+  readonly content_bytes?: number;
+  /** Without parity. */
+  readonly stored_bytes?: number;
   /** The disk number of each shard, the K data shards first. Null means that the shard is missing and waits to be rebuilt. */
   readonly shards: readonly (number | null)[];
 }
@@ -42,6 +48,9 @@ export async function whereIs(pool: Pool, ino: number, from: number): Promise<Wh
     blob: location.blob,
     code: codeOf(location),
     file_bytes: bytes,
+    compressed: isCompressed(location),
+    content_bytes: contentBytesOf(location),
+    stored_bytes: location.bytes,
     shards: location.shards.map(({ disk }) => (disk === 0 ? null : disk)),
   }));
   const named = new Set(blobs.flatMap(({ shards }) => shards));

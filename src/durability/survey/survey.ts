@@ -9,7 +9,7 @@
 import type { Awaitable } from '../../base/async/awaitable.js';
 import type { Clock } from '../../base/async/clock.js';
 import type { BlobId, DiskNumber } from '../../base/data/ids.js';
-import type { Location } from '../../base/data/location.js';
+import { type Location, contentBytesOf } from '../../base/data/location.js';
 import { plural } from '../../base/plural.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import type { IndexStore, Row } from '../../index/api/index-store.js';
@@ -17,6 +17,7 @@ import { keyAfter } from '../../index/kv/keys.js';
 import { pages } from '../../index/kv/pages.js';
 import { decodeEndangered, decodeLocationRow, encodeEndangered } from '../../index/schema/blob-rows.js';
 import { blobKey, endangeredKey, parseBlobKey, tableRange, TABLES } from '../../index/schema/tables.js';
+import { isCompressed } from '../../storage/codec/layout.js';
 import { decodeLocation, disputedShards, samePlace, sharesDisk } from '../../storage/format/location-codec.js';
 import { recordBytesOf } from '../../storage/format/record.js';
 import { SURVEY_ROWS } from '../limits.js';
@@ -226,7 +227,16 @@ export function diskLevel(shardBytes: number, freeBytes: number): number {
   return shardBytes === 0 ? 0 : shardBytes / (shardBytes + freeBytes);
 }
 
+/** The sizes of all blobs together. */
+export interface BlobTotals {
+  contentBytes: number;
+  /** Without parity, headers and padding. */
+  storedBytes: number;
+  compressedBlobs: number;
+}
+
 export interface Measured {
+  readonly totals: BlobTotals;
   readonly contents: ReadonlyMap<DiskNumber, DiskContent>;
   /** Blob rows that cannot be decoded. Their shards may be on any disk. */
   readonly damagedRows: number;
@@ -238,10 +248,14 @@ export interface Measured {
  */
 export async function measureDisks(index: IndexStore, clock: Yielding, step: () => Promise<void> | void): Promise<Measured> {
   const contents = new Map<DiskNumber, DiskContent>();
+  const totals: BlobTotals = { contentBytes: 0, storedBytes: 0, compressedBlobs: 0 };
   let damagedRows = 0;
   for await (const { blobs, damagedRows: damaged } of surveyBlobs(index, clock)) {
     damagedRows += damaged;
     for (const { location } of blobs) {
+      totals.contentBytes += contentBytesOf(location);
+      totals.storedBytes += location.bytes;
+      if (isCompressed(location)) totals.compressedBlobs++;
       const bytes = recordBytesOf(location.bytes, location.k);
       for (const { disk } of location.shards) {
         if (disk === 0) continue;
@@ -253,5 +267,5 @@ export async function measureDisks(index: IndexStore, clock: Yielding, step: () 
     }
     await step();
   }
-  return { contents, damagedRows };
+  return { contents, totals, damagedRows };
 }

@@ -23,6 +23,10 @@ const TRAILER_FIELDS_BYTES = 6;
 
 export const NO_BYTES = new Uint8Array(0);
 
+export function isCompressed({ codec }: Pick<Location, 'codec'>): boolean {
+  return (codec & COMPRESSED) !== 0;
+}
+
 export function isEncrypted({ codec }: Pick<Location, 'codec'>): boolean {
   return (codec & ENCRYPTED) !== 0;
 }
@@ -73,7 +77,7 @@ export class Layout {
     this.count = Math.ceil(contentBytes / this.chunkBytes);
     this.#table = parameters.subarray(saltBytes + 1);
     this.#tagBytes = saltBytes > 0 ? TAG_BYTES : 0;
-    const tableBytes = (codec & COMPRESSED) === 0 ? 0 : ENTRY_BYTES * this.count;
+    const tableBytes = isCompressed({ codec }) ? ENTRY_BYTES * this.count : 0;
     const sized = contentBytes > 0 && contentBytes <= BLOB_BYTES_MAX && shift >= CHUNK_SHIFT_MIN && shift <= CHUNK_SHIFT_MAX;
     if (!sized || this.#table.length !== tableBytes) throw new Undecodable(blob, 'the parameters of its encoding are not valid');
     this.#offsets = tableBytes > 0 ? this.#sumTable() : undefined;

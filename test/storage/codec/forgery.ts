@@ -6,7 +6,7 @@ import { RECORD_HEADER_BYTES } from '../../../src/storage/limits.js';
 import type { SimulatedBackend } from '../rig.js';
 
 /** The polynomial of CRC32C. Adding it anywhere within a frame changes neither the frame's CRC nor, therefore, the shard's digest. */
-const CRC_NEUTRAL = [0xf1, 0x76, 0xec, 0x05, 0x01];
+export const CRC_NEUTRAL = [0xf1, 0x76, 0xec, 0x05, 0x01];
 
 /** Alters five bytes of a shard, and keeps its CRCs and its digest. */
 export function forge(backend: SimulatedBackend, location: Location, shard: number, at: number): void {
