@@ -11,6 +11,7 @@ import { Committer } from './write/commits.js';
 import { Directories } from './tree/directories.js';
 import { Fetcher } from './read/fetcher.js';
 import { FileClock } from './api/file-clock.js';
+import { PoolClasses } from './classes/pool-classes.js';
 import { Files } from './files/files.js';
 import { NamespaceTakeover } from './files/takeover.js';
 import { MetadataStore } from './transactions/metadata-store.js';
@@ -61,6 +62,7 @@ export interface Components {
   readonly lockedFiles: LockedFiles;
   readonly locker: Locker;
   readonly snapshots: PoolSnapshots;
+  readonly classes: PoolClasses;
 }
 
 /** The state of the namespace that its components ask for. */
@@ -76,7 +78,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const metadataStore = new MetadataStore(index, storage, log);
   const pins = new Pins();
   const background = new Background(log);
-  const space = new Space(index, storage, clock);
+  const space = new Space(index, storage, clock, metadataStore.classes);
   const budget = new Budget(settings.writeBackBytesMax);
   const unsaved = new Unsaved(options.unsaved, options.written);
   const activeInodes = new ActiveInodes(metadataStore, epoch, unsaved, background);
@@ -90,7 +92,8 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const fileClock = new FileClock(clock);
   const common = { metadataStore, storage, writer, space, clock: fileClock, epoch, background, unsaved };
   const writeBack = new WriteBack({ ...common, memory, log, onInvalidate });
-  const packer = new Packer({ ...common, activeInodes, pins, newWriteBackId: () => writeBack.newWriteBackId() });
+  const rewriting = { ...common, activeInodes, pins, newWriteBackId: () => writeBack.newWriteBackId() };
+  const packer = new Packer(rewriting);
   const committer = new Committer({
     ...common,
     memory,
@@ -114,6 +117,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   return {
     objects,
     snapshots: new PoolSnapshots({ ...common, ...parts, changes: objects.changes, scheduler, stopped }),
+    classes: new PoolClasses({ ...rewriting, changes: objects.changes, stopped }),
     lockedFiles,
     locker: new Locker({ ...common, lockedFiles, changes: objects.changes, writeBack, beforeFeature }),
     activity,

@@ -174,3 +174,13 @@ export const NEW_FILES_MAX = 16_384;
 export const VERSION_COPY_ATTEMPTS_MAX = 64;
 /** The longest default retention, as in Amazon S3. */
 export const DEFAULT_RETENTION_MAX = { days: 36_500, years: 100 } as const;
+
+/** The storage classes of a pool. The free space of each is computed every second while data is written. */
+export const CLASSES_MAX = 32;
+/** The blobs of one batch of a conversion, and their extents at about 400 bytes each. A batch of shared blobs may cost a scan of all extents. */
+export const CONVERT_BLOBS_MAX = 8192;
+export const CONVERT_EXTENTS_MAX = 32_768;
+/** The extents that a conversion reads at a time. Inline ones have up to 128 KiB each. */
+export const CONVERT_SCAN_ROWS = 128;
+/** A conversion stops when less than this share of a class's capacity is free, so that it does not take the last room from writers. */
+export const CONVERT_FREE_SHARE = 0.02;

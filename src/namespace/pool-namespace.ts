@@ -13,6 +13,7 @@ import type { Counters } from '../index/schema/work-rows.js';
 import type { StoredBlob } from '../storage/api/storage.js';
 import type { Activity } from './api/activity.js';
 import { type Pins } from '../base/data/pins.js';
+import { classOf } from '../index/schema/class-rows.js';
 import { isBlobDeleted } from './content/deleted-blobs.js';
 import { type NamespaceTakeover } from './files/takeover.js';
 import { type MetadataStore } from './transactions/metadata-store.js';
@@ -31,6 +32,7 @@ import type {
   RenameFlags,
 } from './api/namespace.js';
 import type { SnapshotStore } from './api/snapshots.js';
+import type { PoolClasses } from './classes/pool-classes.js';
 import { createComponents, type Components } from './components.js';
 import { attributesOf, type ActiveInode } from './inodes/active-inode.js';
 import type { NamespaceOptions } from './options.js';
@@ -70,6 +72,7 @@ export class PoolNamespace implements Namespace {
   readonly objects: PoolObjects;
   readonly snapshots: SnapshotStore;
   readonly locker: Locker;
+  readonly classes: PoolClasses;
   readonly #options: NamespaceOptions;
   readonly #components: Components;
   #closing = false;
@@ -83,6 +86,7 @@ export class PoolNamespace implements Namespace {
       objects: this.objects,
       snapshots: this.snapshots,
       locker: this.locker,
+      classes: this.classes,
       pins: this.pins,
       packer: this.packer,
       quotas: this.quotas,
@@ -121,6 +125,7 @@ export class PoolNamespace implements Namespace {
     if (this.metadataStore.countsChanges) this.#components.background.run('removal of ended uploads', this.objects.uploads.resume());
     this.#components.snapshots.resume();
     this.packer.start();
+    if (this.classes.defined.areUsed) this.classes.resume();
     if (this.metadataStore.quotas.size > 0) this.quotas.resume();
   }
 
@@ -426,9 +431,10 @@ export class PoolNamespace implements Namespace {
   }
 
   async statfs(ino: Ino = ROOT_INO): Promise<FileSystemStatus> {
-    const pool = statusOf(await this.space.capacity(), this.#components.budget.usedBytes, this.metadataStore.counters.inodes);
-    const { quotas } = this.metadataStore;
-    return quotas.size === 0 ? pool : quotas.statusBelow((await this.#components.activeInodes.row(ino)).quota, pool);
+    const { quotas, classes, counters } = this.metadataStore;
+    const row = quotas.size > 0 || classes.areUsed ? await this.#components.activeInodes.row(ino) : undefined;
+    const pool = statusOf(await this.space.capacity(row && classOf(row)), this.#components.budget.usedBytes, counters.inodes);
+    return row === undefined || quotas.size === 0 ? pool : quotas.statusBelow(row.quota, pool);
   }
 
   /** @param unlinkedToo also commits unlinked files, which only a takeover of the mount needs */

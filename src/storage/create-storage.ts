@@ -21,6 +21,7 @@ import { geometryOf, recordSeeds, shardBytesOf } from './format/record.js';
 import { Rebuilder } from './operations/rebuilder.js';
 import type {
   BlobProfile,
+  ClassLayout,
   FoundRecord,
   ParityVerdict,
   PoolCapacity,
@@ -115,7 +116,11 @@ class BlobStorage implements Storage {
   }
 
   get storesInFull(): boolean {
-    return this.#pool.storesInFull;
+    return this.#pool.classes.all().every((layout) => this.#pool.storesInFull(layout));
+  }
+
+  storesInFullAs(storageClass: number): boolean {
+    return this.#pool.storesInFull(this.#pool.classes.get(storageClass));
   }
 
   get unsyncedBytes(): number {
@@ -138,7 +143,7 @@ class BlobStorage implements Storage {
     if (--this.#running === 0) this.#idle?.();
   };
 
-  store(data: Uint8Array, streamed = false, profile = this.#defaultProfile()): Promise<StoredBlob> {
+  store(data: Uint8Array, streamed = false, profile = this.profileOf(0)): Promise<StoredBlob> {
     assert(data.length > 0 && data.length <= this.blobBytesMax, () => `blob of ${data.length} bytes`);
     return this.#run(async () => {
       await this.#boundUnsynced();
@@ -161,8 +166,21 @@ class BlobStorage implements Storage {
     return stored(result.blob.location);
   }
 
-  #defaultProfile(): BlobProfile {
-    return { storageClass: 0, k: this.k, m: this.m, compressionLevel: this.#pool.options.compressionLevel?.() ?? 0 };
+  setClasses(layouts: readonly ClassLayout[]): void {
+    this.#pool.classes.set(layouts);
+  }
+
+  profileOf(number: number): BlobProfile {
+    const { storageClass, k, m, compressionLevel } = this.#pool.classes.get(number);
+    return { storageClass, k, m, compressionLevel: storageClass > 0 ? compressionLevel : (this.#pool.options.compressionLevel?.() ?? 0) };
+  }
+
+  disksFor(location: Location): ReadonlySet<DiskNumber> | undefined {
+    return this.#pool.classes.disksFor(location);
+  }
+
+  get nextBlob(): BlobId {
+    return makeBlobId(this.#pool.options.epoch, this.#blobs);
   }
 
   /** Bounds the data that a crash can lose. A flush usually comes long before the bound is reached. */
@@ -283,8 +301,8 @@ class BlobStorage implements Storage {
     return this.#run(() => this.#freeing.freeRecord(record));
   }
 
-  capacity(fresh = false): Promise<PoolCapacity> {
-    return this.#run(() => this.#pool.space.capacity(this.k, this.m, fresh));
+  capacity(fresh = false, storageClass = 0): Promise<PoolCapacity> {
+    return this.#run(() => this.#pool.space.capacity(this.#pool.classes.get(storageClass), fresh));
   }
 
   indexRoomBytes(): Promise<number> {

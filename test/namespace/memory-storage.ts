@@ -7,7 +7,10 @@ import { assert, must } from '../../src/base/assert.js';
 import { OperatingError, type ErrnoName } from '../../src/base/errors.js';
 import { makeBlobId, makeSegmentId, segmentEpoch, type BlobId, type SegmentId } from '../../src/base/data/ids.js';
 import type { Location, ShardPlace } from '../../src/base/data/location.js';
+import { ClassLayouts } from '../../src/storage/disks/class-layouts.js';
 import type {
+  BlobProfile,
+  ClassLayout,
   FoundRecord,
   ParityVerdict,
   PoolCapacity,
@@ -47,6 +50,7 @@ export class MemoryStorage implements Storage {
   reads = 0;
   stores = 0;
   inFlightMax = 0;
+  readonly #classes = new ClassLayouts(this);
   #inFlight = 0;
   #counter = 0;
   #offset = 0;
@@ -68,6 +72,26 @@ export class MemoryStorage implements Storage {
 
   get storesInFull(): boolean {
     return !this.lacking;
+  }
+
+  storesInFullAs(): boolean {
+    return !this.lacking;
+  }
+
+  setClasses(layouts: readonly ClassLayout[]): void {
+    this.#classes.set(layouts);
+  }
+
+  profileOf(storageClass: number): BlobProfile {
+    return this.#classes.get(storageClass);
+  }
+
+  disksFor(location: Location): ReadonlySet<number> | undefined {
+    return this.#classes.disksFor(location);
+  }
+
+  get nextBlob(): BlobId {
+    return makeBlobId(this.epoch, this.#counter);
   }
 
   get usedBytes(): number {
@@ -115,7 +139,7 @@ export class MemoryStorage implements Storage {
     return location;
   }
 
-  async store(data: Uint8Array): Promise<StoredBlob> {
+  async store(data: Uint8Array, _streamed?: boolean, { storageClass, k, m } = this.profileOf(0)): Promise<StoredBlob> {
     assert(data.length > 0 && data.length <= this.blobBytesMax, `blob of ${data.length} bytes`);
     this.stores++;
     this.#inFlight++;
@@ -135,8 +159,8 @@ export class MemoryStorage implements Storage {
     }
     if (this.usedBytes + data.length > this.capacityBytes) throw new OperatingError('ENOSPC', 'full');
     const blob = makeBlobId(this.epoch, this.#counter++);
-    const shards = Array.from({ length: this.k + this.m }, (_, shard) => (this.missing.includes(shard) ? nowhere : this.#place(shard)));
-    const location: Location = { blob, codec: 0, k: this.k, m: this.m, bytes: data.length, shards };
+    const shards = Array.from({ length: k + m }, (_, shard) => (this.missing.includes(shard) ? nowhere : this.#place(shard)));
+    const location: Location = { blob, codec: 0, k, m, bytes: data.length, shards, ...(storageClass > 0 && { storageClass }) };
     this.blobs.set(blob, { data: before, places: new Map() });
     this.#keep(location);
     return { location, missing: this.missing };
@@ -158,7 +182,7 @@ export class MemoryStorage implements Storage {
     const find = (): Buffer => {
       const kept = must(this.blobs.get(location.blob), `blob ${location.blob} was freed`);
       const good = location.shards.filter((place) => kept.places.has(placeName(place))).length;
-      assert(good >= this.k, `blob ${location.blob} has ${good} shards`);
+      assert(good >= location.k, `blob ${location.blob} has ${good} shards`);
       return kept.data;
     };
     find();

@@ -80,6 +80,14 @@ export function remedyOf(table: number, key: Buffer): Remedy | undefined {
       return dropped(key, 'the part is removed from its multipart upload, and its content is moved to /lost+found');
     case TABLES.version:
       return dropped(key, 'the row is removed; an older version is restored from its inode, and a delete marker is lost');
+    case TABLES.storageClass:
+      return dropped(key, 'the definition of a storage class is removed; its data stays as it is, and its files belong to STANDARD');
+    case TABLES.diskGroup:
+      return dropped(key, 'the disk leaves its group; put it back with "ostraka disk group"');
+    case TABLES.conversion:
+      return dropped(key, 'the row is removed; "ostraka class convert" finds the data that still has to be converted');
+    case TABLES.classWalk:
+      return dropped(key, 'the row is removed; you must repeat the last "ostraka class set"');
     case TABLES.snapshot:
       return snapshot(key);
     case TABLES.savedRange:

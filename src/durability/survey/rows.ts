@@ -14,6 +14,7 @@ import { decodeBytes, decodeDirent, decodeOrder, type DirentRow, type OrderRow }
 import { decodeExtent, type Extent } from '../../index/schema/extent-row.js';
 import { decodeInode, type InodeRow } from '../../index/schema/inode-row.js';
 import { decodeBucket } from '../../index/schema/bucket-rows.js';
+import { decodeClass, decodeClassWalk, decodeConversion, decodeDiskGroup } from '../../index/schema/class-rows.js';
 import { parseLockedEntryKey } from '../../index/schema/lock-rows.js';
 import { decodeObject, decodeObjectParts, decodePart, decodeUpload } from '../../index/schema/object-rows.js';
 import { decodeQuota } from '../../index/schema/quota-row.js';
@@ -220,6 +221,10 @@ export const DECODERS: ReadonlyMap<number, Decode> = new Map<number, Decode>([
   [TABLES.savedRange, decodeSavedRange],
   [TABLES.savedPackable, ({ key, value }) => [parseContentKey(key), decodeNumber(value)]],
   [TABLES.change, ({ key, value }) => [parseChangeKey(key), decodeNumber(value)]],
+  [TABLES.storageClass, decodeClass],
+  [TABLES.diskGroup, decodeDiskGroup],
+  [TABLES.conversion, decodeConversion],
+  [TABLES.classWalk, decodeClassWalk],
   [TABLES.counters, ({ value }) => decodeCounters(value)],
   [TABLES.dirent, parseDirent],
   [TABLES.extent, ({ key, value }) => decodeExtent(parseExtentKey(key).offset, value)],

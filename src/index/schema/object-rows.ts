@@ -49,6 +49,8 @@ export interface UploadRow {
   readonly lock?: UploadLock | undefined;
   /** Headers of the request that has started the upload. */
   readonly headers?: ReadonlyMap<string, string> | undefined;
+  /** The number of the storage class that the client has chosen. */
+  readonly storageClass?: number | undefined;
 }
 
 interface UploadLock {
@@ -130,13 +132,18 @@ const COMPLIANCE = 1;
 const LEGAL_HOLD = 2;
 const HAS_HEADERS = 4;
 const NO_LOCK = 8;
+const HAS_CLASS = 16;
 
-function getLockAndHeaders(reader: ByteReader): Pick<UploadRow, 'lock' | 'headers'> {
+function getLockAndHeaders(reader: ByteReader): Pick<UploadRow, 'lock' | 'headers' | 'storageClass'> {
   const flags = reader.u8();
   const untilMs = reader.varint();
   const mode = (flags & COMPLIANCE) === 0 ? 'governance' : 'compliance';
   const lock: UploadLock = { retention: untilMs === 0 ? undefined : { mode, untilMs }, legalHold: (flags & LEGAL_HOLD) !== 0 };
-  return { ...((flags & NO_LOCK) === 0 && { lock }), ...((flags & HAS_HEADERS) !== 0 && { headers: getMap(reader) }) };
+  return {
+    ...((flags & NO_LOCK) === 0 && { lock }),
+    ...((flags & HAS_HEADERS) !== 0 && { headers: getMap(reader) }),
+    ...((flags & HAS_CLASS) !== 0 && { storageClass: reader.u8() }),
+  };
 }
 
 export function encodeUpload({
@@ -147,14 +154,18 @@ export function encodeUpload({
   metadata,
   lock,
   headers = new Map(),
+  storageClass,
 }: UploadRow): Buffer {
   writer.reset().u8(VERSION).text(initiator).varint(created.seconds).varint(created.nanoseconds);
   putMap(writer.text(checksumAlgorithm).text(checksumType), metadata);
-  if (lock === undefined && headers.size === 0) return writer.copy();
+  if (lock === undefined && headers.size === 0 && storageClass === undefined) return writer.copy();
   const lockFlags =
     lock === undefined ? NO_LOCK : (lock.retention?.mode === 'compliance' ? COMPLIANCE : 0) | (lock.legalHold ? LEGAL_HOLD : 0);
-  writer.u8(lockFlags | (headers.size === 0 ? 0 : HAS_HEADERS)).varint(lock?.retention?.untilMs ?? 0);
-  return (headers.size === 0 ? writer : putMap(writer, headers)).copy();
+  writer
+    .u8(lockFlags | (headers.size === 0 ? 0 : HAS_HEADERS) | (storageClass === undefined ? 0 : HAS_CLASS))
+    .varint(lock?.retention?.untilMs ?? 0);
+  if (headers.size > 0) putMap(writer, headers);
+  return (storageClass === undefined ? writer : writer.u8(storageClass)).copy();
 }
 
 /** @throws DecodeError */

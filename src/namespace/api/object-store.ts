@@ -74,6 +74,19 @@ export function needsCustomerKey(): OperatingError {
   });
 }
 
+/** The name of class 0, which every pool has. */
+export const STANDARD_CLASS = 'STANDARD';
+
+/** The storage classes of the pool. Names are in upper case. */
+export interface ClassNames {
+  /** STANDARD comes first. */
+  names(): string[];
+  /** Returns undefined if no class has this name. */
+  numberOf(name: string): number | undefined;
+  /** An undefined or unknown number stands for STANDARD. */
+  nameOf(number?: number): string;
+}
+
 /** The owner of the files that a request creates, unless the bucket names one. */
 export type Owner = Pick<User, 'uid' | 'gid'>;
 
@@ -85,6 +98,8 @@ export interface ObjectSummary {
   readonly etag: string;
   readonly modified: Time;
   readonly version: VersionId;
+  /** The number of its storage class. It is absent for STANDARD, and for a key that is a directory. */
+  readonly storageClass?: number;
 }
 
 export interface ObjectInfo extends ObjectSummary {
@@ -146,6 +161,8 @@ export interface PutOptions {
   readonly encryption?: CustomerEncryption | undefined;
   readonly metadata: Metadata;
   readonly precondition?: Precondition | undefined;
+  /** By default the object gets the class that its draft was given, or else that of its directory. */
+  readonly storageClass?: number | undefined;
   /** It needs a bucket with Object Lock. Without a retention, the bucket's default applies. */
   readonly lock?: ObjectLock | undefined;
 }
@@ -231,6 +248,8 @@ export interface Upload extends UploadName {
   readonly checksumType: string;
   /** The lock of the completed object; see `PutOptions`. */
   readonly lock?: ObjectLock | undefined;
+  /** Without it, the completed object gets the class of its directory. `get` and `list` then report that class. */
+  readonly storageClass?: number | undefined;
   /** Headers of the first request, which the front end needs to authorise the later ones. */
   readonly headers?: ReadonlyMap<string, string> | undefined;
 }
@@ -349,12 +368,16 @@ export interface ObjectStore {
   readonly buckets: Buckets;
   readonly uploads: MultipartUploads;
   readonly versions: Versions;
+  readonly classes: ClassNames;
   /** Returns a version, by default the current one. The result is undefined for a delete marker too; see `Versions.marker`. */
   head(bucket: Bucket, key: string, version?: VersionId): Promise<ObjectInfo | undefined>;
   open(bucket: Bucket, key: string, version?: VersionId): Promise<ObjectReader | undefined>;
   list(bucket: Bucket, options: ListOptions): Promise<Listing>;
-  /** @param bytes the final size if it is known; a lack of space or quota is then reported at once */
-  draft(bucket: Bucket, key: string, bytes: number | undefined): Promise<Draft>;
+  /**
+   * @param bytes the final size if it is known; a lack of space or quota is then reported at once
+   * @param storageClass the default is the class of the key's directory
+   */
+  draft(bucket: Bucket, key: string, bytes: number | undefined, storageClass?: number): Promise<Draft>;
   /** Makes the draft the key's content with one transaction (I3). */
   put(bucket: Bucket, key: string, draft: Draft, options: PutOptions): Promise<ObjectSummary>;
   /**
@@ -368,6 +391,13 @@ export interface ObjectStore {
     version?: VersionId,
     check?: MetadataCheck,
   ): Promise<boolean>;
+  /**
+   * Changes the storage class of a version, by default the current one, and queues its data for conversion. Its content, times, ETag and
+   * id stay, and a lock does not prevent the change.
+   * @returns false if the key or the version does not exist, or is a delete marker or a directory
+   * @throws OperatingError EINVAL if the class is not defined
+   */
+  setClass(bucket: Bucket, key: string, storageClass: number, options?: Pick<DeleteOptions, 'version' | 'precondition'>): Promise<boolean>;
   /** Concurrent calls share the wait for the disks. */
   delete(bucket: Bucket, key: string, options?: DeleteOptions): Promise<Deleted>;
 }

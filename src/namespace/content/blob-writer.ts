@@ -28,12 +28,12 @@ export class BlobWriter {
    * @param streamed see `Storage.store`
    * @throws OperatingError ENOSPC, EIO, EROFS
    */
-  store(data: Uint8Array, streamed = false): Promise<StoredBlob> {
-    return this.#slots.run(() => this.#store(data, streamed));
+  store(data: Uint8Array, storageClass: number, streamed = false): Promise<StoredBlob> {
+    return this.#slots.run(() => this.#store(data, storageClass, streamed));
   }
 
   /** Stores several pieces as one blob. They are copied together only when the store can begin, which bounds the buffers in use. */
-  gather(parts: readonly Uint8Array[]): Promise<StoredBlob> {
+  gather(parts: readonly Uint8Array[], storageClass: number): Promise<StoredBlob> {
     return this.#slots.run(async () => {
       const buffer = this.#buffers.take();
       try {
@@ -42,26 +42,26 @@ export class BlobWriter {
           buffer.set(part, at);
           at += part.length;
         }
-        return await this.#store(buffer.subarray(0, at), false);
+        return await this.#store(buffer.subarray(0, at), storageClass, false);
       } finally {
         this.#buffers.give(buffer);
       }
     });
   }
 
-  async #store(data: Uint8Array, streamed: boolean): Promise<StoredBlob> {
+  async #store(data: Uint8Array, storageClass: number, streamed: boolean): Promise<StoredBlob> {
     // No row could be committed for the blob, and the packer would strand one with each attempt.
     if (this.#storage.syncBlocked) throw readOnlyError('EROFS');
-    const stored = await this.#stored(data, streamed);
+    const stored = await this.#stored(data, storageClass, streamed);
     this.#metadataStore.locations.expect(stored);
     this.#space.stored(data.length);
     return stored;
   }
 
-  async #stored(data: Uint8Array, streamed: boolean): Promise<StoredBlob> {
+  async #stored(data: Uint8Array, storageClass: number, streamed: boolean): Promise<StoredBlob> {
     for (;;)
       try {
-        return await this.#storage.store(data, streamed);
+        return await this.#storage.store(data, streamed, this.#storage.profileOf(storageClass));
       } catch (thrown) {
         if (!isErrno(thrown, 'ENOSPC') || !(await this.#space.reclaim())) throw thrown;
       }

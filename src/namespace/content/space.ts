@@ -9,6 +9,7 @@ import type { IndexStore } from '../../index/api/index-store.js';
 import type { PoolCapacity, Storage } from '../../storage/api/storage.js';
 import { IndexSpace } from './index-space.js';
 import type { FileSystemStatus } from '../api/namespace.js';
+import type { ClassSet } from '../transactions/class-set.js';
 
 const BLOCK_BYTES = 4096;
 /** The free inodes that statfs reports. Inode numbers do not run out, but some programs need a figure. */
@@ -30,19 +31,26 @@ export function statusOf({ usableBytes, usableFreeBytes }: PoolCapacity, dirtyBy
   };
 }
 
+const NO_CAPACITY: PoolCapacity = { rawFreeBytes: 0, rawTotalBytes: 0, usableBytes: 0, usableFreeBytes: 0, refusal: undefined };
+
 export class Space {
   /** Frees the space of deleted data, and returns true if there was any. The collector sets it while it runs. */
   reclaimer: () => Promise<boolean> = async () => false;
   readonly #storage: Storage;
   readonly #clock: Clock;
   readonly #indexSpace: IndexSpace;
-  #capacity: PoolCapacity = { rawFreeBytes: 0, rawTotalBytes: 0, usableBytes: 0, usableFreeBytes: 0, refusal: undefined };
+  readonly #classes: Pick<ClassSet, 'all'> | undefined;
+  /** By class. */
+  #capacities: ReadonlyMap<number, PoolCapacity> = new Map();
+  /** The free space of the class that has the most. */
+  #mostFreeBytes = 0;
   #storedBytes = 0;
   #askedMs = -Infinity;
   #asking: Promise<void> | undefined;
   #reclaiming: Promise<boolean> | undefined;
 
-  constructor(index: IndexStore, storage: Storage, clock: Clock) {
+  constructor(index: IndexStore, storage: Storage, clock: Clock, classes?: Pick<ClassSet, 'all'>) {
+    this.#classes = classes;
     this.#indexSpace = new IndexSpace(index, storage, clock);
     this.#storage = storage;
     this.#clock = clock;
@@ -53,10 +61,15 @@ export class Space {
     this.#storedBytes += bytes;
   }
 
-  /** Measures and returns the capacity. */
-  async capacity(): Promise<PoolCapacity> {
+  /** Measures and returns the capacity of a class. */
+  async capacity(storageClass = 0): Promise<PoolCapacity> {
     await (this.#asking ?? this.refresh());
-    return this.#indexSpace.exhausted ? { ...this.#capacity, usableFreeBytes: 0 } : this.#capacity;
+    const capacity = this.#capacityOf(storageClass);
+    return this.#indexSpace.exhausted ? { ...capacity, usableFreeBytes: 0 } : capacity;
+  }
+
+  #capacityOf(storageClass: number): PoolCapacity {
+    return this.#capacities.get(storageClass) ?? this.#capacities.get(0) ?? NO_CAPACITY;
   }
 
   /**
@@ -84,36 +97,48 @@ export class Space {
     // Measurements must not overlap, because each subtracts what was stored before it. One in progress may also have missed the freed
     // space.
     while (this.#asking !== undefined) await this.#asking;
-    const before = this.#knownFreeBytes;
+    const before = [...this.#capacities.keys()].map((number) => ({ number, bytes: this.#knownFreeBytes(number) }));
     await this.refresh(true);
-    return freed || this.#knownFreeBytes > before || (caughtUp && !this.#indexSpace.exhausted);
+    return freed || before.some(({ number, bytes }) => this.#knownFreeBytes(number) > bytes) || (caughtUp && !this.#indexSpace.exhausted);
   }
 
   async #ask(uncached: boolean): Promise<void> {
     this.#askedMs = this.#clock.monotonicMs();
     const before = this.#storedBytes;
-    [this.#capacity] = await Promise.all([this.#storage.capacity(uncached), this.#indexSpace.measure()]);
+    const [standard] = await Promise.all([this.#storage.capacity(uncached), this.#indexSpace.measure()]);
+    const capacities = new Map([[0, standard]]);
+    for (const { number } of this.#classes?.all().slice(1) ?? []) capacities.set(number, await this.#storage.capacity(false, number));
+    this.#capacities = capacities;
+    this.#mostFreeBytes = Math.max(...[...capacities.values()].map(({ usableFreeBytes }) => usableFreeBytes));
     this.#storedBytes -= before;
   }
 
-  /** The user data that still fits, by the last measurement. It is negative if more than that was stored. */
-  get freeBytes(): number {
+  /**
+   * Returns the user data that still fits, by the last measurement. It is negative if more than that was stored.
+   * @param storageClass by default, the class with the most room counts
+   */
+  freeBytesOf(storageClass?: number): number {
     if (this.#clock.monotonicMs() - this.#askedMs > CAPACITY_AGE_MS) this.refresh().catch(ignoreFailure);
-    return this.#knownFreeBytes;
+    return this.#knownFreeBytes(storageClass);
+  }
+
+  usableBytesOf(storageClass: number): number {
+    return this.#capacityOf(storageClass).usableBytes;
   }
 
   /** True if the index may grow, by the last measurement. */
   get indexHasRoom(): boolean {
-    return this.freeBytes > 0 || this.#indexSpace.available;
+    return this.freeBytesOf() > 0 || this.#indexSpace.available;
   }
 
-  /** The reason why nothing can be stored, if that is not a lack of space. */
-  get refusal(): OperatingError | undefined {
-    return this.#capacity.refusal;
+  /** Returns why nothing can be stored in a class, if that is not a lack of space. */
+  refusalOf(storageClass = 0): OperatingError | undefined {
+    return this.#capacityOf(storageClass).refusal;
   }
 
   /** Everything stored since the measurement counts as used, although some of it may have been freed. */
-  get #knownFreeBytes(): number {
-    return this.#indexSpace.available ? this.#capacity.usableFreeBytes - this.#storedBytes : 0;
+  #knownFreeBytes(storageClass: number | undefined): number {
+    if (!this.#indexSpace.available) return 0;
+    return (storageClass === undefined ? this.#mostFreeBytes : this.#capacityOf(storageClass).usableFreeBytes) - this.#storedBytes;
   }
 }

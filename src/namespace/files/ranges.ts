@@ -10,6 +10,7 @@ import { withRollback } from '../../base/async/awaitable.js';
 import type { Clock } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
 import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../base/limits.js';
+import { classOf } from '../../index/schema/class-rows.js';
 import type { Extent } from '../../index/schema/extent-row.js';
 import { sliceExtent } from '../../index/schema/extent-row.js';
 import { changedInode, type InodeRow } from '../../index/schema/inode-row.js';
@@ -103,7 +104,7 @@ export class Ranges {
     lockedFiles.checkChange(active, !mode.punch && !mode.zero);
     if (!mode.punch && !mode.zero) {
       const more = end - Math.max(offset, active.size);
-      await writeBack.room(Math.max(more, 1));
+      await writeBack.room(Math.max(more, 1), classOf(active.row));
       if (more > 0) writeBack.checkQuota(active, more);
     }
     // Earlier writes are committed separately, so that a refusal of the new size loses nothing else.

@@ -11,8 +11,16 @@ import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, refuse, type OperatingError } from '../../base/errors.js';
 import { CHANGE_STEP_BYTES } from '../../base/limits.js';
 import { keyAfter } from '../../index/kv/keys.js';
+import { classOf, withClass } from '../../index/schema/class-rows.js';
 import { sliceExtent, type Extent } from '../../index/schema/extent-row.js';
-import { changedInode, type InodeRow, INODE_APPEND_ONLY, INODE_HAS_XATTRS, INODE_IMMUTABLE } from '../../index/schema/inode-row.js';
+import {
+  changedInode,
+  type InodeRow,
+  INODE_APPEND_ONLY,
+  INODE_HAS_XATTRS,
+  INODE_IMMUTABLE,
+  INODE_CLASS_MASK,
+} from '../../index/schema/inode-row.js';
 import { objectKey, objectPartsKey } from '../../index/schema/object-rows.js';
 import { orphanKey, packableKey, parseXattrKey, xattrKey, xattrRange } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
@@ -49,6 +57,10 @@ export interface DraftOptions {
 
 export class ContentDraft implements Draft {
   size = 0;
+  /** The class in which the blobs are stored. It must be set before the first write. */
+  storageClass = 0;
+  /** The same, if the client has chosen it. */
+  chosenClass: number | undefined;
   readonly #options: DraftOptions;
   readonly #expectedBytes: number;
   /** Holds the inode, once there is one. */
@@ -117,8 +129,8 @@ export class ContentDraft implements Draft {
 
   async #storeBlob(data: Buffer, offset: number): Promise<void> {
     const { writer, writeBack, metadataStore } = this.#options;
-    await writeBack.room(data.length);
-    const stored = await writer.store(data, offset >= DIRECT_WRITE_OFFSET_MIN);
+    await writeBack.room(data.length, this.storageClass);
+    const stored = await writer.store(data, this.storageClass, offset >= DIRECT_WRITE_OFFSET_MIN);
     const { blob } = stored.location;
     try {
       await metadataStore.change(async (change) => {
@@ -167,6 +179,7 @@ export class ContentDraft implements Draft {
    */
   async copyFile(file: InodeRow, source: (change: MetadataTransaction) => Promise<InodeRow>): Promise<void> {
     const { metadataStore, clock } = this.#options;
+    this.storageClass = classOf(file);
     await this.shareInode(source, 0, file.size);
     if (file.etag !== '')
       await metadataStore.change(async (change) => {
@@ -200,7 +213,7 @@ export class ContentDraft implements Draft {
   /** Works like `take` after `copyFile`. The copy has the attributes, version, S3 lock and ETag of `file`, but no flag of chattr(1). */
   async takeCopy(change: MetadataTransaction, file: InodeRow): Promise<InodeRow> {
     const { ino, allocatedBytes, generation, flags: copied } = await this.take(change);
-    const flags = (file.flags & ~(INODE_HAS_XATTRS | INODE_IMMUTABLE | INODE_APPEND_ONLY)) | copied;
+    const flags = (file.flags & ~(INODE_HAS_XATTRS | INODE_IMMUTABLE | INODE_APPEND_ONLY)) | (copied & ~INODE_CLASS_MASK);
     const etag = file.etag || summaryOf('', file).etag;
     return changedInode(
       { ...file, ino },
@@ -242,7 +255,7 @@ export class ContentDraft implements Draft {
     const empty = { size: 0, allocatedBytes: 0, generation: 0, changes: 0, etag: '', version: 0, lockedUntilMs: 0 };
     const unnamed = { links: 0, uid: 0, gid: 0, rdev: 0, flags: 0, parent: 0, cookie: 0, nextCookie: 0, quota: 0 };
     change.count(1, 0);
-    return { ino: change.newIno(), mode: S_IFREG | 0o600, ...unnamed, ...empty, ...times };
+    return withClass({ ino: change.newIno(), mode: S_IFREG | 0o600, ...unnamed, ...empty, ...times }, this.storageClass);
   }
 
   #append(change: MetadataTransaction, row: InodeRow, extents: readonly Extent[], size: number): InodeRow {

@@ -1,6 +1,7 @@
 /** Finds the file of a key, and describes it. It never follows a symbolic link. The caller holds the lock of the `MetadataStore`. */
 import type { Awaitable } from '../../base/async/awaitable.js';
 import { refuse } from '../../base/errors.js';
+import { classOf } from '../../index/schema/class-rows.js';
 import type { DirentRow } from '../../index/schema/dirent-row.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
 import { parseEtag } from '../../index/schema/object-rows.js';
@@ -75,11 +76,22 @@ export function summaryOf(key: string, row: InodeRow): ObjectSummary {
   if (isDirectory(row.mode)) return { key: toText(key), size: 0, etag: given, modified: row.btime ?? row.mtime, version: row.version };
   // The suffix keeps clients from taking this for an MD5. The creation time distinguishes the files of different pools.
   const etag = given === '' ? `${hex(row.btime?.nanoseconds ?? 0, 8)}${hex(row.ino, 12)}${hex(row.changes, 12)}-1` : given;
-  return { key: toText(key), size: encryption?.size ?? row.size, etag, modified: row.mtime, version: row.version };
+  const summary = { key: toText(key), size: encryption?.size ?? row.size, etag, modified: row.mtime, version: row.version };
+  return classOf(row) === 0 ? summary : { ...summary, storageClass: classOf(row) };
+}
+
+/** Returns the deepest directory that exists on the path of a key. */
+async function nearestDirectory(tree: TreeReader, bucket: Ino, key: string): Promise<InodeRow | undefined> {
+  const { parents } = await walk(tree, bucket, pathOf(bucket, key) ?? escapedPathOf(key));
+  return tree.inode(parents.at(-1) ?? bucket);
+}
+
+/** Returns the storage class that a new file with this key would inherit. */
+export async function classOfKey(tree: TreeReader, bucket: Ino, key: string): Promise<number> {
+  return classOf((await nearestDirectory(tree, bucket, key)) ?? { flags: 0 });
 }
 
 /** Returns the quota in which a new file with this key would count, or 0. */
 export async function quotaOfKey(tree: TreeReader, bucket: Ino, key: string): Promise<number> {
-  const { parents } = await walk(tree, bucket, pathOf(bucket, key) ?? escapedPathOf(key));
-  return (await tree.inode(parents.at(-1) ?? bucket))?.quota ?? 0;
+  return (await nearestDirectory(tree, bucket, key))?.quota ?? 0;
 }

@@ -4,7 +4,15 @@
  */
 import { must } from '../../base/assert.js';
 import type { Time } from '../../base/async/clock.js';
-import { changedInode, INODE_IMPLICIT, type InodeRow, INODE_HAS_XATTRS, INODE_HIDDEN } from '../../index/schema/inode-row.js';
+import { classOf, withClass } from '../../index/schema/class-rows.js';
+import {
+  changedInode,
+  INODE_IMPLICIT,
+  type InodeRow,
+  INODE_HAS_XATTRS,
+  INODE_HIDDEN,
+  INODE_CLASS_MASK,
+} from '../../index/schema/inode-row.js';
 import { encodeObject, objectKey, storedEtag } from '../../index/schema/object-rows.js';
 import { hasLock, toMs, withLock, type LockChange } from '../api/locks.js';
 import { fileType, isDirectory, S_IFDIR, S_IFREG } from '../api/modes.js';
@@ -121,7 +129,8 @@ export class KeyTree {
       ? await this.#putDirectory(at, path, owner, { ...options, etag, version, modified: now })
       : await this.#putFile(at, path, owner, async (parent) => {
           const { ino, size, allocatedBytes, generation } = await content();
-          const made = await newRow(change, parent, S_IFREG | 0o666, owner, now, ino);
+          const inherited = await newRow(change, parent, S_IFREG | 0o666, owner, now, ino);
+          const made = withClass(inherited, change.classes.get(options.storageClass ?? classOf(inherited)).number);
           return writeMetadata(change, changedInode(made, { size, allocatedBytes, generation, etag, version }), options.metadata);
         });
     if (options.checksum !== undefined || upload !== 0)
@@ -132,7 +141,7 @@ export class KeyTree {
   /** Publishes the copy of a version as a new one. */
   async restore(at: KeyChange, copy: InodeRow): Promise<InodeRow> {
     at.change.skipVersioning();
-    const unlocked = changedInode(copy, { flags: copy.flags & INODE_HAS_XATTRS, lockedUntilMs: 0, ctime: at.now });
+    const unlocked = changedInode(copy, { flags: copy.flags & (INODE_HAS_XATTRS | INODE_CLASS_MASK), lockedUntilMs: 0, ctime: at.now });
     const row = withSoftRetention(unlocked, at.bucket, at.now);
     const target = await this.#vacate(at, canBeDirectory(row));
     return this.#publish(at, target, changedInode(row, { version: await this.history.nextId(at) }));

@@ -9,6 +9,7 @@ import { ignoreFailure } from '../../base/errors.js';
 import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
+import { withClass } from '../../index/schema/class-rows.js';
 import { changedInode, INODE_HIDDEN } from '../../index/schema/inode-row.js';
 import {
   decodePart,
@@ -32,7 +33,7 @@ import { PARTS_REMOVED_AT_A_TIME } from '../limits.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { Directories } from '../tree/directories.js';
 import { ContentDraft, sealed, type DraftOptions } from './content-draft.js';
-import { quotaOfKey, summaryOf } from './key-lookup.js';
+import { classOfKey, quotaOfKey, summaryOf } from './key-lookup.js';
 import type { KeyTree } from './key-tree.js';
 import { keyBytes, toText } from './keys.js';
 import { collect, inBytes } from './listing.js';
@@ -82,7 +83,14 @@ export class Multipart implements api.MultipartUploads {
   }
 
   async get(bucket: api.Bucket, name: api.UploadName): Promise<api.Upload> {
-    return uploadOf(await this.#row(this.#options.metadataStore.index, bucket, name));
+    return this.#reported(await this.#row(this.#options.metadataStore.index, bucket, name));
+  }
+
+  /** Returns the upload with the class that its object would get now. */
+  async #reported(row: UploadRow): Promise<api.Upload> {
+    const { metadataStore } = this.#options;
+    if (!metadataStore.classes.areUsed) return uploadOf(row);
+    return uploadOf({ ...row, storageClass: row.storageClass ?? (await classOfKey(metadataStore, row.bucket, row.key)) });
   }
 
   async #row(from: Pick<IndexStore, 'get'>, bucket: api.Bucket, name: api.UploadName): Promise<UploadRow> {
@@ -108,8 +116,10 @@ export class Multipart implements api.MultipartUploads {
     const items = await collect(uploads, options, afterId === undefined ? undefined : options.after);
     const page = items.slice(0, options.limit);
     const last = page.at(-1);
+    const reported: api.Upload[] = [];
+    for (const { row } of page) if (row !== undefined) reported.push(await this.#reported(row));
     return {
-      uploads: page.flatMap(({ row }) => (row === undefined ? [] : uploadOf(row))),
+      uploads: reported,
       prefixes: page.flatMap(({ key, row }) => (row === undefined ? toText(key) : [])),
       next: last !== undefined && items.length > page.length ? { key: toText(last.key), id: last.row?.id } : undefined,
     };
@@ -128,7 +138,7 @@ export class Multipart implements api.MultipartUploads {
       const value = await change.get(key);
       if (value !== undefined) await this.#dropPart(change, decodePart({ key, value }).ino, modified);
       const quota = change.quotas.effective(await quotaOfKey(change, bucket.directory, upload.key));
-      const row = changedInode(await content.take(change), { links: 1, quota, flags: INODE_HIDDEN });
+      const row = withClass(changedInode(await content.take(change), { links: 1, quota, flags: INODE_HIDDEN }), content.storageClass);
       const part = { upload: upload.id, number, ino: row.ino, size: row.size, etag, checksum, modified };
       change.putInode(row);
       change.put(key, encodePart(part));
@@ -159,6 +169,7 @@ export class Multipart implements api.MultipartUploads {
     const { changes, tree } = this.#options;
     const draft = new ContentDraft(this.#options, undefined);
     try {
+      if (this.#options.metadataStore.classes.areUsed) draft.storageClass = (await this.get(bucket, name)).storageClass ?? 0;
       for (const { ino, number, size } of parts)
         await draft.shareInode(
           async (change) => {
@@ -174,11 +185,11 @@ export class Multipart implements api.MultipartUploads {
       await draft.seal();
       const summary = await changes.run(async (change, now) => {
         const upload = await this.#row(change, bucket, name);
-        const { key, metadata, lock, id } = upload;
+        const { key, metadata, lock, id, storageClass } = upload;
         // The parts already count in the quota, and are removed next.
         change.quotas.enforced = false;
         const at = { change, now, bucket: changes.checkBucket(bucket), key };
-        const row = await tree.put(at, () => draft.take(change), false, { ...options, metadata, lock }, id);
+        const row = await tree.put(at, () => draft.take(change), false, { ...options, metadata, lock, storageClass }, id);
         change.put(objectPartsKey(row.ino), encodeObjectParts(parts));
         end(change, upload);
         return summaryOf(key, row);

@@ -1,9 +1,11 @@
 /** The object store of one pool. It implements the operations on single keys, and connects the other parts of this folder. */
 import type { Background } from '../../base/async/background.js';
 import type { Clock, Random } from '../../base/async/clock.js';
+import { refuse } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { pages } from '../../index/kv/pages.js';
 import { decodeBucket } from '../../index/schema/bucket-rows.js';
+import { classOf, withClass } from '../../index/schema/class-rows.js';
 import { changedInode, type InodeRow } from '../../index/schema/inode-row.js';
 import { decodeObject, objectKey, parseEtag } from '../../index/schema/object-rows.js';
 import { tableRange, TABLES } from '../../index/schema/tables.js';
@@ -21,7 +23,7 @@ import { BucketStore } from './bucket-store.js';
 import { ContentDraft, sealed, type DraftOptions } from './content-draft.js';
 import { DraftBuffers } from './draft-buffers.js';
 import { History, isKept } from './history.js';
-import { findObject, quotaOfKey, summaryOf } from './key-lookup.js';
+import { classOfKey, findObject, quotaOfKey, summaryOf } from './key-lookup.js';
 import { KeyTree } from './key-tree.js';
 import { KeyWalker } from './key-walker.js';
 import { keyBytes } from './keys.js';
@@ -52,6 +54,7 @@ export class PoolObjects implements api.ObjectStore {
   readonly buckets: BucketStore;
   readonly uploads: Multipart;
   readonly versions: VersionStore;
+  readonly classes: api.ClassNames;
   readonly #options: PoolObjectsOptions & DraftOptions & OpenObjectOptions;
   readonly #tree: KeyTree;
   readonly #mountVersions: MountVersions;
@@ -59,6 +62,7 @@ export class PoolObjects implements api.ObjectStore {
   constructor(options: PoolObjectsOptions) {
     const { storage, clock, directories, activeInodes, xattrs } = options;
     this.#options = { ...options, buffers: new DraftBuffers(storage.blobBytesMax, clock), fullPieces: { count: 0 } };
+    this.classes = options.metadataStore.classes;
     const history = new History(directories, activeInodes);
     this.#tree = new KeyTree(directories, activeInodes, xattrs, history);
     this.#mountVersions = new MountVersions(this.#options, history);
@@ -131,11 +135,12 @@ export class PoolObjects implements api.ObjectStore {
     return listObjects(new KeyWalker(metadataStore, clock, this.changes.checkBucket(bucket).directory), options);
   }
 
-  async draft(bucket: api.Bucket, text: string, bytes: number | undefined): Promise<api.Draft> {
+  async draft(bucket: api.Bucket, text: string, bytes: number | undefined, chosenClass?: number): Promise<api.Draft> {
     const { metadataStore, writeBack, checkWritable } = this.#options;
     const key = keyBytes(text);
     checkWritable();
-    await writeBack.room(bytes);
+    const storageClass = chosenClass ?? (metadataStore.classes.areUsed ? await classOfKey(metadataStore, bucket.directory, key) : 0);
+    await writeBack.room(bytes, bytes ? storageClass : undefined);
     if (bytes !== undefined && metadataStore.quotas.size > 0)
       await metadataStore.exclusively(async () => {
         const quota = await quotaOfKey(metadataStore, bucket.directory, key);
@@ -143,7 +148,7 @@ export class PoolObjects implements api.ObjectStore {
         const replaced = current === undefined || isKept(bucket, current) ? 0 : current.allocatedBytes;
         if (bytes - replaced > metadataStore.quotas.room(quota).bytes) throw overQuota(quota, 'no more bytes');
       });
-    return new ContentDraft(this.#options, bytes);
+    return Object.assign(new ContentDraft(this.#options, bytes), { storageClass, chosenClass });
   }
 
   async put(bucket: api.Bucket, text: string, draft: api.Draft, options: api.PutOptions): Promise<api.ObjectSummary> {
@@ -152,7 +157,10 @@ export class PoolObjects implements api.ObjectStore {
     const content = await sealed(draft);
     return this.changes.run(async (change, now) => {
       const at = { change, now, bucket: this.changes.checkBucket(bucket), key };
-      return summaryOf(key, await this.#tree.put(at, () => content.take(change), content.isEmpty, options));
+      return summaryOf(
+        key,
+        await this.#tree.put(at, () => content.take(change), content.isEmpty, { storageClass: content.chosenClass, ...options }),
+      );
     });
   }
 
@@ -174,6 +182,25 @@ export class PoolObjects implements api.ObjectStore {
       allowDespiteLock(change, row.ino, 'tags');
       change.putInode(changedInode(await writeMetadata(change, row, changes), { ctime }));
       this.#options.xattrs.changedBy(change, row.ino);
+      return true;
+    });
+  }
+
+  async setClass(
+    bucket: api.Bucket,
+    text: string,
+    storageClass: number,
+    { version, precondition }: Pick<api.DeleteOptions, 'version' | 'precondition'> = {},
+  ): Promise<boolean> {
+    const key = keyBytes(text);
+    await this.#options.writeBack.room();
+    return this.changes.run(async (change) => {
+      change.skipVersioning();
+      if (this.classes.numberOf(this.classes.nameOf(storageClass)) !== storageClass) refuse('EINVAL', 'the storage class is not defined');
+      const row = await findVersion(change, change, this.changes.checkBucket(bucket), key, version);
+      precondition?.(row && summaryOf(key, row));
+      if (row === undefined || isDirectory(row.mode)) return false;
+      if (classOf(row) !== storageClass) change.putInode(withClass(row, storageClass));
       return true;
     });
   }

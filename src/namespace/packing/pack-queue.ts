@@ -10,8 +10,10 @@ import { keyAfter } from '../../index/kv/keys.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
 import { extentKey, extentRange, packableKey, parseExtentKey, parseNumberKey, tableRange, TABLES } from '../../index/schema/tables.js';
 import { extentOfRow } from '../content/content.js';
+import type { Space } from '../content/space.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
+import { classOfExtent } from './extent-class.js';
 import { packedRow, type Packed } from './pack-store.js';
 import type { SmallExtents } from './small-extents.js';
 import { PACK_EXTENT_BYTES_MIN, PACK_EXTENTS_MAX, PACK_FILE_EXTENTS_MAX } from '../limits.js';
@@ -40,6 +42,7 @@ function packable(row: Row): Inline | undefined {
 export interface PackQueueOptions {
   readonly metadataStore: MetadataStore;
   readonly storage: Storage;
+  readonly space: Space;
   readonly activeInodes: ActiveInodes;
   readonly clock: Clock;
   /** Called when a search skips a file that is about to change, so that a later round looks at it again. */
@@ -73,6 +76,7 @@ export class PackQueue {
           this.#options.onSkipped();
           continue;
         }
+        if (metadataStore.classes.areUsed && !(await this.#hasRoom(ino, bytesMax))) continue;
         const inline = await this.#inlineExtents(ino).catch((error: unknown) => {
           // The offsets that were already taken are found again by the next scan of the file.
           this.#small.forget(ino);
@@ -97,6 +101,11 @@ export class PackQueue {
       range = { ...range, start: keyAfter(last.key) };
       await this.#options.clock.yield();
     }
+  }
+
+  /** The files of a class whose disks are full or offline stay in the queue, and do not keep those of other classes from being packed. */
+  async #hasRoom(ino: number, bytes: number): Promise<boolean> {
+    return this.#options.space.freeBytesOf(await classOfExtent(this.#options.metadataStore, ino, undefined)) >= bytes;
   }
 
   /** Skips a small file that is about to be rewritten. A large file is not skipped, because a database is always about to change. */

@@ -1,5 +1,5 @@
 /**
- * Combines extents into one blob. The blob is stored and staged first. Bounded steps then replace each extent whose row has not changed
+ * Combines extents into one blob for each storage class. The blob is stored and staged first. Bounded steps then replace each extent whose row has not changed
  * with its range of the blob; adjacent extents of a file become one. Finally the staging reference is dropped, which frees the blob if no
  * extent was replaced.
  *
@@ -17,6 +17,7 @@ import type { BlobWriter } from '../content/blob-writer.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
+import { classOfExtent } from './extent-class.js';
 import { dropStagedBlobs, stageBlob } from '../content/staged-blobs.js';
 import { exemptFromLocks } from '../transactions/lock-changes.js';
 
@@ -75,11 +76,36 @@ export class PackStore {
    * @param extents in order; their `blobOffset` values must cover the blob without gaps
    * @param settled called when all extents are replaced, before the staging reference is dropped
    * @param mayLack accepts a blob that lacks shards
-   * @returns false if the blob lacked shards; nothing has changed then
+   * @returns false if a blob lacked shards; its extents have not changed then
    */
-  async store(extents: readonly Packed[], { settled, mayLack = false }: PackOptions = {}): Promise<boolean> {
+  async store(extents: readonly Packed[], options: PackOptions = {}): Promise<boolean> {
+    if (!this.#options.metadataStore.classes.areUsed) return this.#store(extents, 0, options);
+    for (const [storageClass, own] of await this.#byClass(extents))
+      if (!(await this.#store(own, storageClass, { mayLack: options.mayLack === true }))) return false;
+    await options.settled?.();
+    return true;
+  }
+
+  /** Divides the extents into one pack for each storage class. */
+  async #byClass(extents: readonly Packed[]): Promise<Map<number, Packed[]>> {
+    const packs = new Map<number, Packed[]>();
+    for (const [at, extent] of extents.entries()) {
+      if (at % CHANGE_STEP_ROWS === CHANGE_STEP_ROWS - 1) await this.#options.clock.yield();
+      const storageClass = await classOfExtent(this.#options.metadataStore, parseExtentKey(extent.key).ino, extent.from);
+      const pack = packs.get(storageClass) ?? [];
+      const last = pack.at(-1);
+      pack.push({ ...extent, blobOffset: last === undefined ? 0 : last.blobOffset + last.data.length });
+      packs.set(storageClass, pack);
+    }
+    return packs;
+  }
+
+  async #store(extents: readonly Packed[], storageClass: number, { settled, mayLack = false }: PackOptions): Promise<boolean> {
     const { metadataStore, writer, epoch, clock } = this.#options;
-    const stored = await writer.gather(extents.map(({ data }) => data));
+    const stored = await writer.gather(
+      extents.map(({ data }) => data),
+      storageClass,
+    );
     if (!mayLack && stored.missing.length > 0) {
       await writer.abandon(stored);
       return false;

@@ -7,8 +7,9 @@ import { must } from '../../base/assert.js';
 import type { Clock, Time } from '../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, refuse, type ErrnoName, isErrno } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
+import { classOf, withClass } from '../../index/schema/class-rows.js';
 import { changedInode, INODE_HAD_NAMES, ROOT_INO, type InodeRow, hasName } from '../../index/schema/inode-row.js';
-import { isDirectory, S_IFDIR } from '../api/modes.js';
+import { isDirectory, S_IFDIR, isRegular } from '../api/modes.js';
 import { CONTROL_NAME, type Ino } from '../api/namespace.js';
 import type { RestoreOptions, RestoreProgress, Snapshot } from '../api/snapshots.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
@@ -182,7 +183,7 @@ export class Restore {
       if (entry !== undefined) refuse('ENOTDIR', 'a file is in the place of the directory');
       if (isPlain) return { ino: (await makeDirectory(change, { parent, name }, source, now)).ino, isNew: true };
       const row = changedInode(this.#copier.emptyCopy(change, source, now), { quota: change.quotas.effective(above.quota) });
-      return { ino: (await addEntry(change, parent, name, row, now)).ino, isNew: true };
+      return { ino: (await addEntry(change, parent, name, withClass(row, classOf(above)), now)).ino, isNew: true };
     });
   }
 
@@ -247,7 +248,10 @@ export class Restore {
         const from = cursor;
         const step = await this.#step(async (change, now) => {
           const copied = await this.#copier.copyStep(change, source, from, now);
-          if (copied.next === undefined) await this.#publish(change, changedInode(copied.row, { links: 1 }), place, now);
+          if (copied.next === undefined) {
+            const storageClass = isRegular(source.mode) ? classOf(await directory(change, place.parent)) : 0;
+            await this.#publish(change, withClass(changedInode(copied.row, { links: 1 }), storageClass), place, now);
+          }
           return copied;
         });
         cursor = step.next;

@@ -29,6 +29,7 @@ import type { OptionalFeature } from '../../disk/identity/features.js';
 import { featuresOf } from '../../index/schema/pool-rows.js';
 import type { Storage } from '../../storage/api/storage.js';
 import { MetadataTransaction, ABSENT, direntName } from './metadata-transaction.js';
+import { ClassSet } from './class-set.js';
 import { KnownNames } from './known-names.js';
 import { Locations } from './locations.js';
 import { isDirectory } from '../api/modes.js';
@@ -50,6 +51,7 @@ export class MetadataStore {
   readonly locations: Locations;
   readonly quotas = new Quotas();
   readonly snapshots: SnapshotSet;
+  readonly classes: ClassSet;
   /** The committed buckets, by their directories. The object store maintains them. */
   readonly buckets = new Map<number, BucketRow>();
   /** The optional features that the pool has used. */
@@ -78,18 +80,20 @@ export class MetadataStore {
   constructor(index: IndexStore, storage: Storage, log: Log) {
     this.index = index;
     this.snapshots = new SnapshotSet(index);
+    this.classes = new ClassSet(storage);
     this.#storage = storage;
     this.#log = log;
     this.locations = new Locations(index, (location) => storage.current(location));
   }
 
   /**
-   * Reads the counters, quotas and snapshots. It must be called first.
+   * Reads the counters, quotas, snapshots and classes. It must be called first.
    * @returns why they cannot be trusted, if so; the caller must then allow no change, or inode numbers could repeat and quotas miscount
    */
   async load(): Promise<string | undefined> {
     for (const feature of await featuresOf(this.index)) this.features.add(feature);
     const snapshotDamage = await this.snapshots.load();
+    const classDamage = await this.classes.load(this.index);
     const row = await this.index.get(countersKey());
     try {
       if (row !== undefined) this.#counters = decodeCounters(row);
@@ -98,7 +102,7 @@ export class MetadataStore {
       if (!(error instanceof DecodeError)) throw error;
       return `the counters cannot be read: ${error.message}`;
     }
-    return (await this.#loadQuotas()) ?? snapshotDamage;
+    return (await this.#loadQuotas()) ?? snapshotDamage ?? classDamage;
   }
 
   async #loadQuotas(): Promise<string | undefined> {

@@ -39,6 +39,8 @@ import type { Counters } from '../../index/schema/work-rows.js';
 import { encodeCounters } from '../../index/schema/work-rows.js';
 import { encodeLocation } from '../../storage/format/location-codec.js';
 import { hasLock } from '../api/locks.js';
+import type { ClassSet } from './class-set.js';
+import { ClassWatch } from './class-watch.js';
 import type { PendingBlob, Locations } from './locations.js';
 import { QuotaChange, type Quotas } from './quotas.js';
 import { mayShow, RowSaver } from './row-saver.js';
@@ -81,6 +83,7 @@ export interface CommittedState {
   readonly locations: Locations;
   readonly quotas: Quotas;
   readonly snapshots: SnapshotSet;
+  readonly classes: ClassSet;
   readonly index: Pick<IndexStore, 'get' | 'scan'>;
   readonly countsChanges: boolean;
   readonly hasLocks: boolean;
@@ -98,6 +101,7 @@ export class MetadataTransaction implements Transaction {
   counters: Counters;
   readonly snapshots: SnapshotSet;
   snapshotTotals: SnapshotTotals;
+  readonly classes: ClassSet;
   /** Inodes that the transaction creates, moves, grows or removes are charged to these quotas at its end. */
   readonly quotas: QuotaChange;
   /** The input of `lock-guard.ts`. It is undefined, and the guard does not run, unless the pool has locks or gets its first one now. */
@@ -111,6 +115,7 @@ export class MetadataTransaction implements Transaction {
   #names: Map<string, NameChange> | undefined;
   #registered: Map<BlobId, PendingBlob> | undefined;
   #saver: RowSaver | undefined;
+  readonly #classWatch: ClassWatch | undefined;
   readonly #effects: (() => void)[] = [];
 
   constructor(metadataStore: CommittedState, tx: Transaction) {
@@ -119,6 +124,8 @@ export class MetadataTransaction implements Transaction {
     this.counters = metadataStore.counters;
     this.snapshots = metadataStore.snapshots;
     this.snapshotTotals = this.snapshots.totals;
+    this.classes = metadataStore.classes;
+    this.#classWatch = this.classes.areUsed ? new ClassWatch(this, metadataStore.locations) : undefined;
     this.quotas = new QuotaChange(metadataStore.quotas);
     this.writtenKeys = metadataStore.hasLocks ? [] : undefined;
   }
@@ -141,6 +148,7 @@ export class MetadataTransaction implements Transaction {
   put(key: Uint8Array, value: Uint8Array): void {
     this.#save(key);
     if (this.writtenKeys !== undefined && LOCKED_TABLES.has(key[0])) this.writtenKeys.push({ key, isDeleted: false });
+    if (key[0] === TABLES.extent) this.#classWatch?.wroteExtent(key, value);
     this.#tx.put(key, value);
   }
 
@@ -307,6 +315,15 @@ export class MetadataTransaction implements Transaction {
    * @throws OperatingError EDQUOT
    */
   finish(): Awaitable<void> {
+    if (this.#classWatch === undefined) return this.#finish();
+    const { nextIno } = this.#metadataStore.counters;
+    return when(
+      this.#classWatch.finish((ino) => (ino < nextIno ? this.#committed(ino) : undefined)),
+      () => this.#finish(),
+    );
+  }
+
+  #finish(): Awaitable<void> {
     const isCharged = this.#metadataStore.quotas.size > 0 || this.quotas.rows.size > 0;
     return when(isCharged ? this.#chargeQuotas() : undefined, () =>
       when(this.#references && each(this.#references, ([blob, count]) => this.#settle(blob, count)), () => {

@@ -19,13 +19,14 @@ import {
   type InodeDraft,
   type InodeRow,
   hasName,
+  INODE_CLASS_MASK,
 } from '../../index/schema/inode-row.js';
 import { direntRange, orderRange, orphanKey, parseOrderKey, symlinkKey, xattrKey } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
 import { ACCESS_ACL, DEFAULT_ACL, decodeAcl, encodeAcl, inheritedAcl, isPlain, type Acl } from '../api/acl.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
-import { fileType, isDirectory, S_IFDIR, S_IFLNK, S_ISGID } from '../api/modes.js';
+import { fileType, isDirectory, S_IFDIR, S_IFLNK, S_ISGID, isRegular } from '../api/modes.js';
 import type { Attributes, Caller, DirectoryEntry, Ino } from '../api/namespace.js';
 import { attributesOf } from '../inodes/active-inode.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
@@ -406,7 +407,7 @@ export function fresh(
     size: 0,
     allocatedBytes: 0,
     generation: 0,
-    flags: contexts.length > 0 ? made.flags | INODE_HAS_XATTRS : made.flags,
+    flags: made.flags | (contexts.length > 0 ? INODE_HAS_XATTRS : 0) | (isDir || isRegular(mode) ? above.flags & INODE_CLASS_MASK : 0),
     parent: 0,
     nextCookie: isDir ? FIRST_COOKIE : 0,
     atime: now,

@@ -53,8 +53,8 @@ export class CommitPlanner {
   }
 
   /** Stores the data that is in memory. */
-  prepare(writeBuffer: WriteBuffer): Awaitable<Prepared> {
-    return this.#prepareSmall(writeBuffer) ?? this.#prepareAny(writeBuffer);
+  prepare(writeBuffer: WriteBuffer, storageClass: number): Awaitable<Prepared> {
+    return this.#prepareSmall(writeBuffer) ?? this.#prepareAny(writeBuffer, storageClass);
   }
 
   /** Handles the usual small file: one short piece, which is stored inline. */
@@ -68,16 +68,16 @@ export class CommitPlanner {
     return { extents: [{ kind: 'inline', offset: start, bytes, data }], blobs: [], packableBytes: packable(bytes) };
   }
 
-  #prepareAny(writeBuffer: WriteBuffer): Awaitable<Prepared> {
+  #prepareAny(writeBuffer: WriteBuffer, storageClass: number): Awaitable<Prepared> {
     const { storage } = this.#options;
     const extents: Extent[] = [];
     const small: DirtyRange[] = [];
     const stores: Stores[] = [];
     for (const range of this.#dirtyRanges(writeBuffer, extents)) {
       if (range.end - range.start < storage.smallBytesMax) small.push(range);
-      else stores.push({ ranges: [range], stored: this.#storeRanges([range]) });
+      else stores.push({ ranges: [range], stored: this.#storeRanges([range], storageClass) });
     }
-    const inline = this.#gatherSmall(small, stores);
+    const inline = this.#gatherSmall(small, stores, storageClass);
     let packableBytes = 0;
     for (const { start, parts } of inline) {
       // A view is enough, because rows are encoded before the write buffer releases its memory.
@@ -138,14 +138,15 @@ export class CommitPlanner {
     return ranges;
   }
 
-  #storeRanges(ranges: readonly DirtyRange[]): Promise<StoredBlob> {
+  #storeRanges(ranges: readonly DirtyRange[], storageClass: number): Promise<StoredBlob> {
     const parts = ranges.flatMap((range) => range.parts);
     const only = parts[0];
-    return parts.length === 1 && only !== undefined ? this.#options.writer.store(only) : this.#options.writer.gather(parts);
+    const { writer } = this.#options;
+    return parts.length === 1 && only !== undefined ? writer.store(only, storageClass) : writer.gather(parts, storageClass);
   }
 
   /** Gathers small ranges into blobs if they are too much for one transaction. Returns those that stay inline. */
-  #gatherSmall(small: DirtyRange[], stores: Stores[]): DirtyRange[] {
+  #gatherSmall(small: DirtyRange[], stores: Stores[], storageClass: number): DirtyRange[] {
     const { storage } = this.#options;
     const bytes = small.reduce((sum, { start, end }) => sum + end - start, 0);
     if (bytes <= COMMIT_INLINE_BYTES_MAX) return small;
@@ -153,7 +154,7 @@ export class CommitPlanner {
     let groupBytes = 0;
     const inline: DirtyRange[] = [];
     const close = (): void => {
-      if (groupBytes >= storage.smallBytesMax) stores.push({ ranges: group, stored: this.#storeRanges(group) });
+      if (groupBytes >= storage.smallBytesMax) stores.push({ ranges: group, stored: this.#storeRanges(group, storageClass) });
       else inline.push(...group);
       group = [];
       groupBytes = 0;

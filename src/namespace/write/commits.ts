@@ -13,6 +13,7 @@ import { when, type Awaitable } from '../../base/async/awaitable.js';
 import { asOperatingError } from '../../base/errors.js';
 import type { Clock } from '../../base/async/clock.js';
 import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../base/limits.js';
+import { classOf } from '../../index/schema/class-rows.js';
 import type { Extent } from '../../index/schema/extent-row.js';
 import { sliceExtent } from '../../index/schema/extent-row.js';
 import { changedInode, type InodeRow } from '../../index/schema/inode-row.js';
@@ -151,7 +152,7 @@ export class Committer {
   #commitStored(run: Run): Awaitable<void> {
     const { active, writeBuffer } = run;
     if (writeBuffer.dead) return;
-    return when(this.#planner.prepare(writeBuffer), (prepared) => {
+    return when(this.#planner.prepare(writeBuffer, classOf(active.row)), (prepared) => {
       run.prepared = prepared;
       if (writeBuffer.dead) return;
       return this.#apply(active, writeBuffer, prepared);

@@ -20,6 +20,7 @@ import type { InodeRow } from '../../index/schema/inode-row.js';
 import type { StoredBlob } from '../../storage/api/storage.js';
 import type { Background } from '../../base/async/background.js';
 import type { Log } from '../../base/log.js';
+import { classOf } from '../../index/schema/class-rows.js';
 import type { BlobWriter } from '../content/blob-writer.js';
 import { WriteBuffer } from '../inodes/write-buffer.js';
 import { StaleSizes } from './stale-sizes.js';
@@ -138,9 +139,10 @@ export class WriteBack {
   write(active: ActiveInode, offset: number, data: Uint8Array, caller: Caller): Awaitable<number> {
     if (data.length === 0) return 0;
     if (offset + data.length > FILE_BYTES_MAX) throw new OperatingError('EFBIG', `the file would be larger than ${FILE_BYTES_MAX} bytes`);
-    if (this.#hasRoom(data.length) || replacesMore(active, data.length)) return this.#write(active, offset, data, caller);
+    const storageClass = classOf(active.row);
+    if (this.#hasRoom(data.length, storageClass) || replacesMore(active, data.length)) return this.#write(active, offset, data, caller);
     const copy = Buffer.from(data);
-    const refused = this.#makeRoom(copy.length).then(() => undefined, asOperatingError);
+    const refused = this.#makeRoom(copy.length, storageClass).then(() => undefined, asOperatingError);
     return refused.then((error) => this.#write(active, offset, copy, caller, error));
   }
 
@@ -217,10 +219,11 @@ export class WriteBack {
 
   /**
    * Checks that the pool has room for `bytes`, waiting for deleted data to be freed as long as that helps.
+   * @param storageClass by default, room in any class will do
    * @throws OperatingError ENOSPC; EIO or EROFS if too few disks are online
    */
-  room(bytes = 1): Promise<void> | undefined {
-    return this.#hasRoom(bytes) ? undefined : this.#makeRoom(bytes);
+  room(bytes = 1, storageClass?: number): Promise<void> | undefined {
+    return this.#hasRoom(bytes, storageClass) ? undefined : this.#makeRoom(bytes, storageClass);
   }
 
   /** See `Namespace.full`. */
@@ -229,9 +232,9 @@ export class WriteBack {
   }
 
   /** Uncommitted data counts as used. */
-  #hasRoom(bytes: number): boolean {
+  #hasRoom(bytes: number, storageClass?: number): boolean {
     const { space } = this.#options;
-    const free = space.freeBytes - bytes;
+    const free = space.freeBytesOf(storageClass) - bytes;
     if (free >= this.#memory.budget.usedBytes) return true;
     let pendingBytes = 0;
     for (const active of this.#dirty.values())
@@ -239,12 +242,15 @@ export class WriteBack {
     return free >= pendingBytes;
   }
 
-  async #makeRoom(bytes: number): Promise<void> {
-    while (!this.#hasRoom(bytes))
-      if (!(await this.#options.space.reclaim()) && !this.#hasRoom(bytes))
+  async #makeRoom(bytes: number, storageClass: number | undefined): Promise<void> {
+    const { space, metadataStore } = this.#options;
+    const { name, group } = metadataStore.classes.get(storageClass);
+    const full = storageClass === undefined || group === '' ? 'the pool is full' : `the disks of the storage class ${name} are full`;
+    while (!this.#hasRoom(bytes, storageClass))
+      if (!(await space.reclaim()) && !this.#hasRoom(bytes, storageClass))
         throw (
-          this.#options.space.refusal ??
-          new OperatingError('ENOSPC', 'the pool is full', { hint: 'Delete files, and any snapshots that hold them, or add a disk.' })
+          space.refusalOf(storageClass) ??
+          new OperatingError('ENOSPC', full, { hint: 'Delete files, and any snapshots that hold them, or add a disk.' })
         );
   }
 
@@ -265,7 +271,11 @@ export class WriteBack {
     const { writer, metadataStore, epoch } = this.#options;
     let stored: StoredBlob | undefined;
     try {
-      stored = await writer.store(must(chunk.buffer, 'a window being stored has memory'), chunk.base >= DIRECT_WRITE_OFFSET_MIN);
+      stored = await writer.store(
+        must(chunk.buffer, 'a window being stored has memory'),
+        classOf(active.row),
+        chunk.base >= DIRECT_WRITE_OFFSET_MIN,
+      );
       const { blob } = stored.location;
       if (writeBuffer.dead) {
         await writer.abandon(stored);

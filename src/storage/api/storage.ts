@@ -19,6 +19,12 @@ export interface BlobProfile {
   readonly compressionLevel: number;
 }
 
+/** A storage class, as placement needs to know it. The compression level of class 0 is ignored, because that is the pool's setting. */
+export interface ClassLayout extends BlobProfile {
+  /** The disks that may hold its blobs. If undefined, all data disks may. */
+  readonly disks: ReadonlySet<DiskNumber> | undefined;
+}
+
 /** A shard record that a scan of segments found. */
 export interface FoundRecord {
   readonly blob: BlobId;
@@ -126,7 +132,7 @@ export interface PoolCapacity {
   /** The raw free space of the online disks. */
   readonly rawFreeBytes: number;
   readonly rawTotalBytes: number;
-  /** The amount of user data that all disks together can hold under the pool's code. */
+  /** The amount of user data that all disks together can hold in the class that was asked for, by default class 0. */
   readonly usableBytes: number;
   readonly usableFreeBytes: number;
   /** Why no blob can be stored regardless of free space: too few disks are online (EIO), or some of them are read-only (EROFS). */
@@ -142,9 +148,17 @@ export interface DamageReport {
 }
 
 export interface Storage {
-  /** The pool's code for new blobs. */
+  /** The code with which the pool was created. Class 0 has it unless `setClasses` gives it another. */
   readonly k: number;
   readonly m: number;
+  /** Replaces the defined classes. */
+  setClasses(layouts: readonly ClassLayout[]): void;
+  /** Returns the profile for a new blob of a class. A number without a definition stands for class 0. */
+  profileOf(storageClass: number): BlobProfile;
+  /** Returns the disks to which a rebuild confines the blob's shards, or undefined if any disk may take them. */
+  disksFor(location: Location): ReadonlySet<DiskNumber> | undefined;
+  /** No blob has this id or a higher one yet. */
+  readonly nextBlob: BlobId;
   /** The size of the largest blob under this code. */
   readonly blobBytesMax: number;
   /** Smaller data is better stored in an index row and packed later. This is k × FRAME_BYTES, at most COMMIT_INLINE_BYTES_MAX. */
@@ -183,8 +197,10 @@ export interface Storage {
    * entry that is in the log. The blob is then given up, and `sync` resolves false.
    */
   onLostBlob(isDeleted: (blob: BlobId) => Promise<boolean>): void;
-  /** True if enough disks are online for every shard of a new blob. Otherwise new blobs are stored with fewer shards. */
+  /** True if enough disks are online for every shard of a new blob of any class. Otherwise some are stored with fewer shards. */
   readonly storesInFull: boolean;
+  /** The same, for one class. */
+  storesInFullAs(storageClass: number): boolean;
   /** Bytes written since the last sync began. */
   readonly unsyncedBytes: number;
   /**
@@ -287,7 +303,7 @@ export interface Storage {
   /**
    * Returns the pool's capacity. The disks' figures may be a second old, adjusted for later stores and frees; `fresh` queries them again.
    */
-  capacity(fresh?: boolean): Promise<PoolCapacity>;
+  capacity(fresh?: boolean, storageClass?: number): Promise<PoolCapacity>;
   /** Bytes by which the log and the index replicas may grow on the voters' disks while deletions can still commit. Measured now. */
   indexRoomBytes(): Promise<number>;
   close(): Promise<void>;

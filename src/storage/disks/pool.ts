@@ -17,13 +17,14 @@ import { tryWriting } from '../../disk/device/trial.js';
 import { shardsThatFit, zoneLimit, type Zoned } from './placement.js';
 import type { Tally } from '../segments/segment.js';
 import { descriptorBudget, type DescriptorBudget } from '../segments/descriptor-budget.js';
+import { ClassLayouts } from './class-layouts.js';
 import { LateDisks } from './late-disks.js';
 import { DiskSegments } from '../segments/disk-segments.js';
 import { Pins } from '../../base/data/pins.js';
 import type { Log } from '../../base/log.js';
 import { SlowDisks } from './slow-disks.js';
 import { Space } from './space.js';
-import type { DamageReport, StoredBlob } from '../api/storage.js';
+import type { ClassLayout, DamageReport, StoredBlob } from '../api/storage.js';
 import type { ChunkCodec } from '../codec/chunk-codec.js';
 import { BAD_SECTORS_MAX, BAD_SECTORS_MS, LATE_BUDGET_MS, LATE_SPARE_BUDGET_MS, SEGMENT_BYTES_MAX } from '../limits.js';
 
@@ -77,6 +78,7 @@ export function isFull(error: OperatingError): boolean {
 export class Pool {
   readonly options: StorageOptions;
   readonly space: Space;
+  readonly classes: ClassLayouts;
   readonly pins = new Pins();
   readonly slowDisks: SlowDisks;
   readonly lateDisks: LateDisks;
@@ -94,6 +96,7 @@ export class Pool {
 
   constructor(options: StorageOptions) {
     this.options = options;
+    this.classes = new ClassLayouts(options);
     this.#descriptors = descriptorBudget(descriptorLimit(), options.diskSet.members().length);
     this.#filesInUse = this.#descriptors.inUse === Infinity ? undefined : new Semaphore(this.#descriptors.inUse);
     this.#stopReleasing = onDescriptorShortage(() => {
@@ -170,14 +173,21 @@ export class Pool {
     return this.slowDisks.isSlow(number) || this.options.diskSet.state(number) === 'suspect';
   }
 
-  /** Returns how long the pool waits for a late disk. There is no limit if redundancy or the voters' majority depends on the disk. */
+  /** Returns how long the pool waits for a late disk. There is no limit if a class or the voters' majority depends on the disk. */
   #lateBudgetMs(number: DiskNumber): number {
-    const { diskSet, k, m } = this.options;
+    const { diskSet } = this.options;
     const others = diskSet.members().filter((each) => takesWrites(each) && each.member.number !== number);
-    const shards = others.filter(({ member }) => member.role === 'data' && member.state === 'active').length;
     const voters = diskSet.membership.members.filter((member) => member.voter).length;
-    if (shards <= k || others.filter(({ member }) => member.voter).length <= voters / 2) return Infinity;
-    return shards >= k + m ? LATE_SPARE_BUDGET_MS : LATE_BUDGET_MS;
+    if (others.filter(({ member }) => member.voter).length <= voters / 2) return Infinity;
+    const budgets = this.classes.all().map(({ k, m, disks }) => {
+      if (disks?.has(number) === false) return LATE_SPARE_BUDGET_MS;
+      const shards = others.filter(
+        ({ member }) => member.role === 'data' && member.state === 'active' && disks?.has(member.number) !== false,
+      );
+      if (m === 0 || shards.length <= k) return Infinity;
+      return shards.length >= k + m ? LATE_SPARE_BUDGET_MS : LATE_BUDGET_MS;
+    });
+    return Math.max(...budgets);
   }
 
   #tooLate(number: DiskNumber, ms: number): void {
@@ -219,23 +229,22 @@ export class Pool {
   }
 
   /** Returns the active data disks with their zones, whether they are online or not. */
-  zoned(): Zoned[] {
+  zoned(group?: ReadonlySet<DiskNumber>): Zoned[] {
     return this.space
-      .dataMembers()
+      .dataMembers(group)
       .filter(({ member }) => member.state === 'active')
       .map(zonedOf);
   }
 
-  /** True if there is a writable disk for each shard of a new blob. Free space is not considered. */
-  get storesInFull(): boolean {
-    const { k, m } = this.options;
-    const online = this.space.dataMembers().filter((each) => takesWrites(each) && each.member.state !== 'failed');
-    return shardsThatFit(online.map(zonedOf), this.zoneLimit(k, m)) >= k + m;
+  /** True if there is a writable disk for each shard of a new blob of this class. Free space is not considered. */
+  storesInFull({ k, m, disks }: ClassLayout): boolean {
+    const online = this.space.dataMembers(disks).filter((each) => takesWrites(each) && each.member.state !== 'failed');
+    return shardsThatFit(online.map(zonedOf), this.zoneLimit(k, m, disks)) >= k + m;
   }
 
   /** Returns the most shards of one blob that a zone may hold. */
-  zoneLimit(k: number, m: number): number {
-    return zoneLimit(this.zoned(), k, m);
+  zoneLimit(k: number, m: number, group?: ReadonlySet<DiskNumber>): number {
+    return zoneLimit(this.zoned(group), k, m);
   }
 
   /**

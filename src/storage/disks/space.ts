@@ -13,7 +13,7 @@ import type { DiskSet, SetMember } from '../../disk/disk-set.js';
 import { shardBytesThatFit, userBytes, type SizedDisk } from './capacity.js';
 import { shardsThatFit, zoneLimit, type Candidate } from './placement.js';
 import { shardBytesOf } from '../format/record.js';
-import type { PoolCapacity } from '../api/storage.js';
+import type { ClassLayout, PoolCapacity } from '../api/storage.js';
 import { CAPACITY_TIMEOUT_MS, DISK_RESERVE_BYTES_MAX, DISK_RESERVE_BYTES_MIN, RECORD_HEADER_BYTES } from '../limits.js';
 
 /** Returns the space on a disk of this size that new blobs may not use. */
@@ -64,9 +64,9 @@ export class Space {
     this.#unfilledBytes = unfilledBytes;
   }
 
-  /** The members that hold shards. */
-  dataMembers(): SetMember[] {
-    return this.#diskSet.members().filter(({ member }) => member.role === 'data');
+  /** Returns the members that hold shards, or those of them that are in `group`. */
+  dataMembers(group?: ReadonlySet<DiskNumber>): SetMember[] {
+    return this.#diskSet.members().filter(({ member }) => member.role === 'data' && group?.has(member.number) !== false);
   }
 
   /** Queries the disks again if the figures are old. It waits only for disks that have never answered, because a disk may stall. */
@@ -169,15 +169,15 @@ export class Space {
   }
 
   /**
-   * Returns the capacity of the active data disks. Offline disks count with their last known size.
+   * Returns the capacity of the active data disks of a class. Offline disks count with their last known size.
    * @param fresh always queries the disks, so that the result includes everything that was freed before the call
    */
-  async capacity(k: number, m: number, fresh = false): Promise<PoolCapacity> {
+  async capacity({ k, m, disks: group }: ClassLayout, fresh = false): Promise<PoolCapacity> {
     // An answer that is on its way may be older.
     if (fresh) await this.#asking;
     if (fresh || this.#clock.monotonicMs() - this.#askedMs >= CAPACITY_AGE_MS) await this.#ask();
     // What will be there: a draining disk's data will need room on the others.
-    const members = this.dataMembers().filter(({ member }) => member.state === 'active');
+    const members = this.dataMembers(group).filter(({ member }) => member.state === 'active');
     const zoned = members.map(({ member }) => ({ disk: member.number, zone: member.zone }));
     const limit = zoneLimit(zoned, k, m);
     const shardBytes = shardBytesOf(BLOB_BYTES_MAX, k);
@@ -203,7 +203,10 @@ export class Space {
     const there = shardsThatFit(free, limit);
     const refusal =
       there < k
-        ? tooFewDisks(members, `only ${plural(there, 'disk')} of the pool can accept new data, but ${plural(k, 'is', 'are')} needed`)
+        ? tooFewDisks(
+            members,
+            `only ${plural(there, 'disk')} of the ${group ? 'class' : 'pool'} can accept new data, but ${plural(k, 'is', 'are')} needed`,
+          )
         : undefined;
     return { rawFreeBytes, rawTotalBytes, usableBytes: usable(all), usableFreeBytes: usable(free), refusal };
   }

@@ -84,13 +84,22 @@ class Write {
   readonly full = new Set<DiskNumber>();
   reason: OperatingError | undefined;
 
-  constructor(readonly request: WriteRequest) {
+  /** @param group the disks of the blob's storage class, if it is confined to some */
+  constructor(
+    readonly request: WriteRequest,
+    public group: ReadonlySet<DiskNumber> | undefined,
+  ) {
     this.shards = [...request.location.shards];
   }
 
   get location(): Location {
     const digests = this.request.digests?.();
     return { ...this.request.location, shards: this.shards, ...(digests && { digests }) };
+  }
+
+  /** The number of shards that have a place. */
+  get written(): number {
+    return this.shards.filter(({ disk }) => disk !== 0).length;
   }
 
   get pending(): number[] {
@@ -113,7 +122,7 @@ export class Writer {
    * @throws OperatingError ENOSPC (store only); EIO (for heal only if a shard does not match its digest); any error of `onDiskOut`
    */
   async write(request: WriteRequest): Promise<WriteResult> {
-    const write = new Write(request);
+    const write = new Write(request, this.#pool.classes.disksFor(request.location));
     try {
       // A segment may become distrusted while offline disks are being recorded. So check again, and await nothing between the last check
       // and the end.
@@ -161,6 +170,11 @@ export class Writer {
     for (let round = 0; round < 2 * POOL_DISKS_MAX && write.pending.length > 0; round++) {
       await this.#pool.space.refresh();
       const disks = this.#choose(write);
+      // The log's barrier waits for a move, so that leaves the group rather than fail. A conversion brings the blob back.
+      if (disks.length === 0 && write.group !== undefined && write.request.purpose === 'move' && write.written < write.request.location.k) {
+        write.group = undefined;
+        continue;
+      }
       if (disks.length === 0) return;
       const places = await this.#takePlaces(write, disks);
       if (places.length > 0) await this.#writeRecords(write, places);
@@ -183,7 +197,7 @@ export class Writer {
     const { location, purpose } = write.request;
     const { k, m } = location;
     const taken = write.shards.filter(({ disk }) => disk !== 0 && !late.includes(disk)).map(({ disk }) => this.#pool.zoneOf(disk));
-    const limit = this.#pool.zoneLimit(k, m);
+    const limit = this.#pool.zoneLimit(k, m, write.group);
     const others = this.#free(write).filter(({ member }) => member.state === 'active' && !write.full.has(member.number));
     const roomy = this.#pool.space.withRoom(others, recordBytesOf(location.bytes, k), reserveLeft[purpose]);
     const quick = roomy.filter(({ disk }) => !late.includes(disk) && !this.#pool.isSlow(disk));
@@ -195,7 +209,7 @@ export class Writer {
     const { request, failed, late } = write;
     const used = new Set(write.shards.map(({ disk }) => disk));
     return this.#pool.space
-      .dataMembers()
+      .dataMembers(write.group)
       .filter(takesWrites)
       .filter(({ member: { number }, disk }) => !used.has(number) && failed.get(number) !== disk && late.get(number) !== disk)
       .filter(({ member }) => !request.avoid?.has(member.number));
@@ -207,7 +221,7 @@ export class Writer {
     const { space, options } = this.#pool;
     const used = new Set(write.shards.map(({ disk }) => disk));
     const taken = [...used].filter((disk) => disk !== 0).map((disk) => this.#pool.zoneOf(disk));
-    const limit = this.#pool.zoneLimit(k, m);
+    const limit = this.#pool.zoneLimit(k, m, write.group);
     const all = this.#free(write);
     const online = this.#taking(all, pending.length, limit, taken);
     const roomy = online.filter(({ member }) => !write.full.has(member.number));
@@ -218,7 +232,7 @@ export class Writer {
     const zoned = online.map(zonedOf);
     const possible = Math.min(pending.length, shardsThatFit(zoned, limit, taken));
     const fit = Math.min(pending.length, shardsThatFit(candidates, limit, taken));
-    if (fit < possible) write.reason = this.#noSpace(fit + taken.length, possible + taken.length);
+    if (fit < possible) write.reason = this.#noSpace(write, fit + taken.length, possible + taken.length);
     if (request.purpose === 'store' && fit < possible) throw must(write.reason, 'set above');
     if (request.purpose === 'store' && possible + taken.length < k) return [];
     const disks = choosePlaces(candidates, pending.length, limit, taken, options.random);
@@ -234,9 +248,9 @@ export class Writer {
     return members.filter(({ member }) => member.state !== 'failed' && member.number !== leaving);
   }
 
-  #noSpace(fit: number, wanted: number): OperatingError {
+  #noSpace({ group }: Write, fit: number, wanted: number): OperatingError {
     return new OperatingError('ENOSPC', `a blob needs ${plural(wanted, 'disk')}, but only ${plural(fit, 'has', 'have')} room`, {
-      hint: 'Delete files, or add disks to the pool.',
+      hint: `Delete files, or add disks to the ${group ? 'group of their storage class' : 'pool'}.`,
     });
   }
 
@@ -355,7 +369,7 @@ export class Writer {
 
   #checkEnough(write: Write): void {
     const { k } = write.request.location;
-    const there = write.shards.filter(({ disk }) => disk !== 0).length;
+    const there = write.written;
     if (there >= k) return;
     throw tooFewDisks(
       this.#pool.space.dataMembers(),
