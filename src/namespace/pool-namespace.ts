@@ -125,7 +125,7 @@ export class PoolNamespace implements Namespace {
     if (this.metadataStore.countsChanges) this.#components.background.run('removal of ended uploads', this.objects.uploads.resume());
     this.#components.snapshots.resume();
     this.packer.start();
-    if (this.classes.defined.areUsed) this.classes.resume();
+    if (this.metadataStore.features.has('classes')) this.classes.resume();
     if (this.metadataStore.quotas.size > 0) this.quotas.resume();
   }
 

@@ -188,6 +188,16 @@ export class PoolClasses {
     }
   }
 
+  get isWalking(): boolean {
+    return this.#walking !== undefined;
+  }
+
+  /** Returns true if a conversion would have something to do. */
+  async hasWork(): Promise<boolean> {
+    // The walks come first, because they fill the queue.
+    return (await this.hasWalks()) || (await this.awaiting(1)).files > 0;
+  }
+
   async hasWalks(): Promise<boolean> {
     return (await this.#options.metadataStore.index.scan(tableRange(TABLES.classWalk, 1))).length > 0;
   }

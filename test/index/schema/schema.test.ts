@@ -7,6 +7,7 @@ import { seededRandom } from '../../../src/base/async/clock.js';
 import { packageRoot } from '../../../src/base/package-root.js';
 import * as accounts from '../../../src/index/schema/account-rows.js';
 import * as blob from '../../../src/index/schema/blob-rows.js';
+import * as classes from '../../../src/index/schema/class-rows.js';
 import * as dirent from '../../../src/index/schema/dirent-row.js';
 import { decodeExtent, encodeExtent, sliceExtent, type Extent } from '../../../src/index/schema/extent-row.js';
 import { decodeInode, encodeInode, type InodeRow } from '../../../src/index/schema/inode-row.js';
@@ -19,6 +20,10 @@ import * as objects from '../../../src/index/schema/object-rows.js';
 import * as keys from '../../../src/index/schema/tables.js';
 import { decodeQuota, encodeQuota, type QuotaRow } from '../../../src/index/schema/quota-row.js';
 import * as work from '../../../src/index/schema/work-rows.js';
+
+const archive = { number: 3, name: 'ARCHIVE', k: 6, m: 3, compressionLevel: 9, group: 'hdd', firstBlob: 2 ** 32 + 5 };
+const conversion = { ino: 300, storageClass: 0, bytes: 70_000 };
+const classWalk = { serial: 2, kind: 'versions', ino: 9, storageClass: 3, cursor: 301 } as const;
 
 const file: InodeRow = {
   ino: 300,
@@ -152,12 +157,25 @@ const rows: Record<string, [Buffer, Buffer]> = {
   deleteMarker: [versions.versionKey(9, marker.key, 303), versions.encodeVersion(marker)],
   versionLink: [versions.versionLinkKey(301), versions.encodeVersionLink(nullVersion)],
   endedUpload: [objects.endedUploadKey(299), work.encodeNumber(0)],
+  uploadInClass: [objects.uploadKey(9, multipart.key, 299), objects.encodeUpload({ ...multipart, storageClass: 3 })],
+  storageClass: [classes.classKey(3), classes.encodeClass(archive)],
+  diskGroup: [classes.diskGroupKey(7), classes.encodeDiskGroup('hdd')],
+  conversion: [classes.conversionKey(300), classes.encodeConversion(conversion)],
+  classWalk: [classes.classWalkKey(classWalk), classes.encodeClassWalk(classWalk)],
 };
 
 t.test('golden rows', async (test) => {
   const golden = JSON.parse(readFileSync(join(packageRoot, 'test/golden/schema-rows.json'), 'utf8')) as Record<string, string[]>;
   const found = Object.fromEntries(Object.entries(rows).map(([name, parts]) => [name, parts.map((part) => part.toString('hex'))]));
   test.same(found, golden);
+});
+
+t.test('the rows of storage classes read back', async (test) => {
+  const row = (name: string) => ({ key: rows[name]?.[0] ?? Buffer.alloc(0), value: rows[name]?.[1] ?? Buffer.alloc(0) });
+  test.same(objects.decodeUpload(row('uploadInClass')), { ...multipart, storageClass: 3 });
+  test.same([classes.decodeClass(row('storageClass')), classes.decodeDiskGroup(row('diskGroup'))], [archive, { disk: 7, group: 'hdd' }]);
+  test.same([classes.decodeConversion(row('conversion')), classes.decodeClassWalk(row('classWalk'))], [conversion, classWalk]);
+  test.throws(() => classes.decodeClass({ ...row('storageClass'), value: classes.encodeClass({ ...archive, k: 0 }) }), DecodeError);
 });
 
 t.test('a locked inode reads back', async (test) => {

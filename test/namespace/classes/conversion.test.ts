@@ -5,7 +5,19 @@ import { S_IFDIR } from '../../../src/namespace/api/modes.js';
 import { checkRows } from '../check.js';
 import { contentOf, O_WRONLY, openPool, pattern, root, ROOT, writeFile, type Pool, type Test } from '../fixture.js';
 import type { VersionRig } from '../objects/version-fixture.js';
-import { ARCHIVE, convert, copyFile, IN_ARCHIVE, IN_STANDARD, inSnapshot, kindsOf, openRig, overwrite, setClass, storedBytes } from './fixture.js';
+import {
+  ARCHIVE,
+  convert,
+  copyFile,
+  IN_ARCHIVE,
+  IN_STANDARD,
+  inSnapshot,
+  kindsOf,
+  openRig,
+  overwrite,
+  setClass,
+  storedBytes,
+} from './fixture.js';
 
 const data = pattern(140_000, 1);
 const NOTHING = { files: 0, bytes: 0 };
@@ -47,7 +59,10 @@ async function filled(t: Test): Promise<Filled> {
   return { rig, state };
 }
 
-for (const [how, kind] of [['set', IN_ARCHIVE], ['redefine', 'STANDARD 6+3']] as const)
+for (const [how, kind] of [
+  ['set', IN_ARCHIVE],
+  ['redefine', 'STANDARD 6+3'],
+] as const)
   t.test(`a whole pool moves to a wider code, and stays shared: ${how}`, async (t) => {
     const { rig, state } = await filled(t);
     const { classes } = rig.namespace;

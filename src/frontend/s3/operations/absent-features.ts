@@ -8,10 +8,7 @@ import { S3Error, type S3ErrorCode } from '../protocol/errors.js';
 import { xmlDocument } from '../protocol/xml.js';
 
 /** The headers that ask for a missing feature unless they have one of these values. */
-const ACCEPTED_VALUES: ReadonlyMap<string, readonly string[]> = new Map([
-  ['x-amz-storage-class', ['standard']],
-  ['x-amz-bucket-namespace', ['global']],
-]);
+const ACCEPTED_VALUES: ReadonlyMap<string, readonly string[]> = new Map([['x-amz-bucket-namespace', ['global']]]);
 
 /** The beginnings of the headers that always ask for one. */
 const REFUSED = new RegExp(

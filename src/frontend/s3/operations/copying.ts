@@ -8,6 +8,7 @@ import { demand, demandOnObject, fileOwner, findBucket, type ObjectName } from '
 import { choiceOf, invalidArgument, type BucketCall, type Recheck } from '../calls/call.js';
 import { quoted, xmlTime } from '../calls/formats.js';
 import { PUT_BYTES_MAX } from '../calls/limits.js';
+import { wantedClass } from '../calls/storage-class.js';
 import { keyOfNewObject } from '../encryption/configuration.js';
 import { Encrypter, sealedSize, WHOLE_OBJECT } from '../encryption/content.js';
 import { SOURCE_KEY, SSE } from '../encryption/headers.js';
@@ -99,14 +100,14 @@ async function withCopy(
   { store, bucket, request, hashing }: BucketCall,
   source: ObjectReader,
   { start, end }: ByteRange,
-  { algorithm, key, part }: Destination,
+  { algorithm, key, part, storageClass }: Destination,
   publish: (draft: Draft, digests: Digests) => Promise<S3Response>,
 ): Promise<S3Response> {
   if (end - start > PUT_BYTES_MAX)
     throw new S3Error('InvalidRequest', `One request copies at most ${PUT_BYTES_MAX} bytes. Copy a larger object in parts.`);
   const shares = key === undefined && source.info.customerKey === undefined;
   // Shared blobs need no free space, so their size is not announced.
-  const draft = await store.draft(bucket, request.key, shares ? undefined : key ? sealedSize(end - start) : end - start);
+  const draft = await store.draft(bucket, request.key, shares ? undefined : key ? sealedSize(end - start) : end - start, storageClass);
   try {
     if (!shares) {
       const encrypter = key && new Encrypter(draft, key, part);
@@ -134,15 +135,15 @@ export async function copyObject(call: BucketCall): Promise<S3Response> {
   if (range !== undefined) throw invalidArgument(`${COPY_SOURCE}-range`, range, 'is only for the parts of a multipart upload');
   const lock = wantedLock(call);
   const customerKey = keyOfNewObject(call);
+  const storageClass = wantedClass(call);
   const precondition = await checkedCondition(call);
   return withSource(call, from, async (source) => {
     const { info } = source;
-    const changes =
-      description ?? tagging ?? wanted ?? lock ?? customerKey ?? info.customerKey ?? headers.get(SSE) ?? headers.get('x-amz-storage-class');
+    const changes = description ?? tagging ?? wanted ?? lock ?? customerKey ?? info.customerKey ?? headers.get(SSE) ?? storageClass;
     // A copy of a version to its own key is how clients restore it.
     const restores = from.version !== undefined && bucket.versioning !== undefined;
     if (from.bucket.name === bucket.name && from.key === key && changes === undefined && !restores)
-      throw new S3Error('InvalidRequest', 'A copy of an object to itself must replace its metadata, tags, checksum or encryption.');
+      throw new S3Error('InvalidRequest', 'A copy of an object to itself must replace its metadata, tags, checksum, class or encryption.');
     checkSource(call, info);
     const tags = tagging ? tagging.tags : tagsOfSource(call, from, info);
     const described = withTags(new Map(description ?? copiedDescription(info.metadata)), tags);
@@ -152,7 +153,7 @@ export async function copyObject(call: BucketCall): Promise<S3Response> {
       call,
       source,
       { start: 0, end: info.size },
-      { algorithm, key: customerKey, part: WHOLE_OBJECT },
+      { algorithm, key: customerKey, part: WHOLE_OBJECT, storageClass },
       async (draft, digests) => {
         const checksum = fullChecksum(digests);
         const options = { owner: fileOwner(call), ...describeContent(digests, customerKey), metadata, precondition, lock };
@@ -170,7 +171,12 @@ export async function uploadPartCopy(call: BucketCall): Promise<S3Response> {
   const from = await sourceOf(call);
   const upload = await store.uploads.get(bucket, uploadNameOf(request));
   checkRepeatedLock(call, upload);
-  const destination = { algorithm: algorithmNamed(upload.checksumAlgorithm), key: keyOfUpload(call, upload), part: number };
+  const destination = {
+    algorithm: algorithmNamed(upload.checksumAlgorithm),
+    key: keyOfUpload(call, upload),
+    part: number,
+    storageClass: upload.storageClass,
+  };
   return withSource(call, from, async (source) => {
     checkSource(call, source.info);
     const header = request.headers.get(`${COPY_SOURCE}-range`);

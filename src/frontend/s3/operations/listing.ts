@@ -46,11 +46,11 @@ class Page {
 
   /** @param shared the elements that are the same for every object */
   objects(name: string, objects: readonly ObjectSummary[], shared: string, timeText: (time: Time) => string = xmlTime): string {
-    const end = `</Size>${shared}<StorageClass>STANDARD</StorageClass></${name}>`;
+    const { classes } = this.call.store;
     let xml = '';
-    for (const { key, modified, etag, size } of objects) {
+    for (const { key, modified, etag, size, storageClass } of objects) {
       xml += `<${name}>${this.key('Key', key)}<LastModified>${timeText(modified)}</LastModified>`;
-      xml += `<ETag>&quot;${etag}&quot;</ETag><Size>${size}${end}`;
+      xml += `<ETag>&quot;${etag}&quot;</ETag><Size>${size}</Size>${shared}<StorageClass>${classes.nameOf(storageClass)}</StorageClass></${name}>`;
     }
     return xml;
   }
@@ -149,7 +149,7 @@ export async function listUploads(call: BucketCall): Promise<S3Response> {
     throw invalidArgument('upload-id-marker', idMarker, 'is not the id of an upload');
   const { uploads, prefixes, next } = await store.uploads.list(bucket, { ...page.options(marker), afterId });
   const entries = uploads.map((upload) =>
-    group('Upload', page.key('Key', upload.key), uploadXml(upload, bucket), element('Initiated', xmlTime(upload.created))),
+    group('Upload', page.key('Key', upload.key), uploadXml(upload, call), element('Initiated', xmlTime(upload.created))),
   );
   const xml = xmlDocument(
     'ListMultipartUploadsResult',

@@ -6,6 +6,7 @@ import { type ObjectName, decide, demandOnObject } from '../calls/access.js';
 import { choiceOf, integerOf, invalidArgument, pageSizeOf, type BucketCall, type Call, type Recheck } from '../calls/call.js';
 import { httpTime, quoted } from '../calls/formats.js';
 import { OPEN_ATTEMPTS_MAX, PARTS_MAX } from '../calls/limits.js';
+import { STORAGE_CLASS } from '../calls/storage-class.js';
 import { decrypting } from '../encryption/content.js';
 import { CustomerKey } from '../encryption/customer-key.js';
 import { clientKeyOf } from '../encryption/headers.js';
@@ -85,6 +86,8 @@ function objectHeaders(call: BucketCall, info: ObjectInfo): Record<string, strin
     headers[TAG_COUNT] = undefined;
   headers.etag = quoted(info.etag);
   headers['last-modified'] = httpTime(info.modified);
+  // As on AWS, STANDARD is not named.
+  if (info.storageClass !== undefined) headers[STORAGE_CLASS] = call.store.classes.nameOf(info.storageClass);
   if (bucket.versioning !== undefined) headers[VERSION_ID] = shownVersion(bucket, info.version);
   const retention = info.lock.retention && may('s3:GetObjectRetention') ? info.lock.retention : undefined;
   addLockHeaders(headers, { retention, legalHold: info.lock.legalHold && may('s3:GetObjectLegalHold') });
@@ -184,7 +187,7 @@ export async function getObjectAttributes(call: BucketCall): Promise<S3Response>
       wanted.includes('ETag') ? element('ETag', info.etag) : '',
       wanted.includes('Checksum') && info.checksum !== undefined ? group('Checksum', checksumXml(info.checksum)) : '',
       wanted.includes('ObjectParts') ? partsXml(request, info, await reader.parts()) : '',
-      wanted.includes('StorageClass') ? element('StorageClass', 'STANDARD') : '',
+      wanted.includes('StorageClass') ? element('StorageClass', call.store.classes.nameOf(info.storageClass)) : '',
       wanted.includes('ObjectSize') ? element('ObjectSize', info.size) : '',
     );
     return { headers: { 'last-modified': httpTime(info.modified), [VERSION_ID]: shownVersion(bucket, info.version) }, xml };

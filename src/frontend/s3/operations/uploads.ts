@@ -1,11 +1,12 @@
 /** Starts multipart uploads, receives and lists their parts, and aborts them. */
-import { ObjectError, type Bucket, type Upload, type UploadName } from '../../../namespace/api/object-store.js';
+import { ObjectError, type Upload, type UploadName } from '../../../namespace/api/object-store.js';
 import { decodeAcl } from '../access/acl.js';
 import type { Content } from '../access/request.js';
 import type { S3Request, S3Response } from '../api/exchange.js';
 import { choiceOf, integerOf, pageSizeOf, parseInteger, type BucketCall } from '../calls/call.js';
 import { quoted, userXml, xmlTime } from '../calls/formats.js';
 import { PARTS_MAX } from '../calls/limits.js';
+import { wantedClass } from '../calls/storage-class.js';
 import { keyOfNewObject } from '../encryption/configuration.js';
 import { plainPart } from '../encryption/content.js';
 import { CustomerKey } from '../encryption/customer-key.js';
@@ -66,12 +67,12 @@ export function partNumberOf({ query }: S3Request): number {
 }
 
 /** Returns the elements that describe an upload in both listings. */
-export function uploadXml(upload: Upload, bucket: Bucket): string {
+export function uploadXml(upload: Upload, { store, bucket }: BucketCall): string {
   return [
     element('UploadId', uploadIdText(upload.id)),
     userXml('Initiator', upload.initiator),
     userXml('Owner', decodeAcl(bucket, upload.metadata).owner ?? bucket.owner),
-    element('StorageClass', 'STANDARD'),
+    element('StorageClass', store.classes.nameOf(upload.storageClass)),
     element('ChecksumAlgorithm', upload.checksumAlgorithm || undefined),
     element('ChecksumType', upload.checksumType || undefined),
   ].join('');
@@ -92,7 +93,15 @@ export async function createUpload(call: BucketCall): Promise<S3Response> {
   const kept = new Map(policyHeaders(headers));
   const customerKey = keyOfNewObject(call);
   if (customerKey !== undefined) kept.set(KEY_CHECK, customerKey.check);
-  const { id } = await store.uploads.create(bucket, { key, initiator, metadata, lock, headers: kept, ...checksum });
+  const { id } = await store.uploads.create(bucket, {
+    key,
+    initiator,
+    metadata,
+    lock,
+    headers: kept,
+    storageClass: wantedClass(call),
+    ...checksum,
+  });
   const name = [element('Bucket', bucket.name), element('Key', key), element('UploadId', uploadIdText(id))];
   return {
     headers: { 'x-amz-checksum-algorithm': algorithm, 'x-amz-checksum-type': type },
@@ -106,12 +115,17 @@ export async function uploadPart(call: BucketCall): Promise<S3Response> {
   const upload = await store.uploads.get(bucket, uploadNameOf(request));
   checkRepeatedLock(call, upload);
   const key = keyOfUpload(call, upload);
-  return withBody(call, { algorithm: algorithmNamed(upload.checksumAlgorithm), key, part: number }, async (draft, digests) => {
-    const { etag, checksum: stored } = describeContent(digests, key);
-    await store.uploads.putPart(bucket, upload, draft, { number, etag, checksum: stored?.value ?? '' });
-    const { checksum } = digests;
-    return { headers: { etag: quoted(etag), ...(checksum && { [checksumHeader(checksum.algorithm)]: checksum.value }) } };
-  });
+  const { storageClass } = upload;
+  return withBody(
+    call,
+    { algorithm: algorithmNamed(upload.checksumAlgorithm), key, part: number, storageClass },
+    async (draft, digests) => {
+      const { etag, checksum: stored } = describeContent(digests, key);
+      await store.uploads.putPart(bucket, upload, draft, { number, etag, checksum: stored?.value ?? '' });
+      const { checksum } = digests;
+      return { headers: { etag: quoted(etag), ...(checksum && { [checksumHeader(checksum.algorithm)]: checksum.value }) } };
+    },
+  );
 }
 
 export async function listParts(call: BucketCall): Promise<S3Response> {
@@ -136,7 +150,7 @@ export async function listParts(call: BucketCall): Promise<S3Response> {
     'ListPartsResult',
     element('Bucket', bucket.name),
     element('Key', upload.key),
-    uploadXml(upload, bucket),
+    uploadXml(upload, call),
     element('PartNumberMarker', after),
     element('NextPartNumberMarker', page.at(-1)?.number ?? after),
     element('MaxParts', limit),

@@ -5,6 +5,7 @@ import { fileOwner } from '../calls/access.js';
 import type { BucketCall } from '../calls/call.js';
 import { quoted } from '../calls/formats.js';
 import { PUT_BYTES_MAX } from '../calls/limits.js';
+import { wantedClass } from '../calls/storage-class.js';
 import { keyOfNewObject } from '../encryption/configuration.js';
 import { Encrypter, sealedSize, WHOLE_OBJECT } from '../encryption/content.js';
 import type { CustomerKey } from '../encryption/customer-key.js';
@@ -35,6 +36,8 @@ export interface Destination {
   readonly key: CustomerKey | undefined;
   /** The number of the part, or WHOLE_OBJECT. */
   readonly part: number;
+  /** By default, that of the key's directory. */
+  readonly storageClass: number | undefined;
 }
 
 /** Returns what the store keeps about the content of an object or a part. With a customer key, none of it reveals the plaintext. */
@@ -51,14 +54,14 @@ export function describeContent(digests: Digests, key: CustomerKey | undefined):
 /** Receives the request's body, and calls `publish` once it is verified. */
 export async function withBody<T>(
   { store, bucket, request }: BucketCall,
-  { algorithm, key, part }: Destination,
+  { algorithm, key, part, storageClass }: Destination,
   publish: (draft: Draft, digests: Digests) => Promise<T>,
 ): Promise<T> {
   const { body } = request;
   if (algorithm !== undefined && (body.algorithm ?? algorithm) !== algorithm)
     throw new S3Error('InvalidRequest', `The checksum must be ${algorithm}, not ${body.algorithm}.`);
   checkSize(body.bytes ?? 0);
-  const draft = await store.draft(bucket, request.key, key && body.bytes ? sealedSize(body.bytes) : body.bytes);
+  const draft = await store.draft(bucket, request.key, key && body.bytes ? sealedSize(body.bytes) : body.bytes, storageClass);
   try {
     const encrypter = key && new Encrypter(draft, key, part);
     let bytes = 0;
@@ -80,8 +83,9 @@ export async function putObject(call: BucketCall): Promise<S3Response> {
   const lock = wantedLock(call);
   const metadata = await permitNewObject(call, request.headers, metadataOf(request.headers));
   const key = keyOfNewObject(call);
+  const storageClass = wantedClass(call);
   const precondition = await checkedCondition(call);
-  return withBody(call, { algorithm: wantedAlgorithm(request.headers), key, part: WHOLE_OBJECT }, async (draft, digests) => {
+  return withBody(call, { algorithm: wantedAlgorithm(request.headers), key, part: WHOLE_OBJECT, storageClass }, async (draft, digests) => {
     const options = { owner: fileOwner(call), ...describeContent(digests, key), metadata, precondition, lock };
     const { version } = await store.put(bucket, request.key, draft, options);
     return { headers: { etag: quoted(options.etag), [VERSION_ID]: createdVersion(version), ...checksumHeaders(fullChecksum(digests)) } };

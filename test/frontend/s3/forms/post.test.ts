@@ -107,7 +107,7 @@ t.test('through the server', async (t) => {
       [post(valid, 'content', END, '/foreign'), 'AccessDenied'],
       [post(await presign({ Bucket: foreign.name }), 'content', END, '/foreign'), 'AccessDenied'],
       [post(await presign({ Expires: -5 })), 'AccessDenied'],
-      [post(await presign({ Fields: { 'x-amz-storage-class': 'GLACIER' } })), 'NotImplemented'],
+      [post(await presign({ Fields: { 'x-amz-storage-class': 'GLACIER' } })), 'InvalidStorageClass'],
       [post(await presign({ Fields: { acl: 'public-ready' } })), 'InvalidArgument'],
       [post(await presign({ Fields: { 'x-amz-copy-source': 'photos/other' } })), 'InvalidArgument'],
     ];

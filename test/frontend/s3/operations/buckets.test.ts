@@ -139,7 +139,6 @@ t.test('what is not implemented is refused, and changes nothing', async (t) => {
     for (const path of ['/photos', '/photos/safe'])
       requests.push(...['PUT', 'DELETE'].map((method) => ({ method, path, query: { [name]: '' } })));
   for (const [name, value] of Object.entries({
-    'x-amz-storage-class': 'GLACIER',
     'x-amz-server-side-encryption': 'aws:kms',
     'x-amz-object-lock-unknown': 'ON',
     'x-amz-bucket-object-lock-enabled': 'true',
