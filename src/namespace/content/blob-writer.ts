@@ -54,7 +54,7 @@ export class BlobWriter {
     if (this.#storage.syncBlocked) throw readOnlyError('EROFS');
     const stored = await this.#stored(data, storageClass, streamed);
     this.#metadataStore.locations.expect(stored);
-    this.#space.stored(data.length);
+    this.#space.stored(stored.location.bytes);
     return stored;
   }
 

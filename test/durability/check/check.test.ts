@@ -420,6 +420,8 @@ const records = (damage: readonly ShardDamage[], verdict?: ParityVerdict) => ({
     compareParity: async (location: Location) => (location.blob === blob && verdict ? verdict : sound.storage.compareParity(location)),
     inspect: async (location: { blob: number }) => (location.blob === blob ? [...damage] : []),
     scanRecords: (disk: number) => sound.storage.scanRecords(disk),
+    alteredShards: () => sound.storage.alteredShards(),
+    withEncoding: (location: Location) => sound.storage.withEncoding(location),
   },
 });
 
