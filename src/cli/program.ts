@@ -28,6 +28,7 @@ const verbs = new Map<string, () => Promise<Add>>([
   ['heal', async () => (await import('./maintenance/heal.js')).addHeal],
   ['scrub', async () => (await import('./maintenance/scrub.js')).addScrub],
   ['rebalance', async () => (await import('./maintenance/rebalance.js')).addRebalance],
+  ['class', async () => (await import('./maintenance/class.js')).addClass],
   ['quota', async () => (await import('./pools/quota.js')).addQuota],
   ['snapshot', async () => (await import('./pools/snapshot.js')).addSnapshot],
   ['lock', async () => (await import('./pools/lock.js')).addLock],

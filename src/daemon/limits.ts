@@ -66,3 +66,13 @@ export const AUDIT_BYTES_DEFAULT = 256 * MiB;
 /** With this size, the smallest file of the audit log still holds the longest line (audit/limits.ts). */
 export const AUDIT_BYTES_MIN = 8 * MiB;
 export const AUDIT_BYTES_MAX = 1024 * GiB;
+
+/** A failed conversion is tried again after this time, or when the disks change. A cancelled one starts again after the longer time. */
+export const CONVERT_RETRY_SECONDS = 600;
+export const CONVERT_CANCELLED_SECONDS = 24 * 3600;
+/** A conversion of this much data is followed by an index backup. Smaller ones, as lifecycle rules cause, would push out the older backups. */
+export const CONVERT_BACKUP_BYTES_MIN = 2 ** 30;
+/** The status counts at most this much of the queue of conversions, which takes a fraction of a second. */
+export const AWAITING_FILES_COUNTED = 50_000;
+/** The endangered blobs whose class the status looks up in any case. After those, it skips those that can be neither lost nor the worst. */
+export const ENDANGERED_LOOKUPS_MAX = 10_000;

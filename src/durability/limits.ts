@@ -24,6 +24,10 @@ export const PACE_SLEEP_MS = 50;
 export const PACE_SHARE = 0.01;
 /** The share for heal, which is larger because heal restores redundancy. Blobs with no redundancy left are rebuilt at full speed. */
 export const HEAL_SHARE = 0.2;
+/** The share for a conversion, which may have to rewrite a whole pool that is never idle. */
+export const CONVERT_SHARE = 0.1;
+/** A conversion ends after this many passes without progress. The second converts the blobs whose extents changed during the first. */
+export const CONVERT_IDLE_PASSES_MAX = 2;
 /**
  * A rebuild starts a background flush when this much is unsynced, and waits only if the previous flush is still running. A crash therefore
  * loses little work, and the disks stay busy.

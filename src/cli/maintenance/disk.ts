@@ -13,6 +13,7 @@ import type { Context } from '../shared/context.js';
 import { formatLevel, type Output } from '../shared/output.js';
 import { refuseFailed, watchJob } from '../shared/watch-job.js';
 import { withPool } from '../shared/with-pool.js';
+import { addGroupVerb } from './disk-group.js';
 import { addOutageVerbs } from './disk-outage.js';
 import { removeRebuiltDisks } from './rebuilt-disks.js';
 
@@ -26,6 +27,7 @@ export function addDisk(program: Command, context: Context): void {
   addDrain(disk, context);
   addReplace(disk, context);
   addRemove(disk, context);
+  addGroupVerb(disk, context, DISK_ARGUMENT);
   addOutageVerbs(disk, context, DISK_ARGUMENT);
 }
 
@@ -68,8 +70,25 @@ Example:
 
 function print(output: Output, { disks, voters }: StatusReport): void {
   const { colours } = output;
+  const hasGroups = disks.some(({ group }) => group);
   output.table(
-    ['NUMBER', 'DISK', 'STATE', 'VOTER', 'SIZE', 'USED', 'SHARDS', 'RESERVE', 'OTHER', 'FREE', 'LEVEL', 'ERRORS', 'ZONE', 'ID'],
+    [
+      'NUMBER',
+      'DISK',
+      'STATE',
+      'VOTER',
+      'SIZE',
+      'USED',
+      'SHARDS',
+      'RESERVE',
+      'OTHER',
+      'FREE',
+      'LEVEL',
+      'ERRORS',
+      'ZONE',
+      'ID',
+      ...(hasGroups ? ['GROUP'] : []),
+    ],
     disks.map((disk) => {
       const voter = voters.find(({ path }) => path === disk.path);
       const space = (bytes: number): string => (disk.present ? formatBytes(bytes) : '-');
@@ -89,6 +108,7 @@ function print(output: Output, { disks, voters }: StatusReport): void {
         disk.errors === 0 ? '0' : colours.red(String(disk.errors)),
         disk.zone ?? '-',
         disk.id.slice(0, 8),
+        ...(hasGroups ? [disk.group ?? '-'] : []),
       ];
     }),
     [0, 4, 5, 6, 7, 8, 9, 10, 11],
@@ -104,6 +124,7 @@ function addAdd(disk: Command, context: Context): void {
     .argument('<NAME>', 'the pool')
     .argument('<DIR>', 'an empty directory on the new disk')
     .option('--zone <LABEL>', "the disk's zone; disks in a zone can fail together, so a zone gets at most M shards of a blob")
+    .option('--group <GROUP>', "the disk's group, for storage classes")
     .option('--json', 'print JSON')
     .addHelpText(
       'after',
@@ -115,11 +136,12 @@ Example:
   ostraka disk add photos /mnt/g
 `,
     )
-    .action(async (name: string, directory: string, options: { zone?: string; json?: boolean }) => {
+    .action(async (name: string, directory: string, options: { zone?: string; group?: string; json?: boolean }) => {
       const answer = await ask(context, name, 'disk add', {
         verb: 'disk-add',
         directory: resolve(directory),
         zone: options.zone ?? null,
+        group: options.group,
       });
       if (options.json === true) output.json(answer);
       else {
@@ -178,6 +200,13 @@ Example:
     });
 }
 
+interface ReplaceOptions {
+  readonly group?: string;
+  readonly force?: boolean;
+  readonly watch?: boolean;
+  readonly json?: boolean;
+}
+
 function addReplace(disk: Command, context: Context): void {
   const { output } = context;
   disk
@@ -186,6 +215,7 @@ function addReplace(disk: Command, context: Context): void {
     .argument('<NAME>', 'the pool')
     .argument('<OLD>', DISK_ARGUMENT)
     .argument('<NEWDIR>', 'where the new disk is mounted; it must be empty')
+    .option('--group <GROUP>', "the new disk's group, for storage classes (default: that of the old disk)")
     .option('--force', 'declare the old disk failed even if that loses files')
     .option('--watch', 'show progress until all data is rebuilt or moved')
     .option('--json', 'print JSON')
@@ -201,10 +231,10 @@ Example:
   ostraka disk replace photos /mnt/c /mnt/g --watch
 `,
     )
-    .action(async (name: string, old: string, directory: string, options: { force?: boolean; watch?: boolean; json?: boolean }) => {
+    .action(async (name: string, old: string, directory: string, options: ReplaceOptions) => {
       const { answer, leaving, watched, removed } = await withPool(context, name, 'disk replace', async (client, { unmounted }) => {
         const request = { verb: 'disk-replace', disk: old, directory: resolve(directory), force: options.force === true } as const;
-        const answer = await send(context, client, request);
+        const answer = await send(context, client, { ...request, group: options.group });
         const leaving = await drainingDisks(client);
         // Without a mount, the job runs only while this command keeps the pool open.
         const watched = options.watch === true || unmounted;

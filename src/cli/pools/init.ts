@@ -3,12 +3,13 @@ import type { Command } from 'commander';
 import { systemRandom } from '../../base/async/clock.js';
 import { newRecoveryKey } from '../../base/crypto/recovery-key.js';
 import { Secret } from '../../base/crypto/secret.js';
-import { OperatingError } from '../../base/errors.js';
+import { OperatingError, asOperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { formatCode, parseCode } from '../../base/values/code.js';
 import { createPool, type NewEncryption } from '../../daemon/offline/create-pool.js';
 import { pathToRemember, printRecoveryKey, REMEMBER_HELP } from '../keys/key-settings.js';
 import { readNewSecret } from '../keys/read-secret.js';
+import { assignGroups, parseGroupAssignments } from '../maintenance/disk-group.js';
 import { beginAction } from '../shared/audited.js';
 import type { Context } from '../shared/context.js';
 import { definitionReport } from './definition-report.js';
@@ -18,6 +19,7 @@ interface InitOptions {
   readonly code?: string;
   readonly witness?: string[];
   readonly zone?: string[];
+  readonly group?: string[];
   readonly encrypt?: boolean;
   readonly keyFile?: string;
   readonly rememberKeyFile?: boolean;
@@ -59,12 +61,14 @@ export function addInit(program: Command, context: Context): void {
     )
     .option('--witness <DIR...>', 'small directories on other devices that store the index but no shards')
     .option('--zone <DIR=LABEL...>', 'put a disk in a zone; disks in a zone can fail together, so a zone gets at most M shards of a blob')
+    .option('--group <DIR=GROUP...>', 'put a disk in a group, to which storage classes can be confined')
     .option('--encrypt', 'encrypt everything that the pool stores')
     .option('--key-file <FILE>', 'with --encrypt: the file that holds the key or passphrase; - means standard input')
     .option('--remember-key-file', REMEMBER_HELP)
     .option('--json', 'print JSON')
     .addHelpText('after', HELP)
     .action(async (name: string, options: InitOptions) => {
+      const groups = parseGroupAssignments(options.group ?? [], options.disk);
       const recoveryKey = newRecoveryKey(systemRandom);
       const { definition, membership, keys, warnings, notes } = await createPool({
         folders,
@@ -85,6 +89,9 @@ export function addInit(program: Command, context: Context): void {
       output.line(`Pool "${name}" is ready: ${plural(data, 'disk')}, code ${formatCode(membership)}, ${plural(voters, 'voter')}.`);
       output.line(`Mount it with: ostraka mount ${name} MOUNTPOINT`);
       if (keys !== undefined) printRecoveryKey(output, recoveryKey);
+      await assignGroups(context, name, groups).catch((error: unknown) => {
+        output.warning(`the groups were not stored: ${asOperatingError(error).message}. Set them with "ostraka disk group".`);
+      });
       output.result({ ...definitionReport(definition), voters, warnings, notes, ...(keys !== undefined && { recovery_key: recoveryKey }) });
     });
 }

@@ -7,6 +7,7 @@ import { readDefinition } from '../../daemon/config/pool-definition.js';
 import { poolStatus } from '../../daemon/client/pool-status.js';
 import { jobOf, type JobReport, type StatusReport } from '../../daemon/control/status-report.js';
 import { isActive } from '../../durability/jobs/progress.js';
+import { classFields, printClassTable } from '../maintenance/class-status.js';
 import type { Context } from '../shared/context.js';
 import { exitCodeOf, exitCodes } from '../shared/exit-codes.js';
 import { printFrontEnd } from './front-end-status.js';
@@ -94,6 +95,7 @@ function print(output: Output, report: StatusReport): void {
       ],
       ...compressionFields(report),
       ...snapshotFields(report),
+      ...classFields(report),
       ['objects', String(report.objects)],
       ['endangered', endangeredText(output, report)],
       ['counted', lastCountText(report)],
@@ -105,8 +107,13 @@ function print(output: Output, report: StatusReport): void {
   printJobs(output, report.jobs);
   for (const message of report.messages) output.field('', colours.yellow(message));
   output.line();
+  if (report.classes && report.classes.length > 1) {
+    printClassTable(output, report.classes);
+    output.line();
+  }
+  const hasGroups = report.disks.some(({ group }) => group);
   output.table(
-    ['#', 'DISK', 'STATE', 'USED', 'SHARDS', 'FREE', 'LEVEL', 'ERRORS', 'VOTER', 'ZONE'],
+    ['#', 'DISK', 'STATE', 'USED', 'SHARDS', 'FREE', 'LEVEL', 'ERRORS', 'VOTER', 'ZONE', ...(hasGroups ? ['GROUP'] : [])],
     report.disks.map((disk) => {
       const voter = report.voters.find(({ path }) => path === disk.path);
       const there = disk.present;
@@ -121,6 +128,7 @@ function print(output: Output, report: StatusReport): void {
         disk.errors === 0 ? '0' : colours.red(String(disk.errors)),
         voter === undefined ? '-' : voter.state === 'unknown' ? 'yes' : mark(voter.state, voter.state === 'online'),
         disk.zone ?? '-',
+        ...(hasGroups ? [disk.group ?? '-'] : []),
       ];
     }),
     [0, 3, 4, 5, 6, 7],

@@ -46,7 +46,7 @@ async function ask(client: ControlClient, ino: number): Promise<Omit<WhereAnswer
   }
   const { size = 0, pending_bytes = 0, extents = 0, inline_bytes = 0 } = merged ?? {};
   const sorted = [...disks].sort(([a], [b]) => a - b).map(([number, path]) => ({ number, path }));
-  return { size, pending_bytes, extents, inline_bytes, blobs: [...blobs.values()], disks: sorted };
+  return { class: merged?.class, size, pending_bytes, extents, inline_bytes, blobs: [...blobs.values()], disks: sorted };
 }
 
 /** Returns the size of the file's data in these blobs, and its share of their stored size. */
@@ -71,6 +71,8 @@ function print(output: Output, { file, blobs, disks, ...found }: Found): void {
   const parts = [`${formatBytes(found.size)} in ${plural(found.extents, 'extent')}`];
   if (blobs.length > 0) parts.push(`${plural(blobs.length, 'blob')} (${codes})`);
   if (blobs.some(({ compressed }) => compressed)) parts.push(formatCompressed(...sizesOf(blobs)));
+  const others = [...new Set(blobs.flatMap((each) => (each.class === found.class ? [] : (each.class ?? []))))].join(', ');
+  if (found.class !== undefined) parts.push(`class ${found.class}${others === '' ? '' : `, with data still in ${others}`}`);
   if (found.inline_bytes > 0) parts.push(`${formatBytes(found.inline_bytes)} in the index itself, on every voter`);
   if (found.pending_bytes > 0) parts.push(`${formatBytes(found.pending_bytes)} not committed yet`);
   output.line(`${output.colours.bold(file)}: ${parts.join('; ')}`);

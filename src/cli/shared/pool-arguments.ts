@@ -31,6 +31,10 @@ export async function resolveArguments(context: Context, verb: Command): Promise
   let pool: string | undefined;
   for (const [place, argument] of verb.registeredArguments.entries()) {
     const [kind, text] = [argument.name().split('|')[0], values[place]];
+    if (Array.isArray(text) && kind === 'DISK' && pool !== undefined) {
+      const definition = await readDefinition(context.folders, pool);
+      values[place] = await Promise.all(text.map((each) => diskName(context, definition, String(each))));
+    }
     if (typeof text !== 'string') continue;
     if (kind === 'NAME' || kind === 'POOL') values[place] = pool = await poolName(context.folders, text);
     else if ((kind === 'DISK' || kind === 'OLD') && pool !== undefined)

@@ -49,6 +49,7 @@ export async function reportClosedPool(folders: Folders, known: PoolDefinition, 
   const state = await fileSystemState(folders.state);
   const { health, problems } = deriveHealth({
     code: parseCode(definition.code),
+    classes: found.some(({ superblock }) => superblock.features?.includes('classes')) ? 'unknown' : undefined,
     disks: examined,
     voters,
     votersNeeded: membership === undefined ? 0 : votersOf(membership).acknowledgements,
@@ -86,6 +87,9 @@ export async function reportClosedPool(folders: Folders, known: PoolDefinition, 
     s3: s3Report(definition.s3),
     audit: null,
     snapshots: null,
+    classes: null,
+    index: null,
+    awaiting_conversion: null,
   };
 }
 

@@ -11,6 +11,7 @@ import { s3SettingsSchema } from '../config/s3-settings.js';
 import { settingsSchema } from '../config/settings.js';
 import { accessRequestSchemas } from './access-protocol.js';
 import { accountRequestSchemas, ownerFields } from './account-protocol.js';
+import { classRequestSchemas } from './class-protocol.js';
 import { encryptionRequestSchemas } from './encryption-protocol.js';
 
 /** A longer request or answer closes the connection. The status of 256 disks takes about 100 KiB. */
@@ -79,11 +80,17 @@ export const requestSchema = v.variant('verb', [
   /** Lists the findings of the last check. → { findings, total }: one page, starting at `from` */
   v.strictObject({ verb: v.literal('findings'), list: v.picklist(['found', 'steps', 'repaired', 'left']), from: integer(0) }),
   /** Adds an empty directory as a disk. → DiskAnswer */
-  v.strictObject({ verb: v.literal('disk-add'), directory: v.string(), zone: v.nullable(v.string()) }),
+  v.strictObject({ verb: v.literal('disk-add'), directory: v.string(), zone: v.nullable(v.string()), group: v.optional(v.string()) }),
   /** Starts (`on`) or cancels the drain of a disk. `disk` is its path, its number or a prefix of its id. → DiskAnswer */
   v.strictObject({ verb: v.literal('disk-drain'), disk: v.string(), on: v.boolean() }),
   /** Replaces a disk. → DiskAnswer for the new disk */
-  v.strictObject({ verb: v.literal('disk-replace'), disk: v.string(), directory: v.string(), force: v.boolean() }),
+  v.strictObject({
+    verb: v.literal('disk-replace'),
+    disk: v.string(),
+    directory: v.string(),
+    force: v.boolean(),
+    group: v.optional(v.string()),
+  }),
   /** Removes a disk permanently. → DiskAnswer */
   v.strictObject({ verb: v.literal('disk-remove'), disk: v.string(), force: v.boolean() }),
   /** Takes a disk offline for planned work, and closes its files. → OutageAnswer */
@@ -117,6 +124,7 @@ export const requestSchema = v.variant('verb', [
   v.strictObject({ verb: v.literal('s3'), settings: v.optional(s3SettingsSchema) }),
   ...accountRequestSchemas,
   ...accessRequestSchemas,
+  ...classRequestSchemas,
   ...encryptionRequestSchemas,
   /** Creates a bucket. `directory` is an existing one: its inode number, or its path from the root of the pool. → BucketReport */
   v.strictObject({

@@ -7,6 +7,7 @@ import type { DiskState } from '../../disk/disk-set.js';
 import type { MemberState } from '../../disk/identity/membership.js';
 import type { Job, JobState } from '../../durability/jobs/progress.js';
 import type { VoterState } from '../../quorum/api/quorum-log.js';
+import type { ClassesStatus } from './class-protocol.js';
 import type { CompressionReport } from './compression-report.js';
 import type { FrontEndReport } from './front-end-report.js';
 import type { S3Report } from './s3-report.js';
@@ -72,6 +73,8 @@ export interface DiskReport {
   readonly number: number;
   readonly role: 'data' | 'witness';
   readonly zone: string | null;
+  /** The disk's group, for storage classes. It is absent while the pool is closed. */
+  readonly group?: string | null;
   /** While unmounted, online means that the superblock can be read and names this pool. */
   readonly state: ShownDiskState;
   /** Whether the disk can be read now. */
@@ -191,7 +194,10 @@ export interface TroubleReport {
   readonly message: string;
 }
 
-export interface StatusReport {
+/** The fields about storage classes are null while the pool is closed. Older daemons omit them. */
+type ClassFields = { readonly [Field in keyof ClassesStatus]?: ClassesStatus[Field] | null };
+
+export interface StatusReport extends ClassFields {
   readonly pool: string;
   readonly pool_id: string;
   readonly state: PoolState;
@@ -202,7 +208,7 @@ export interface StatusReport {
   readonly warnings: readonly string[];
   /** The messages of `problems`, followed by notes that do not affect health. */
   readonly messages: readonly string[];
-  /** K+M */
+  /** K+M of the class STANDARD or, while the pool is closed, the code with which it was created. */
   readonly code: string;
   /** A daemon of an earlier version omits it. */
   readonly encrypted?: boolean;

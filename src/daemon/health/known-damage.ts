@@ -4,16 +4,40 @@ import type { FullScrubResult } from '../../durability/metadata/full-scrub.js';
 import { describeLeft } from '../../durability/metadata/report.js';
 import { inconsistentText } from '../../durability/survey/parity.js';
 import type { JobRun } from '../../durability/jobs/progress.js';
+import { locationIn } from '../../durability/survey/rows.js';
 import { endangeredRows } from '../../durability/survey/survey.js';
-import type { IndexStore } from '../../index/api/index-store.js';
+import { blobKey } from '../../index/schema/tables.js';
+import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 import type { CheckResult } from '../jobs/check-job.js';
+import { ENDANGERED_LOOKUPS_MAX } from '../limits.js';
 
-/** Counts the endangered blobs, and those among them that lack more shards than the code has parity. */
-export async function countDamagedBlobs(index: IndexStore, clock: Clock, m: number): Promise<{ endangered: number; lost: number }> {
-  const count = { endangered: 0, lost: 0 };
+export interface DamagedBlobs {
+  readonly endangered: number;
+  /** The endangered blobs that lack more shards than their code has parity. */
+  readonly lost: number;
+  /** For each class with endangered blobs, how many more shards the worst of them can lose. */
+  readonly spare: ReadonlyMap<number, number>;
+}
+
+/** In a pool that has had storage classes, each blob is judged by its own code. */
+export async function countDamagedBlobs(store: MetadataStore, clock: Clock): Promise<DamagedBlobs> {
+  const { index, classes, features } = store;
+  const count = { endangered: 0, lost: 0, spare: new Map<number, number>() };
+  const standard = { storageClass: 0, m: classes.get().m };
+  const parityMin = Math.min(...classes.all().map(({ m }) => m));
+  const mostBad = { seen: 0 };
   for await (const rows of endangeredRows(index, clock)) {
     count.endangered += rows.length;
-    count.lost += rows.filter((row) => row !== undefined && row.bad.length > m).length;
+    for (const { blob, bad } of rows.filter((row) => row !== undefined)) {
+      const isMixed = features.has('classes');
+      if (isMixed && count.endangered > ENDANGERED_LOOKUPS_MAX && bad.length <= Math.min(mostBad.seen, parityMin)) continue;
+      mostBad.seen = Math.max(mostBad.seen, bad.length);
+      const value = isMixed ? await index.get(blobKey(blob)) : undefined;
+      const { storageClass, m } = (value && locationIn(value)) ?? standard;
+      const { number } = classes.get(storageClass);
+      if (bad.length > m) count.lost++;
+      count.spare.set(number, Math.min(m - bad.length, count.spare.get(number) ?? Infinity));
+    }
   }
   return count;
 }

@@ -46,8 +46,20 @@ export interface OpenPoolFacts {
   readonly auditFailure?: string | undefined;
 }
 
+export interface ClassFacts extends Partial<Pick<OpenPoolFacts, 'freeBytes' | 'writeRefusal'>> {
+  /** Names the class in a sentence. */
+  readonly title: string;
+  readonly code: Pick<Membership, 'k' | 'm'>;
+  /** Returns true if new blobs may use the disk. */
+  readonly uses: (disk: number) => boolean;
+  /** The parity, and the unavailable disks, of the blobs that have the least redundancy left. */
+  readonly weakest: { readonly m: number; readonly lost: number };
+}
+
 export interface HealthFacts {
   readonly code: Pick<Membership, 'k' | 'm'>;
+  /** In a pool with storage classes, these count instead of the code. They are unknown while the pool is closed. */
+  readonly classes?: readonly ClassFacts[] | 'unknown' | undefined;
   readonly disks: readonly DiskFacts[];
   readonly voters: readonly Pick<VoterReport, 'path' | 'state' | 'reason'>[];
   /** The number of voters that must store a change. */
@@ -68,6 +80,7 @@ const WORST_FIRST = ['failing', 'endangered', 'degraded'] as const;
 export function deriveHealth(facts: HealthFacts): { health: PoolHealth; problems: HealthProblem[] } {
   const found = [
     ...writeProblems(facts),
+    ...(facts.classes === undefined ? codeProblems(facts) : classProblems(facts, facts.classes)),
     ...diskProblems(facts),
     ...voterProblems(facts),
     ...spaceProblems(facts),
@@ -84,19 +97,41 @@ function problem(code: ProblemCode, health: HealthProblem['health'], message: st
 const named = ({ report }: DiskFacts): string => `${report.role === 'data' ? 'Disk' : 'Witness'} ${report.number} (${report.path})`;
 const isUnavailable = ({ report }: DiskFacts): boolean => report.state === 'offline' || report.state === 'failed';
 const holdsData = ({ report, emptied }: DiskFacts): boolean => report.role === 'data' && !emptied;
+/** Returns true for an unavailable disk that may hold shards. */
+export const isLost = (disk: DiskFacts): boolean => holdsData(disk) && isUnavailable(disk);
 const lacksInodes = (freeInodes: number | null): boolean => freeInodes !== null && freeInodes < FREE_INODES_MIN;
 
-function* writeProblems({ open, deadMount, destroyed }: HealthFacts): Generator<HealthProblem> {
+function* writeProblems({ open, deadMount, destroyed, classes }: HealthFacts): Generator<HealthProblem> {
   if (destroyed === true) yield problem('destroyed', 'failing', 'The pool is partly destroyed. Run "ostraka destroy" again to finish');
   if (deadMount !== undefined)
     yield problem('daemon-dead', 'failing', `The daemon died, and the mount at ${deadMount} does not work. Run "ostraka mount" again`);
   if (open?.readOnlyReason !== undefined) yield problem('read-only', 'failing', `The pool is read-only: ${open.readOnlyReason}`);
   if (open?.syncFailure !== undefined) yield problem('sync-failed', 'failing', `Changes cannot be made durable: ${open.syncFailure}`);
-  if (open?.writeRefusal !== undefined) yield problem('too-few-disks', 'failing', `The pool cannot store new data: ${open.writeRefusal}`);
+  if (classes === undefined && open?.writeRefusal !== undefined)
+    yield problem('too-few-disks', 'failing', `The pool cannot store new data: ${open.writeRefusal}`);
 }
 
-function* diskProblems({ disks, code: { k, m } }: HealthFacts): Generator<HealthProblem> {
-  const unavailable = disks.filter((disk) => holdsData(disk) && isUnavailable(disk));
+function* classProblems({ disks }: HealthFacts, classes: readonly ClassFacts[] | 'unknown'): Generator<HealthProblem> {
+  if (classes === 'unknown') {
+    const lost = disks.filter(isLost).length;
+    const tally = `${plural(lost, 'disk is', 'disks are')} unavailable`;
+    if (lost > 0) yield problem('disks-missing', 'degraded', `${tally}. "ostraka class list" shows what each storage class survives`);
+    return;
+  }
+  for (const { title, code, uses, weakest, writeRefusal } of classes) {
+    const { m, lost } = weakest;
+    const tally = `${plural(lost, 'disk')} of ${title} ${lost === 1 ? 'is' : 'are'} unavailable, and its data tolerates ${m}`;
+    if (lost > m) yield problem('disks-missing', 'failing', `${tally}. Some of its files cannot be read until disks return`);
+    else if (lost > 0) yield problem('disks-missing', 'degraded', tally);
+    if (writeRefusal !== undefined) yield problem('too-few-disks', 'failing', `New data cannot be stored under ${title}: ${writeRefusal}`);
+    const members = disks.filter(({ report }) => report.role === 'data' && uses(report.number)).length;
+    if (members < code.k + code.m)
+      yield problem('too-few-disks', 'degraded', `There are only ${plural(members, 'disk')} for ${title}. Run "ostraka disk add"`);
+  }
+}
+
+function* codeProblems({ disks, code: { k, m } }: HealthFacts): Generator<HealthProblem> {
+  const unavailable = disks.filter(isLost);
   const offline = unavailable.length;
   // Reconnecting does not bring back a disk that was taken offline or declared failed.
   const planned = unavailable.some(({ report }) => report.taken_offline === true || report.state === 'failed');
@@ -108,6 +143,9 @@ function* diskProblems({ disks, code: { k, m } }: HealthFacts): Generator<Health
   const members = disks.filter(({ report }) => report.role === 'data').length;
   if (members < k + m)
     yield problem('too-few-disks', 'degraded', `The code needs ${k + m} disks, and the pool has ${members}. Run "ostraka disk add"`);
+}
+
+function* diskProblems({ disks }: HealthFacts): Generator<HealthProblem> {
   for (const disk of disks) {
     const { state, reason } = disk.report;
     if (disk.emptied) continue;
@@ -143,7 +181,7 @@ function* voterProblems({ voters, votersNeeded, disks, open }: HealthFacts): Gen
     );
 }
 
-function* spaceProblems({ disks, code: { k, m }, open, stateFolder }: HealthFacts): Generator<HealthProblem> {
+function* spaceProblems({ disks, code, classes, open, stateFolder }: HealthFacts): Generator<HealthProblem> {
   const measured = disks.filter((disk) => !isUnavailable(disk) && disk.unanswered === undefined && !disk.readOnly && !disk.emptied);
   const exhausted = new Set<DiskFacts>();
   for (const disk of measured) {
@@ -154,15 +192,23 @@ function* spaceProblems({ disks, code: { k, m }, open, stateFolder }: HealthFact
     else continue;
     exhausted.add(disk);
   }
-  // A write skips a disk that is offline, but it fails if a disk that it needs is full.
-  const targets = measured.filter(({ report }) => report.role === 'data' && report.state !== 'draining');
-  const blocked = targets.filter((disk) => !exhausted.has(disk)).length < Math.min(k + m, targets.length);
   const held = open?.snapshotBytes ?? 0;
   const snapshots = held === 0 ? '' : `. Snapshots hold ${formatBytes(held)}: see "ostraka snapshot list"`;
-  if (blocked)
-    yield problem('pool-full', 'failing', `Writes fail with ENOSPC, because too few disks have free space and inodes${snapshots}`);
-  else if (open !== undefined && open.writeRefusal === undefined && open.freeBytes < POOL_FREE_BYTES_MIN)
-    yield problem('pool-full', 'failing', `The pool is full. Delete files, or run "ostraka disk add"${snapshots}`);
+  const whole = { title: undefined, code, uses: () => true, freeBytes: open?.freeBytes, writeRefusal: open?.writeRefusal };
+  for (const { title, code: needs, uses, freeBytes = Infinity, writeRefusal } of typeof classes === 'object' ? classes : [whole]) {
+    // A write skips a disk that is offline, but it fails if a disk that it needs is full.
+    const targets = measured.filter(({ report }) => report.role === 'data' && report.state !== 'draining' && uses(report.number));
+    const blocked = targets.filter((disk) => !exhausted.has(disk)).length < Math.min(needs.k + needs.m, targets.length);
+    const under = title === undefined ? '' : ` for ${title}`;
+    if (blocked)
+      yield problem(
+        'pool-full',
+        'failing',
+        `Writes fail with ENOSPC, because too few disks have free space and inodes${under}${snapshots}`,
+      );
+    else if (writeRefusal === undefined && freeBytes < POOL_FREE_BYTES_MIN)
+      yield problem('pool-full', 'failing', `The pool is full${under}. Delete files, or run "ostraka disk add"${snapshots}`);
+  }
   if (stateFolder === undefined) return;
   const { path, freeBytes, freeInodes, readOnly } = stateFolder;
   const fault = readOnly

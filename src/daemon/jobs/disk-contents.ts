@@ -6,11 +6,12 @@ import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError } from '../../base/errors.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Log } from '../../base/log.js';
-import { measureDisks, type BlobTotals, type DiskContent, type Disks } from '../../durability/survey/survey.js';
+import { measureDisks, type CodeContent, type BlobTotals, type DiskContent, type Disks } from '../../durability/survey/survey.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { DISK_CONTENTS_AGE_MS, DISK_CONTENTS_SHARE, DISK_CONTENTS_WAIT_MS } from '../limits.js';
 
 export interface CountedContents {
+  readonly codes: readonly CodeContent[];
   readonly disks: ReadonlyMap<DiskNumber, DiskContent>;
   readonly totals: BlobTotals;
   /** The number of rows that cannot be read. Their blobs may be on any disk. */
@@ -68,10 +69,10 @@ export class DiskContents {
     const beganAt = this.#clock.now().seconds;
     const offlineDisks = new Set(this.#disks.members().flatMap(({ member, disk }) => (disk === undefined ? [member.number] : [])));
     try {
-      const { contents, totals, damagedRows } = await measureDisks(this.#index, this.#clock, () => {
+      const { contents, codes, totals, damagedRows } = await measureDisks(this.#index, this.#clock, () => {
         if (this.#stopped) throw new Stopped();
       });
-      this.#known = { disks: contents, totals, damagedRows, offlineDisks, beganAt, countedAt: this.#clock.now().seconds };
+      this.#known = { disks: contents, codes, totals, damagedRows, offlineDisks, beganAt, countedAt: this.#clock.now().seconds };
     } catch (thrown) {
       if (thrown instanceof Stopped) return;
       const { code, message } = asOperatingError(thrown);

@@ -1,6 +1,6 @@
 /**
  * The background services of a writable pool. They search for stranded records after an unclean stop (I10), record the damage that readers
- * find, start heal and drain as jobs (jobs.ts) when needed, and run the collector and the compactor. They wake when a disk returns or
+ * find, start heal, drain and conversions as jobs (jobs.ts) when needed, and run the collector and the compactor. They wake when a disk returns or
  * damage is found, and poll for membership changes. They start when the pool is open, and stop before it closes.
  */
 import type { Cancel, Clock } from '../../base/async/clock.js';
@@ -16,6 +16,7 @@ import { Compactor } from '../../durability/space/compaction.js';
 import { Heal } from '../../durability/repair/heal.js';
 import { FullScrub } from '../../durability/metadata/full-scrub.js';
 import type { MetadataAudit } from '../../durability/metadata/metadata-audit.js';
+import { Convert } from '../../durability/repair/convert.js';
 import { freeStranded } from '../../durability/space/orphans.js';
 import { Rebalance } from '../../durability/repair/rebalance.js';
 import { Scrub } from '../../durability/scrub/scrub.js';
@@ -26,6 +27,7 @@ import type { ReadableReplica } from '../../index/kv/readable-replica.js';
 import type { PoolNamespace } from '../../namespace/pool-namespace.js';
 import type { DamageReport, Storage } from '../../storage/api/storage.js';
 import { pathsOfBlobs } from './blob-paths.js';
+import { ConversionStarter } from './conversion-starter.js';
 import type { JobRunner } from './jobs.js';
 
 /** The initial delay, which lets the mount and the first reads go first. */
@@ -74,6 +76,7 @@ export class Services {
   readonly #compactor: Compactor;
   readonly #heal: Heal;
   readonly #drain: Drain;
+  readonly #conversion: ConversionStarter;
   readonly #damaged = new Map<BlobId, Set<number>>();
   #membership: Membership;
   #strandedPossible: boolean;
@@ -119,6 +122,8 @@ export class Services {
     this.#drain = new Drain(movers);
     jobs.register(this.#drain);
     jobs.register(new Rebalance(movers));
+    jobs.register(new Convert(options));
+    this.#conversion = new ConversionStarter(namespace.classes, jobs, options.clock, () => this.#wake());
     jobs.register(new FullScrub(this.#newScrub(), options.metadata));
     diskSet.onChange((_, disk) => {
       // Records that were freed while a disk was offline are still on it.
@@ -130,6 +135,7 @@ export class Services {
       // A shard that was read just before its disk was known to be offline counts as bad until it is read again.
       this.#doubtsWanted = true;
       this.#drainWanted = true;
+      this.#conversion.disksChanged();
       this.#wantCount();
     });
   }
@@ -184,6 +190,13 @@ export class Services {
     this.#wantCount();
   }
 
+  /** Reports that disks have changed their groups, so that shards may find a place now. */
+  disksRegrouped(): void {
+    this.#drainWanted = true;
+    this.#wantHeal();
+    this.#wake();
+  }
+
   /** Stops after the steps in progress. The next daemon resumes the jobs. */
   async stop(): Promise<void> {
     this.#stopped = true;
@@ -225,6 +238,7 @@ export class Services {
       await this.#checkEndangered();
       await this.#attempt('starting heal', () => this.#startHeal());
       await this.#attempt('starting drain', () => this.#startDrain());
+      await this.#attempt('starting a conversion', () => this.#conversion.round());
       if (this.#damaged.size === 0) await this.#pause(POLL_MS);
       // Reports and disks come in bursts.
       await this.#pause(GATHER_MS);
@@ -293,6 +307,7 @@ export class Services {
     );
     this.#wantHeal();
     this.#drainWanted = true;
+    this.#conversion.disksChanged();
     this.#membership = membership;
   }
 

@@ -18,12 +18,13 @@ import { newUuid, type DiskNumber } from '../../base/data/ids.js';
 import { POOL_DISKS_MAX } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
-import { formatCode } from '../../base/values/code.js';
 import { takesWrites, type DiskSet, type SetMember } from '../../disk/disk-set.js';
 import type { Member, Membership, MemberState } from '../../disk/identity/membership.js';
+import type { PoolClasses } from '../../namespace/classes/pool-classes.js';
 import { changeMembers } from '../../quorum/change-membership.js';
 import type { QuorumLog } from '../../quorum/api/quorum-log.js';
 import { MEMBERS_RETRY_MS } from '../limits.js';
+import { disksOfClass, refuseShortage, usesDisk } from './class-disks.js';
 import { nextVoterStep } from './voter-placement.js';
 
 export interface MembershipChangerOptions {
@@ -32,6 +33,7 @@ export interface MembershipChangerOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
+  readonly classes: Pick<PoolClasses, 'defined' | 'setGroup'>;
   /** Returns whether any blob has a shard on this disk. */
   readonly namesDisk: (disk: DiskNumber) => Promise<boolean>;
   /** Returns the number of blobs that could not be read without this disk. */
@@ -48,6 +50,8 @@ export interface NewDisk {
   /** An absolute path. */
   readonly directory: string;
   readonly zone: string | undefined;
+  /** By default it has no group, or that of the disk that it replaces. */
+  readonly group?: string | undefined;
 }
 
 export class MembershipChanger {
@@ -87,6 +91,8 @@ export class MembershipChanger {
   add(disk: NewDisk): Promise<Member> {
     return this.exclusively(async () => {
       const member = this.#newMember(disk);
+      // The group comes first, so that a crash cannot leave the disk without it.
+      await this.#options.classes.setGroup([member.number], disk.group ?? '');
       await this.#change([...this.membership.members, member]);
       await this.#settle();
       return this.member(member.number);
@@ -121,10 +127,33 @@ export class MembershipChanger {
       const next: MemberState = state === 'active' ? (this.#canBeRead(old) ? 'draining' : 'failed') : state;
       if (next === 'failed' && !force) await this.#refuseLoss(old);
       const member = this.#newMember({ ...disk, zone: disk.zone ?? zone });
-      await this.#change([...members.map((each) => (each.number === old ? { ...each, state: next } : each)), member]);
+      const after = [...members.map((each) => (each.number === old ? { ...each, state: next } : each)), member];
+      const { classes } = this.#options;
+      const { group = classes.defined.groupOf(old) } = disk;
+      refuseShortage(classes.defined, members, { members: after, groupOf: this.#groupsWith([member.number], group) });
+      await classes.setGroup([member.number], group);
+      await this.#change(after);
       await this.#settle();
       return this.member(member.number);
     });
+  }
+
+  /**
+   * Puts disks into a group, or with an empty name into none.
+   * @throws OperatingError EINVAL if a class would be left with too few disks
+   */
+  regroup(disks: readonly DiskNumber[], group: string): Promise<void> {
+    return this.exclusively(async () => {
+      const { classes } = this.#options;
+      const witness = disks.find((number) => this.member(number).role === 'witness');
+      if (witness !== undefined) throw new OperatingError('EINVAL', `disk ${witness} is a witness, and only data disks can be in a group`);
+      refuseShortage(classes.defined, this.membership.members, { groupOf: this.#groupsWith(disks, group) });
+      await classes.setGroup(disks, group);
+    });
+  }
+
+  #groupsWith(disks: readonly DiskNumber[], group: string): (disk: DiskNumber) => string {
+    return (disk) => (disks.includes(disk) ? group : this.#options.classes.defined.groupOf(disk));
   }
 
   /**
@@ -200,29 +229,25 @@ export class MembershipChanger {
 
   /** A blob must find a place for each of its shards without this disk. */
   #refuseTooFew(number: DiskNumber): void {
-    const { k, m, members } = this.membership;
-    const left = members.filter((member) => member.role === 'data' && member.state === 'active' && member.number !== number).length;
-    if (left >= k + m) return;
-    throw new OperatingError('EINVAL', `code ${formatCode({ k, m })} needs ${plural(k + m, 'disk')}, and ${left} would be left`, {
-      hint: 'Add a disk first, or replace this one: ostraka disk replace NAME OLD NEWDIR.',
-    });
+    const { members } = this.membership;
+    refuseShortage(this.#options.classes.defined, members, { members: members.filter((each) => each.number !== number) }, number);
   }
 
   /** A draining disk still receives new data if too few other disks are online, and cannot be removed then. */
   #refuseNeeded(number: DiskNumber): void {
     const { diskSet } = this.#options;
-    const { k, members } = this.membership;
-    const others = members.filter(
-      (member) => member.role === 'data' && member.state === 'active' && diskSet.disk(member.number) !== undefined,
-    );
-    if (others.length >= k || diskSet.disk(number) === undefined) return;
-    throw new OperatingError(
-      'EBUSY',
-      `disk ${number} is needed: new data requires ${plural(k, 'disk')}, and only ${plural(others.length, 'other is', 'others are')} online`,
-      {
-        hint: 'Bring back the offline disks first. "ostraka disk list" shows them.',
-      },
-    );
+    const { defined } = this.#options.classes;
+    if (diskSet.disk(number) === undefined) return;
+    for (const need of defined.all().filter((each) => usesDisk(defined, each, number))) {
+      const others = disksOfClass(defined, need, this.membership.members).filter((member) => diskSet.disk(member.number) !== undefined);
+      if (others.length >= need.k) continue;
+      const data = defined.areUsed ? `new data of the class ${need.name}` : 'new data';
+      throw new OperatingError(
+        'EBUSY',
+        `disk ${number} is needed: ${data} requires ${plural(need.k, 'disk')}, and only ${plural(others.length, 'other is', 'others are')} online`,
+        { hint: 'Bring back the offline disks first. "ostraka disk list" shows them.' },
+      );
+    }
   }
 
   async #refuseLoss(number: DiskNumber): Promise<void> {

@@ -228,6 +228,7 @@ class PoolOpener {
       random,
       log,
       makeWitness,
+      classes: namespace.classes,
       // Sync first, so that the index lists every shard that the disk received before it stopped taking new ones.
       namesDisk: async (disk) => {
         await namespace.syncAll();

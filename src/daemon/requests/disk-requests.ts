@@ -6,6 +6,7 @@ import { checkCandidate, checkZone, fileSystemWarnings } from '../members/candid
 import type { ControlRequest } from '../control/control-protocol.js';
 import { sharedDeviceWarnings, type PlacedDisk } from '../health/devices.js';
 import { probeDisk } from '../health/probe.js';
+import { parseGroup } from '../members/class-disks.js';
 import { findMember, type MembershipChanger } from '../members/membership-changer.js';
 import type { Pool } from '../pool/pool.js';
 
@@ -59,9 +60,10 @@ export async function handleDiskRequest(pool: Pool, request: DiskRequest, enviro
       return answer(pool, member);
     }
     case 'disk-replace': {
+      const group = request.group === undefined ? undefined : parseGroup(request.group);
       const warnings = await environment.checkNew(pool, request.directory, { zone: found.zone, replaces: found.number });
       const member = await joinAt(pool, request.directory, () =>
-        members.replace(found.number, { directory: request.directory, zone: undefined }, request.force),
+        members.replace(found.number, { directory: request.directory, zone: undefined, group }, request.force),
       );
       await startJob(pool, 'heal');
       if (diskSet.membership.members.some(({ state }) => state === 'draining')) await startDrain(pool, environment);
@@ -79,12 +81,13 @@ export async function handleDiskRequest(pool: Pool, request: DiskRequest, enviro
 async function add(
   pool: Pool,
   members: MembershipChanger,
-  { directory, zone }: Extract<DiskRequest, { verb: 'disk-add' }>,
+  { directory, zone, group: given = '' }: Extract<DiskRequest, { verb: 'disk-add' }>,
   environment: DiskRequestEnvironment,
 ): Promise<DiskAnswer> {
   if (zone !== null) checkZone(zone);
+  const group = parseGroup(given);
   const warnings = await environment.checkNew(pool, directory, { zone: zone ?? undefined });
-  const member = await joinAt(pool, directory, () => members.add({ directory, zone: zone ?? undefined }));
+  const member = await joinAt(pool, directory, () => members.add({ directory, zone: zone ?? undefined, group }));
   // Shards that had no disk to go to can now be rebuilt.
   await startJob(pool, 'heal');
   return answer(pool, member, warnings);

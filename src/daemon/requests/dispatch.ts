@@ -7,6 +7,7 @@ import type { S3Report } from '../control/s3-report.js';
 import { handleDiskRequest, probeDisksNow } from './disk-requests.js';
 import type { Pool } from '../pool/pool.js';
 import { accessContext, handleAccessRequest } from './access-requests.js';
+import { handleClassRequest } from './class-requests.js';
 import { handleEncryptionRequest } from './encryption-requests.js';
 import { handleLockRequest } from './lock-requests.js';
 import { handleOutageRequest } from './outage-requests.js';
@@ -52,6 +53,13 @@ export async function handlePoolRequest(
     case 'encryption-slots':
     case 'encryption-change':
       return handleEncryptionRequest(pool, request);
+    case 'class-define':
+    case 'class-remove':
+    case 'class-set':
+    case 'class-show':
+    case 'class-search':
+    case 'class-group':
+      return handleClassRequest(pool, request);
     case 'quota-set':
     case 'quota-clear':
     case 'quota-show':

@@ -9,6 +9,7 @@ import type { Member } from '../../disk/identity/membership.js';
 import { blobsThatNeed } from '../../durability/survey/disk-use.js';
 import { votersOf } from '../../quorum/change-membership.js';
 import type { ControlRequest } from '../control/control-protocol.js';
+import { usesDisk } from '../members/class-disks.js';
 import { findMember } from '../members/membership-changer.js';
 import { takenOffline, type PlannedOutages } from '../members/planned-outages.js';
 import type { Pool } from '../pool/pool.js';
@@ -83,11 +84,10 @@ async function takeOffline(pool: Pool, outages: PlannedOutages, number: number):
   // This ends an attempt to open the disk that was already running.
   await probeDisksNow(pool);
   const closed = realPath === undefined || (await becomesUnused(realPath));
-  const { k } = diskSet.membership;
-  const left = otherDisks(pool, number).length;
+  const exposed = classesOn(pool, number).filter(({ k, left }) => left <= k);
   return [
     ...(closed ? [] : [`disk ${number} does not answer, so some of its files are still open. Its file system may be busy until it does.`]),
-    ...(left > k || setMember(pool, number).member.role !== 'data' ? [] : ['no redundancy is left until a disk is back online.']),
+    ...exposed.map(({ title }) => `no redundancy is left${title === undefined ? '' : ` in ${title}`} until a disk is back online.`),
   ];
 }
 
@@ -98,6 +98,17 @@ function otherDisks({ diskSet }: Pool, number: number): SetMember[] {
     .filter((each) => each.member.number !== number && each.member.role === 'data' && each.member.state !== 'failed' && takesWrites(each));
 }
 
+/** Returns the classes that use a disk, each with the number of its other writable disks. The only class of a pool has no title. */
+function classesOn(pool: Pool, number: number): { title: string | undefined; k: number; left: number }[] {
+  const { defined } = pool.namespace.classes;
+  const using = setMember(pool, number).member.role === 'data' ? defined.all().filter((need) => usesDisk(defined, need, number)) : [];
+  return using.map((need) => ({
+    title: defined.areUsed ? `the class ${need.name}` : undefined,
+    k: need.k,
+    left: otherDisks(pool, number).filter(({ member }) => usesDisk(defined, need, member.number)).length,
+  }));
+}
+
 function needed(number: number, why: string): OperatingError {
   return new OperatingError('EBUSY', `disk ${number} cannot be taken offline: ${why}`, {
     hint: 'Bring back the other disks and let heal finish ("ostraka status" shows both), or unmount the pool for the work.',
@@ -106,16 +117,15 @@ function needed(number: number, why: string): OperatingError {
 
 function refuseNeededForWrites(pool: Pool, number: number): void {
   const { membership } = pool.diskSet;
-  const { state, role, voter } = setMember(pool, number).member;
+  const { state, voter } = setMember(pool, number).member;
   if (state === 'failed') throw new OperatingError('EINVAL', `disk ${number} was declared failed, and is not in use`);
   // The drain would continue by rebuilding the disk's shards from the others.
   if (state === 'draining')
     throw new OperatingError('EBUSY', `disk ${number} cannot be taken offline: it is being drained`, {
       hint: 'Remove it once it is empty, or stop the drain with "ostraka disk drain --cancel".',
     });
-  const disks = otherDisks(pool, number).length;
-  if (role === 'data' && disks < membership.k)
-    throw needed(number, `the pool needs ${plural(membership.k, 'disk')} to read and write, and ${disks} would be left`);
+  for (const { title = 'the pool', k, left } of classesOn(pool, number))
+    if (left < k) throw needed(number, `${title} needs ${plural(k, 'disk')} to read and write, and ${left} would be left`);
   const { acknowledgements } = votersOf(membership);
   const voters = pool.log.voters().filter((each) => each.number !== number && (each.state === 'online' || each.state === 'damaged')).length;
   if (voter && voters < acknowledgements)

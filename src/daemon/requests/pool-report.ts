@@ -28,6 +28,7 @@ import type { SnapshotsStatus } from '../control/snapshot-report.js';
 import type { Pool } from '../pool/pool.js';
 import { jobReport, shownState, type CountReport, type DiskReport, type StatusReport, type VoterReport } from '../control/status-report.js';
 import { withOutage } from '../members/planned-outages.js';
+import { reportClasses } from './class-report.js';
 
 export interface ReportOptions {
   readonly pool: Pool;
@@ -66,12 +67,14 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
   ]);
   const { log, jobs } = pool;
   const { membership } = pool.diskSet;
-  const { endangered, lost } = await countDamagedBlobs(pool.index, systemClock, membership.m);
+  const damaged = await countDamagedBlobs(pool.namespace.metadataStore, systemClock);
+  const { endangered, lost } = damaged;
   const status = pool.namespace.status();
   const emptied = emptiedDisks(pool, counted);
   const examined = probed.map((each) => examine(each, endangered > 0, counted, emptied)).map((each) => withOutage(each, pool.outages));
-  const disks = examined.map(({ report }) => report);
+  const disks = examined.map(({ report }) => ({ ...report, group: pool.namespace.classes.defined.groupOf(report.number) || null }));
   const voters = voterReports(pool);
+  const classes = await reportClasses(pool, { disks: examined, voters, counted, damaged });
   const schedule = options.scheduleFailure === undefined ? [] : [{ service: 'the snapshot schedule', error: options.scheduleFailure }];
   const troubles = [...(pool.services?.troubles() ?? []), ...schedule].map(({ service, error }) => ({
     service,
@@ -82,6 +85,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
   const lastHeal = endangered > 0 && disks.some(({ present }) => !present) ? jobs.lastResult('heal') : undefined;
   const { health, problems } = deriveHealth({
     code: membership,
+    classes: classes.facts,
     disks: examined,
     voters,
     votersNeeded: votersOf(membership).acknowledgements,
@@ -112,7 +116,8 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     problems,
     warnings: await sharedDeviceWarnings(examined.filter(({ report }) => report.role === 'data')),
     messages: [...problems.map(({ message }) => message), ...notes(options, emptied, keptUnknown)],
-    code: formatCode(membership),
+    code: formatCode(pool.namespace.classes.defined.get()),
+    ...classes.status,
     mountpoint: mountpoint ?? null,
     work: work ?? null,
     disks,

@@ -2,6 +2,7 @@
 import { systemClock } from '../../base/async/clock.js';
 import { XATTR_VALUE_BYTES_MAX } from '../../base/limits.js';
 import { type Location, contentBytesOf } from '../../base/data/location.js';
+import { classOf } from '../../index/schema/class-rows.js';
 import { isRegular } from '../../namespace/api/modes.js';
 import { isCompressed } from '../../storage/codec/layout.js';
 import type { Pool } from '../pool/pool.js';
@@ -11,6 +12,8 @@ export interface BlobPlace {
   readonly blob: number;
   /** K+M */
   readonly code: string;
+  /** The storage class under which it was stored. Older daemons omit this. */
+  readonly class?: string;
   /** The number of the file's bytes in this blob. */
   readonly file_bytes: number;
   /** This field and the next two describe the entire blob, which may hold other files too. Older daemons omit them. */
@@ -23,6 +26,8 @@ export interface BlobPlace {
 }
 
 export interface WhereAnswer {
+  /** The file's storage class. Older daemons omit this. */
+  readonly class?: string | undefined;
   readonly size: number;
   readonly pending_bytes: number;
   readonly extents: number;
@@ -44,9 +49,12 @@ function diskPaths(pool: Pool): Map<number, string> {
 /** @throws OperatingError ESTALE */
 export async function whereIs(pool: Pool, ino: number, from: number): Promise<WhereAnswer> {
   const page = await pool.namespace.placement(ino, from);
+  const { metadataStore } = pool.namespace;
+  const { classes } = metadataStore;
   const blobs = page.blobs.map(({ location, bytes }) => ({
     blob: location.blob,
     code: codeOf(location),
+    class: classes.nameOf(location.storageClass),
     file_bytes: bytes,
     compressed: isCompressed(location),
     content_bytes: contentBytesOf(location),
@@ -55,6 +63,7 @@ export async function whereIs(pool: Pool, ino: number, from: number): Promise<Wh
   }));
   const named = new Set(blobs.flatMap(({ shards }) => shards));
   return {
+    class: classes.nameOf(classOf((await metadataStore.inode(ino)) ?? { flags: 0 })),
     size: page.size,
     pending_bytes: page.pendingBytes,
     extents: page.extents,

@@ -24,6 +24,7 @@ import { checkQuotas } from './quotas.js';
 import { checkRecords, type RecordDepth, type RecordsReport, type RecordsOptions } from './records.js';
 import type { Reading } from '../survey/rows.js';
 import { checkAccounts } from './accounts.js';
+import { checkClasses } from './classes.js';
 import { checkLocks } from './locks.js';
 import { checkVersions } from './versions.js';
 import { checkSnapshots } from './snapshots.js';
@@ -92,6 +93,7 @@ async function checkOnce(options: CheckOptions): Promise<Checked> {
     await checkAccounts(reading, findings);
     await checkVersions(reading, findings, census);
     await checkLocks(reading, findings, census);
+    await checkClasses(reading, findings);
     begin('contents', census.rows);
     await checkContents(reading, findings);
     await checkSnapshots(reading, findings, census);

@@ -60,6 +60,7 @@ export const RULES = {
   'quota-mark': rule('warning', 2),
   'quota-parent': rule('warning', 2),
   'quota-count': rule('warning', 3),
+  'class-missing': rule('warning', 2),
   'lock-missing': rule('error', 2),
   'lock-stray': rule('warning', 2),
   'bucket-stray': rule('error', 1),

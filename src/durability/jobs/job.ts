@@ -67,4 +67,4 @@ export interface JobKind {
 }
 
 /** The priorities of the jobs that move data: repair first, then what the operator is waiting for, then the search for damage. */
-export const JOB_PRIORITIES = { heal: 4, drain: 3, rebalance: 2, scrub: 1 } as const;
+export const JOB_PRIORITIES = { heal: 4, drain: 3, rebalance: 2, convert: 2, scrub: 1 } as const;

@@ -11,6 +11,7 @@
  */
 import { asOperatingError } from '../../base/errors.js';
 import type { Location } from '../../base/data/location.js';
+import { BLOB_SHARDS_MAX } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
 import { recordBytesOf } from '../../storage/format/record.js';
@@ -188,8 +189,7 @@ export class Heal implements JobKind {
 
   async #workload(checkpoint: () => Promise<void>): Promise<Workload> {
     const workload: Workload = { blobs: [], bytes: 0 };
-    const { m } = this.#options.storage;
-    for (let spare = 0; spare <= m; spare++) workload.blobs[spare] = 0;
+    for (let spare = 0; spare < BLOB_SHARDS_MAX; spare++) workload.blobs[spare] = 0;
     for await (const { location, shards, spare } of this.#tasks(undefined, checkpoint)) {
       workload.blobs[spare] = (workload.blobs[spare] ?? 0) + 1;
       workload.bytes += shards.length * recordBytesOf(location.bytes, location.k);
@@ -218,7 +218,7 @@ export class Heal implements JobKind {
     if (location === undefined || location.inconsistent) return undefined;
     const view = new DiskView(this.#options.disks);
     const shards = [...new Set([...bad, ...view.missing(location)])].sort((a, b) => a - b);
-    if (shards.length === 0 || !view.placeable(location, shards)) return undefined;
+    if (shards.length === 0 || !view.placeable(location, shards, this.#options.storage.disksFor(location))) return undefined;
     const spare = view.good(location, shards) - location.k;
     // A shard may have been recorded as bad after a transient read error, so the rebuild is still worth a try.
     const doubtful = spare < 0;
@@ -237,7 +237,9 @@ export class Heal implements JobKind {
         `${blobsHave(endangeredBlobs)} missing shards that cannot be rebuilt now${failure === undefined ? '' : ` (${failure})`}`,
       );
     if (outBlobs > 0) reasons.push(`${blobsHave(outBlobs)} shards on offline disks`);
-    const lacking = reasons.length === 0 ? [] : [`${reasons.join('; ')}: reconnect or replace the missing disks, or add a disk`];
+    const hasGroups = this.#options.namespace.metadataStore.classes.all().some(({ group }) => group !== '');
+    const remedy = `reconnect or replace the missing disks, or add a disk${hasGroups ? ' to their group' : ''}`;
+    const lacking = reasons.length === 0 ? [] : [`${reasons.join('; ')}: ${remedy}`];
     if (inconsistent > 0) lacking.unshift(inconsistentText(inconsistent));
     return [...(damagedRows > 0 ? [damagedRowsText(damagedRows)] : []), ...lacking].join('; ');
   }

@@ -45,13 +45,18 @@ interface Task {
 /** The levels of the participating disks, updated as shards move. */
 class Levels {
   readonly #disks = new Map<DiskNumber, { used: number; readonly room: number }>();
+  readonly #parts = new WeakMap<ReadonlySet<DiskNumber>, Levels>();
 
   add(disk: DiskNumber, used: number, room: number): void {
     this.#disks.set(disk, { used, room: Math.max(1, room) });
   }
 
-  has(disk: DiskNumber): boolean {
-    return this.#disks.has(disk);
+  /** Returns the levels of a group of disks. They change together with these. */
+  within(group: ReadonlySet<DiskNumber>): Levels {
+    const part = this.#parts.get(group) ?? new Levels();
+    if (!this.#parts.has(group)) for (const [disk, level] of this.#disks) if (group.has(disk)) part.#disks.set(disk, level);
+    this.#parts.set(group, part);
+    return part;
   }
 
   numbers(): DiskNumber[] {
@@ -202,7 +207,12 @@ export class Rebalance implements JobKind {
     }
   }
 
-  #choose(location: Location, levels: Levels, mean: number): Task | undefined {
+  /** The blob of a class with a group of disks is balanced within that group. */
+  #choose(location: Location, all: Levels, overallMean: number): Task | undefined {
+    const group = this.#options.storage.disksFor(location);
+    const levels = group === undefined ? all : all.within(group);
+    if (group !== undefined && levels.spread <= REBALANCE_TOLERANCE / 2) return undefined;
+    const mean = group === undefined ? overallMean : levels.mean;
     let shard = -1;
     let fullest = mean;
     for (const [number, { disk }] of location.shards.entries()) {

@@ -58,10 +58,10 @@ export class DiskView {
     return shards.filter(({ disk }, shard) => this.#online.has(disk) && !bad.includes(shard)).length;
   }
 
-  /** Whether any disk could take one of the `wanted` shards, ignoring free space and zones. */
-  placeable({ shards }: Location, wanted: readonly number[]): boolean {
+  /** Whether any disk could take one of the `wanted` shards, or any of those in `group`, ignoring free space and zones. */
+  placeable({ shards }: Location, wanted: readonly number[], group?: ReadonlySet<DiskNumber>): boolean {
     const used = new Set(shards.flatMap(({ disk }, shard) => (wanted.includes(shard) ? [] : [disk])));
-    for (const disk of this.#writable) if (!used.has(disk)) return true;
+    for (const disk of this.#writable) if (!used.has(disk) && group?.has(disk) !== false) return true;
     return false;
   }
 }
@@ -235,7 +235,18 @@ export interface BlobTotals {
   compressedBlobs: number;
 }
 
+/** The blobs of one class that have the same code. */
+export interface CodeContent {
+  readonly storageClass: number;
+  readonly m: number;
+  /** Their size before redundancy. */
+  bytes: number;
+  /** The disks that hold their shards. */
+  readonly disks: Set<DiskNumber>;
+}
+
 export interface Measured {
+  readonly codes: readonly CodeContent[];
   readonly totals: BlobTotals;
   readonly contents: ReadonlyMap<DiskNumber, DiskContent>;
   /** Blob rows that cannot be decoded. Their shards may be on any disk. */
@@ -249,6 +260,7 @@ export interface Measured {
 export async function measureDisks(index: IndexStore, clock: Yielding, step: () => Promise<void> | void): Promise<Measured> {
   const contents = new Map<DiskNumber, DiskContent>();
   const totals: BlobTotals = { contentBytes: 0, storedBytes: 0, compressedBlobs: 0 };
+  const codes = new Map<string, CodeContent>();
   let damagedRows = 0;
   for await (const { blobs, damagedRows: damaged } of surveyBlobs(index, clock)) {
     damagedRows += damaged;
@@ -257,8 +269,14 @@ export async function measureDisks(index: IndexStore, clock: Yielding, step: () 
       totals.storedBytes += location.bytes;
       if (isCompressed(location)) totals.compressedBlobs++;
       const bytes = recordBytesOf(location.bytes, location.k);
+      const { storageClass = 0, k, m } = location;
+      const name = `${storageClass}:${k}+${m}`;
+      const code = codes.get(name) ?? { storageClass, m, bytes: 0, disks: new Set() };
+      codes.set(name, code);
+      code.bytes += location.bytes;
       for (const { disk } of location.shards) {
         if (disk === 0) continue;
+        code.disks.add(disk);
         const content = contents.get(disk) ?? { shards: 0, bytes: 0 };
         content.shards++;
         content.bytes += bytes;
@@ -267,5 +285,5 @@ export async function measureDisks(index: IndexStore, clock: Yielding, step: () 
     }
     await step();
   }
-  return { contents, totals, damagedRows };
+  return { contents, totals, codes: [...codes.values()], damagedRows };
 }

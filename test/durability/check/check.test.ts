@@ -25,6 +25,7 @@ import { parityCases } from './check-parity-cases.js';
 import { quotaCases } from './check-quota-cases.js';
 import { versionCases } from './check-version-cases.js';
 import { contentOf, indexAfter, openPool, root, ROOT } from '../../namespace/fixture.js';
+import { classCases } from './check-class-cases.js';
 import { lockCases } from './check-lock-cases.js';
 
 const cases: readonly Case[] = [
@@ -408,6 +409,7 @@ const cases: readonly Case[] = [
   ...parityCases,
   ...quotaCases,
   ...lockCases,
+  ...classCases,
   ...objectCases,
   ...accountCases,
   ...versionCases,

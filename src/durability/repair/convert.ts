@@ -1,0 +1,108 @@
+/**
+ * The convert job rewrites data that does not match its storage class. The namespace queues that data and converts it
+ * (src/namespace/classes/); this file paces the work, reports its progress and decides when it has ended.
+ *
+ *   wait until all changes of class are applied ─▶ pass over the queue ──queue is empty──▶ done
+ *                        ▲                                ├──no progress──▶ unfinished, with the reason
+ *                        └────────────progress────────────┘
+ *
+ * The job needs no cursor, because the queue is in the index. The daemon's job runner runs it.
+ */
+import type { Clock } from '../../base/async/clock.js';
+import { ignoreFailure } from '../../base/errors.js';
+import { plural } from '../../base/plural.js';
+import type { PoolNamespace } from '../../namespace/pool-namespace.js';
+import { JOB_PRIORITIES, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';
+import { checkRate, Pace, rateOf } from '../jobs/pace.js';
+import { CONVERT_IDLE_PASSES_MAX, CONVERT_SHARE, PACE_SLEEP_MS } from '../limits.js';
+
+export interface ConvertOptions {
+  readonly namespace: Pick<PoolNamespace, 'classes' | 'activity' | 'metadataStore'>;
+  readonly clock: Clock;
+}
+
+/** The result of a conversion. The field names appear in `--json`. */
+export interface ConvertResult {
+  readonly files: number;
+  /** The content of the new blobs. Shared data counts once. */
+  readonly bytes: number;
+  /** The files that still await conversion. */
+  readonly left: number;
+}
+
+export class Convert implements JobKind {
+  readonly kind = 'convert';
+  readonly priority = JOB_PRIORITIES.convert;
+  readonly #options: ConvertOptions;
+  readonly #pace: Pace;
+
+  constructor(options: ConvertOptions) {
+    this.#options = options;
+    this.#pace = new Pace({ clock: options.clock, usage: options.namespace.activity, share: CONVERT_SHARE });
+  }
+
+  check(options: JobOptions): void {
+    checkRate(options);
+  }
+
+  /**
+   * See `JobKind.run`.
+   * @throws JobUnfinished with its ConvertResult if some data cannot be converted now
+   */
+  async run(context: JobContext): Promise<ConvertResult> {
+    const { clock, namespace } = this.#options;
+    const { classes, metadataStore } = namespace;
+    const { progress } = context;
+    const result = { files: 0, bytes: 0, left: 0 };
+    let sinceMs = 0;
+    const pause = async (bytes = 0): Promise<void> => {
+      await this.#pace.after(
+        clock.monotonicMs() - sinceMs,
+        bytes,
+        () => context.wanted(),
+        () => rateOf(context.options),
+      );
+      await clock.yield();
+      await context.checkpoint();
+      // Two files that share a blob may be about to get the same class.
+      if (classes.isWalking) await this.#awaitWalks(context);
+      sinceMs = clock.monotonicMs();
+    };
+    const stored = async (extentBytes: number, blobBytes: number): Promise<void> => {
+      result.bytes += blobBytes;
+      progress.advance(extentBytes);
+      progress.totalBytes = Math.max(progress.totalBytes, progress.doneBytes);
+      await context.save(undefined);
+      await pause(blobBytes);
+    };
+    for (let idle = 0, obstacles: string[] = []; ;) {
+      await this.#awaitWalks(context);
+      await metadataStore.index.durable();
+      const { files, bytes } = await classes.awaiting();
+      result.left = files;
+      if (files === 0 && !classes.isWalking) return result;
+      const why = obstacles.join('; ') || 'the data keeps changing';
+      if (idle >= CONVERT_IDLE_PASSES_MAX) throw new JobUnfinished(`${plural(files, 'file')} cannot be converted now: ${why}`, result);
+      progress.totalBytes = progress.doneBytes + bytes;
+      sinceMs = clock.monotonicMs();
+      const pass = await classes.converter.pass({ pause, stored });
+      result.files += pass.files;
+      obstacles = [...pass.obstacles];
+      idle = pass.blobs + pass.files > 0 ? 0 : idle + 1;
+    }
+  }
+
+  /** @throws OperatingError if a change of class cannot be applied */
+  async #awaitWalks(context: JobContext): Promise<void> {
+    const { clock, namespace } = this.#options;
+    const walked = namespace.classes.walk();
+    const ended = walked.then(() => true).catch(ignoreFailure);
+    while (namespace.classes.isWalking) {
+      context.progress.message = 'finding the data to convert';
+      await context.checkpoint();
+      if ((await Promise.race([ended, clock.sleep(PACE_SLEEP_MS)])) === true) break;
+    }
+    context.progress.message = null;
+    await walked;
+  }
+}
