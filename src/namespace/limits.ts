@@ -51,7 +51,7 @@ export const READ_SEQUENTIAL_SLACK_BYTES = 2 * MiB;
 export const EXTENT_CACHE_BYTES_MAX = 4 * MiB;
 /** The extents fetched at once for a reader. In a file of full blobs they cover 512 MiB. */
 export const EXTENT_RANGE_ROWS = 64;
-/** The locations that are cached in decoded form, at about 500 bytes each. */
+/** The locations that are cached in decoded form, at about 500 bytes each, or twice as much with a chunk table. */
 export const LOCATION_CACHE_MAX = 4096;
 /** Inline extents up to this size are never packed, because the row that points into a pack would cost as much. */
 export const PACK_EXTENT_BYTES_MIN = 512;

@@ -74,7 +74,10 @@ export const ENCRYPTED_CHUNK_BYTES = 8 * KiB;
 export const COMPRESS_SLICE_BYTES = 1 * MiB;
 /** Up to this much is encrypted or decoded on the event loop, which takes less time than handing it to a thread and back. */
 export const CODEC_INLINE_BYTES_MAX = 64 * KiB;
-/** The stored bytes that large reads of encoded blobs hold in memory: four full blobs, so that some are read while others are decoded. */
+/**
+ * The stored bytes that large reads of encoded blobs hold in memory: four full blobs, so that some are read while others are
+ * decoded. Heal and check together may hold as much again.
+ */
 export const DECODING_BYTES_MAX = 34 * MiB;
 /** The blobs whose key and chunk offsets are cached, at 1 to 3 KiB each. A miss costs about a tenth of a small read. */
 export const DECODED_BLOBS_MAX = 2048;

@@ -6,7 +6,7 @@
 import { constants } from 'node:os';
 import { assert, must } from '../../base/assert.js';
 import { OperatingError } from '../../base/errors.js';
-import { BLOB_SHARDS_MAX, FUSE_IO_BYTES_MAX, RECORD_PREFIX_BYTES } from '../../base/limits.js';
+import { BLOB_SHARDS_MAX, FRAME_BYTES, FUSE_IO_BYTES_MAX, RECORD_PREFIX_BYTES } from '../../base/limits.js';
 import { nativeIo, RECORD_COLUMNS, type NativeIo } from '../../base/native/native-io.js';
 import { plural } from '../../base/plural.js';
 import { NativeFile } from './native-disk.js';
@@ -25,13 +25,16 @@ import type {
   StripeIo,
 } from './stripe.js';
 
+/** In an encrypted blob, a full-size kernel request also reads its tags and the rest of the chunks at its ends. */
+const REQUEST_STORED_BYTES_MAX = FUSE_IO_BYTES_MAX + 2 * FRAME_BYTES;
+
 /**
  * Whether a read bypasses the page cache. Read-ahead does, and is recognised by being larger than a kernel request. So does a full-size
  * request, which comes from a sequential reader that got no read-ahead buffer. The exception is a missing data shard, because the next
  * requests need the same source shards to reconstruct it.
  */
 function readsDirectly({ k }: StripeGeometry, records: readonly ShardRecord[], bytes: number): boolean {
-  return bytes > FUSE_IO_BYTES_MAX || (bytes === FUSE_IO_BYTES_MAX && records.filter(({ shard }) => shard < k).length === k);
+  return bytes > REQUEST_STORED_BYTES_MAX || (bytes >= FUSE_IO_BYTES_MAX && records.filter(({ shard }) => shard < k).length === k);
 }
 
 /** The records of a native call in packed form, and the failures of those that could not be submitted. */

@@ -46,9 +46,12 @@ import { QuotaChange, type Quotas } from './quotas.js';
 import { mayShow, RowSaver } from './row-saver.js';
 import type { SnapshotSet } from './snapshot-set.js';
 
-/** Upper estimates of the bytes that one collected inode and one collected blob add to the log entry. */
+/**
+ * Estimates of the bytes that one collected inode and one collected blob add to the log entry. The row of a full compressed blob with the
+ * widest code takes almost three times its estimate, for which the margin between CHANGE_STEP_BYTES and LOG_ENTRY_BYTES_MAX has room.
+ */
 const INODE_ENTRY_BYTES = 96;
-const BLOB_ENTRY_BYTES = 256;
+const BLOB_ENTRY_BYTES = 320;
 /** The size of a typical small file. Cutting this much from an extent counts as one reference dropped from a pack. */
 const CUT_BYTES = 64 * KiB;
 

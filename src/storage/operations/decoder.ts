@@ -51,6 +51,8 @@ export class Decoder {
   readonly #codec: ChunkCodec;
   readonly #buffers: StoredBuffers;
   readonly #memory = new Semaphore(DECODING_BYTES_MAX);
+  /** Heal holds its buffer while it waits for a slow disk, so it must not use up the memory of reads. */
+  readonly #backgroundMemory = new Semaphore(DECODING_BYTES_MAX);
   /** Made when it is first needed, which is never in a pool without encoded blobs. */
   #opened: LRUCache<BlobId, Opened> | undefined;
 
@@ -76,11 +78,27 @@ export class Decoder {
     const end = Math.ceil((offset + out.length) / layout.chunkBytes);
     const from = layout.offsetOf(first);
     const bytes = layout.offsetOf(end) - from;
-    await this.#withBuffer(location, bytes, async (buffer) => {
-      const stored = buffer.subarray(0, bytes);
-      await this.#reader.read(location, from, stored);
-      await this.#decode(location, opened, { first, end, stored }, { offset, out }, this.#reporter(location));
-    });
+    const buffers = this.#buffers.poolFor(bytes);
+    // Each promise and closure shows in the rate of small reads, so this does without `#withBuffer`.
+    const read = async (): Promise<void> => {
+      const buffer = buffers.take();
+      try {
+        const stored = buffer.subarray(0, bytes);
+        await this.#reader.read(location, from, stored);
+        const good = this.#codec.decode(layout.chunks(first, end), opened.key, stored, offset - first * layout.chunkBytes, out);
+        if ((typeof good === 'number' ? good : await good) < end - first)
+          await this.#decode(location, opened, { first, end, stored }, { offset, out }, this.#reporter(location));
+      } finally {
+        buffers.give(buffer);
+      }
+    };
+    this.#pool.pins.pin(location.blob);
+    try {
+      // A small read must not wait for read-ahead. The requests in flight bound the small ones.
+      await (buffers.bytes < FUSE_IO_BYTES_MAX ? read() : this.#memory.run(read, buffers.bytes));
+    } finally {
+      this.#pool.pins.unpin(location.blob);
+    }
   }
 
   /**
@@ -153,9 +171,7 @@ export class Decoder {
 
   #withBuffer<T>({ blob }: Location, bytes: number, work: (buffer: Buffer) => Promise<T>): Promise<T> {
     const weight = this.#buffers.poolFor(bytes).bytes;
-    const run = (): Promise<T> => this.#buffers.with(bytes, work);
-    // A small read must not wait for read-ahead. The requests in flight bound the small ones.
-    return this.#pool.pins.with(blob, weight < FUSE_IO_BYTES_MAX ? run : () => this.#memory.run(run, weight));
+    return this.#pool.pins.with(blob, () => this.#backgroundMemory.run(() => this.#buffers.with(bytes, work), weight));
   }
 
   async #withStored<T>(location: Location, blame: Blame, work: (stored: Uint8Array) => Promise<T>): Promise<T> {

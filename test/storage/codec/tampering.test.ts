@@ -7,6 +7,7 @@ import { Layout } from '../../../src/storage/codec/layout.js';
 import { geometryOf, shardRecord } from '../../../src/storage/format/record.js';
 import { segmentPath } from '../../../src/storage/format/segment-format.js';
 import { RECORD_HEADER_BYTES } from '../../../src/storage/limits.js';
+import { byTier } from '../../support/tier.js';
 import { codeOf, simulatedRig, type PoolShape, type Rig } from '../rig.js';
 import { keys, mixed, text } from './contents.js';
 import { forge } from './forgery.js';
@@ -63,9 +64,9 @@ void t.test('the forgery passes all checksums, so an unencrypted pool returns wr
 });
 
 void t.test('any one or two altered shards are bypassed, identified and replaced', async (t) => {
-  const singles = [0, 1, 2, 3, 4, 5].map((shard) => [shard]);
+  const all = [0, 1, 2, 3, 4, 5].flatMap((one, _, shards) => [[one], ...shards.slice(one + 1).map((other) => [one, other])]);
   for (const options of [{ keys }, { keys, ...level }])
-    for (const shards of [...singles, [0, 1], [1, 4], [2, 5], [4, 5]]) {
+    for (const shards of byTier([[3], [0, 1], [1, 4]], all)) {
       const { rig, data, location, alter, reported } = await stored(options);
       for (const shard of shards) alter(shard);
       t.ok((await rig.get(location)).equals(data), `shards ${shards.join()}`);
