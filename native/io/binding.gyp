@@ -26,7 +26,8 @@
       "target_name": "ostraka_chunks",
       "type": "static_library",
       "sources": [
-        "content/chunks.cc"
+        "content/chunks.cc",
+        "content/messages.cc"
       ],
       "include_dirs/": [
         ["exclude", "(include/node|/src|/deps/.*)$"]

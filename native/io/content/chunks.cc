@@ -2,7 +2,6 @@
 // keeps Node's headers away from this file.
 #include "content/chunks.h"
 
-#include <openssl/crypto.h>
 #include <openssl/evp.h>
 #include <zstd.h>
 
@@ -11,6 +10,8 @@
 #include <cstring>
 #include <memory>
 #include <new>
+
+#include "content/gcm.h"
 
 namespace ostraka {
 
@@ -21,15 +22,6 @@ constexpr size_t kSavingDivisor = 16;
 // The byte statistics of a chunk come from this many evenly spaced runs.
 constexpr size_t kSampleRuns = 32;
 constexpr size_t kSampleRunBytes = 16;
-
-const EVP_CIPHER* gcm() {
-  static const EVP_CIPHER* const cipher = [] {
-    // By default libcrypto frees its state at exit, when a thread may still use it.
-    OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr);
-    return EVP_CIPHER_fetch(nullptr, "AES-256-GCM", nullptr);
-  }();
-  return cipher;
-}
 
 // One thread's contexts. Each is made when it is first needed, and the getters return null if that fails.
 class Contexts {

@@ -333,6 +333,8 @@ void define(napi_env env, napi_value exports) {
       method<compressChunksOf>("compressChunks"),
       method<packChunksOf>("packChunks"),
       method<decodeChunksOf>("decodeChunks"),
+      method<sealMessageOf>("sealMessage"),
+      method<unsealMessageOf>("unsealMessage"),
       method<createDisk>("createDisk"),
       method<openDirectory>("openDirectory"),
       method<identityStillAt>("identityStillAt"),

@@ -1,10 +1,12 @@
 // See content-exports.h. src/base/native/native-chunks.ts documents each function.
 #include "exports/content-exports.h"
 
+#include <cerrno>
 #include <cstring>
 
 #include "content/chunks.h"
 #include "content/lent-call.h"
+#include "content/messages.h"
 
 namespace ostraka {
 
@@ -61,7 +63,36 @@ napi_value run(const Arguments& args, Environment& environment, Queue& queue, Co
   return environment.submit(call, {args.value(2), args.value(4), args.value(5)}, [&] { call->start(queue, std::move(compute)); });
 }
 
+struct MessageArguments {
+  Message message;
+  uint8_t* plaintext;
+  uint8_t* sealed;
+};
+
+// The ciphertext and the tag are the end of the last argument.
+MessageArguments messageAt(const Arguments& args) {
+  const Bytes key = args.bytes(0);
+  const auto counter = static_cast<uint32_t>(args.integer(1, 0, UINT32_MAX));
+  const Bytes context = args.bytes(2);
+  const Bytes plaintext = args.bytes(3);
+  const Bytes sealed = bytesAt(args, 4, plaintext.count + kMessageTagBytes);
+  if (key.count != kMessageKeyBytes) throwType(args.env, "a key has 32 bytes");
+  if (context.count > INT32_MAX || plaintext.count > INT32_MAX) throwType(args.env, "the message is too long");
+  const Message message{key.data, counter, context.data, context.count, plaintext.count};
+  return {message, plaintext.data, sealed.data + sealed.count - kMessageTagBytes - plaintext.count};
+}
+
 }  // namespace
+
+napi_value sealMessageOf(const Arguments& args, Environment&) {
+  const auto [message, plaintext, sealed] = messageAt(args);
+  return number(args.env, sealMessage(message, plaintext, sealed) ? 0 : -ENOMEM);
+}
+
+napi_value unsealMessageOf(const Arguments& args, Environment&) {
+  const auto [message, plaintext, sealed] = messageAt(args);
+  return number(args.env, unsealMessage(message, sealed, plaintext));
+}
 
 napi_value compressChunksOf(const Arguments& args, Environment& environment) {
   const Chunks chunks = shapeAt(args);

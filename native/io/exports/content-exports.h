@@ -10,6 +10,8 @@ namespace ostraka {
 napi_value compressChunksOf(const Arguments& args, Environment& environment);
 napi_value packChunksOf(const Arguments& args, Environment& environment);
 napi_value decodeChunksOf(const Arguments& args, Environment& environment);
+napi_value sealMessageOf(const Arguments& args, Environment& environment);
+napi_value unsealMessageOf(const Arguments& args, Environment& environment);
 
 }  // namespace ostraka
 

@@ -6,18 +6,20 @@
  * nonce under one key.
  */
 import { Buffer } from 'node:buffer';
-import { createCipheriv, createDecipheriv } from 'node:crypto';
+import { assert } from '../assert.js';
 import type { Random } from '../async/clock.js';
-import { crashOnBug } from '../errors.js';
+import { getU32, put, putU32 } from '../data/bytes.js';
+import { errnoNumber } from '../errors.js';
+import { nativeIo } from '../native/native-io.js';
 import type { KeyPurpose, PoolKeys } from './pool-keys.js';
 
-const CIPHER = 'aes-256-gcm';
 const SALT_BYTES = 16;
 const PREFIX_BYTES = SALT_BYTES + 4;
 const TAG_BYTES = 16;
 /** A sealed message is longer than its plaintext by this much. */
 export const MESSAGE_OVERHEAD_BYTES = PREFIX_BYTES + TAG_BYTES;
 const KEY_MESSAGES_MAX = 2 ** 32;
+const NOT_AUTHENTIC = -errnoNumber('EBADMSG');
 
 interface SaltedKey {
   readonly salt: Buffer;
@@ -29,7 +31,6 @@ export class MessageCipher {
   readonly #purpose: KeyPurpose;
   readonly #random: Random;
   readonly #messagesMax: number;
-  readonly #nonce = Buffer.alloc(12);
   #sealing: SaltedKey | undefined;
   #counter = 0;
   /** The key of the message that was read last. Consecutive messages nearly always share it. */
@@ -58,13 +59,11 @@ export class MessageCipher {
     }
     const { salt, key } = this.#sealing;
     const counter = this.#counter++;
-    into.set(salt);
-    into.writeUInt32LE(counter, SALT_BYTES);
-    this.#nonce.writeUInt32LE(counter);
-    const cipher = createCipheriv(CIPHER, key, this.#nonce).setAAD(context);
-    into.set(cipher.update(plaintext), PREFIX_BYTES);
-    cipher.final();
-    into.set(cipher.getAuthTag(), PREFIX_BYTES + plaintext.length);
+    assert(into.length === plaintext.length + MESSAGE_OVERHEAD_BYTES, 'a sealed message has its size');
+    put(salt, into, 0);
+    putU32(into, SALT_BYTES, counter);
+    const status = nativeIo().sealMessage(key, counter, context, plaintext, into);
+    assert(status === 0, 'libcrypto can encrypt');
     return into;
   }
 
@@ -72,17 +71,11 @@ export class MessageCipher {
   unseal(sealed: Buffer, context: Uint8Array): Buffer | undefined {
     if (sealed.length < MESSAGE_OVERHEAD_BYTES) return undefined;
     if (this.#reading?.salt.compare(sealed, 0, SALT_BYTES) !== 0) this.#reading = this.#derive(sealed.subarray(0, SALT_BYTES));
-    this.#nonce.writeUInt32LE(sealed.readUInt32LE(SALT_BYTES));
-    const decipher = createDecipheriv(CIPHER, this.#reading.key, this.#nonce, { authTagLength: TAG_BYTES });
-    decipher.setAAD(context).setAuthTag(sealed.subarray(-TAG_BYTES));
-    const plaintext = decipher.update(sealed.subarray(PREFIX_BYTES, -TAG_BYTES));
-    try {
-      decipher.final();
-    } catch (error) {
-      crashOnBug(error);
-      return undefined;
-    }
-    return plaintext;
+    const plaintext = Buffer.allocUnsafe(sealed.length - MESSAGE_OVERHEAD_BYTES);
+    const status = nativeIo().unsealMessage(this.#reading.key, getU32(sealed, SALT_BYTES), context, plaintext, sealed);
+    // A failure of the library must not be taken for damage.
+    assert(status === 0 || status === NOT_AUTHENTIC, 'libcrypto can decrypt');
+    return status === 0 ? plaintext : undefined;
   }
 }
 

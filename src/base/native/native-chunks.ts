@@ -42,3 +42,10 @@ export interface NativeChunks {
     skip: number,
   ): number | Promise<number>;
 }
+
+/** AES-256-GCM for crypto/message-cipher.ts. The ciphertext and the tag are the last bytes of `sealed`. Both return 0 or a negative errno. */
+export interface NativeMessages {
+  sealMessage(key: Uint8Array, counter: number, context: Uint8Array, plaintext: Uint8Array, sealed: Uint8Array): number;
+  /** Fills `plaintext`, which must not be used after a failure. -EBADMSG means that the message is not authentic. */
+  unsealMessage(key: Uint8Array, counter: number, context: Uint8Array, plaintext: Uint8Array, sealed: Uint8Array): number;
+}

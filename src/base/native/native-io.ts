@@ -6,7 +6,7 @@
  * passes, such as bad handles or ranges and paths with `..`, throw a TypeError or RangeError synchronously.
  */
 import { builtPath, loadNative } from './load-native.js';
-import type { NativeChunks } from './native-chunks.js';
+import type { NativeChunks, NativeMessages } from './native-chunks.js';
 
 /** Identifies a disk's queues and threads. A handle is never reused. */
 export type DiskHandle = number & { readonly brand: 'disk handle' };
@@ -18,7 +18,7 @@ export type Status = number;
 /** A record table has one row of this many numbers for each shard record. */
 export const RECORD_COLUMNS = 5;
 
-export interface NativeIo extends NativeChunks {
+export interface NativeIo extends NativeChunks, NativeMessages {
   // ── Erasure code and checksums: synchronous, pure ──────────────────────────────────────────────────────────────────────────────
 
   /**
