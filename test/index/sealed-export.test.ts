@@ -11,7 +11,7 @@ import type { Range, Row } from '../../src/index/api/index-store.js';
 import { chain } from '../../src/index/export-format.js';
 import { exportRows, ExportReader } from '../../src/index/export.js';
 import { compareKeys, keyOf } from '../../src/index/kv/keys.js';
-import { otherKeys, testCipher, testKeys } from '../support/ciphers.js';
+import { otherKeys, testCipher, testKeys } from '../base/crypto/ciphers.js';
 
 const about = { poolId: '0011', poolName: 'photos', code: '4+2', position: 1234, epoch: 7, created: '2026-01-02T03:04:05.000Z' };
 /** Each of them fills a chunk. */

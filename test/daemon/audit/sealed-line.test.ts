@@ -6,7 +6,7 @@ import type { MessageCipher } from '../../../src/base/crypto/message-cipher.js';
 import { AdminLog } from '../../../src/daemon/audit/admin-log.js';
 import { filePath, lineText } from '../../../src/daemon/audit/line.js';
 import { AuditSearch } from '../../../src/daemon/audit/search.js';
-import { otherKeys, testCipher } from '../../support/ciphers.js';
+import { otherKeys, testCipher } from '../../base/crypto/ciphers.js';
 
 t.test('sealed, unsealed, moved and altered lines', async (t) => {
   const folder = t.testdir();

@@ -9,7 +9,7 @@ import type { JobOptions } from '../../../src/durability/jobs/job.js';
 import { Recovery, type RecoverySource } from '../../../src/daemon/offline/recover-pool.js';
 import { exportRows } from '../../../src/index/export.js';
 import { flipBit } from '../../index/rot.js';
-import { otherKeys } from '../../support/ciphers.js';
+import { otherKeys } from '../../base/crypto/ciphers.js';
 import { until } from '../../support/pool.js';
 import { longOnly } from '../../support/tier.js';
 import { PoolRig, readFile, writeFile } from '../pool-rig.js';

@@ -3,7 +3,7 @@ import t from 'tap';
 import { OperatingError } from '../../../src/base/errors.js';
 import { conceal, concealedLog } from '../../../src/daemon/process/concealed-log.js';
 import { OUTDATED_BYTES, OutdatedRecords } from '../../../src/frontend/fuse/session/outdated-records.js';
-import { testCipher } from '../../support/ciphers.js';
+import { testCipher } from '../../base/crypto/ciphers.js';
 
 t.test('quoted text is removed from a message', async (t) => {
   const cases = {

@@ -11,7 +11,7 @@ import { MOUNT_STATE_BYTES, MOUNT_STATE_BYTES_MIN, MountState, WRITTEN_BYTES } f
 import { OUTDATED_BYTES } from '../../../src/frontend/fuse/session/outdated-records.js';
 import { decodeInode } from '../../../src/index/schema/inode-row.js';
 import { inodeKey } from '../../../src/index/schema/tables.js';
-import { otherKeys, testKeys } from '../../support/ciphers.js';
+import { otherKeys, testKeys } from '../../base/crypto/ciphers.js';
 import { run } from '../../support/run.js';
 import { PoolRig } from '../pool-rig.js';
 

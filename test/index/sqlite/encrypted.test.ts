@@ -16,7 +16,7 @@ import { SqliteFile, stageRows } from '../../../src/index/sqlite/sqlite-file.js'
 import { openWorkingReplica } from '../../../src/index/sqlite/sqlite-working.js';
 import { ENTRY_HEADER_BYTES, putEntry } from '../../../src/index/sqlite/worker-jobs.js';
 import type { DurableReplica } from '../../../src/quorum/api/state-machine.js';
-import { otherKeys, testCipher, testKeys } from '../../support/ciphers.js';
+import { otherKeys, testCipher, testKeys } from '../../base/crypto/ciphers.js';
 import { run } from '../../support/run.js';
 import { silent, temporaryFolder } from '../engines.js';
 import { FolderDisk } from '../folder-disk.js';

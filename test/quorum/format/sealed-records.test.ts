@@ -12,7 +12,7 @@ import type { OpenedLog, QuorumOptions } from '../../../src/quorum/api/quorum-lo
 import { readVoter } from '../../../src/quorum/files/voter-reader.js';
 import { CHAIN_AT, decodeRecord, encodeRecord, RECORD_HEADER_BYTES } from '../../../src/quorum/format/record.js';
 import { logName, voterPath } from '../../../src/quorum/format/voter-format.js';
-import { otherKeys, testCipher, testKeys } from '../../support/ciphers.js';
+import { otherKeys, testCipher, testKeys } from '../../base/crypto/ciphers.js';
 import { poolId, put, quiet, World } from '../world.js';
 
 const SECRET = Buffer.from('a secret name');
@@ -111,6 +111,9 @@ t.test("a voter's forged entry is replaced from the other voters", async (t) => 
       .write(offset, record.bytes);
     [point, offset] = [record.point, offset + record.bytes.length];
   }
+  const lastWith = async (cipher?: MessageCipher): Promise<number> =>
+    (await readVoter(world.openDisk(1), { poolId, voter: 1, cipher })).table.lastPosition;
+  t.same([await lastWith(), await lastWith(testCipher('log'))], [position + 4, position - 1], 'only authentication finds the forgery');
   world.crash(false);
   const again = (await open(world)).log;
   await quiet();

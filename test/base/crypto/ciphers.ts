@@ -1,7 +1,7 @@
 /** Provides fixed keys for tests of encrypted pools. */
-import { seededRandom } from '../../src/base/async/clock.js';
-import { MessageCipher } from '../../src/base/crypto/message-cipher.js';
-import { PoolKeys, type KeyPurpose } from '../../src/base/crypto/pool-keys.js';
+import { seededRandom } from '../../../src/base/async/clock.js';
+import { MessageCipher } from '../../../src/base/crypto/message-cipher.js';
+import { PoolKeys, type KeyPurpose } from '../../../src/base/crypto/pool-keys.js';
 
 export const testKeys = new PoolKeys(Buffer.alloc(32, 1));
 export const otherKeys = new PoolKeys(Buffer.alloc(32, 2));
