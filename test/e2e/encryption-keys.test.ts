@@ -157,6 +157,15 @@ t.test('passphrases and the recovery key', { skip: longOnly }, async (t) => {
   await pool.unmount();
   t.match(await piping(pool, 'caf\u00e9 au lait, hot', 'check', name, '--key-file', '-'), { code: DENIED });
 
+  const passphrase = await keyFile(pool, 'passphrase', 'the second passphrase\n');
+  const replace = [process.execPath, mainProgram, 'encryption', name, 'replace-recovery-key', '--key-file', passphrase];
+  for (const script of ['"$@" | true', '"$@" >/dev/full'])
+    await run('sh', ['-c', script, 'sh', ...replace], { env: pool.env, mayFail: true });
+  t.equal(
+    (await piping(pool, recoveryKey, 'check', name, '--key-file', '-')).code,
+    0,
+    'a recovery key stays until its successor is printed',
+  );
   const replaced = await piping(pool, 'the second passphrase', 'encryption', name, 'replace-recovery-key', '--key-file', '-', '--json');
   const { recovery_key: next } = JSON.parse(replaced.stdout) as { recovery_key: string };
   for (const folder of ['config', 'state']) await rm(join(pool.root, folder), { recursive: true });
@@ -164,7 +173,7 @@ t.test('passphrases and the recovery key', { skip: longOnly }, async (t) => {
   t.match(await importing(recoveryKey), { code: DENIED, stderr: /has been replaced/ });
   t.match(await importing(`${next.startsWith('A') ? 'B' : 'A'}${next.slice(1)}`), { code: DENIED, stderr: /typing error/ });
   t.equal((await importing(next.replaceAll('-', ' '))).code, 0);
-  await pool.mount('--key-file', await keyFile(pool, 'passphrase', 'the second passphrase\n'));
+  await pool.mount('--key-file', passphrase);
   t.equal(await readFile(pool.at('file'), 'utf8'), 'content');
 });
 

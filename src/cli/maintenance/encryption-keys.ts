@@ -194,8 +194,8 @@ export async function replaceRecoveryKey(context: Context, name: string): Promis
     output.line(`The new recovery key of pool "${name}" is in slot ${slot.number}.`);
     printRecoveryKey(output, recoveryKey);
     output.result({ pool: name, ...added, removed_slots: old.map(({ number }) => number), recovery_key: recoveryKey });
-    await new Promise<void>((resolve) => process.stdout.write('', () => resolve()));
     if (output.readerGone) throw new OperatingError('EPIPE', 'the new recovery key could not be printed, so the old one is kept');
+    await output.drained();
     const kept = both.filter((each) => !old.includes(each));
     warnOfOutdated(context, old.length === 0 ? added : await send(session, client, action, both, kept));
     if (old.length > 0) output.line('The old recovery key is removed.');
