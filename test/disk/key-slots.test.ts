@@ -20,7 +20,6 @@ import { decodeSlot, encodeSlot } from '../../src/disk/identity/superblock.js';
 import { PoolKeySlots } from '../../src/disk/pool-key-slots.js';
 import { SimulatedMachine } from '../support/simulated/machine.js';
 import { simulatedOpener } from '../support/simulated/opener.js';
-import { byTier } from '../support/tier.js';
 import { failure } from './failure.js';
 import { newMembership, openOn } from './simulated-pool.js';
 
@@ -147,7 +146,7 @@ void t.test('a change needs the master key, the current list, a remaining slot a
 
 void t.test('after a power cut at any point exactly one key works, and an absent disk does not change that later', async (t) => {
   const outcomes = new Set<string>();
-  for (let seed = 0; seed < 60; seed += byTier(4, 1)) {
+  for (let seed = 0; seed < 60; seed++) {
     const disks = await Disks.create(seed);
     const { machine } = disks;
     const first = await disks.open(t);

@@ -11,7 +11,7 @@ const HELP = `
 The pool's name may also come before the command. A change needs a valid key,
 works whether or not the pool is mounted, and rewrites no data.
 
-Examples:
+Example:
   ostraka encryption status photos
   ostraka encryption change-passphrase photos
 `;

@@ -29,7 +29,7 @@ const HELP = `
 With --encrypt, the command asks for a passphrase unless --key-file is given,
 and prints a recovery key once. A pool cannot be encrypted later.
 
-Examples:
+Example:
   ostraka init photos --code 4+2 --disk /mnt/{a,b,c,d,e,f}
   ostraka init private --encrypt --disk /mnt/{a,b,c,d,e,f}
 `;
