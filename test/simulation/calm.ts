@@ -14,10 +14,11 @@ import type { Pool } from '../../src/daemon/pool/pool.js';
 import { nextVoterStep } from '../../src/daemon/members/voter-placement.js';
 import type { JobOptions } from '../../src/durability/jobs/job.js';
 import type { Job } from '../../src/durability/jobs/progress.js';
+import { unconvertedExtent } from './clients/class-requests.js';
 import type { Faults } from './world/faults.js';
 import type { Operator } from './operator.js';
 import { badShards, heldAtRest, leftSegments, recordsOn, strandedRecords } from './oracle.js';
-import { has } from './world/replicas.js';
+import { has, type Rows } from './world/replicas.js';
 import { expect, type Rule } from './violation.js';
 import type { World } from './world/world.js';
 
@@ -54,6 +55,7 @@ export class Calm {
     if (silent || strandedPossible) await this.#restart();
     await this.#giveUpDead();
     if (silent) await this.#job('scrub', this.#pool.diskSet.membership.members.length);
+    await this.#convert();
     await this.#until('heal', () => this.#lacking() ?? this.#underWay());
     await this.#removeDrained();
     await this.#until('heal', () => this.#lacking() ?? this.#underWay());
@@ -192,6 +194,18 @@ export class Calm {
     const stranded = strandedRecords(world, rows);
     if (stranded.length > 0) return `${stranded.length} records are stranded, such as ${stranded[0] ?? ''}`;
     return undefined;
+  }
+
+  /** Everything that does not match its class must already be queued. A blob with an old code may need this before it can be healed. */
+  async #convert(): Promise<void> {
+    if (!this.#pool.namespace.metadataStore.features.has('classes')) return;
+    const rows = (): Rows => must(this.#world.process?.working, 'an open pool').rows();
+    await this.#job('convert', TRIES_MAX);
+    await this.#until('jobs', () => unconvertedExtent(this.#pool, rows(), false));
+    // A shard that moves while its disk changes groups, or after a failed sync, is found only by a search.
+    await this.#world.within(this.#pool.namespace.classes.search(), CALM_MS, 'starting a search');
+    await this.#job('convert', TRIES_MAX);
+    await this.#until('jobs', () => unconvertedExtent(this.#pool, rows(), true));
   }
 
   /** What was drained is empty, and may go. */

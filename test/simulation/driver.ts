@@ -183,6 +183,9 @@ class Driver {
         this.#say(`${asked}, then ${step.afterMs} ms`);
         return world.time.pass(step.afterMs);
       }
+      case 'classes':
+        this.#say(`${operator.askClasses(step.seed) ?? 'no class request'}, then ${step.afterMs} ms`);
+        return world.time.pass(step.afterMs);
       case 'repack':
         this.#say(describeStep(step));
         this.#repack();

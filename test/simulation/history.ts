@@ -19,6 +19,8 @@ export type Step =
   | { readonly kind: 'objects'; readonly seed: number; readonly afterMs: number }
   /** One change of the users, groups, roles, policies and keys. */
   | { readonly kind: 'accounts'; readonly seed: number; readonly afterMs: number }
+  /** The operator defines, removes or sets a storage class, or groups disks. */
+  | { readonly kind: 'classes'; readonly seed: number; readonly afterMs: number }
   | { readonly kind: 'snapshots'; readonly operation: SnapshotOperation; readonly seed: number; readonly afterMs: number }
   | { readonly kind: 'versions'; readonly operation: VersionOperation; readonly seed: number; readonly afterMs: number }
   | { readonly kind: 'fault'; readonly fault: Fault; readonly seed: number }
@@ -162,7 +164,20 @@ export function historyOf(seed: number, steps = isLong(seed) ? LONG_STEPS : STEP
     made.push(next);
   }
   const mixed = withSnapshots(seed, withObjects(seed, withPieces(seed, withQuotas(seed, made))));
-  return withAccounts(withVersions({ seed, shape, clients, steps: mixed }));
+  return withClasses(withAccounts(withVersions({ seed, shape, clients, steps: mixed })));
+}
+
+/** In every third history, adds requests about storage classes and their conversion. One comes just before each crash. */
+function withClasses(history: History): History {
+  const random = seededRandom(Math.imul(history.seed, 0x2545f491) ^ 0x510e527f);
+  if (random.below(3) !== 0) return history;
+  const steps = history.steps.flatMap((each): readonly Step[] => {
+    if (each.kind !== 'crash' && random.below(isLong(history.seed) ? 40 : 8) !== 0) return [each];
+    const afterMs = random.below(random.below(2) === 0 ? 30 : 300);
+    if (random.below(8) === 0) return [{ kind: 'job', job: 'convert', action: weighted(random, actionWeights), afterMs }, each];
+    return [{ kind: 'classes', seed: random.below(2 ** 31), afterMs }, each];
+  });
+  return { ...history, steps };
 }
 
 /** In every fourth history, adds changes of accounts. One comes just before each crash. */
@@ -263,6 +278,7 @@ function step(random: Random, kind: Step['kind'], clients: number): Step {
       return { kind, client, operation: weighted(random, operationWeights), seed, afterMs };
     }
     case 'accounts':
+    case 'classes':
     case 'objects':
       return { kind, seed, afterMs: pause(random) };
     case 'snapshots':
@@ -330,7 +346,8 @@ export function describeStep(step: Step): string {
     case 'operation':
       return `client ${step.client}: ${step.operation} (${step.seed}), then ${step.afterMs} ms`;
     case 'accounts':
-      return `accounts (${step.seed}), then ${step.afterMs} ms`;
+    case 'classes':
+      return `${step.kind} (${step.seed}), then ${step.afterMs} ms`;
     case 'objects':
       return `S3 client (${step.seed}), then ${step.afterMs} ms`;
     case 'snapshots':

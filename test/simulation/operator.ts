@@ -8,14 +8,16 @@ import type { DiskNumber } from '../../src/base/data/ids.js';
 import { handleDiskRequest, type DiskAnswer, type DiskRequest } from '../../src/daemon/requests/disk-requests.js';
 import type { JobAction } from '../../src/daemon/jobs/jobs.js';
 import type { Pool } from '../../src/daemon/pool/pool.js';
+import { handleClassRequest } from '../../src/daemon/requests/class-requests.js';
 import type { Member } from '../../src/disk/identity/membership.js';
 import type { Job } from '../../src/durability/jobs/progress.js';
 import type { JobOptions } from '../../src/durability/jobs/job.js';
+import { chooseClassRequest } from './clients/class-requests.js';
 import type { Faults } from './world/faults.js';
 import { expect } from './violation.js';
 import type { World } from './world/world.js';
 
-export type JobName = 'scrub' | 'heal' | 'rebalance' | 'check' | 'snapshot' | 'drain';
+export type JobName = 'scrub' | 'heal' | 'rebalance' | 'check' | 'snapshot' | 'drain' | 'convert';
 export type DiskChangeName = 'add' | 'drain' | 'cancelDrain' | 'replace' | 'remove';
 
 /** A pool of more disks is not made larger. */
@@ -79,6 +81,17 @@ export class Operator {
     this.#ask(`${name} ${action}`, async () => {
       await pool.jobs.request(name, action, options);
     });
+  }
+
+  /** Makes a request about storage classes, and returns its description. */
+  askClasses(seed: number): string | undefined {
+    const { pool, working } = this.#world.process ?? {};
+    if (pool === undefined || working === undefined) return undefined;
+    const request = chooseClassRequest(pool, working.rows(), seededRandom(seed));
+    this.#ask(`class ${request.verb}`, async () => {
+      await handleClassRequest(pool, request);
+    });
+    return JSON.stringify(request);
   }
 
   /** Asks for a change of the disks; one at a time. @returns what was asked, undefined: nothing */
@@ -213,8 +226,9 @@ export class Operator {
     for (const { kind } of jobs?.all() ?? [])
       for (const { outcome, result } of jobs?.history(kind) ?? []) {
         this.#world.count(`runs: ${kind} ${outcome}`);
-        const { movedShards = 0, repairedRecords = 0, healedBlobs = 0 } = (result ?? {}) as Readonly<Record<string, number>>;
-        if (movedShards + repairedRecords + healedBlobs > 0) this.#world.count(`runs with something to do: ${kind}`);
+        const { movedShards = 0, repairedRecords = 0, healedBlobs = 0, bytes = 0 } = (result ?? {}) as Readonly<Record<string, number>>;
+        if (movedShards + repairedRecords + healedBlobs + (kind === 'convert' ? bytes : 0) > 0)
+          this.#world.count(`runs with something to do: ${kind}`);
       }
   }
 

@@ -80,7 +80,8 @@ export class Convert implements JobKind {
       await metadataStore.index.durable();
       const { files, bytes } = await classes.awaiting();
       result.left = files;
-      if (files === 0 && !classes.isWalking) return result;
+      if (classes.isWalking) continue;
+      if (files === 0) return result;
       const why = obstacles.join('; ') || 'the data keeps changing';
       if (idle >= CONVERT_IDLE_PASSES_MAX) throw new JobUnfinished(`${plural(files, 'file')} cannot be converted now: ${why}`, result);
       progress.totalBytes = progress.doneBytes + bytes;

@@ -184,7 +184,9 @@ export class Pool {
       const shards = others.filter(
         ({ member }) => member.role === 'data' && member.state === 'active' && disks?.has(member.number) !== false,
       );
-      if (m === 0 || shards.length <= k) return Infinity;
+      // A class with less parity than the pool may have none left to lose.
+      const offline = this.space.dataMembers(disks).filter(({ disk }) => disk === undefined).length;
+      if (shards.length <= k || (m < this.options.m && offline >= m)) return Infinity;
       return shards.length >= k + m ? LATE_SPARE_BUDGET_MS : LATE_BUDGET_MS;
     });
     return Math.max(...budgets);
