@@ -5,6 +5,7 @@
  * The new blob is staged first. Bounded steps then replace each extent whose row has not changed, so a concurrent write wins. An old blob
  * is freed like any other, after the loss of its last reference is durable (I5). A crash at any point loses and strands nothing (I10).
  */
+import { Buffer } from 'node:buffer';
 import { must } from '../../base/assert.js';
 import type { Clock } from '../../base/async/clock.js';
 import type { BlobId } from '../../base/data/ids.js';

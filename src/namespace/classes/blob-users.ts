@@ -2,6 +2,7 @@
  * Finds all extents that refer to some blobs. The index has no table for that, so this scans the extents outward from the known ones, and
  * stops when the reference counts are reached. The files of a pack and the versions of a file are usually close together.
  */
+import { Buffer } from 'node:buffer';
 import type { BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import type { Range, Row } from '../../index/api/index-store.js';
@@ -23,8 +24,8 @@ export interface BlobUser extends Row {
 export function blobUserOf(metadataStore: MetadataStore, row: Row): BlobUser | undefined {
   try {
     const extent = extentOfRow(row);
-    // The copies let the memory of the page go, which may hold much inline data.
     if (extent.kind !== 'blob') return undefined;
+    // A view would keep the whole page in memory, which may hold much inline data.
     return { key: Buffer.from(row.key), value: Buffer.from(row.value), ino: parseExtentKey(row.key).ino, extent };
   } catch (error) {
     return metadataStore.skipDamaged('an extent', error);

@@ -3,6 +3,7 @@
  * operation has to ask for one. An inode is queued if its class changes, or if it gains an extent in a blob that does not match its class,
  * as after a copy from another class or a write that raced with a change of class.
  */
+import { Buffer } from 'node:buffer';
 import { each, when, type Awaitable } from '../../base/async/awaitable.js';
 import { DecodeError } from '../../base/data/bytes.js';
 import type { BlobId } from '../../base/data/ids.js';
