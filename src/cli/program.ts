@@ -40,6 +40,7 @@ const verbs = new Map<string, () => Promise<Add>>([
   ['key', async () => (await import('./s3/key.js')).addKey],
   ['bucket', async () => (await import('./s3/bucket.js')).addBucket],
   ['versions', async () => (await import('./s3/versions.js')).addVersions],
+  ['lifecycle', async () => (await import('./lifecycle/lifecycle.js')).addLifecycle],
   ['share', async () => (await import('./s3/share.js')).addShare],
   ['audit', async () => (await import('./s3/audit.js')).addAudit],
   ['settings', async () => (await import('./pools/settings.js')).addSettings],

@@ -38,6 +38,8 @@ import { openPool, type PoolOptions } from './pool/open-pool.js';
 import { keepGhosts, removeMountState, type RecoveredState } from './process/takeover.js';
 import { isSnapshotRequest, SnapshotRequests } from './requests/snapshot-requests.js';
 import { sampleTraffic } from './requests/traffic-request.js';
+import { isLifecycleRequest } from './control/lifecycle-protocol.js';
+import { LifecycleService } from './lifecycle/lifecycle-service.js';
 import { S3Service } from './s3-service.js';
 
 export interface DaemonOptions extends MountSessionOptions {
@@ -69,6 +71,7 @@ export class Daemon {
   #control: ControlServer | undefined;
   #audit: AuditLog | undefined;
   #s3: S3Service | undefined;
+  #lifecycle: LifecycleService | undefined;
   #snapshots: SnapshotRequests | undefined;
   #stopping: Promise<void> | undefined;
   #closing: Promise<void> | undefined;
@@ -136,7 +139,9 @@ export class Daemon {
       sizeBytes: () => pool.settings.auditBytes,
       keyExists: (id) => store.accounts.accessKey(id) !== undefined,
     }));
-    const s3 = (this.#s3 = new S3Service({ folders, definition, store, log, audit }));
+    const s3 = (this.#s3 = new S3Service({ folders, definition, store, encrypted: keys !== undefined, log, audit }));
+    const record = audit.recordLifecycle.bind(audit);
+    this.#lifecycle = new LifecycleService({ store, activity: pool.namespace.activity, clock: systemClock, log, record });
     const snapshots = (this.#snapshots = new SnapshotRequests({ pool, clock: systemClock, log, checkRestore: () => this.#checkRestore() }));
     await writePid(folders, definition.name);
     // This process has locked the disks, so a stale mount here or at the last mount point is a dead daemon's.
@@ -162,9 +167,14 @@ export class Daemon {
     if (!this.#lasting || this.#closing !== undefined || this.handsOver) return;
     audit.recordStart({ mountpoint, readOnly });
     if (!readOnly) snapshots.scheduler.start();
-    // S3 starts after the mount, because its changes must reach the kernel's cache (I11).
-    await s3.start();
+    await this.#startObjectChanges();
     if (s3.failure !== undefined && this.#options.needsS3 === true) throw s3.failure;
+  }
+
+  /** These start after the mount, because their changes must reach the kernel's cache (I11). */
+  async #startObjectChanges(): Promise<void> {
+    if (!this.#options.mountOptions.readOnly) this.#lifecycle?.start();
+    await this.#s3?.start();
   }
 
   /** `ostraka serve` started the daemon. */
@@ -199,6 +209,7 @@ export class Daemon {
       s3: this.#s3,
       audit: this.#audit,
       snapshots: await this.#snapshots?.status(),
+      lifecycleFailure: this.#lifecycle?.failure,
       scheduleFailure: this.#snapshots?.scheduler.failure,
       stateFolder: this.#options.folders.state,
       readOnly: mountOptions.readOnly,
@@ -262,11 +273,11 @@ export class Daemon {
     this.#handingOver = true;
     try {
       // A suspended mount cannot tell the kernel of changes through S3, or of a restore.
-      await Promise.all([this.#s3?.stop(), this.#snapshots?.interrupt()]);
+      await Promise.all([this.#s3?.stop(), this.#lifecycle?.stop(), this.#snapshots?.interrupt()]);
       await this.#session.probing;
       this.#handedOver = { connection: await mount.suspend(), command };
     } catch (error) {
-      if (!this.#isClosing()) await this.#s3?.start();
+      if (!this.#isClosing()) await this.#startObjectChanges();
       throw error;
     } finally {
       this.#handingOver = false;
@@ -331,7 +342,7 @@ export class Daemon {
     this.#stopReachabilityChecks?.();
     this.#control?.stopListening();
     try {
-      await Promise.all([this.#s3?.stop(), this.#snapshots?.stop()]);
+      await Promise.all([this.#s3?.stop(), this.#lifecycle?.stop(), this.#snapshots?.stop()]);
       await this.#pool?.close();
       if (this.#pool?.log.hasUndurable === true) log('warn', 'the disks are released, but the latest changes are not durable');
       else if (this.#pool !== undefined) log('info', 'everything is durable, the disks are released');
@@ -370,6 +381,11 @@ export class Daemon {
     if (request.verb === 'stop-progress') return reportStop(pool, step, this.#options);
     if (pool === undefined || this.#closing !== undefined) throw new OperatingError('ECONNRESET', 'the daemon is shutting down');
     if (isSnapshotRequest(request)) return must(this.#snapshots, 'the pool is open').handle(request, connection);
+    if (isLifecycleRequest(request)) {
+      if (this.#cannotNotify)
+        throw new OperatingError('EBUSY', 'the daemon is starting or being replaced', { hint: 'Try again in a moment.' });
+      return must(this.#lifecycle, 'the pool is open').handle(request);
+    }
     switch (request.verb) {
       case 'status':
         return this.status();
@@ -397,10 +413,15 @@ export class Daemon {
     }
   }
 
+  /** The mount is not there yet, or is being handed over, so the kernel would not learn of a change. */
+  get #cannotNotify(): boolean {
+    return this.handsOver || (this.#session.mount === undefined && this.#options.mountpoint !== undefined);
+  }
+
   /** A restore changes files behind the kernel, so the mount must be able to notify it (I11). @throws OperatingError EBUSY */
   #checkRestore(): void {
     const { mount } = this.#session;
-    if (this.handsOver || (mount === undefined && this.#options.mountpoint !== undefined))
+    if (this.#cannotNotify)
       throw new OperatingError('EBUSY', 'the daemon is starting or being replaced', { hint: 'Try again in a moment.' });
     if (mount?.binding === 'fuse-native')
       throw new OperatingError('EBUSY', 'nothing can be restored while the pool is mounted with the fuse-native binding', {

@@ -5,6 +5,7 @@ import type { OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { EndedRequest, RequestAudit } from '../../frontend/s3/api/audit.js';
 import { ownCaller } from '../control/caller.js';
+import type { LifecycleAction } from '../control/lifecycle-protocol.js';
 import { AdminLog, flushInTime } from './admin-log.js';
 import { ControlAudit } from './control-audit.js';
 import { FileWriter } from './file-writer.js';
@@ -63,6 +64,17 @@ export class AuditLog implements RequestAudit {
     const { deletions } = request.notes;
     if (deletions === undefined) this.#queues[line.kind].add(requestText(line));
     else for (const each of deletionLines(line, deletions)) this.#queues[each.kind].add(lineText(each));
+  }
+
+  /** Records what a lifecycle rule has done, among the authenticated requests. */
+  recordLifecycle({ bucket, key, id, error, action, rule, storage_class }: LifecycleAction): void {
+    if (this.#options.sizeBytes() === 0) return;
+    const subject = { operation: 'Lifecycle', bucket, key, version: id ?? undefined };
+    const outcome = { result: error === null ? 'ok' : 'failed', reason: error ?? undefined } as const;
+    const details = { action, rule, storage_class: storage_class ?? undefined };
+    this.#queues.authenticated.add(
+      lineText({ time: timeText(this.#options.clock.now()), kind: 'authenticated', ...subject, ...outcome, details }),
+    );
   }
 
   /** Records that the pool is mounted or served. If no `daemon-exit` follows, the daemon has died, and lines may be missing. */

@@ -16,6 +16,7 @@ type AnswerField =
   | 'refused'
   | 'state'
   | 'document'
+  | 'rules'
   | `${'added' | 'removed'}_slots`;
 
 export interface Rule<Request = ControlRequest, Field = string> {
@@ -112,6 +113,12 @@ const RULES: Rules = {
   'bucket-show': UNRECORDED,
   'bucket-list': UNRECORDED,
   'bucket-delete': { fields: ['name', 'keepFiles'] },
+  'lifecycle-list': UNRECORDED,
+  'lifecycle-show': UNRECORDED,
+  // A document that is refused may be another file, given by mistake.
+  'lifecycle-set': { fields: ['bucket', 'remove'], answer: ['rules'] },
+  'lifecycle-run': { fields: ['bucket'], when: ({ dryRun }) => dryRun === undefined, hasSteps: true },
+  'lifecycle-step': STEP,
   'share-locate': UNRECORDED,
   share: { fields: ['bucket', 'key', 'seconds', 'user', 'endpoint'], answer: ['access_key', 'user'] },
   'version-locate': UNRECORDED,

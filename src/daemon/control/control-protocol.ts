@@ -10,6 +10,7 @@ import { DEFAULT_RETENTION_MAX } from '../../namespace/limits.js';
 import { s3SettingsSchema } from '../config/s3-settings.js';
 import { settingsSchema } from '../config/settings.js';
 import { accessRequestSchemas } from './access-protocol.js';
+import { lifecycleRequestSchemas } from './lifecycle-protocol.js';
 import { accountRequestSchemas, ownerFields } from './account-protocol.js';
 import { classRequestSchemas } from './class-protocol.js';
 import { encryptionRequestSchemas } from './encryption-protocol.js';
@@ -125,6 +126,7 @@ export const requestSchema = v.variant('verb', [
   ...accountRequestSchemas,
   ...accessRequestSchemas,
   ...classRequestSchemas,
+  ...lifecycleRequestSchemas,
   ...encryptionRequestSchemas,
   /** Creates a bucket. `directory` is an existing one: its inode number, or its path from the root of the pool. → BucketReport */
   v.strictObject({

@@ -18,7 +18,19 @@ import { whereIs } from './where.js';
 
 type PoolRequest = Exclude<
   ControlRequest,
-  { verb: 'stop-progress' | 'status' | 'traffic' | 'writers' | 'release' | 'restart' | 'stop' | 's3' | `snapshot-${string}` }
+  {
+    verb:
+      | 'stop-progress'
+      | 'status'
+      | 'traffic'
+      | 'writers'
+      | 'release'
+      | 'restart'
+      | 'stop'
+      | 's3'
+      | `snapshot-${string}`
+      | `lifecycle-${string}`;
+  }
 >;
 
 /** @param mountpoint undefined while the pool is not mounted */

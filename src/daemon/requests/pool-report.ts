@@ -43,6 +43,7 @@ export interface ReportOptions {
   readonly snapshots?: SnapshotsStatus | undefined;
   /** Why the last round of the snapshot schedule failed. */
   readonly scheduleFailure?: OperatingError | undefined;
+  readonly lifecycleFailure?: OperatingError | undefined;
   /** The directory on this machine that holds the working replica. */
   readonly stateFolder?: string;
   /** The operator asked for a read-only mount. */
@@ -76,6 +77,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
   const voters = voterReports(pool);
   const classes = await reportClasses(pool, { disks: examined, voters, counted, damaged });
   const schedule = options.scheduleFailure === undefined ? [] : [{ service: 'the snapshot schedule', error: options.scheduleFailure }];
+  if (options.lifecycleFailure !== undefined) schedule.push({ service: 'the lifecycle of a bucket', error: options.lifecycleFailure });
   const troubles = [...(pool.services?.troubles() ?? []), ...schedule].map(({ service, error }) => ({
     service,
     code: error.code,

@@ -90,6 +90,17 @@ export interface ClassNames {
 /** The owner of the files that a request creates, unless the bucket names one. */
 export type Owner = Pick<User, 'uid' | 'gid'>;
 
+/** What lifecycle rules judge. Times are milliseconds since 1970. */
+export interface ObjectAge {
+  readonly isCurrent: boolean;
+  /** When the version arrived, or when it became noncurrent. Unlike the modification time, no program can set it back. */
+  readonly sinceMs: number;
+  /** The end of its last lock: 0 if it has none, and Infinity for one without an end. */
+  readonly lockedUntilMs: number;
+  /** Changes with the content, the metadata and the lock. */
+  readonly changed: Time;
+}
+
 /** What a listing shows of an object. */
 export interface ObjectSummary {
   readonly key: string;
@@ -98,6 +109,7 @@ export interface ObjectSummary {
   readonly etag: string;
   readonly modified: Time;
   readonly version: VersionId;
+  readonly age: ObjectAge;
   /** The number of its storage class. It is absent for STANDARD, and for a key that is a directory. */
   readonly storageClass?: number;
 }
@@ -174,6 +186,8 @@ export interface DeleteOptions {
   readonly precondition?: Precondition | undefined;
   /** The caller checks the permission. */
   readonly bypassGovernance?: boolean | undefined;
+  /** Nothing is removed unless `version` is a delete marker whose removal makes no version current. */
+  readonly onlyIdleMarker?: true;
 }
 
 export interface Deleted {

@@ -93,11 +93,11 @@ export class History {
     private readonly activeInodes: ActiveInodes,
   ) {}
 
-  /** Makes a file without a name the newest older version of the key. */
-  keep({ change, bucket, key }: KeyChange, row: InodeRow): void {
+  /** Makes a file without a name the newest older version of the key. Lifecycle rules count its age from the new time of change. */
+  keep({ change, now, bucket, key }: KeyChange, row: InodeRow): void {
     const { ino, version } = row;
     // The inode keeps its `parent`, from which a quota that is set later learns whether it must count the version.
-    change.putInode(changedInode(row, { links: 1, cookie: 0, flags: row.flags | INODE_HIDDEN }));
+    change.putInode(changedInode(row, { links: 1, cookie: 0, flags: row.flags | INODE_HIDDEN, ctime: now }));
     putVersion(change, {
       bucket: bucket.directory,
       key,

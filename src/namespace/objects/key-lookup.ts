@@ -3,11 +3,12 @@ import type { Awaitable } from '../../base/async/awaitable.js';
 import { refuse } from '../../base/errors.js';
 import { classOf } from '../../index/schema/class-rows.js';
 import type { DirentRow } from '../../index/schema/dirent-row.js';
-import type { InodeRow } from '../../index/schema/inode-row.js';
+import { INODE_APPEND_ONLY, INODE_HIDDEN, INODE_IMMUTABLE, INODE_LEGAL_HOLD, type InodeRow } from '../../index/schema/inode-row.js';
 import { parseEtag } from '../../index/schema/object-rows.js';
+import { toMs } from '../api/locks.js';
 import { isDirectory, S_IFDIR, S_IFREG } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
-import type { ObjectSummary } from '../api/object-store.js';
+import type { ObjectAge, ObjectSummary } from '../api/object-store.js';
 import { ESCAPED_KEYS_DIRECTORY, escapedPathOf, pathOf, toText } from './keys.js';
 
 /** A transaction, or the committed state. */
@@ -70,13 +71,35 @@ export async function findObject(tree: TreeReader, bucket: Ino, key: string): Pr
 
 const hex = (value: number, digits: number): string => value.toString(16).padStart(digits, '0');
 
+function ageOf(row: InodeRow): ObjectAge {
+  const { flags, etag, btime, ctime, mtime } = row;
+  const isCurrent = (flags & INODE_HIDDEN) === 0;
+  const hasOpenLock = (flags & (INODE_LEGAL_HOLD | INODE_IMMUTABLE | INODE_APPEND_ONLY)) !== 0;
+  // S3 and a restore create a new inode for each content. Otherwise only the time of change bounds the age of the content.
+  const isNewInode = isCurrent && etag !== '' && btime !== undefined;
+  const sinceMs = !isNewInode
+    ? toMs(ctime)
+    : isDirectory(row.mode)
+      ? toMs(btime)
+      : Math.max(toMs(btime), Math.min(toMs(mtime), toMs(ctime)));
+  return { isCurrent, sinceMs, lockedUntilMs: hasOpenLock ? Infinity : row.lockedUntilMs, changed: ctime };
+}
+
 export function summaryOf(key: string, row: InodeRow): ObjectSummary {
   const { etag: given, encryption } = parseEtag(row.etag);
   // A directory's modification time changes with its entries, which are other objects.
-  if (isDirectory(row.mode)) return { key: toText(key), size: 0, etag: given, modified: row.btime ?? row.mtime, version: row.version };
+  if (isDirectory(row.mode))
+    return { key: toText(key), size: 0, etag: given, modified: row.btime ?? row.mtime, version: row.version, age: ageOf(row) };
   // The suffix keeps clients from taking this for an MD5. The creation time distinguishes the files of different pools.
   const etag = given === '' ? `${hex(row.btime?.nanoseconds ?? 0, 8)}${hex(row.ino, 12)}${hex(row.changes, 12)}-1` : given;
-  const summary = { key: toText(key), size: encryption?.size ?? row.size, etag, modified: row.mtime, version: row.version };
+  const summary = {
+    key: toText(key),
+    size: encryption?.size ?? row.size,
+    etag,
+    modified: row.mtime,
+    version: row.version,
+    age: ageOf(row),
+  };
   return classOf(row) === 0 ? summary : { ...summary, storageClass: classOf(row) };
 }
 

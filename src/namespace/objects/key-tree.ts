@@ -14,6 +14,7 @@ import {
   INODE_CLASS_MASK,
 } from '../../index/schema/inode-row.js';
 import { encodeObject, objectKey, storedEtag } from '../../index/schema/object-rows.js';
+import { versionRange } from '../../index/schema/version-rows.js';
 import { hasLock, toMs, withLock, type LockChange } from '../api/locks.js';
 import { fileType, isDirectory, S_IFDIR, S_IFREG } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
@@ -141,7 +142,10 @@ export class KeyTree {
   /** Publishes the copy of a version as a new one. */
   async restore(at: KeyChange, copy: InodeRow): Promise<InodeRow> {
     at.change.skipVersioning();
-    const unlocked = changedInode(copy, { flags: copy.flags & (INODE_HAS_XATTRS | INODE_CLASS_MASK), lockedUntilMs: 0, ctime: at.now });
+    const unlocked = changedInode(
+      { ...copy, btime: at.now },
+      { flags: copy.flags & (INODE_HAS_XATTRS | INODE_CLASS_MASK), lockedUntilMs: 0, ctime: at.now },
+    );
     const row = withSoftRetention(unlocked, at.bucket, at.now);
     const target = await this.#vacate(at, canBeDirectory(row));
     return this.#publish(at, target, changedInode(row, { version: await this.history.nextId(at) }));
@@ -151,6 +155,7 @@ export class KeyTree {
     const { versioning } = at.bucket;
     const { version } = options;
     at.change.skipVersioning();
+    if (options.onlyIdleMarker === true && !(await this.#isIdleMarker(at, version))) return { existed: false, marker: undefined };
     if (version !== undefined && (versioning !== undefined || version !== 0)) return this.#deleteVersion(at, version, options);
     const found = (await this.#find(at, options.precondition)).filter((each) => each !== undefined);
     for (const each of found) {
@@ -158,6 +163,12 @@ export class KeyTree {
       await this.#remove(at, each);
     }
     return { existed: found.length > 0, marker: versioning && (await this.history.addMarker(at)) };
+  }
+
+  async #isIdleMarker({ change, bucket: { directory: bucket }, key }: KeyChange, version = NaN): Promise<boolean> {
+    if ((await olderVersion(change, bucket, key, version))?.ino !== 0) return false;
+    if ((await findObject(change, bucket, key)) !== undefined || (await newestOlder(change, bucket, key))?.version !== version) return true;
+    return (await change.scan(versionRange(bucket, key, 2))).length === 1;
   }
 
   async #deleteVersion(at: KeyChange, version: VersionId, { precondition, bypassGovernance = false }: DeleteOptions): Promise<Deleted> {

@@ -52,7 +52,8 @@ export class InodeCopier {
   emptyCopy(change: MetadataTransaction, source: InodeRow, ctime: Time): InodeRow {
     change.count(1, 0);
     const fresh = { allocatedBytes: 0, generation: 0, parent: 0, cookie: 0, quota: 0, changes: 0, version: 0, lockedUntilMs: 0, ctime };
-    const row = { ...source, ...fresh, ino: change.newIno() };
+    // A restored file is new to lifecycle rules. For a directory, S3 shows the creation time as the object's time.
+    const row = { ...source, ...fresh, ino: change.newIno(), btime: isDirectory(source.mode) ? source.btime : ctime };
     if (!isDirectory(source.mode)) return changedInode(row, { links: 0, flags: source.flags & INODE_HAS_XATTRS });
     return changedInode(row, {
       mode: source.mode & ~0o077,

@@ -15,6 +15,9 @@ export const owner = { uid: 1000, gid: 100 };
 
 export const md5 = (data: Uint8Array): string => createHash('md5').update(data).digest('hex');
 
+/** A version's age starts again when it becomes noncurrent. Nothing else about it may change. */
+export const ageless = (object: object | undefined): object | undefined => object && { ...object, age: undefined };
+
 export class BucketRig {
   private constructor(
     readonly pool: Pool,

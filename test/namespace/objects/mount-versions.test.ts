@@ -4,6 +4,7 @@ import { must } from '../../../src/base/assert.js';
 import { lateIndex } from '../../index/late-index.js';
 import { checkRows } from '../check.js';
 import { codeOf, contentOf, O_RDWR, O_WRONLY, pattern, readAll, ROOT, root, until, writeFile } from '../fixture.js';
+import { ageless } from './fixture.js';
 import { MARKER, VersionRig } from './version-fixture.js';
 
 const NO_FLAGS = { exchange: false, noReplace: false };
@@ -29,7 +30,7 @@ t.test('each kind of change keeps the old version, once for each open', async (t
     await rig.close(file);
     await namespace.setattr(file.ino, { mode: 0o600, mtime: 'now' }, root);
     t.same(await rig.history(key), [result, 'abcd'], key);
-    t.same(await rig.store.head(rig.bucket, key, before.version), before);
+    t.same(ageless(await rig.store.head(rig.bucket, key, before.version)), ageless(before));
   }
   await checkRows(rig.s3.pool.index);
 });
@@ -65,7 +66,7 @@ t.test('a version that S3 has shown stays, even if its file is still open', asyn
   await rig.namespace.write(file.ino, file.handle, 3, Buffer.from('two'), root);
   await rig.close(file);
   t.same(await rig.history('log'), ['onetwo', 'one']);
-  t.same(await rig.store.head(rig.bucket, 'log', shown.version), shown);
+  t.same(ageless(await rig.store.head(rig.bucket, 'log', shown.version)), ageless(shown));
 });
 
 t.test('a descriptor of a deleted file works, and cannot change the kept version', async (t) => {
@@ -159,7 +160,7 @@ t.test('the mount keeps the versions of folders and of escaped keys', async (t) 
   await rig.s3.put('d/', '', { metadata: new Map([['a', 'b']]) });
   const folder = must(await rig.store.head(rig.bucket, 'd/'), 'it exists');
   await rig.namespace.rmdir(rig.bucket.directory, 'd');
-  t.same([await rig.history('d/'), await rig.store.head(rig.bucket, 'd/', folder.version)], [[MARKER, ''], folder]);
+  t.same([await rig.history('d/'), ageless(await rig.store.head(rig.bucket, 'd/', folder.version))], [[MARKER, ''], ageless(folder)]);
   await rig.s3.put('a//b', 'one');
   await rig.write('.s3-keys/a._._b', 'two');
   t.same(await rig.history('a//b'), ['two', 'one']);

@@ -7,7 +7,7 @@ import { changedInode } from '../../../src/index/schema/inode-row.js';
 import { versionIdText } from '../../../src/namespace/api/version-ids.js';
 import { checkRows } from '../check.js';
 import { codeOf, countScanned, pattern, ROOT, root } from '../fixture.js';
-import { owner, reasonOf } from './fixture.js';
+import { ageless, owner, reasonOf } from './fixture.js';
 import { MARKER, VersionRig } from './version-fixture.js';
 
 const DAY_MS = 86_400_000;
@@ -26,12 +26,12 @@ t.test('a delete marker hides a key, and removing it brings the key back', async
   );
   t.equal((await store.versions.marker(bucket, 'd/k'))?.version, marker);
   t.equal(await store.versions.marker(bucket, 'd/k', before?.version), undefined);
-  t.same(await store.head(bucket, 'd/k', before?.version), before);
+  t.same(ageless(await store.head(bucket, 'd/k', before?.version)), ageless(before));
   t.equal(await reasonOf(store.buckets.delete(bucket)), 'BucketNotEmpty');
   t.equal(await reasonOf(store.buckets.delete(bucket, true)), 'BucketNotEmpty');
   t.same(await store.delete(bucket, 'd/k', { version: marker }), { existed: true, marker });
   t.same(await store.delete(bucket, 'd/k', { version: marker }), { existed: false, marker: undefined });
-  t.same(await store.head(bucket, 'd/k'), before);
+  t.same(ageless(await store.head(bucket, 'd/k')), ageless(before));
   await rig.empty();
   await store.buckets.delete(bucket);
   await checkRows(rig.s3.pool.index);

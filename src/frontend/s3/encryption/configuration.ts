@@ -9,7 +9,7 @@ import { ALGORITHM, clientKeyOf, KMS_ALGORITHMS, kmsRefused, poolNotEncrypted } 
 /** Its value lists, separated by commas, the default algorithm, the blocked type and "bucket-key", each only if it is set. */
 const SETTING = 'encryption';
 const BLOCKED_TYPES = ['NONE', 'SSE-C'] as const;
-const ROOT = 'ServerSideEncryptionConfiguration';
+const DOCUMENT = 'ServerSideEncryptionConfiguration';
 const DEFAULT = 'ApplyServerSideEncryptionByDefault';
 
 const storedRule = ({ bucket }: BucketCall): string[] | undefined => bucket.settings.get(SETTING)?.split(',');
@@ -24,11 +24,11 @@ export function getBucketEncryption(call: BucketCall): S3Response {
     element('BucketKeyEnabled', rule.includes('bucket-key')),
     blocked === undefined ? '' : group('BlockedEncryptionTypes', element('EncryptionType', blocked)),
   ];
-  return { xml: xmlDocument(ROOT, group('Rule', ...parts)) };
+  return { xml: xmlDocument(DOCUMENT, group('Rule', ...parts)) };
 }
 
 export async function putBucketEncryption(call: BucketCall): Promise<S3Response> {
-  const rule = (await requiredDocument(call, ROOT)).only('Rule').required('Rule');
+  const rule = (await requiredDocument(call, DOCUMENT)).only('Rule').required('Rule');
   const byDefault = rule.only(DEFAULT, 'BucketKeyEnabled', 'BlockedEncryptionTypes').optional(DEFAULT);
   const algorithm = byDefault
     ?.only('SSEAlgorithm', 'KMSMasterKeyID')

@@ -6,6 +6,7 @@ import {
   type Upload,
   type UploadName,
   type ObjectInfo,
+  type ObjectSummary,
 } from '../../../namespace/api/object-store.js';
 import { CHECKSUM_ALGORITHMS, type S3Response } from '../api/exchange.js';
 import { fileOwner } from '../calls/access.js';
@@ -18,11 +19,11 @@ import { permitNewObject } from '../permissions/new-objects.js';
 import { S3Error } from '../protocol/errors.js';
 import { XML_BYTES_MAX } from '../protocol/limits.js';
 import { element, readXml, xmlDocument, type XmlElement } from '../protocol/xml.js';
-import { createdVersion, VERSION_ID } from '../versions/naming.js';
 import { checkRepeatedLock } from '../versions/object-locks.js';
 import { algorithmNamed, CHECKSUM_TYPES, checksumHeader, checksumType, checksumXml, joinChecksums, joinEtags } from './checksums.js';
 import { writeCondition } from './conditions.js';
 import { keyCheckOf, optionalKeyOfUpload, uploadNameOf } from './uploads.js';
+import { createdHeaders } from './writing.js';
 
 /** A part as the client names it. */
 interface ListedPart {
@@ -99,7 +100,7 @@ async function plainParts({ clock }: BucketCall, stored: readonly Part[], key: C
   return parts;
 }
 
-type Completed = Pick<ObjectInfo, 'checksum' | 'version'>;
+type Completed = ObjectSummary & Pick<ObjectInfo, 'checksum' | 'metadata'>;
 
 async function complete(call: BucketCall, name: UploadName, listed: readonly ListedPart[], etag: string): Promise<Completed> {
   const { store, bucket, request } = call;
@@ -131,8 +132,8 @@ async function complete(call: BucketCall, name: UploadName, listed: readonly Lis
   };
   const numbers = new Set(parts.map(({ number }) => number));
   const joined = stored.filter(({ number }) => numbers.has(number));
-  const { version } = await store.uploads.complete(bucket, name, joined, options, options.encryption && tableOfParts(parts));
-  return { checksum, version };
+  const object = await store.uploads.complete(bucket, name, joined, options, options.encryption && tableOfParts(parts));
+  return { ...object, checksum, metadata: upload.metadata };
 }
 
 export async function completeUpload(call: BucketCall): Promise<S3Response> {
@@ -140,14 +141,14 @@ export async function completeUpload(call: BucketCall): Promise<S3Response> {
   const name = uploadNameOf(request);
   const listed = await readList(call);
   const etag = joinEtags(listed);
-  const { checksum, version } = await complete(call, name, listed, etag).catch(async (error: unknown) => {
+  const object = await complete(call, name, listed, etag).catch(async (error: unknown) => {
     if (!(error instanceof ObjectError) || error.reason !== 'NoSuchUpload') throw error;
     // A client repeats the request if the response was lost. That succeeds while the key still has the upload's content.
     const info = await store.head(bucket, name.key);
     if (info?.upload !== name.id || info.etag !== etag) throw error;
     // The first request may still be waiting for the disks. This empty change waits with it.
     await store.updateMetadata(bucket, name.key, new Map());
-    return { version: info.version, checksum: info.customerKey === undefined ? info.checksum : undefined };
+    return { ...info, checksum: info.customerKey === undefined ? info.checksum : undefined };
   });
   const xml = xmlDocument(
     'CompleteMultipartUploadResult',
@@ -155,7 +156,7 @@ export async function completeUpload(call: BucketCall): Promise<S3Response> {
     element('Bucket', bucket.name),
     element('Key', name.key),
     element('ETag', quoted(etag)),
-    checksumXml(checksum),
+    checksumXml(object.checksum),
   );
-  return { headers: { [VERSION_ID]: createdVersion(version) }, xml };
+  return { headers: createdHeaders(bucket, object, object.metadata), xml };
 }

@@ -17,7 +17,7 @@ import { S3Error } from '../protocol/errors.js';
 import { copiedTags, tagsOfHeader } from '../protocol/tags.js';
 import { decodeCopySource } from '../protocol/target.js';
 import { element, xmlDocument } from '../protocol/xml.js';
-import { createdVersion, namedVersion, shownVersion, VERSION_ID, versionOf } from '../versions/naming.js';
+import { namedVersion, shownVersion, versionOf } from '../versions/naming.js';
 import { checkRepeatedLock, wantedLock } from '../versions/object-locks.js';
 import { algorithmNamed, checksumValueXml, checksumXml, fullChecksum, wantedAlgorithm } from './checksums.js';
 import { checkRead, preconditionFailed } from './conditions.js';
@@ -25,7 +25,7 @@ import { copiedDescription, describedBy, withTags } from './metadata.js';
 import { parseCopyRange, type ByteRange } from './ranges.js';
 import { withObject } from './reading.js';
 import { keyOfUpload, partNumberOf, uploadNameOf } from './uploads.js';
-import { checkedCondition, describeContent, type Destination } from './writing.js';
+import { checkedCondition, createdHeaders, describeContent, type Destination } from './writing.js';
 
 export const COPY_SOURCE = 'x-amz-copy-source';
 
@@ -157,9 +157,10 @@ export async function copyObject(call: BucketCall): Promise<S3Response> {
       async (draft, digests) => {
         const checksum = fullChecksum(digests);
         const options = { owner: fileOwner(call), ...describeContent(digests, customerKey), metadata, precondition, lock };
-        const { etag, modified, version } = await store.put(bucket, key, draft, options);
+        const stored = await store.put(bucket, key, draft, options);
+        const { etag, modified } = stored;
         const result = [element('LastModified', xmlTime(modified)), element('ETag', quoted(etag)), checksumXml(checksum)];
-        return { headers: { [VERSION_ID]: createdVersion(version) }, xml: xmlDocument('CopyObjectResult', ...result) };
+        return { headers: createdHeaders(bucket, stored, metadata), xml: xmlDocument('CopyObjectResult', ...result) };
       },
     );
   });

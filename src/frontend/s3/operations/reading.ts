@@ -10,6 +10,7 @@ import { STORAGE_CLASS } from '../calls/storage-class.js';
 import { decrypting } from '../encryption/content.js';
 import { CustomerKey } from '../encryption/customer-key.js';
 import { clientKeyOf } from '../encryption/headers.js';
+import { EXPIRATION, expirationOf } from '../lifecycle/operations.js';
 import type { Action } from '../policy/actions.js';
 import { S3Error } from '../protocol/errors.js';
 import { element, group, xmlDocument } from '../protocol/xml.js';
@@ -85,6 +86,7 @@ function objectHeaders(call: BucketCall, info: ObjectInfo): Record<string, strin
   if (headers[TAG_COUNT] !== undefined && !may(query.has('versionId') ? 's3:GetObjectVersionTagging' : 's3:GetObjectTagging'))
     headers[TAG_COUNT] = undefined;
   headers.etag = quoted(info.etag);
+  headers[EXPIRATION] = expirationOf(bucket, info, info.metadata);
   headers['last-modified'] = httpTime(info.modified);
   // As on AWS, STANDARD is not named.
   if (info.storageClass !== undefined) headers[STORAGE_CLASS] = call.store.classes.nameOf(info.storageClass);

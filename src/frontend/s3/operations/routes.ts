@@ -6,6 +6,7 @@ import type { BucketCall, Call } from '../calls/call.js';
 import { deleteBucketCors, getBucketCors, putBucketCors } from '../cors/configuration.js';
 import { deleteBucketEncryption, getBucketEncryption, putBucketEncryption } from '../encryption/configuration.js';
 import type { EncryptionUse } from '../encryption/headers.js';
+import { deleteBucketLifecycle, getBucketLifecycle, putBucketLifecycle } from '../lifecycle/operations.js';
 import { aclContent, getBucketAcl, getObjectAcl, putBucketAcl, putObjectAcl } from '../permissions/acls.js';
 import {
   deleteSetting,
@@ -127,6 +128,9 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map(Object.entries<Route>(
   'GET /bucket?encryption': onBucket('GetBucketEncryption', 's3:GetEncryptionConfiguration', getBucketEncryption),
   'PUT /bucket?encryption': onBucket('PutBucketEncryption', 's3:PutEncryptionConfiguration', putBucketEncryption),
   'DELETE /bucket?encryption': onBucket('DeleteBucketEncryption', 's3:PutEncryptionConfiguration', deleteBucketEncryption),
+  'GET /bucket?lifecycle': onBucket('GetBucketLifecycleConfiguration', 's3:GetLifecycleConfiguration', getBucketLifecycle),
+  'PUT /bucket?lifecycle': onBucket('PutBucketLifecycleConfiguration', 's3:PutLifecycleConfiguration', putBucketLifecycle),
+  'DELETE /bucket?lifecycle': onBucket('DeleteBucketLifecycle', 's3:PutLifecycleConfiguration', deleteBucketLifecycle),
 
   'GET /bucket?acl': onBucket('GetBucketAcl', 's3:GetBucketAcl', getBucketAcl),
   'PUT /bucket?acl': onBucket('PutBucketAcl', 's3:PutBucketAcl', putBucketAcl),
@@ -187,8 +191,6 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map(Object.entries<Route>(
 
   'GET /bucket?accelerate':
     onBucket('GetBucketAccelerateConfiguration', 's3:GetAccelerateConfiguration', fixed('AccelerateConfiguration')),
-  'GET /bucket?lifecycle':
-    onBucket('GetBucketLifecycleConfiguration', 's3:GetLifecycleConfiguration', lacking('NoSuchLifecycleConfiguration')),
   'GET /bucket?logging': onBucket('GetBucketLogging', 's3:GetBucketLogging', fixed('BucketLoggingStatus')),
   'GET /bucket?notification':
     onBucket('GetBucketNotificationConfiguration', 's3:GetBucketNotification', fixed('NotificationConfiguration')),

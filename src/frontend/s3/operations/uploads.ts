@@ -11,6 +11,7 @@ import { keyOfNewObject } from '../encryption/configuration.js';
 import { plainPart } from '../encryption/content.js';
 import { CustomerKey } from '../encryption/customer-key.js';
 import { clientKeyOf } from '../encryption/headers.js';
+import { abortHeaders } from '../lifecycle/operations.js';
 import { permitNewObject, policyHeaders } from '../permissions/new-objects.js';
 import { S3Error } from '../protocol/errors.js';
 import { element, group, xmlDocument } from '../protocol/xml.js';
@@ -93,7 +94,7 @@ export async function createUpload(call: BucketCall): Promise<S3Response> {
   const kept = new Map(policyHeaders(headers));
   const customerKey = keyOfNewObject(call);
   if (customerKey !== undefined) kept.set(KEY_CHECK, customerKey.check);
-  const { id } = await store.uploads.create(bucket, {
+  const upload = await store.uploads.create(bucket, {
     key,
     initiator,
     metadata,
@@ -102,9 +103,9 @@ export async function createUpload(call: BucketCall): Promise<S3Response> {
     storageClass: wantedClass(call),
     ...checksum,
   });
-  const name = [element('Bucket', bucket.name), element('Key', key), element('UploadId', uploadIdText(id))];
+  const name = [element('Bucket', bucket.name), element('Key', key), element('UploadId', uploadIdText(upload.id))];
   return {
-    headers: { 'x-amz-checksum-algorithm': algorithm, 'x-amz-checksum-type': type },
+    headers: { 'x-amz-checksum-algorithm': algorithm, 'x-amz-checksum-type': type, ...abortHeaders(bucket, upload) },
     xml: xmlDocument('InitiateMultipartUploadResult', ...name),
   };
 }
@@ -157,7 +158,7 @@ export async function listParts(call: BucketCall): Promise<S3Response> {
     element('IsTruncated', limit > 0 && found.length > limit),
     ...entries,
   );
-  return { xml };
+  return { headers: abortHeaders(bucket, upload), xml };
 }
 
 export async function abortUpload({ store, bucket, request }: BucketCall): Promise<S3Response> {

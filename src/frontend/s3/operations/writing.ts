@@ -1,5 +1,5 @@
 /** PutObject, and the steps that it shares with the other operations that store content. */
-import type { Draft, Precondition, PutOptions } from '../../../namespace/api/object-store.js';
+import type { Bucket, Draft, Metadata, ObjectSummary, Precondition, PutOptions } from '../../../namespace/api/object-store.js';
 import type { ChecksumAlgorithm, Digests, S3Response } from '../api/exchange.js';
 import { fileOwner } from '../calls/access.js';
 import type { BucketCall } from '../calls/call.js';
@@ -9,6 +9,7 @@ import { wantedClass } from '../calls/storage-class.js';
 import { keyOfNewObject } from '../encryption/configuration.js';
 import { Encrypter, sealedSize, WHOLE_OBJECT } from '../encryption/content.js';
 import type { CustomerKey } from '../encryption/customer-key.js';
+import { EXPIRATION, expirationOf } from '../lifecycle/operations.js';
 import { permitNewObject } from '../permissions/new-objects.js';
 import { S3Error } from '../protocol/errors.js';
 import { createdVersion, VERSION_ID } from '../versions/naming.js';
@@ -78,6 +79,11 @@ export async function withBody<T>(
   }
 }
 
+/** Returns the headers that describe a new version. */
+export function createdHeaders(bucket: Bucket, stored: ObjectSummary, metadata: Metadata): S3Response['headers'] {
+  return { [VERSION_ID]: createdVersion(stored.version), [EXPIRATION]: expirationOf(bucket, stored, metadata) };
+}
+
 export async function putObject(call: BucketCall): Promise<S3Response> {
   const { store, bucket, request } = call;
   const lock = wantedLock(call);
@@ -87,7 +93,9 @@ export async function putObject(call: BucketCall): Promise<S3Response> {
   const precondition = await checkedCondition(call);
   return withBody(call, { algorithm: wantedAlgorithm(request.headers), key, part: WHOLE_OBJECT, storageClass }, async (draft, digests) => {
     const options = { owner: fileOwner(call), ...describeContent(digests, key), metadata, precondition, lock };
-    const { version } = await store.put(bucket, request.key, draft, options);
-    return { headers: { etag: quoted(options.etag), [VERSION_ID]: createdVersion(version), ...checksumHeaders(fullChecksum(digests)) } };
+    const stored = await store.put(bucket, request.key, draft, options);
+    return {
+      headers: { etag: quoted(options.etag), ...createdHeaders(bucket, stored, metadata), ...checksumHeaders(fullChecksum(digests)) },
+    };
   });
 }

@@ -32,6 +32,7 @@ const BY_TARGET = {
     's3:GetEncryptionConfiguration',
     's3:PutEncryptionConfiguration',
     's3:GetLifecycleConfiguration',
+    's3:PutLifecycleConfiguration',
     's3:GetReplicationConfiguration',
     's3:GetBucketLogging',
     's3:GetBucketNotification',
@@ -93,7 +94,7 @@ export const FOREIGN_ACTIONS: readonly string[] = `
   PauseReplication PutAccelerateConfiguration PutAccessGrantsInstanceResourcePolicy PutAccessPointConfigurationForObjectLambda
   PutAccessPointPolicy PutAccessPointPolicyForObjectLambda PutAccessPointPublicAccessBlock PutAccountPublicAccessBlock
   PutAnalyticsConfiguration PutBucketAbac PutBucketLogging PutBucketNotification PutBucketRequestPayment PutBucketWebsite
-  PutIntelligentTieringConfiguration PutInventoryConfiguration PutJobTagging PutLifecycleConfiguration
+  PutIntelligentTieringConfiguration PutInventoryConfiguration PutJobTagging
   PutMetricsConfiguration PutMultiRegionAccessPointPolicy PutReplicationConfiguration PutStorageLensConfiguration
   PutStorageLensConfigurationTagging ReplicateDelete ReplicateObject ReplicateTags RestoreObject SubmitMultiRegionAccessPointRoutes
   TagResource UntagResource UpdateAccessGrantsLocation UpdateBucketMetadataInventoryTableConfiguration

@@ -20,6 +20,7 @@ const ACTIONS: Record<string, string> = {
   ...{ GetBucketAccelerateConfiguration: 'GetAccelerateConfiguration', GetBucketEncryption: 'GetEncryptionConfiguration' },
   ...{ GetBucketLifecycleConfiguration: 'GetLifecycleConfiguration', GetBucketReplication: 'GetReplicationConfiguration' },
   ...{ PutBucketEncryption: 'PutEncryptionConfiguration', DeleteBucketEncryption: 'PutEncryptionConfiguration' },
+  ...{ PutBucketLifecycleConfiguration: 'PutLifecycleConfiguration', DeleteBucketLifecycle: 'PutLifecycleConfiguration' },
   GetBucketNotificationConfiguration: 'GetBucketNotification',
 };
 const actionOf = ({ name }: Route): string => `s3:${ACTIONS[name] ?? name}`;

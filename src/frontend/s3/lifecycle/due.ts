@@ -1,0 +1,108 @@
+/** Computes when lifecycle rules act on a version, a delete marker or an upload. Times are milliseconds since 1970. */
+import type { ObjectSummary } from '../../../namespace/api/object-store.js';
+import type { Tag } from '../protocol/tags.js';
+import {
+  dateMs,
+  filterOf,
+  isPrefixOnly,
+  type Configuration,
+  type Filter,
+  type Moment,
+  type Noncurrent,
+  type Rule,
+} from './configuration.js';
+import { DAY_MS, TRANSITION_BYTES_MIN } from './limits.js';
+
+export interface Due {
+  readonly atMs: number;
+  /** The rule's ID. */
+  readonly rule: string;
+  /** Set for a transition. */
+  readonly storageClass?: string;
+}
+
+/** As on Amazon S3, a period ends at the next midnight in UTC. */
+const after = (sinceMs: number, days: number): number => Math.ceil(sinceMs / DAY_MS + days) * DAY_MS;
+
+function timeOf({ Days, Date }: Moment, sinceMs: number): number {
+  return Date !== undefined ? (dateMs(Date) ?? Infinity) : Days === undefined ? Infinity : after(sinceMs, Days);
+}
+
+function noncurrentTime({ NoncurrentDays = 0, NewerNoncurrentVersions = 0 }: Noncurrent, sinceMs: number, newer: number): number {
+  return newer < NewerNoncurrentVersions ? Infinity : after(sinceMs, NoncurrentDays);
+}
+
+function earliest(dues: readonly Due[]): Due | undefined {
+  return dues.reduce<Due | undefined>((first, due) => (due.atMs < (first?.atMs ?? Infinity) ? due : first), undefined);
+}
+
+/** The enabled rules whose prefix one key has. */
+export class KeyRules {
+  readonly #rules: { readonly rule: Rule; readonly filter: Filter }[] = [];
+  readonly #hasMinimumSize: boolean;
+
+  constructor({ Rules, TransitionDefaultMinimumObjectSize }: Configuration, key: string) {
+    for (const rule of Rules) {
+      const filter = filterOf(rule);
+      if (rule.Status === 'Enabled' && key.startsWith(filter.prefix)) this.#rules.push({ rule, filter });
+    }
+    this.#hasMinimumSize = TransitionDefaultMinimumObjectSize === 'all_storage_classes_128K';
+  }
+
+  get needTags(): boolean {
+    return this.#rules.some(({ filter }) => filter.tags.length > 0);
+  }
+
+  /** @param tags undefined matches every tag */
+  #selecting({ size }: ObjectSummary, tags: readonly Tag[] | undefined): { readonly rule: Rule; readonly filter: Filter }[] {
+    return this.#rules.filter(
+      ({ filter }) =>
+        size > (filter.above ?? -1) &&
+        size < (filter.below ?? Infinity) &&
+        filter.tags.every(({ Key, Value }) => tags?.some(([key, value]) => key === Key && value === Value) ?? true),
+    );
+  }
+
+  #byPrefix(time: (rule: Rule) => number): Due | undefined {
+    return earliest(this.#rules.flatMap(({ rule, filter }) => (isPrefixOnly(filter) ? { rule: rule.ID, atMs: time(rule) } : [])));
+  }
+
+  /**
+   * Returns when a version is removed. A lock postpones that.
+   * @param newer the number of noncurrent versions that are newer
+   */
+  expiry(object: ObjectSummary, tags: readonly Tag[] | undefined, newer = 0): Due | undefined {
+    const { isCurrent, sinceMs, lockedUntilMs } = object.age;
+    const time = ({ Expiration: current, NoncurrentVersionExpiration: older }: Rule): number =>
+      isCurrent ? timeOf(current ?? {}, sinceMs) : older === undefined ? Infinity : noncurrentTime(older, sinceMs, newer);
+    return earliest(this.#selecting(object, tags).map(({ rule }) => ({ rule: rule.ID, atMs: Math.max(time(rule), lockedUntilMs) })));
+  }
+
+  /** Returns the latest of the transitions that are due, so that a version never goes back to the class of an earlier one. */
+  transition(object: ObjectSummary, tags: readonly Tag[] | undefined, newer: number, nowMs: number): Due | undefined {
+    const { isCurrent, sinceMs } = object.age;
+    let latest: Due | undefined;
+    for (const { rule, filter } of this.#selecting(object, tags)) {
+      if (this.#hasMinimumSize && object.size < TRANSITION_BYTES_MIN && (filter.above ?? filter.below) === undefined) continue;
+      const moves = isCurrent
+        ? rule.Transitions?.map((move) => [move.StorageClass, timeOf(move, sinceMs)] as const)
+        : rule.NoncurrentVersionTransitions?.map((move) => [move.StorageClass, noncurrentTime(move, sinceMs, newer)] as const);
+      for (const [storageClass, atMs] of moves ?? [])
+        if (atMs <= nowMs && atMs >= (latest?.atMs ?? -Infinity)) latest = { rule: rule.ID, atMs, storageClass };
+    }
+    return latest;
+  }
+
+  /** Returns when a delete marker is removed if it is all that is left of its key. */
+  loneMarker(deletedMs: number): Due | undefined {
+    return this.#byPrefix(({ Expiration = {} }) => (Expiration.ExpiredObjectDeleteMarker === true ? 0 : timeOf(Expiration, deletedMs)));
+  }
+
+  noncurrentMarker(deletedMs: number, newer: number): Due | undefined {
+    return this.#byPrefix(({ NoncurrentVersionExpiration: older }) => (older ? noncurrentTime(older, deletedMs, newer) : Infinity));
+  }
+
+  upload(createdMs: number): Due | undefined {
+    return this.#byPrefix(({ AbortIncompleteMultipartUpload: abort }) => timeOf({ Days: abort?.DaysAfterInitiation }, createdMs));
+  }
+}

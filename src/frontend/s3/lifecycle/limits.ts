@@ -1,0 +1,16 @@
+/** The limits of lifecycle rules. */
+import { KiB } from '../../../base/limits.js';
+
+export const DAY_MS = 86_400_000;
+
+/** These are the limits of Amazon S3. */
+export const RULES_MAX = 1000;
+export const RULE_ID_CHARS_MAX = 255;
+export const KEPT_VERSIONS_MAX = 100;
+/** With `all_storage_classes_128K`, a smaller object changes its class only if the rule has a bound on the size. */
+export const TRANSITION_BYTES_MIN = 128 * KiB;
+
+/** A thousand years. An expiry date must fit into a header. */
+export const DAYS_MAX = 365_000;
+/** The versions or uploads of one step. Their changes share one wait for the disks, and their report fits into a control message. */
+export const STEP_ITEMS = 100;

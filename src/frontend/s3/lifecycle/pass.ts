@@ -1,0 +1,164 @@
+/**
+ * Applies lifecycle rules to a bucket in steps. A pass visits the versions below each prefix that a rule names, and then the uploads. It
+ * keeps no state but its cursor, and each change is one transaction that tests whether the version is still as it was judged. A pass may
+ * therefore stop anywhere, and run concurrently with clients or another pass.
+ */
+import { asOperatingError, OperatingError } from '../../../base/errors.js';
+import { LockError, toMs } from '../../../namespace/api/locks.js';
+import { ObjectError } from '../../../namespace/api/object-store.js';
+import type { Bucket, DeleteMarker, ObjectStore, ObjectSummary, Precondition } from '../../../namespace/api/object-store.js';
+import { objectTags } from '../protocol/tags.js';
+import { filterOf, type Configuration } from './configuration.js';
+import { KeyRules, type Due } from './due.js';
+import { STEP_ITEMS } from './limits.js';
+
+export interface Pass {
+  readonly store: ObjectStore;
+  readonly bucket: Bucket;
+  readonly configuration: Configuration;
+  /** Only a dry run may give a time other than the present. */
+  readonly nowMs: number;
+  readonly dryRun: boolean;
+}
+
+export interface Cursor {
+  /** Counts the prefixes that are done. The uploads follow the last. */
+  readonly prefix: number;
+  /** The last key that was visited, and its last version or upload. */
+  readonly key: string;
+  readonly id?: number | undefined;
+  /** The noncurrent versions of that key so far. */
+  readonly noncurrent: number;
+}
+
+export const START: Cursor = { prefix: 0, key: '', noncurrent: 0 };
+
+export interface Action {
+  /** `expire` deletes a current version as DeleteObject does. `remove` removes a noncurrent one permanently. */
+  readonly action: 'expire' | 'remove' | 'remove-marker' | 'transition' | 'abort';
+  readonly key: string;
+  /** The version or the upload. */
+  readonly id: number;
+  readonly size: number;
+  readonly due: Due;
+  /** Set if the action has failed. */
+  readonly error?: OperatingError;
+}
+
+export interface Step {
+  readonly actions: readonly Action[];
+  /** The versions and uploads that were judged. */
+  readonly examined: number;
+  /** Undefined after the last step. */
+  readonly next: Cursor | undefined;
+}
+
+/** Returns the prefixes of the enabled rules, without those that a shorter one covers. */
+function prefixesOf({ Rules }: Configuration): string[] {
+  const prefixes: string[] = [];
+  const rules = Rules.filter((rule) => rule.Status === 'Enabled');
+  for (const prefix of rules.map((rule) => filterOf(rule).prefix).sort()) {
+    const last = prefixes.at(-1);
+    if (last === undefined || !prefix.startsWith(last)) prefixes.push(prefix);
+  }
+  return prefixes;
+}
+
+const isDue = ({ nowMs }: Pass, due: Due | undefined): due is Due => due !== undefined && due.atMs <= nowMs;
+
+/** A change of the tags, the lock or the attributes shows in the time of change. */
+function unchanged(judged: ObjectSummary): Precondition {
+  const state = ({ etag, version, age }: ObjectSummary): string => JSON.stringify([etag, version, age]);
+  return (now) => {
+    if (now === undefined || state(now) !== state(judged)) throw new ObjectError('ObjectChanged', 'the version has changed');
+  };
+}
+
+/** Returns the action, or none if its object has changed or gone, or a lock forbids it. */
+async function perform({ dryRun }: Pass, action: Action, change: () => Promise<boolean>): Promise<Action[]> {
+  try {
+    return dryRun || (await change()) ? [action] : [];
+  } catch (thrown) {
+    const error = asOperatingError(thrown);
+    const isGone = error instanceof ObjectError && ['ObjectChanged', 'NoSuchUpload'].includes(error.reason);
+    return isGone || error instanceof LockError ? [] : [{ ...action, error }];
+  }
+}
+
+async function visitVersion(pass: Pass, listed: ObjectSummary, newer: number): Promise<Action[]> {
+  const { store, bucket, nowMs } = pass;
+  const { key, version } = listed;
+  const rules = new KeyRules(pass.configuration, key);
+  // Reading the tags costs a lookup, which most versions are too young to need.
+  if (!isDue(pass, rules.expiry(listed, undefined, newer)) && rules.transition(listed, undefined, newer, nowMs) === undefined) return [];
+  const info = rules.needTags ? await store.head(bucket, key, version) : undefined;
+  if (rules.needTags && info?.age.isCurrent !== listed.age.isCurrent) return [];
+  const [object, tags] = [info ?? listed, info === undefined ? [] : objectTags(info.metadata)];
+  const [subject, precondition] = [{ key, id: version, size: object.size }, unchanged(object)];
+  const expiry = rules.expiry(object, tags, newer);
+  if (isDue(pass, expiry)) {
+    const { isCurrent } = object.age;
+    const remove = async (): Promise<boolean> =>
+      (await store.delete(bucket, key, { precondition, ...(!isCurrent && { version }) })).existed;
+    return perform(pass, { action: isCurrent ? 'expire' : 'remove', ...subject, due: expiry }, remove);
+  }
+  const due = rules.transition(object, tags, newer, nowMs);
+  const isFolder = object.size === 0 && key.endsWith('/');
+  if (due?.storageClass === undefined || due.storageClass === store.classes.nameOf(object.storageClass) || isFolder) return [];
+  const target = store.classes.numberOf(due.storageClass);
+  const action: Action = { action: 'transition', ...subject, due };
+  if (target === undefined) return [{ ...action, error: new OperatingError('EINVAL', `there is no storage class "${due.storageClass}"`) }];
+  return perform(pass, action, () => store.setClass(bucket, key, target, { version, precondition }));
+}
+
+async function visitMarker(pass: Pass, marker: DeleteMarker & { readonly isLatest: boolean }, newer: number): Promise<Action[]> {
+  const { store, bucket } = pass;
+  const { key, version, modified, isLatest } = marker;
+  const rules = new KeyRules(pass.configuration, key);
+  const due = isLatest ? rules.loneMarker(toMs(modified)) : rules.noncurrentMarker(toMs(modified), newer);
+  if (!isDue(pass, due) || (isLatest && (await store.versions.of(bucket, key, 2)).length > 1)) return [];
+  const remove = async (): Promise<boolean> => (await store.delete(bucket, key, { version, onlyIdleMarker: true })).existed;
+  return perform(pass, { action: 'remove-marker', key, id: version, size: 0, due }, remove);
+}
+
+async function versionsStep(pass: Pass, cursor: Cursor, prefix: string): Promise<Step> {
+  const options = { prefix, delimiter: '', after: cursor.key, afterVersion: cursor.id, limit: STEP_ITEMS };
+  const { versions, next } = await pass.store.versions.list(pass.bucket, options);
+  // A listing cannot resume exactly after a null version that was removed. It would count some versions twice.
+  const page = next !== undefined && versions.at(-1)?.version === 0 && pass.bucket.versioning ? versions.slice(0, -1) : versions;
+  const last = next === undefined ? undefined : page.at(-1);
+  let { key, noncurrent } = cursor;
+  const counted = page.map((item) => {
+    if (item.key !== key) [key, noncurrent] = [item.key, 0];
+    return { item, newer: item.isLatest || item.isMarker ? noncurrent : noncurrent++ };
+  });
+  const ofVersions = await Promise.all(counted.map(async ({ item, newer }) => (item.isMarker ? [] : visitVersion(pass, item, newer))));
+  // Markers come last, because the removal of versions may have left one alone.
+  const ofMarkers = await Promise.all(counted.map(async ({ item, newer }) => (item.isMarker ? visitMarker(pass, item, newer) : [])));
+  const id = pass.bucket.versioning === undefined ? undefined : last?.version;
+  return {
+    actions: [...ofVersions, ...ofMarkers].flat(),
+    examined: page.length,
+    next: last === undefined ? { ...START, prefix: cursor.prefix + 1 } : { prefix: cursor.prefix, key, id, noncurrent },
+  };
+}
+
+async function uploadsStep(pass: Pass, cursor: Cursor): Promise<Step> {
+  const { store, bucket, configuration } = pass;
+  const options = { prefix: '', delimiter: '', after: cursor.key, afterId: cursor.id, limit: STEP_ITEMS };
+  const { uploads, next } = await store.uploads.list(bucket, options);
+  const actions: Action[] = [];
+  for (const upload of uploads) {
+    const { key, id, created } = upload;
+    const due = new KeyRules(configuration, key).upload(toMs(created));
+    const abort = (): Promise<boolean> => store.uploads.abort(bucket, upload).then(() => true);
+    if (isDue(pass, due)) actions.push(...(await perform(pass, { action: 'abort', key, id, size: 0, due }, abort)));
+  }
+  return { actions, examined: uploads.length, next: next && { ...cursor, ...next } };
+}
+
+/** If the configuration changes between two steps, the pass may skip keys. @throws OperatingError if the bucket cannot be listed */
+export function passStep(pass: Pass, cursor: Cursor): Promise<Step> {
+  const prefix = prefixesOf(pass.configuration)[cursor.prefix];
+  return prefix === undefined ? uploadsStep(pass, cursor) : versionsStep(pass, cursor, prefix);
+}
