@@ -90,7 +90,7 @@ t.test('a descriptor of a deleted file works, and cannot change the kept version
     t.equal((await readAll(namespace, ino, handle, 0, 9)).toString(), key === 'write' ? 'Xbc' : 'abc');
     await rig.close({ ino, handle });
     await rig.store.delete(rig.bucket, key, { version: (await rig.ids(key))[0] });
-    t.same([await rig.store.head(rig.bucket, key), await rig.read(key)], [before, 'abc'], key);
+    t.same([ageless(await rig.store.head(rig.bucket, key)), await rig.read(key)], [ageless(before), 'abc'], key);
     t.equal((await namespace.getattr(await rig.s3.existing(key))).mode, 0o100644);
   }
   await checkRows(rig.s3.pool.index);
