@@ -24,6 +24,7 @@ const HELP = `npm run bench -- [options]
                        ostraka@CHECKOUT (another one, built), NAME=/FOLDER; or "all". Default: ostraka,null,bindfs,ext4. The first one is compared
   --only A,B           groups (${groups.map(({ name }) => name).join(', ')}) or figures
   --degraded           also what two missing disks make of it
+  --compressible       write data that compresses; the default data does not
   --rounds N           default 3, with --quick 1
   --limit SECONDS      a step may take, default 120, with --quick 60
   --json FILE          default bench-results/bench.json
@@ -41,6 +42,7 @@ const { values: options } = parseArgs({
     subjects: { type: 'string', default: 'ostraka,null,bindfs,ext4' },
     only: { type: 'string' },
     degraded: { type: 'boolean', default: false },
+    compressible: { type: 'boolean', default: false },
     rounds: { type: 'string' },
     limit: { type: 'string' },
     json: { type: 'string', default: join(packageRoot, 'bench-results', 'bench.json') },
@@ -96,7 +98,7 @@ class Runner {
   }
 
   async run(chosen: readonly Group[]): Promise<Run> {
-    const client = await buildClient(this.#root);
+    const client = await buildClient(this.#root, options.compressible);
     const tree = await makeTree(this.#root, sizes[size].treeFiles);
     await this.#bringUp();
     for (let round = 1; round <= rounds; round++)

@@ -10,6 +10,8 @@ const makers: Readonly<Record<string, (site: Site) => Subject>> = {
   'ostraka-degraded': (site) => new Ostraka(site, { name: 'ostraka-degraded', degraded: true }),
   'ostraka-snapshots': (site) => new Ostraka(site, { name: 'ostraka-snapshots', snapshots: 'group' }),
   'ostraka-snapshot-each': (site) => new Ostraka(site, { name: 'ostraka-snapshot-each', snapshots: 'step' }),
+  'ostraka-encrypted': (site) => new Ostraka(site, { name: 'ostraka-encrypted', encrypted: true }),
+  'ostraka-compressed': (site) => new Ostraka(site, { name: 'ostraka-compressed', compressed: true }),
   null: (site) => new NullFileSystem(site),
   bindfs: (site) => new Bindfs(site),
   ext4: (site) => new Ext4(site),

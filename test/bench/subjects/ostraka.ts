@@ -2,6 +2,7 @@
  * Defines the Ostraka subjects, with a 4+2 code on six disks: this checkout, another checkout, and a pool with two disks missing from the
  * start. It also defines a null file system on Ostraka's FUSE channel.
  */
+import { randomBytes } from 'node:crypto';
 import { mkdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -24,6 +25,8 @@ export interface OstrakaOptions {
   readonly degraded?: boolean;
   /** The pool has SNAPSHOTS snapshots, and takes a new one before each group of steps, or before each step. */
   readonly snapshots?: 'group' | 'step';
+  readonly encrypted?: boolean;
+  readonly compressed?: boolean;
 }
 
 const SNAPSHOTS = 100;
@@ -37,6 +40,8 @@ export class Ostraka extends MountedSubject {
   readonly #degraded: boolean;
   readonly #disks: LoopDisks;
   readonly #snapshots: OstrakaOptions['snapshots'];
+  readonly #encrypted: boolean;
+  readonly #compressed: boolean;
   /** The snapshots that were taken during the current group. */
   readonly #recent: string[] = [];
 
@@ -45,10 +50,14 @@ export class Ostraka extends MountedSubject {
     this.name = options.name;
     this.#degraded = options.degraded === true;
     this.#snapshots = options.snapshots;
+    this.#encrypted = options.encrypted === true;
+    this.#compressed = options.compressed === true;
     this.#main = options.checkout === undefined ? mainProgram : join(options.checkout, 'dist/src/cli/main.js');
     const where = site.folders ? 'six folders of one disk' : 'six ext4 disks';
     this.about = `Ostraka 4+2 on ${where}${this.#degraded ? ', two of them missing' : ''}${options.checkout === undefined ? '' : ` (${options.checkout})`}`;
     if (this.#snapshots !== undefined) this.about += `, with ${SNAPSHOTS} snapshots and a new one before each ${this.#snapshots}`;
+    if (this.#encrypted) this.about += ', encrypted';
+    if (this.#compressed) this.about += ', with compression=zstd';
     this.#disks = new LoopDisks(site);
   }
 
@@ -73,7 +82,11 @@ export class Ostraka extends MountedSubject {
   async up(): Promise<void> {
     await mkdir(this.folder, { recursive: true });
     await this.#disks.attachExt4(6);
-    await this.#ostraka('init', 'bench', ...this.#disks.folders.flatMap((disk) => ['--disk', disk]));
+    const keyFile = join(this.site.root, 'key');
+    if (this.#encrypted) await writeFile(keyFile, randomBytes(32), { mode: 0o600 });
+    const encryption = this.#encrypted ? ['--encrypt', '--key-file', keyFile, '--remember-key-file'] : [];
+    await this.#ostraka('init', 'bench', ...encryption, ...this.#disks.folders.flatMap((disk) => ['--disk', disk]));
+    if (this.#compressed) await this.#ostraka('settings', 'bench', 'compression=zstd');
     if (this.#degraded) await this.#removeTwo();
     await this.mountPool();
     if (this.#snapshots === undefined) return;

@@ -101,6 +101,10 @@ void makeBase() {
   for (size_t i = 0; i < kBaseBytes; i += 8) {
     x ^= x << 13, x ^= x >> 7, x ^= x << 17;
     memcpy(&base[i], &x, 8);
+#ifdef COMPRESSIBLE
+    // After the first 256 words, each word repeats one of those. zstd then saves about three quarters, as it does with source code.
+    if (i >= 256 * 8) memcpy(&base[i], &base[x % 256 * 8], 8);
+#endif
   }
 }
 

@@ -20,10 +20,10 @@ export interface Measurement {
 /** Beyond the client's own limit: a call may hang. */
 const GRACE_MS = 5000;
 
-/** Compiles it. Resolves with the program's path. */
-export async function buildClient(folder: string): Promise<string> {
+/** Compiles the client, and resolves with its path. By default the data that it writes does not compress. */
+export async function buildClient(folder: string, compressible = false): Promise<string> {
   const program = join(folder, 'client');
-  const flags = ['-std=c++17', '-O2', '-pthread', '-Wall', '-Wextra', '-Werror'];
+  const flags = ['-std=c++17', '-O2', '-pthread', '-Wall', '-Wextra', '-Werror', ...(compressible ? ['-DCOMPRESSIBLE'] : [])];
   await run('g++', [...flags, '-o', program, join(packageRoot, 'test/bench/workloads/client.cc')]);
   return program;
 }
