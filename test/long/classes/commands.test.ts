@@ -1,9 +1,10 @@
 /** Uses storage classes through the command and a mount, kills the daemon during a conversion, and recovers the index from an export. */
 import t from 'tap';
-import { mkdir, readFile, stat, statfs } from 'node:fs/promises';
+import { mkdir, readFile, rm, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { StatusReport } from '../../../src/daemon/control/status-report.js';
 import { SUPERBLOCK_FILE } from '../../../src/disk/identity/superblock.js';
+import { QUORUM_DIRECTORY } from '../../../src/quorum/format/voter-format.js';
 import { TestPool, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { differences, digests, randomFile } from '../../support/tree.js';
@@ -49,8 +50,9 @@ t.test('a tree moves to another class while the pool is in use', async (t) => {
   await mkdir(pool.scratch(), { recursive: true });
   await pool.ostraka(['index', 'export', name, pool.scratch('export')]);
   await pool.unmount();
+  for (const disk of disks) await rm(join(disk, QUORUM_DIRECTORY), { recursive: true, force: true });
   await pool.ostraka(['recover', name, '--from-snapshot', pool.scratch('export'), '--yes']);
-  t.match(await pool.json(['class', 'list', name]), [
+  t.match(JSON.parse(await text('class', 'list', name, '--json')), [
     { name: 'STANDARD', code: '3+1' },
     { name: 'ARCHIVE', disks: 5 },
   ]);

@@ -99,6 +99,25 @@ t.test('a conversion that is killed after any transaction loses nothing, and the
   }
 });
 
+t.test('deleted copies in a snapshot still share the data of a converted file, however far away their extents are', async (t) => {
+  const rig = await openRig(t);
+  const { namespace } = rig;
+  const fill = async (prefix: string): Promise<void> => {
+    for (let at = 0; at < 140; at++) await writeFile(namespace, ROOT, `${prefix}${at}`, pattern(10, at));
+  };
+  const before = await writeFile(namespace, ROOT, 'before', data);
+  await fill('a');
+  const ino = await copyFile(rig, before, ROOT, 'file');
+  await fill('b');
+  const after = await copyFile(rig, before, ROOT, 'after');
+  await namespace.snapshots.create('s');
+  for (const name of ['before', 'after']) await namespace.unlink(ROOT, name);
+  await setClass(rig, ino, 'ARCHIVE');
+  await convert(rig);
+  t.same([await kindsOf(rig), await storedBytes(rig.s3.pool)], [[IN_ARCHIVE], data.length]);
+  for (const copy of [before, after]) t.ok((await inSnapshot(rig, 's', copy)).equals(data));
+});
+
 t.test('a write at any step of a conversion wins', async (t) => {
   for (let step = 0, reached = true; reached; step++) {
     const rig = await openRig(t);
