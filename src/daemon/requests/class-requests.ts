@@ -2,6 +2,7 @@
 import { OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { parseCode } from '../../base/values/code.js';
+import { movesToClass } from '../../frontend/s3/api/lifecycle.js';
 import { classOf } from '../../index/schema/class-rows.js';
 import { isDirectory } from '../../namespace/api/modes.js';
 import { STANDARD_CLASS } from '../../namespace/api/object-store.js';
@@ -20,6 +21,14 @@ function parseClassName(text: string): string {
   });
 }
 
+function refuseIfRulesName({ namespace }: Pool, name: string): void {
+  const bucket = namespace.objects.buckets.all().find(({ settings }) => movesToClass(settings, name));
+  if (bucket !== undefined)
+    throw new OperatingError('EBUSY', `the class ${name} is in use: a lifecycle rule of bucket "${bucket.name}" moves objects to it`, {
+      hint: 'Change that rule with "ostraka lifecycle set", or remove it.',
+    });
+}
+
 export async function handleClassRequest(pool: Pool, request: ClassRequest): Promise<unknown> {
   const { members, namespace } = pool;
   if (request.verb === 'class-show') return show(pool, request.ino);
@@ -31,6 +40,7 @@ export async function handleClassRequest(pool: Pool, request: ClassRequest): Pro
     case 'class-define':
       return define(pool, members, request);
     case 'class-remove':
+      refuseIfRulesName(pool, parseClassName(request.name));
       await namespace.classes.remove(parseClassName(request.name));
       return {};
     case 'class-set':

@@ -1,6 +1,6 @@
 /** Runs `ostraka lifecycle`, the daemon's own pass and SSE on a real, encrypted pool that has lost two disks. */
 import { createHash } from 'node:crypto';
-import { readdir, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, writeFile } from 'node:fs/promises';
 import { GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
 import type { LifecycleReport } from '../../../src/daemon/control/lifecycle-protocol.js';
@@ -15,6 +15,8 @@ const words = (command: string): string[] => command.split(' ').toSpliced(2, 0, 
 const text = async (command: string): Promise<string> => (await pool.ostraka(words(command))).stdout;
 const files = async (): Promise<string[]> => (await readdir(pool.at('photos'))).sort();
 
+await mkdir(pool.scratch(), { recursive: true });
+await text('class define COLD --code 3+2 --compression zstd');
 await text('bucket create photos --owner admin');
 for (const name of ['a.log', 'b\u001b.log', 'keep']) await writeFile(pool.at('photos', name), name);
 for (const disk of ['1', '2']) await text(`disk offline ${disk}`);
@@ -68,6 +70,13 @@ await t.test('the daemon applies a rule by itself after a restart, and audits it
     (await pool.ostraka(['audit', pool.name, '--operation', 'Lifecycle'])).stdout.includes('a.log'),
   );
   t.match(await text('lifecycle remove photos --all'), 'no lifecycle rules');
+});
+
+await t.test('a transition, whose class then cannot be removed', async (t) => {
+  await text('lifecycle set photos cold --transition 2020-01-01:cold');
+  t.match(await pool.ostraka(words('class remove COLD'), { mayFail: true }), { stderr: /a lifecycle rule of bucket "photos"/ });
+  await text('lifecycle run');
+  t.match(await client.send(new GetObjectCommand({ Bucket: 'photos', Key: 'keep' })), { StorageClass: 'COLD' });
 });
 
 await t.test('SSE-S3, and ENOKEY for a customer key', async (t) => {
