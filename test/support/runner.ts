@@ -25,6 +25,8 @@ const TIMEOUT_SECONDS = 400;
 const LONG_TIMEOUT_SECONDS = 1200;
 /** These files boot a container, whose mount namespace would keep the mounts of other tests alive. They run last, one at a time. */
 const RUN_ALONE = new Set(['long/operations/debian-package', 'long/operations/systemd']);
+/** These slow files would otherwise start near the end, and run on while the other cores are idle. */
+const RUN_FIRST = ['simulation/histories', 'simulation/mutations/mutations', 'quorum/exhaustive'];
 const SUFFIX = '.test.js';
 const built = join(packageRoot, 'dist/test');
 
@@ -62,7 +64,7 @@ async function tier(): Promise<string[]> {
 
 /** The files that the command line asks for, in its order. */
 function select(names: readonly string[]): string[] {
-  if (positionals.length === 0) return [...names];
+  if (positionals.length === 0) return [...new Set([...RUN_FIRST.filter((name) => names.includes(name)), ...names])];
   const selected = positionals.flatMap((argument) => {
     const wanted = argument.replace(/^(dist\/)?test\//, '').replace(/(\.test\.[jt]s|\/)$/, '');
     const found = names.filter((name) => name === wanted || name.startsWith(`${wanted}/`));

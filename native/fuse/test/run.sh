@@ -9,7 +9,7 @@ cd "$here/.."
 build() { # PROGRAM SOURCE…
   program=$1
   shift
-  g++ -std=c++17 -O1 -g -Wall -Wextra -Werror -fno-omit-frame-pointer "-fsanitize=$sanitizer" -fno-sanitize-recover=all "$@" -lpthread -o "$folder/$program"
+  g++ -std=c++17 -O1 -g1 -Wall -Wextra -Werror -fno-omit-frame-pointer "-fsanitize=$sanitizer" -fno-sanitize-recover=all "$@" -lpthread -o "$folder/$program"
 }
 build waiter waiter.cc
 build test device.cc mount.cc test/device_test.cc
