@@ -44,7 +44,7 @@ t.test('every verb that takes a pool or a disk resolves it', async (t) => {
   for (const verb of verbs) {
     const [poolArgument, next] = verb.registeredArguments;
     if (poolArgument?.description.startsWith('the pool') !== true || verb.name() === 'init') continue;
-    const takesDisk = next?.description.includes('number') === true;
+    const takesDisk = next?.description.includes('number') === true && next.name() !== 'SLOT';
     t.same(await resolved(verb, 'link', 'disk-link'), [pool.name, takesDisk ? second : 'disk-link'], verb.name());
   }
   t.same(await resolved('init', 'link'), ['link'], 'a new pool may have the name of a mount point');
@@ -99,7 +99,7 @@ t.test('a hung mount is not entered', { skip: longOnly }, async (t) => {
   }
 });
 
-t.test('a dead mount, and none', async (t) => {
+t.test('a dead mount, and none', { skip: longOnly }, async (t) => {
   await pool.kill9();
   await pool.ostraka(['mount', pool.name, at('link')]);
   t.ok(await exists(pool.at('inside')), 'a dead mount behind a link is replaced');

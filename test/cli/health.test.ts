@@ -8,6 +8,7 @@ import type { StatusReport } from '../../src/daemon/control/status-report.js';
 import { TestPool, until } from '../support/pool.js';
 import { run, type RunResult } from '../support/run.js';
 import { randomFile } from '../support/tree.js';
+import { longOnly } from '../support/tier.js';
 
 const MiB = 1024 ** 2;
 const FOUND = exitCodes.found.code;
@@ -62,7 +63,7 @@ t.test('a pool that is not mounted', async (t) => {
   t.equal(none.code, FOUND, 'a machine that has lost its pool definitions is not healthy either');
 });
 
-t.test('another program uses up the inodes of a disk', asRoot, async (t) => {
+t.test('another program uses up the inodes of a disk', { skip: longOnly || asRoot.skip }, async (t) => {
   const pool = await TestPool.create(t, { disks: 3, raw: true });
   const small = pool.scratch('small');
   await mkdir(small, { recursive: true });
@@ -83,7 +84,7 @@ t.test('another program uses up the inodes of a disk', asRoot, async (t) => {
   t.match(await report(pool), { health: 'degraded', problems: [{ code: 'disk-read-only' }] });
 });
 
-t.test('btrfs subvolumes share one device and its space', asRoot, async (t) => {
+t.test('btrfs subvolumes share one device and its space', { skip: longOnly || asRoot.skip }, async (t) => {
   const pool = await TestPool.create(t, { disks: 1, raw: true, loopBytes: 600 * MiB, fileSystem: 'btrfs' });
   const device = must(pool.disks[0], 'the file system');
   const subvolumes = ['a', 'b', 'c', 'd'].map((name) => join(device, name));

@@ -10,6 +10,7 @@ import { foldersOf } from '../../src/daemon/config/folders.js';
 import { mainProgram, type Teardown } from '../support/pool.js';
 import { run } from '../support/run.js';
 import { Place, disks } from './place.js';
+import { byTier, longOnly } from '../support/tier.js';
 
 const { usage, missing, refused: busy, disks: bad } = exitCodes;
 const six = ['d1', 'd2', 'd3', 'd4', 'd5', 'd6'];
@@ -27,7 +28,7 @@ t.test('help', async (t) => {
   t.equal(help.code, 0);
   t.match(help.stdout, /Exit codes:/);
   for (const { code, meaning } of Object.values(exitCodes)) t.match(help.stdout, `${code}  ${meaning}`);
-  for (const verb of ['init', 'mount', 'unmount', 'status', 'list', 'import', 'sync', 'quota', 'settings']) {
+  for (const verb of byTier(['init'], ['init', 'mount', 'unmount', 'status', 'list', 'import', 'sync', 'quota', 'settings'])) {
     const { code, stdout } = await place.ostraka([verb, '--help']);
     t.equal(code, 0, verb);
     t.match(stdout, /Example:\n {2}ostraka /, verb);
@@ -58,20 +59,22 @@ t.test('refusals', async (t) => {
   await writeFile(place.at('file'), '');
   const mountpoint = place.at('mnt');
   await refused(['status', 'nobody'], missing.code, /no pool "nobody" is defined on this machine/);
-  await refused(['mount', 'nobody', mountpoint], missing.code, /no pool "nobody" is defined on this machine/);
   await refused(['mount', 'photos', place.at('none')], missing.code, /mount point does not exist/);
-  await refused(['mount', 'photos', place.at('file')], missing.code, /mount point is not a directory/);
   await refused(['mount', 'photos', place.at('taken')], busy.code, /mount point is not empty/);
   await refused(['mount', 'photos', '/proc'], busy.code, /already mounted here/);
   await refused(['mount', 'photos', mountpoint, '-o', 'ro,sideways'], usage.code, /"sideways" is not a supported mount option/);
   await refused(['mount', 'photos', place.root, '-o', 'nonempty'], busy.code, /would hide .*d1, a disk of pool "photos"/);
   await refused(['unmount', 'photos'], missing.code, /pool "photos" is not mounted/);
-  await refused(['unmount', mountpoint], missing.code, /no known pool is mounted/);
-  await refused(['sync', 'photos'], missing.code, /not mounted/);
   await refused(['settings', 'photos', 'colour=red'], usage.code, /no setting "colour"/);
-  await refused(['settings', 'photos', 'durability=often'], usage.code, /"often" is not a valid value for durability/);
   await refused(['settings', 'photos', 'durability=close', 'read-cache=none'], usage.code, /"none" is not a valid value/);
-  await refused(['settings', 'nobody'], missing.code, /no pool "nobody"/);
+  if (!longOnly) {
+    await refused(['mount', 'nobody', mountpoint], missing.code, /no pool "nobody" is defined on this machine/);
+    await refused(['mount', 'photos', place.at('file')], missing.code, /mount point is not a directory/);
+    await refused(['unmount', mountpoint], missing.code, /no known pool is mounted/);
+    await refused(['sync', 'photos'], missing.code, /not mounted/);
+    await refused(['settings', 'photos', 'durability=often'], usage.code, /"often" is not a valid value for durability/);
+    await refused(['settings', 'nobody'], missing.code, /no pool "nobody"/);
+  }
 });
 
 t.test('the empty folder of a disk that is away is no mount point', async (t) => {
@@ -159,7 +162,7 @@ t.test('disk replace --watch: until the old disk is empty, also where something 
   t.same(drains, []);
 });
 
-t.test('settings', async (t) => {
+t.test('settings', { skip: longOnly }, async (t) => {
   const { place } = await withPool(t);
   t.match(JSON.parse((await place.ostraka(['settings', 'photos', '--json'])).stdout), { durability: 'interval', 'commit-interval': '1s' });
   t.equal((await place.ostraka(['settings', 'photos', 'durability=close', 'commit-interval=200ms'])).code, 0);
@@ -229,7 +232,7 @@ t.test('damaged superblocks are told, and left as they are', async (t) => {
 t.test('damaged definitions', async (t) => {
   const { place } = await withPool(t);
   await place.ostraka(['init', 'other', ...disks(await place.folders('o1'))]);
-  for (const text of ['', '{}', '{"version":2}', 'null']) {
+  for (const text of byTier([''], ['', '{}', '{"version":2}', 'null'])) {
     await writeFile(place.at('config/photos.json'), text);
     const result = await place.ostraka(['status', 'photos']);
     t.equal(result.code, usage.code, result.stderr);

@@ -13,7 +13,7 @@ import { ControlClient } from '../../src/daemon/client/control-client.js';
 import { cannotResend } from '../support/place.js';
 import { TestPool, exists, mainProgram, until } from '../support/pool.js';
 import { run } from '../support/run.js';
-import { longOnly } from '../support/tier.js';
+import { byTier, longOnly } from '../support/tier.js';
 
 const mounted = async (pool: TestPool): Promise<boolean> =>
   (await readFile('/proc/mounts', 'utf8')).includes(` ${pool.mountpoint} fuse.ostraka`);
@@ -81,7 +81,7 @@ t.test('a busy mount', async (t) => {
   await pool.unmount();
 });
 
-t.test('a folder above the mount point gets another name', async (t) => {
+t.test('a folder above the mount point gets another name', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t);
   const [before, after] = [join(pool.root, 'before'), join(pool.root, 'after')];
   await mkdir(join(before, 'mnt'), { recursive: true });
@@ -131,7 +131,7 @@ t.test('read-only by option', async (t) => {
   await pool.unmount();
 });
 
-t.test('a scrub of a disk that is back this very moment', async (t) => {
+t.test('a scrub of a disk that is back this very moment', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t);
   await pool.mount();
   await writeFile(pool.at('file'), Buffer.alloc(1 << 20, 1));
@@ -161,7 +161,7 @@ t.test('unmounted from outside: the daemon makes everything durable and ends', a
   await pool.unmount();
 });
 
-for (const signal of ['SIGINT', 'SIGKILL'] as const)
+for (const signal of byTier<('SIGINT' | 'SIGKILL')[]>(['SIGINT'], ['SIGINT', 'SIGKILL']))
   t.test(`in the foreground, until ${signal}`, async (t) => {
     const pool = await TestPool.create(t);
     const child = spawn(process.execPath, [mainProgram, 'mount', pool.name, pool.mountpoint, '--foreground'], {

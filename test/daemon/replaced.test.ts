@@ -7,8 +7,9 @@ import { mkdir } from 'node:fs/promises';
 import { cannotRun, buildAgent, ext4 } from '../posix/targets.js';
 import { TestPool } from '../support/pool.js';
 import { run } from '../support/run.js';
+import { byTier } from '../support/tier.js';
 
-const TRIES = 1500;
+const TRIES = byTier(500, 1500);
 const EXT4_BYTES = 64 * 1024 ** 2;
 
 t.test('names that are replaced all the time', { skip: await cannotRun() }, async (t) => {

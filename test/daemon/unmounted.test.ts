@@ -52,7 +52,7 @@ t.test('a command opens a pool that is not mounted, others are told, and nothing
   t.match(await pool.status(), { state: 'mounted' });
 });
 
-t.test('it stays for another command that is connected, and ends with the last one', async (t) => {
+t.test('it stays for another command that is connected, and ends with the last one', { skip: longOnly }, async (t) => {
   const { pool, context } = await prepare(t);
   let other: ControlClient | undefined;
   const pid = await withPool(context, pool.name, 'heal', async (client) => {
@@ -95,7 +95,7 @@ async function said(command: ChildProcess, pattern: RegExp): Promise<string> {
   return text;
 }
 
-t.test('commands that open the pool at one moment work together, and the next mount finds it free', async (t) => {
+t.test('commands that open the pool at one moment work together, and the next mount finds it free', { skip: longOnly }, async (t) => {
   const { pool } = await prepare(t);
   const asked = [
     ['heal', pool.name],
@@ -119,7 +119,7 @@ t.test('of commands that find the pool closed at one moment, one starts its daem
   t.notMatch(await readFile(poolPaths(context.folders, pool.name).log, 'utf8'), /not opened/, 'no other one was started in vain');
 });
 
-t.test('a command that joins another one knows that nobody else goes on with its work', async (t) => {
+t.test('a command that joins another one knows that nobody else goes on with its work', { skip: longOnly }, async (t) => {
   const { pool, context } = await prepare(t);
   await withPool(context, pool.name, 'heal', () =>
     withPool(context, pool.name, 'scrub', async (client, { unmounted }) => {

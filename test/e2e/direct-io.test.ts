@@ -15,7 +15,7 @@ import { NativeStripeIo } from '../../src/disk/device/native-stripe.js';
 import { DIRECT_WRITE_OFFSET_MIN } from '../../src/namespace/write/write-back.js';
 import { TestPool, until, type FileSystem } from '../support/pool.js';
 import { run } from '../support/run.js';
-import { byTier } from '../support/tier.js';
+import { byTier, longOnly } from '../support/tier.js';
 
 /** 2+1, on the least that XFS takes. */
 const DISKS = { disks: 3, loopBytes: 320 * MiB };
@@ -128,7 +128,7 @@ for (const fileSystem of byTier<FileSystem[]>(['ext4'], ['ext4', 'xfs', 'btrfs']
   });
 }
 
-t.test('a cold file that is read here and there comes into the page cache record by record', async (t) => {
+t.test('a cold file that is read here and there comes into the page cache record by record', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t, DISKS);
   await pool.mount();
   const content = randomBytes(8 * MiB);

@@ -84,7 +84,7 @@ t.test('what was acknowledged outlives the daemon', async (t) => {
   t.equal((await pool.ostraka(['check', pool.name], { mayFail: true })).code, 0);
 });
 
-t.test('where the package is missing, or the name is wrong', async (t) => {
+t.test('where the package is missing, or the name is wrong', { skip: longOnly }, async (t) => {
   const hook = pool.scratch('hook.cjs');
   const lines = [
     "const { Module } = require('node:module');",

@@ -6,7 +6,7 @@ import { mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { exists, sleep, TestPool, until } from '../support/pool.js';
-import { longOnly, byTier } from '../support/tier.js';
+import { byTier, longOnly } from '../support/tier.js';
 
 const content = Buffer.alloc(3 << 20, 'never lost ');
 
@@ -59,7 +59,7 @@ t.test('a disk is added; killed when its superblock appears', async (t) => {
   t.equal((await disks(pool)).length, 7);
 });
 
-t.test('a directory in a mounted pool becomes no disk, of this pool or of another', async (t) => {
+t.test('a directory in a mounted pool becomes no disk, of this pool or of another', { skip: longOnly }, async (t) => {
   const pool = await mounted(t);
   const inner = pool.at('inner');
   await mkdir(inner);
@@ -85,8 +85,8 @@ const moments = [
   ['the new voter gets its files', 'disk5/quorum'],
 ] as const;
 
-for (const [what, sign] of byTier(moments.slice(0, 1), [...moments]))
-  t.test(`a dead disk is replaced; killed when ${what}`, async (t) => {
+for (const [what, sign] of moments)
+  t.test(`a dead disk is replaced; killed when ${what}`, { skip: longOnly }, async (t) => {
     const pool = await mounted(t);
     const [dead = ''] = pool.disks;
     const added = join(pool.root, 'disk6');
@@ -138,7 +138,7 @@ for (const use of byTier(['mounted'], ['mounted', 'not mounted']))
     t.ok((await readFile(pool.at('file'))).equals(content));
   });
 
-t.test('a disk that still works is replaced, and nobody watches: it must stay', async (t) => {
+t.test('a disk that still works is replaced, and nobody watches: it must stay', { skip: longOnly }, async (t) => {
   const pool = await mounted(t);
   const added = join(pool.root, 'disk6');
   await mkdir(added);
@@ -162,7 +162,7 @@ t.test('a dead disk of a pool that is not mounted is removed: what it held is re
   t.ok((await readFile(pool.at('file'))).equals(content));
 });
 
-t.test('a witness is drained: it holds no data, and the drain of a disk is not waited for', async (t) => {
+t.test('a witness is drained: it holds no data, and the drain of a disk is not waited for', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t, { disks: 2 });
   const { stdout } = await pool.ostraka(['disk', 'drain', pool.name, '3', '--watch']);
   t.match(stdout, /Disk 3 .* is a witness: it holds no data/);

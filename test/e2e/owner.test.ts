@@ -31,7 +31,7 @@ t.test('a second mount of a mounted pool is refused with the owner’s pid', asy
   await pool.unmount();
 });
 
-t.test('the run folder goes, as it does when a user logs out: commands find the daemon again', async (t) => {
+t.test('the run folder goes, as it does when a user logs out: commands find the daemon again', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t);
   await pool.mount();
   const { daemon_pid: pid } = await pool.status();
@@ -99,7 +99,7 @@ t.test('a daemon that does not answer hides no other pool, and does later nothin
   t.match(await pool.status(), { state: 'mounted', daemon_pid: pid });
 });
 
-t.test('mount refuses what cannot work, and nothing is lost', async (t) => {
+t.test('mount refuses what cannot work, and nothing is lost', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t);
   await pool.mount();
   await writeFile(pool.at('file'), 'content');

@@ -13,6 +13,7 @@ import type { StatusReport } from '../../src/daemon/control/status-report.js';
 import { PoolRig, readFile, writeFile } from '../daemon/pool-rig.js';
 import { until } from '../support/pool.js';
 import { run } from '../support/run.js';
+import { longOnly } from '../support/tier.js';
 
 const content = randomBytes(3 << 20);
 
@@ -56,27 +57,31 @@ t.test('the only good copy is on a disk that takes no writes', async (t) => {
   await rig.close(pool);
 });
 
-t.test('one disk is away and another one can only be read: as many are missing as the code makes up for, or more', async (t) => {
-  const rig = await PoolRig.create(t, 3);
-  let pool = await rig.open();
-  const [away, old] = [`${rig.root}/added1`, `${rig.root}/added2`] as const;
-  for (const directory of [away, old]) {
-    await mkdir(directory);
-    await handleDiskRequest(pool, { verb: 'disk-add', directory, zone: null });
-  }
-  // 2+1 on five disks: some have a shard on both.
-  const names = Array.from({ length: 12 }, (_, index) => `f${index}`);
-  for (const name of names) await writeFile(pool, name, content);
-  await rig.close(pool);
-  await rename(away, `${away}.away`);
-  await whileReadOnly(old, async () => {
-    pool = await rig.open();
-    for (const name of names) t.ok((await readFile(pool, name)).equals(content), name);
+t.test(
+  'one disk is away and another one can only be read: as many are missing as the code makes up for, or more',
+  { skip: longOnly },
+  async (t) => {
+    const rig = await PoolRig.create(t, 3);
+    let pool = await rig.open();
+    const [away, old] = [`${rig.root}/added1`, `${rig.root}/added2`] as const;
+    for (const directory of [away, old]) {
+      await mkdir(directory);
+      await handleDiskRequest(pool, { verb: 'disk-add', directory, zone: null });
+    }
+    // 2+1 on five disks: some have a shard on both.
+    const names = Array.from({ length: 12 }, (_, index) => `f${index}`);
+    for (const name of names) await writeFile(pool, name, content);
     await rig.close(pool);
-  });
-});
+    await rename(away, `${away}.away`);
+    await whileReadOnly(old, async () => {
+      pool = await rig.open();
+      for (const name of names) t.ok((await readFile(pool, name)).equals(content), name);
+      await rig.close(pool);
+    });
+  },
+);
 
-t.test('a disk that can only be read gets no vote, and keeps no other from it', async (t) => {
+t.test('a disk that can only be read gets no vote, and keeps no other from it', { skip: longOnly }, async (t) => {
   const rig = await PoolRig.create(t, 6);
   let pool = await rig.open();
   const { members } = pool.diskSet.membership;

@@ -20,7 +20,7 @@ import { buildAgent, cannotRun, ext4 } from '../posix/targets.js';
 import { cannotResend } from '../support/place.js';
 import { mainProgram, sleep, TestPool, until } from '../support/pool.js';
 import { run } from '../support/run.js';
-import { longOnly } from '../support/tier.js';
+import { byTier, longOnly } from '../support/tier.js';
 
 const program = (name: string): string => fileURLToPath(new URL(`../../../test/e2e/programs/${name}`, import.meta.url));
 /** Loaded by the daemon before anything else of it. */
@@ -62,7 +62,7 @@ async function restartKeepingMount(t: Test, pool: TestPool): Promise<void> {
   t.notMatch(stderr, /mounted again/);
 }
 
-t.test('ostraka restart warns when the pool had to be mounted again', async (t) => {
+t.test('ostraka restart warns when the pool had to be mounted again', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t);
   await pool.mount();
   const file = await open(pool.at('held'), 'w');
@@ -80,7 +80,7 @@ t.test('ostraka restart', async (t) => {
   const before = await pool.status();
   const large = pattern(60_000_000, 3);
   const writing = writeFile(pool.at('large'), large);
-  for (let i = 0; i < 3; i++) await restartKeepingMount(t, pool);
+  for (let i = 0; i < byTier(1, 3); i++) await restartKeepingMount(t, pool);
   await writing;
   t.ok((await readFile(pool.at('large'))).equals(large), 'what was written meanwhile is whole');
   t.equal((await pool.status()).daemon_pid, before.daemon_pid, 'whoever watches the process goes on');
@@ -135,7 +135,7 @@ t.test('killed', { skip }, async (t) => {
   await pool.mount();
   const holder = await holding(t, pool, 'held', 'saved');
   const pids = [];
-  for (let i = 0; i < 3; i++) {
+  for (let i = 0; i < byTier(2, 3); i++) {
     const pid = await pool.pid();
     pids.push(pid);
     await pool.killPid(pid);

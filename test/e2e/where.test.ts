@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { TestPool } from '../support/pool.js';
 import { run } from '../support/run.js';
+import { longOnly } from '../support/tier.js';
 
 interface Where {
   readonly size: number;
@@ -52,7 +53,7 @@ t.test('a file of several blobs', async (t) => {
   t.same((await attribute('user.ostraka.disks', pool.at('film'))).split(',').sort(), [...pool.disks].sort());
 });
 
-t.test('a file of very many blobs, over several pages', async (t) => {
+t.test('a file of very many blobs, over several pages', { skip: longOnly }, async (t) => {
   // Pieces far apart, each a blob of its own when it is large enough to be coded.
   const file = pool.at('scattered');
   const piece = randomBytes(256 << 10);

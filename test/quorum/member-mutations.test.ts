@@ -5,6 +5,7 @@ import { anyStart } from './member-starts.js';
 import { MemberWorld } from './member-world.js';
 import { intact, mutant, type Variant } from './mutants.js';
 import { settle, type Pending } from './world.js';
+import { longOnly } from '../support/tier.js';
 
 const lose = () => () => false;
 
@@ -93,7 +94,7 @@ async function inFlight(variant: Variant): Promise<string | undefined> {
   return violation(() => anyStart(pool, run));
 }
 
-void t.test('of two changes in flight the second loses what the first has not carried over', async (t) => {
+void t.test('of two changes in flight the second loses what the first has not carried over', { skip: longOnly }, async (t) => {
   t.equal(await inFlight(intact), undefined);
   t.match(await inFlight(await mutant('skipChangeEntry')), /a start with/);
 });
@@ -127,7 +128,7 @@ async function siblings(variant: Variant): Promise<string | undefined> {
   return violation(() => anyStart(pool, third));
 }
 
-void t.test('without the stamp of its epoch a change stands beside one that an earlier leader left', async (t) => {
+void t.test('without the stamp of its epoch a change stands beside one that an earlier leader left', { skip: longOnly }, async (t) => {
   t.equal(await siblings(intact), undefined);
   t.match(await siblings(await mutant('skipStamp')), /a start with/);
 });

@@ -7,6 +7,7 @@ import { check, Explorer, nothing, Run, Violation } from './explorer.js';
 import { fence } from './fence.js';
 import { intact, mutant, type Variant } from './mutants.js';
 import { World, type Pending } from './world.js';
+import { longOnly } from '../support/tier.js';
 
 async function oneFlush(run: Run): Promise<void> {
   run.exploring = false;
@@ -81,17 +82,21 @@ void t.test('without the mark, damage is taken for a voter that is behind', asyn
   t.match(await damagedBelowMark(await mutant('ignoreMark')), /lost what was acknowledged/);
 });
 
-void t.test('without promises, or without asking for them, an old leader acknowledges what the new one does not have', async (t) => {
-  t.equal(await violation(() => fence({ voterCount: 3, variant: intact })), undefined);
-  t.match(
-    await violation(async () => fence({ voterCount: 3, variant: await mutant('skipPromise') })),
-    /lost what the old leader acknowledged/,
-  );
-  t.match(
-    await violation(async () => fence({ voterCount: 3, variant: await mutant('skipFence') })),
-    /lost what the old leader acknowledged/,
-  );
-});
+void t.test(
+  'without promises, or without asking for them, an old leader acknowledges what the new one does not have',
+  { skip: longOnly },
+  async (t) => {
+    t.equal(await violation(() => fence({ voterCount: 3, variant: intact })), undefined);
+    t.match(
+      await violation(async () => fence({ voterCount: 3, variant: await mutant('skipPromise') })),
+      /lost what the old leader acknowledged/,
+    );
+    t.match(
+      await violation(async () => fence({ voterCount: 3, variant: await mutant('skipFence') })),
+      /lost what the old leader acknowledged/,
+    );
+  },
+);
 
 /** Explores the recovery from what `prepare` leaves. */
 async function exploreRecovery(
@@ -116,7 +121,7 @@ async function exploreRecovery(
   );
 }
 
-void t.test('cutting what follows an entry that is written again loses it when the rewrite is torn', async (t) => {
+void t.test('cutting what follows an entry that is written again loses it when the rewrite is torn', { skip: longOnly }, async (t) => {
   const prepare = async (run: Run): Promise<void> => {
     await run.open();
     run.append('a');
@@ -127,7 +132,7 @@ void t.test('cutting what follows an entry that is written again loses it when t
   t.match(await exploreRecovery(await mutant('cutOnRewrite'), prepare, { power: true }), /lost what was acknowledged/);
 });
 
-void t.test('going on behind what was written but not synced loses it', async (t) => {
+void t.test('going on behind what was written but not synced loses it', { skip: longOnly }, async (t) => {
   const prepare = async (run: Run): Promise<void> => {
     await run.open();
     run.append('a');
@@ -164,7 +169,7 @@ async function rivals(run: Run): Promise<void> {
   await world.drive(3);
 }
 
-void t.test('serving before an entry of the own epoch is on a majority loses what was recovered', async (t) => {
+void t.test('serving before an entry of the own epoch is on a majority loses what was recovered', { skip: longOnly }, async (t) => {
   t.equal(await exploreRecovery(intact, rivals, { power: true, missing: [3] }), undefined);
   t.match(await exploreRecovery(await mutant('skipLead'), rivals, { power: true, missing: [3] }), /lost what was acknowledged/);
 });

@@ -80,7 +80,7 @@ t.test('an export taken while the pool is used is imported again', async (t) => 
   t.equal(snapshots.flat().length, 4, 'each import took a snapshot before, on m + 1 disks');
 });
 
-t.test('to standard output, and only of this pool', async (t) => {
+t.test('to standard output, and only of this pool', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t, { disks: 3 });
   const other = await TestPool.create(t, { disks: 3, name: `other${process.pid}` });
   await pool.mount();

@@ -11,6 +11,7 @@ import { checkScrubCalendar } from '../../../src/cli/mounting/scrub-calendar.js'
 import { fstabLine, mountUnitName, unitsOf, type UnitOptions } from '../../../src/cli/mounting/service-units.js';
 import { parseMountOptions } from '../../../src/daemon/config/mount-options.js';
 import { TestPool, exists, mainProgram } from '../../support/pool.js';
+import { longOnly } from '../../support/tier.js';
 
 const options: UnitOptions = {
   pool: 'photos',
@@ -112,7 +113,7 @@ t.test('the scrub calendar', async (t) => {
   await t.rejects(checkScrubCalendar('*-02-30'), { code: 'EINVAL', message: /no future day/ });
 });
 
-t.test('disks behind symbolic links, and a mistyped calendar', async (t) => {
+t.test('disks behind symbolic links, and a mistyped calendar', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t, { disks: 1, loopBytes: 600 << 20, raw: true });
   const [real = ''] = pool.disks;
   await symlink(real, join(pool.root, 'link'));
@@ -150,7 +151,7 @@ t.test('install and uninstall', async (t) => {
   t.same(await readdir(units), []);
 });
 
-t.test('helpers of mount(8)', async (t) => {
+t.test('helpers of mount(8)', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t);
   const folder = join(pool.root, 'sbin');
   const helpers = ['mount.fuse.ostraka', 'mount.ostraka', 'umount.fuse.ostraka', 'umount.ostraka'];

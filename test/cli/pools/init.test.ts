@@ -34,7 +34,7 @@ t.test('a pool of six', async (t) => {
   t.match(JSON.parse((await place.ostraka(['list', '--json'])).stdout), [{ pool: 'photos', disks: 6 }]);
 });
 
-t.test('other numbers of disks', async (t) => {
+t.test('other numbers of disks', { skip: longOnly }, async (t) => {
   const place = await Place.create(t);
   const one = await place.ostraka(['init', 'one', ...disks(await place.folders('a1'))]);
   t.equal(one.code, 0, one.stderr);
@@ -55,7 +55,7 @@ t.test('other numbers of disks', async (t) => {
   });
 });
 
-t.test('a relative path is taken from the current directory', async (t) => {
+t.test('a relative path is taken from the current directory', { skip: longOnly }, async (t) => {
   const place = await Place.create(t);
   await place.folders('d1');
   const made = await place.ostraka(['init', 'rel', '--disk', './d1/../d1']);
@@ -86,22 +86,24 @@ t.test('refusals', async (t) => {
   const all = (...more: string[]): string[] => ['new', ...disks([...paths.slice(0, 5), ...more])];
   await refused(all(place.at('used')), busy.code, /used is not empty: it holds thesis\.txt/, /what to do/);
   await refused(all(place.at('other')), busy.code, /other is already disk 1 of pool "old"/);
-  await refused(all(first), usage.code, /given twice/, /d1/);
-  await refused(all(`${first}/../d1`), usage.code, /given twice/);
   await refused(all(place.at('link')), usage.code, /given twice: .*\/d1 and .*\/link/);
   await refused(all(place.at('none')), missing.code, /none does not exist/);
-  await refused(all(place.at('file')), missing.code, /file is not a directory/);
-  await refused(['new', ...disks(paths), '--witness', first], usage.code, /given twice/);
   await refused(['new', ...disks(paths.slice(0, 3)), '--code', '4+2'], usage.code, /code 4\+2 needs 6 disks, and 3 are given/);
-  await refused(['new', ...disks(paths), '--code', 'most'], usage.code, /"most" is not a valid code/);
-  await refused(['new', ...disks(paths), '--zone', `${place.at('fresh')}=a`], usage.code, /not a disk of this pool/);
-  await refused(['new', ...disks(paths), '--zone', 'a'], usage.code, /"a" is not a valid zone assignment/);
   await refused(['new', ...disks(paths), '--zone', ...paths.map((path) => `${path}=a`)], usage.code, /zones leave room for 2 of the 6/);
-  await refused(['../new', ...disks(paths)], usage.code, /is not a valid pool name/);
   await refused(['old', ...disks(paths)], busy.code, /"old" already exists/);
-  await refused(['new'], usage.code, /--disk/);
-  await refused(['new', ...disks(paths), '--cod', '4+2'], usage.code, /unknown option '--cod'/);
-  await refused(['two', ...disks([first, second]), '--witness', place.at('fresh'), place.at('full')], usage.code, /too many/);
+  if (!longOnly) {
+    await refused(all(first), usage.code, /given twice/, /d1/);
+    await refused(all(`${first}/../d1`), usage.code, /given twice/);
+    await refused(all(place.at('file')), missing.code, /file is not a directory/);
+    await refused(['new', ...disks(paths), '--witness', first], usage.code, /given twice/);
+    await refused(['new', ...disks(paths), '--code', 'most'], usage.code, /"most" is not a valid code/);
+    await refused(['new', ...disks(paths), '--zone', `${place.at('fresh')}=a`], usage.code, /not a disk of this pool/);
+    await refused(['new', ...disks(paths), '--zone', 'a'], usage.code, /"a" is not a valid zone assignment/);
+    await refused(['../new', ...disks(paths)], usage.code, /is not a valid pool name/);
+    await refused(['new'], usage.code, /--disk/);
+    await refused(['new', ...disks(paths), '--cod', '4+2'], usage.code, /unknown option '--cod'/);
+    await refused(['two', ...disks([first, second]), '--witness', place.at('fresh'), place.at('full')], usage.code, /too many/);
+  }
   t.equal((await readFile(place.at('used/thesis.txt'), 'utf8')).toString(), 'precious');
 });
 
@@ -113,7 +115,7 @@ t.test('a directory that cannot be written to', { skip: process.geteuid?.() === 
   t.equal(result.code, exitCodes.permission.code);
 });
 
-t.test('no place for the witness that it makes by itself', async (t) => {
+t.test('no place for the witness that it makes by itself', { skip: longOnly }, async (t) => {
   const place = await Place.create(t);
   const paths = await place.folders('d1', 'd2', 'state');
   // Where not even root can make a folder.
@@ -136,7 +138,7 @@ t.test('a full disk', { skip: process.geteuid?.() !== 0 && 'needs root to mount 
   t.same(await place.content(), before, 'nothing changed');
 });
 
-t.test('two at one time do not get one name', async (t) => {
+t.test('two at one time do not get one name', { skip: longOnly }, async (t) => {
   const place = await Place.create(t);
   const halves = [await place.folders('a1', 'a2', 'a3'), await place.folders('b1', 'b2', 'b3')];
   const made = await Promise.all(halves.map((paths) => place.ostraka(['init', 'photos', ...disks(paths)])));

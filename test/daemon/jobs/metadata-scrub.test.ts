@@ -11,6 +11,7 @@ import { BLOCK_BYTES } from '../../../src/quorum/format/voter-format.js';
 import { flipBit, rot } from '../../index/rot.js';
 import { until } from '../../support/pool.js';
 import { filesIn, intact, MARKED, Scene, voterFile } from './metadata-scene.js';
+import { longOnly } from '../../support/tier.js';
 
 const found = ({ problems }: MetadataReport): string[] => problems.map(({ part, disk, state }) => `${part} ${disk} ${state}`).sort();
 
@@ -28,7 +29,7 @@ t.test('all replicas are damaged: check reports it, and check --repair repairs t
   test.ok(await scene.reboot());
 });
 
-t.test('scrub repairs a data disk and a witness, which are a bare majority, while commits go on', async (test) => {
+t.test('scrub repairs a data disk and a witness, which are a bare majority, while commits go on', { skip: longOnly }, async (test) => {
   const scene = await Scene.create(test, 2);
   const [missing, ...others] = scene.voters;
   test.equal(others.length, 2);
@@ -117,7 +118,7 @@ t.test('a damaged working replica is not copied: the one intact durable replica 
   test.ok(scene.replicas.every(intact));
 });
 
-t.test('with every copy of the index damaged, scrub fails and the pool goes on serving', async (test) => {
+t.test('with every copy of the index damaged, scrub fails and the pool goes on serving', { skip: longOnly }, async (test) => {
   const scene = await Scene.create(test);
   await scene.open();
   for (const path of [scene.working, ...scene.replicas]) rot(path, MARKED);

@@ -26,6 +26,7 @@ import { promiseName, voterPath } from '../../../src/quorum/format/voter-format.
 import { forgetJournals } from '../../support/janitor.js';
 import { sleep, until, type Teardown } from '../../support/pool.js';
 import { readFile, writeFile } from '../pool-rig.js';
+import { longOnly } from '../../support/tier.js';
 
 const content = Buffer.alloc(2 << 20, 'ostraka ');
 
@@ -131,7 +132,7 @@ t.test('a disk that was drained and unplugged is missed by nobody, and can be re
   t.ok(await reads(pool, 'file'));
 });
 
-t.test('a disk that was empty when it was last looked, and is out now, is missed', async (t) => {
+t.test('a disk that was empty when it was last looked, and is out now, is missed', { skip: longOnly }, async (t) => {
   const rig = await Rig.create(t, 1);
   const { pool, members } = await rig.open();
   await mkdir(rig.disk(2));
@@ -196,7 +197,7 @@ t.test('a vote moves before its disk is drained, and back into use when that is 
   t.equal(membersOf(pool)[1], '2 active');
 });
 
-t.test('a disk that promised itself to a start that came to nothing can vote after the next one', async (t) => {
+t.test('a disk that promised itself to a start that came to nothing can vote after the next one', { skip: longOnly }, async (t) => {
   const rig = await Rig.create(t, 7);
   for (const number of [6, 7]) {
     await mkdir(join(rig.disk(number), 'quorum'));
@@ -207,7 +208,7 @@ t.test('a disk that promised itself to a start that came to nothing can vote aft
   t.same(voters(pool), [2, 3, 4, 5, 6]);
 });
 
-t.test('a disk that was drained, taken back and filled is not called empty when it is drained again', async (t) => {
+t.test('a disk that was drained, taken back and filled is not called empty when it is drained again', { skip: longOnly }, async (t) => {
   const rig = await Rig.create(t, 7);
   const { pool, members } = await rig.open();
   const isEmpty = async (): Promise<boolean> => {
@@ -255,7 +256,7 @@ t.test('a drained disk gets new data while others are out: it is not called empt
   await t.rejects(members.remove(1, false), { code: 'EBUSY', message: /is needed/ });
 });
 
-t.test('a count that began before a disk was drained does not say that it was filled again', async (t) => {
+t.test('a count that began before a disk was drained does not say that it was filled again', { skip: longOnly }, async (t) => {
   const rig = await Rig.create(t, 7);
   const { pool, members } = await rig.open();
   await write(pool, 'file');
@@ -287,7 +288,7 @@ t.test('what is written while a drained disk is removed does not go there', asyn
   t.ok(await reads(pool, 'file'));
 });
 
-t.test('a disk that is drained is not replaced by one that the pool has already', async (t) => {
+t.test('a disk that is drained is not replaced by one that the pool has already', { skip: longOnly }, async (t) => {
   const rig = await Rig.create(t, 7);
   const { pool, members } = await rig.open();
   await members.setDraining(1, true);
@@ -409,7 +410,7 @@ t.test('a change that is refused for want of a majority leaves nothing that the 
   t.equal((await rig.open()).pool.log.readOnlyReason, undefined);
 });
 
-t.test('a witness whose removal is refused stays in use', async (t) => {
+t.test('a witness whose removal is refused stays in use', { skip: longOnly }, async (t) => {
   const rig = await Rig.create(t, 2);
   const { pool, members } = await rig.open();
   const { diskSet } = pool;

@@ -16,6 +16,7 @@ import { handleDiskRequest } from '../../../src/daemon/requests/disk-requests.js
 import { NativeDirectory } from '../../../src/disk/device/native-disk.js';
 import { exists, until } from '../../support/pool.js';
 import { PoolRig, writeFile } from '../pool-rig.js';
+import { longOnly } from '../../support/tier.js';
 
 function options({ folders }: PoolRig, name = 'p'): DestroyOptions {
   return { folders, name, confirm: () => Promise.resolve(), progress: () => undefined };
@@ -144,7 +145,7 @@ t.test('an interrupted run never leaves a pool that opens, and the next one cont
   t.same(await filesBelow(rig.root), []);
 });
 
-t.test('a removed witness goes too, and a run that has lost the definition is finished', async (t) => {
+t.test('a removed witness goes too, and a run that has lost the definition is finished', { skip: longOnly }, async (t) => {
   const rig = await PoolRig.create(t, 2);
   await mkdir(join(rig.root, 'new'));
   const pool = await rig.open();

@@ -146,7 +146,7 @@ t.test('an import that was cut off does not go on from what somebody had looked 
   await rig.close(again);
 });
 
-t.test('a disk that went on alone for some days returns after a recovery without it', async (t) => {
+t.test('a disk that went on alone for some days returns after a recovery without it', { skip: longOnly }, async (t) => {
   const rig = await PoolRig.create(t, 2);
   const [first = '', second = ''] = rig.disks(2);
   const write = async (name: string): Promise<void> => {
@@ -180,33 +180,37 @@ t.test('a disk that went on alone for some days returns after a recovery without
   t.ok((await recordBytes(first)) >= left, 'what it had taken is kept');
 });
 
-t.test('disks that were away during a recovery return with shards that had moved since the index was written', async (t) => {
-  const rig = await PoolRig.create(t);
-  let pool = await rig.open();
-  await writeFile(pool, 'big', big);
-  await pool.namespace.syncAll();
-  const path = join(rig.root, 'export');
-  await exportTo(pool, path);
-  // As compaction does.
-  const rebuilder = new Rebuilder({ ...pool, clock: systemClock });
-  for await (const { blobs } of surveyBlobs(pool.index, systemClock))
-    for (const { location } of blobs) await rebuilder.rebuild(location, [0, 1, 2, 3, 4, 5]);
-  await pool.index.durable();
-  const { index } = pool;
-  await until('the old places are given back', async () => (await index.scan(tableRange(TABLES.free, 1))).length === 0);
-  await rig.close(pool);
+t.test(
+  'disks that were away during a recovery return with shards that had moved since the index was written',
+  { skip: longOnly },
+  async (t) => {
+    const rig = await PoolRig.create(t);
+    let pool = await rig.open();
+    await writeFile(pool, 'big', big);
+    await pool.namespace.syncAll();
+    const path = join(rig.root, 'export');
+    await exportTo(pool, path);
+    // As compaction does.
+    const rebuilder = new Rebuilder({ ...pool, clock: systemClock });
+    for await (const { blobs } of surveyBlobs(pool.index, systemClock))
+      for (const { location } of blobs) await rebuilder.rebuild(location, [0, 1, 2, 3, 4, 5]);
+    await pool.index.durable();
+    const { index } = pool;
+    await until('the old places are given back', async () => (await index.scan(tableRange(TABLES.free, 1))).length === 0);
+    await rig.close(pool);
 
-  const away = rig.disks(3);
-  for (const disk of away) await rename(disk, `${disk}.away`);
-  t.match(await recover(rig, { kind: 'import', path }), { lostFiles: [], movedShards: 6, waitingBlobs: 2 });
-  const definition = await readDefinition(rig.folders, 'p');
-  await discardUnknownData({ folders: rig.folders, definition, log: () => undefined, progress: () => undefined });
-  for (const disk of away) await rename(`${disk}.away`, disk);
-  pool = await rig.open();
-  await search(pool);
-  t.ok((await readFile(pool, 'big')).equals(big));
-  await rig.close(pool);
-});
+    const away = rig.disks(3);
+    for (const disk of away) await rename(disk, `${disk}.away`);
+    t.match(await recover(rig, { kind: 'import', path }), { lostFiles: [], movedShards: 6, waitingBlobs: 2 });
+    const definition = await readDefinition(rig.folders, 'p');
+    await discardUnknownData({ folders: rig.folders, definition, log: () => undefined, progress: () => undefined });
+    for (const disk of away) await rename(`${disk}.away`, disk);
+    pool = await rig.open();
+    await search(pool);
+    t.ok((await readFile(pool, 'big')).equals(big));
+    await rig.close(pool);
+  },
+);
 
 t.test('disks that may have the last changes are lost: on without these', async (t) => {
   const rig = await PoolRig.create(t);

@@ -17,6 +17,7 @@ import { RECORD_HEADER_BYTES } from '../../../src/storage/limits.js';
 import { pattern } from '../../namespace/fixture.js';
 import { until } from '../../support/pool.js';
 import { PoolRig, readFile, writeFile } from '../pool-rig.js';
+import { byTier } from '../../support/tier.js';
 
 const big = pattern(4_000_000, 3);
 
@@ -37,7 +38,7 @@ async function importAgain(rig: PoolRig): Promise<void> {
   await recovery.carryOut();
 }
 
-for (const during of ['start', 'recovery'])
+for (const during of byTier(['start'], ['start', 'recovery']))
   t.test(`a torn copy that a power cut left does not take the place of a shard whose disk is away during a ${during}`, async (t) => {
     const rig = await PoolRig.create(t, 7);
     let pool = await rig.open();

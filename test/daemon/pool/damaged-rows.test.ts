@@ -86,7 +86,7 @@ async function repaired(rig: PoolRig): Promise<CheckResult> {
   return result as CheckResult;
 }
 
-for (const { name, keys, missing, writable, then } of byTier(cases.slice(0, 2), cases))
+for (const { name, keys, missing, writable, then } of byTier(cases.slice(0, 1), cases))
   void t.test(name, async (t) => {
     const rig = await PoolRig.create(t, 3);
     let pool = await rig.open();

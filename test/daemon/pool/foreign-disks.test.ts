@@ -5,7 +5,7 @@ import t, { type Test } from 'tap';
 import { importPool } from '../../../src/daemon/offline/import-pool.js';
 import type { Pool } from '../../../src/daemon/pool/pool.js';
 import { until } from '../../support/pool.js';
-import { longOnly, byTier } from '../../support/tier.js';
+import { byTier, longOnly } from '../../support/tier.js';
 import { contentOf, CopiedPool, fingerprint } from './copied-pool.js';
 import { readFile } from '../pool-rig.js';
 
@@ -52,13 +52,13 @@ t.test('a voter and a data disk of the copy are refused, at this start and at la
   await expectPool(t, original, ['ours'], []);
 });
 
-t.test('the copy is refused also where the original was never opened', async (t) => {
+t.test('the copy is refused also where the original was never opened', { skip: longOnly }, async (t) => {
   const [original, copy] = await diverge(t, [], ['theirs']);
   await original.swapIn(copy, 2);
   await expectPool(t, original, [], [2]);
 });
 
-t.test('a disk of the copy that arrives while the pool is open is refused', async (t) => {
+t.test('a disk of the copy that arrives while the pool is open is refused', { skip: longOnly }, async (t) => {
   const [original, copy] = await diverge(t, ['ours'], ['theirs']);
   await original.use(async (pool) => {
     await original.swapIn(copy, 3);
@@ -82,7 +82,7 @@ t.test("the copy's newer membership is not adopted", async (t) => {
   t.equal(await original.use(async (pool) => pool.diskSet.membership.members.length), 6);
 });
 
-t.test('a lone voter that is ahead is believed while no majority speaks against it', async (t) => {
+t.test('a lone voter that is ahead is believed while no majority speaks against it', { skip: longOnly }, async (t) => {
   const pool = await CopiedPool.create(t);
   await pool.write('first');
   await pool.takeAway(4, 5);
@@ -107,7 +107,7 @@ t.test('a disk of a copy that was never opened is only an old disk', async (t) =
   await expectPool(t, original, ['first', 'second'], []);
 });
 
-t.test('disks that lost their lineage make no other disk foreign', async (t) => {
+t.test('disks that lost their lineage make no other disk foreign', { skip: longOnly }, async (t) => {
   const pool = await CopiedPool.create(t);
   await pool.write('first');
   for (const number of [1, 2, 3]) await rm(join(pool.disk(number), 'ostraka.lineage'));

@@ -11,6 +11,7 @@ import type { StoredSettings } from '../../../src/daemon/config/settings.js';
 import { encodeSetting, settingKey } from '../../../src/index/schema/pool-rows.js';
 import { until } from '../../support/pool.js';
 import { PoolRig } from '../pool-rig.js';
+import { longOnly } from '../../support/tier.js';
 
 async function opened<T>(rig: PoolRig, work: (pool: Pool) => Promise<T>): Promise<T> {
   const pool = await rig.open(true);
@@ -56,7 +57,7 @@ t.test('a stale definition does not overwrite newer settings', async (t) => {
   t.match(await inForce(rig), { durability: 'close', snapshotKeep: 4 }, 'nor does one that an older version wrote');
 });
 
-t.test('an older version changed the definition of the unmounted pool', async (t) => {
+t.test('an older version changed the definition of the unmounted pool', { skip: longOnly }, async (t) => {
   const rig = await PoolRig.create(t, 1);
   await opened(rig, async (pool) =>
     pool.index.transact(async (tx) => {
@@ -69,7 +70,7 @@ t.test('an older version changed the definition of the unmounted pool', async (t
   t.match(await inForce(rig), { durability: 'close' });
 });
 
-t.test('an edit of the definition while the pool is open is not lost', async (t) => {
+t.test('an edit of the definition while the pool is open is not lost', { skip: longOnly }, async (t) => {
   const rig = await PoolRig.create(t, 1);
   await opened(rig, async (pool) => {
     await pool.changeSettings({ snapshotKeep: 2 });

@@ -25,6 +25,7 @@ import { turnsDuring } from '../../support/event-loop.js';
 import { exists, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { caller, O_RDWR, PoolRig, readFile, writeFile } from '../pool-rig.js';
+import { longOnly } from '../../support/tier.js';
 
 const big = Buffer.alloc(3 << 20, 'ostraka ');
 
@@ -64,32 +65,36 @@ t.test('what was written is there after closing and opening', async (t) => {
   await rig.close(pool);
 });
 
-t.test('what of a disk is the pool’s: shards by the index, the reserve, the rest; gone when the files are', async (t) => {
-  const rig = await PoolRig.create(t);
-  const pool = await rig.open();
-  const disks = async (): Promise<DiskReport[]> => [...(await reportPool({ pool, name: 'p', mountpoint: '/m', readOnly: false })).disks];
-  for (const disk of await disks()) t.match(disk, { shards: 0, shard_bytes: 0, level: 0 });
-  await writeFile(pool, 'big', big);
-  await pool.namespace.syncAll();
-  const located = new Map<number, { shards: number; bytes: number }>();
-  for await (const { blobs } of surveyBlobs(pool.index, systemClock))
-    for (const { location } of blobs)
-      for (const { disk } of location.shards) {
-        const { shards = 0, bytes = 0 } = located.get(disk) ?? {};
-        located.set(disk, { shards: shards + 1, bytes: bytes + recordBytesOf(location.bytes, location.k) });
-      }
-  await until('it is counted anew', async () => (await disks()).every(({ shards }) => shards !== 0));
-  for (const disk of await disks()) {
-    const { shards, bytes } = must(located.get(disk.number), 'every disk has a shard');
-    t.match(disk, { shards, shard_bytes: bytes });
-    t.equal(disk.other_bytes, disk.used_bytes - bytes - disk.reserve_bytes);
-    t.equal(disk.level, bytes / (bytes + disk.free_bytes), 'as rebalance measures it');
-    t.ok((disk.counted_at ?? 0) > 0);
-  }
-  await pool.namespace.unlink(1, 'big');
-  await until('nothing is there any more', async () => (await disks()).every(({ shard_bytes: bytes }) => bytes === 0));
-  await rig.close(pool);
-});
+t.test(
+  'what of a disk is the pool’s: shards by the index, the reserve, the rest; gone when the files are',
+  { skip: longOnly },
+  async (t) => {
+    const rig = await PoolRig.create(t);
+    const pool = await rig.open();
+    const disks = async (): Promise<DiskReport[]> => [...(await reportPool({ pool, name: 'p', mountpoint: '/m', readOnly: false })).disks];
+    for (const disk of await disks()) t.match(disk, { shards: 0, shard_bytes: 0, level: 0 });
+    await writeFile(pool, 'big', big);
+    await pool.namespace.syncAll();
+    const located = new Map<number, { shards: number; bytes: number }>();
+    for await (const { blobs } of surveyBlobs(pool.index, systemClock))
+      for (const { location } of blobs)
+        for (const { disk } of location.shards) {
+          const { shards = 0, bytes = 0 } = located.get(disk) ?? {};
+          located.set(disk, { shards: shards + 1, bytes: bytes + recordBytesOf(location.bytes, location.k) });
+        }
+    await until('it is counted anew', async () => (await disks()).every(({ shards }) => shards !== 0));
+    for (const disk of await disks()) {
+      const { shards, bytes } = must(located.get(disk.number), 'every disk has a shard');
+      t.match(disk, { shards, shard_bytes: bytes });
+      t.equal(disk.other_bytes, disk.used_bytes - bytes - disk.reserve_bytes);
+      t.equal(disk.level, bytes / (bytes + disk.free_bytes), 'as rebalance measures it');
+      t.ok((disk.counted_at ?? 0) > 0);
+    }
+    await pool.namespace.unlink(1, 'big');
+    await until('nothing is there any more', async () => (await disks()).every(({ shard_bytes: bytes }) => bytes === 0));
+    await rig.close(pool);
+  },
+);
 
 t.test('one owner (I9)', async (t) => {
   const rig = await PoolRig.create(t);
@@ -125,7 +130,7 @@ t.test('two disks are out: it says so, in the index too, and takes them back', a
   await rig.close(pool);
 });
 
-t.test('fewer disks than the code needs are there: it does not say that it is full', async (t) => {
+t.test('fewer disks than the code needs are there: it does not say that it is full', { skip: longOnly }, async (t) => {
   const rig = await PoolRig.create(t);
   await rig.close(await rig.open());
   // With a majority of the voters.
@@ -185,7 +190,7 @@ t.test('disks that were copied: the old ones are not taken for the new', async (
   await rig.close(pool);
 });
 
-t.test('opened as often as can be: it warns, then it can be read', async (t) => {
+t.test('opened as often as can be: it warns, then it can be read', { skip: longOnly }, async (t) => {
   const rig = await PoolRig.create(t);
   let pool = await rig.open();
   const { poolId } = pool.diskSet.membership;
@@ -285,7 +290,7 @@ t.test('names of inodes', async (t) => {
   await rig.close(pool);
 });
 
-t.test('counting much holds nobody up', async (t) => {
+t.test('counting much holds nobody up', { skip: longOnly }, async (t) => {
   const rig = await PoolRig.create(t);
   const pool = await rig.open();
   const extents = 10 * EXTENT_RANGE_ROWS;

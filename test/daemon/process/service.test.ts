@@ -15,7 +15,7 @@ import { journalLine } from '../../../src/daemon/process/logger.js';
 import { serviceManagerOf } from '../../../src/daemon/process/service-manager.js';
 import { ManualClock } from '../../disk/manual-clock.js';
 import { TestPool, exists, mainProgram, sleep, until, type Teardown } from '../../support/pool.js';
-import { byTier } from '../../support/tier.js';
+import { byTier, longOnly } from '../../support/tier.js';
 
 /** A service manager's socket. Node has no datagrams on Unix sockets; python3 is there, since node-gyp needs it. */
 const LISTENER = `
@@ -99,7 +99,7 @@ for (const kind of byTier(['a path'], ['a path', 'an abstract name']))
     await pool.unmount();
   });
 
-t.test('unmounted from outside, and a start that fails', async (t) => {
+t.test('unmounted from outside, and a start that fails', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t);
   const socket = join(pool.root, 'notify');
   const manager = await listen(t, socket);

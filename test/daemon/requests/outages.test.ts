@@ -13,6 +13,7 @@ import { reportPool } from '../../../src/daemon/requests/pool-report.js';
 import { sampleTraffic } from '../../../src/daemon/requests/traffic-request.js';
 import { until } from '../../support/pool.js';
 import { PoolRig, readFile, writeFile } from '../pool-rig.js';
+import { longOnly } from '../../support/tier.js';
 
 const MiB = 1024 ** 2;
 const offline = (pool: Pool, disk: number): Promise<OutageAnswer> => handleOutageRequest(pool, { verb: 'offline', disk: String(disk) });
@@ -96,7 +97,7 @@ t.test('a disk that blobs or the quorum depend on is refused', async (t) => {
   await t.rejects(offline(mirrored, 1), { code: 'EBUSY', message: /needs 2 up-to-date voters, and 1 would be left/ });
 });
 
-t.test('a new disk takes the place of one that was taken offline', async (t) => {
+t.test('a new disk takes the place of one that was taken offline', { skip: longOnly }, async (t) => {
   const rig = await PoolRig.create(t, 3);
   const path = must(rig.disks()[2], 'a disk');
   let pool = await rig.open();

@@ -9,12 +9,13 @@ import { TestPool } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { differences, digests, randomFile, smallTree } from '../../support/tree.js';
 import { seededRandom } from '../../../src/base/async/clock.js';
+import { byTier } from '../../support/tier.js';
 
 t.test('rot on two disks', async (t) => {
   const pool = await TestPool.create(t);
   await pool.mount();
   await run('cp', ['-a', smallTree, pool.at('tree')]);
-  await randomFile(pool.at('big'), 64 * 1024 ** 2);
+  await randomFile(pool.at('big'), byTier(16, 64) * 1024 ** 2);
   const want = await digests(pool.mountpoint);
   await pool.unmount();
 

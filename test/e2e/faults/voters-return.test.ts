@@ -30,7 +30,7 @@ async function create(t: Parameters<typeof TestPool.create>[0]): Promise<TestPoo
   return pool;
 }
 
-t.test('the mount and its open files stay', { skip }, async (t) => {
+t.test('the mount and its open files stay', { skip: longOnly || skip }, async (t) => {
   const pool = await create(t);
   await move(pool, [0, 1], true);
   await pool.mount();

@@ -15,6 +15,7 @@ import { run } from '../../support/run.js';
 import { silent, temporaryFolder } from '../engines.js';
 import { everything, Model, shown } from '../model.js';
 import { seededEntry } from '../seeded-entries.js';
+import { longOnly } from '../../support/tier.js';
 
 const open = (directory: string, bootId = 'boot-1'): Promise<SqliteWorkingReplica> =>
   openWorkingReplica({ directory, bootId, clock: systemClock, log: silent });
@@ -280,7 +281,7 @@ t.test('the machine’s own disk is full: nothing is lost, commits are refused i
   await again.close();
 });
 
-t.test('100,000 rows: memory and write-ahead file stay within bounds', async (t) => {
+t.test('100,000 rows: memory and write-ahead file stay within bounds', { skip: longOnly }, async (t) => {
   const folder = await folderFor(t);
   const { stdout } = await promisify(execFile)(process.execPath, [join(import.meta.dirname, 'fill-target.js'), folder]);
   const { wrong, grownMiB, walMiB } = JSON.parse(stdout) as { wrong: number; grownMiB: number; walMiB: number };

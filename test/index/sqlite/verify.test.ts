@@ -19,6 +19,7 @@ import { silent, temporaryFolder } from '../engines.js';
 import { packedEntry, payloadOf } from '../payload.js';
 import { flipBit, overwrite, rot } from '../rot.js';
 import { applyFrom } from '../runs.js';
+import { longOnly } from '../../support/tier.js';
 
 const PER_ENTRY = 5000;
 const noPause = (): Promise<void> => Promise.resolve();
@@ -199,7 +200,7 @@ t.test('the totals of a working replica of format version 1 are counted when it 
   test.match(await second.verify(noPause), /19999 rows found/);
 });
 
-t.test('an idle working replica frees its unused pages and its write-ahead file', async (test) => {
+t.test('an idle working replica frees its unused pages and its write-ahead file', { skip: longOnly }, async (test) => {
   const replica = await working(test);
   const rows = Array.from({ length: 600 }, (_, row) => key(1_000_000 + row));
   for (const each of rows) replica.apply(data(must(replica.point, 'it follows'), { key: each, value: Buffer.alloc(60_000, 7) }));
