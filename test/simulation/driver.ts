@@ -99,6 +99,7 @@ class Driver {
 
   async run(): Promise<void> {
     const { world } = this;
+    world.count(`pools: ${describePool(this.history)}`);
     await world.create();
     const pool = await world.start();
     world.takeLeftPosition();
@@ -237,6 +238,7 @@ class Driver {
     const { log } = world.process ?? {};
     if (onceDurable === true && log !== undefined) await world.time.run(() => log.durablePosition >= log.head.position, PATIENCE_MS);
     world.checkReplicas();
+    if (world.process?.pool?.jobs.isActive('convert') === true) world.count('crashes during a conversion');
     if (enclosure) this.faults.returnOld();
     world.crash(power, enclosure);
     for (const seed of losses) this.#say(this.faults.deal('leaves', seed) ?? 'no disk more may leave');
@@ -393,6 +395,11 @@ class Driver {
     this.operator.countRuns();
     await world.stop();
   }
+}
+
+function describePool({ shape, steps }: History): string {
+  const uses = ['classes', 'snapshots'].filter((wanted) => steps.some(({ kind }) => kind === wanted));
+  return `${shape.encoded === true ? 'encoded' : 'plain'}${uses.length === 0 ? '' : ` with ${uses.join(' and ')}`}`;
 }
 
 /** What a step counts as. */

@@ -9,14 +9,20 @@ const SEEDS = byTier(15, 300);
 await t.test(`the first ${SEEDS} seeds hold all invariants`, async (test) => {
   let crashes = 0;
   let faults = 0;
+  const seen = new Set<string>();
   for (let seed = 1; seed <= SEEDS; seed++) {
     const history = historyOf(seed);
-    const { error, counts } = await run(history);
+    const { error, counts, tally } = await run(history);
+    for (const what of tally.keys()) seen.add(what);
     crashes += counts.crashes;
     faults += counts.faults;
     if (error !== undefined) test.fail(`seed ${seed}: ${error.message}`, { steps: history.steps.map(describeStep) });
   }
   test.ok(crashes > 50 && faults > 50, `${crashes} crashes, ${faults} faults`);
+  const blobs = ['clear', 'encrypted', 'encrypted and compressed', 'encrypted and compressed in another class'].map(
+    (kind) => `blobs: ${kind}`,
+  );
+  for (const what of [...blobs, 'pools: encoded with classes and snapshots', 'crashes during a conversion']) test.ok(seen.has(what), what);
 });
 
 await t.test('so do some on disks that give back whole files alone', async (test) => {
@@ -28,7 +34,8 @@ await t.test('so do some on disks that give back whole files alone', async (test
 });
 
 await t.test('the same seed does the same, whatever ran before it', async (test) => {
-  for (const seed of byTier([2], [2, 7, 11])) {
+  // Seed 7 has an encrypted pool with classes, snapshots and versions.
+  for (const seed of byTier([7], [2, 7, 11])) {
     const first = await run(historyOf(seed));
     await run(historyOf(seed + 100));
     const second = await run(historyOf(seed));

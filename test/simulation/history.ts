@@ -164,7 +164,14 @@ export function historyOf(seed: number, steps = isLong(seed) ? LONG_STEPS : STEP
     made.push(next);
   }
   const mixed = withSnapshots(seed, withObjects(seed, withPieces(seed, withQuotas(seed, made))));
-  return withClasses(withAccounts(withVersions({ seed, shape, clients, steps: mixed })));
+  return withEncoding(withClasses(withAccounts(withVersions({ seed, shape, clients, steps: mixed }))));
+}
+
+/** Encrypts and compresses the pool of about every other history, and of each one that has both classes and snapshots. */
+function withEncoding(history: History): History {
+  const random = seededRandom(Math.imul(history.seed, 0x3243f6a9) ^ 0x1f83d9ab);
+  const hasBoth = ['classes', 'snapshots'].every((wanted) => history.steps.some(({ kind }) => kind === wanted));
+  return hasBoth || random.below(9) < 4 ? { ...history, shape: { ...history.shape, encoded: true } } : history;
 }
 
 /** In every third history, adds requests about storage classes and their conversion. One comes just before each crash. */

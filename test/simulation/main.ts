@@ -62,10 +62,12 @@ function printTally(): void {
 
 async function report(history: History, { error, lines }: Result): Promise<void> {
   const { seed, shape, clients } = history;
-  const { code, disks, durability } = shape;
+  const { code, disks, durability, encoded } = shape;
   print(`\nseed ${seed} fails: ${error?.stack ?? ''}`);
   if (values.verbose === true) for (const line of lines) print(line);
-  print(`\n${disks} disks, ${code.k}+${code.m}, durability=${durability}, ${clients} clients`);
+  print(
+    `\n${disks} disks, ${code.k}+${code.m}, durability=${durability}, ${clients} clients${encoded === true ? ', encrypted and compressed' : ''}`,
+  );
   if (error === undefined || !values.shrink) return;
   const shrunk = await shrink(history, error);
   print('Shrunk history:');

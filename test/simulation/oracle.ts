@@ -4,6 +4,7 @@
  */
 import { strict as assert } from 'node:assert';
 import { must } from '../../src/base/assert.js';
+import { cipherFor } from '../../src/base/crypto/message-cipher.js';
 import { segmentEpoch, type BlobId, type DiskNumber } from '../../src/base/data/ids.js';
 import { FRAME_BYTES, RECORD_PREFIX_BYTES, SHARD_ALIGN_BYTES } from '../../src/base/limits.js';
 import { OperatingError } from '../../src/base/errors.js';
@@ -134,7 +135,11 @@ export async function checkBackups(world: World, wasDamaged: (disk: DiskNumber) 
       count++;
       const rows = new Map<string, Buffer>();
       try {
-        const reader = await ExportReader.open(piecesOf(medium.file(path).read(0, medium.file(path).size)), path);
+        const reader = await ExportReader.open(
+          piecesOf(medium.file(path).read(0, medium.file(path).size)),
+          path,
+          cipherFor('export', world),
+        );
         for await (const chunk of reader.rows())
           for (const { key, value } of chunk) rows.set(Buffer.from(key).toString('hex'), Buffer.from(value));
       } catch (error) {

@@ -84,7 +84,9 @@ for (const [name, history] of Object.entries(histories))
 // This was a bug in the model. A quota refused a write during a copy, and the copy committed between the two reads that checked the result.
 void t.test('a file is judged while a copy into it is under way', async (test) => {
   const history = historyOf(3315697035);
-  // Further clients would change the timing.
-  const steps = history.steps.filter(({ kind }) => kind !== 'snapshots' && kind !== 'versions');
-  test.equal((await run({ ...history, steps })).error?.message, undefined);
+  // Further clients or encoded blobs would change the timing.
+  const steps = history.steps.filter(
+    (step) => !['snapshots', 'versions', 'classes', 'convert'].includes(step.kind === 'job' ? step.job : step.kind),
+  );
+  test.equal((await run({ ...history, shape: { ...history.shape, encoded: false }, steps })).error?.message, undefined);
 });

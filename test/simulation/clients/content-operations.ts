@@ -47,7 +47,7 @@ export class ContentOperations extends NameOperations {
   }
 
   protected put(file: ModelFile, random: Random, offset: number, bytes: number): Awaitable<number> {
-    const data = pattern(bytes, random.below(2 ** 31));
+    const data = this.world.content(pattern(bytes, random.below(2 ** 31)));
     const handle = must(this.pick(random, file.handles), 'it is open');
     file.change(this.written(offset, data), this.head);
     return this.namespace.write(file.ino, handle, offset, data, this.caller);

@@ -7,6 +7,7 @@ import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
 import type { Bucket, Draft, ObjectStore, Upload } from '../../../src/namespace/api/object-store.js';
 import { expect } from '../violation.js';
+import { applyRule } from './lifecycle-pass.js';
 import { Session } from './session.js';
 
 const KEYS = ['a', 'a/b', 'a/c/d', 'e', 'e//f'];
@@ -45,13 +46,14 @@ export class ObjectClient extends Session {
   /** Starts a random operation. */
   start(random: Random): void {
     const key = must(this.pick(random, KEYS), 'there are keys');
-    const data = Buffer.from(random.bytes(random.below(random.below(2) === 0 ? 3000 : 200_000)));
+    const data = this.world.content(random.bytes(random.below(random.below(2) === 0 ? 3000 : 200_000)));
     const operations = [
       () => this.#put(key, data),
       () => this.#put(key, data),
       () => this.#change(key, NONE, 'delete', (store, bucket) => store.delete(bucket, key)),
       () => this.#copy(must(this.pick(random, KEYS), 'there are keys'), key),
       () => this.#verify(key),
+      () => (random.below(2) === 0 ? this.#expire(key) : this.#transition(key, random)),
       () => this.#continueUpload(key, data, random),
       () => this.#continueUpload(key, data, random),
       () => this.#continueUpload(key, data, random),
@@ -92,6 +94,24 @@ export class ObjectClient extends Session {
         await store.put(bucket, key, draft, { owner, etag, metadata: new Map() });
       }),
     );
+  }
+
+  /** A lifecycle rule deletes the objects below a prefix, and aborts the uploads there. */
+  async #expire(prefix: string): Promise<void> {
+    const keys = KEYS.filter((key) => key.startsWith(prefix));
+    for (const key of keys) this.#possible.get(key)?.add(NONE);
+    if (this.#upload?.name.key.startsWith(prefix) === true) this.#upload.ending = true;
+    const rule = { Expiration: { Days: 1 }, AbortIncompleteMultipartUpload: { DaysAfterInitiation: 1 } };
+    const done = await this.#try('expire', (store, bucket) => applyRule(this.world, { store, bucket, prefix }, rule));
+    for (const { action, key } of done?.value ?? []) if (action === 'expire') this.#possible.set(key, new Set([NONE]));
+    if (done !== undefined)
+      for (const key of keys) expect((await this.#verify(key)) === NONE, 'names', `${this.name}: "${key}" has not expired`);
+  }
+
+  /** A lifecycle rule moves the objects below a prefix to another class, which changes no content. */
+  async #transition(prefix: string, random: Random): Promise<void> {
+    const rule = { Transitions: [{ Days: 1, StorageClass: must(this.pick(random, this.namespace.classes.defined.names()), 'STANDARD') }] };
+    await this.#try('transition', (store, bucket) => applyRule(this.world, { store, bucket, prefix }, rule));
   }
 
   async #continueUpload(key: string, data: Buffer, random: Random): Promise<void> {

@@ -9,6 +9,7 @@ import type { Bucket, ObjectSummary, VersioningChange } from '../../../src/names
 import type { PoolNamespace } from '../../../src/namespace/pool-namespace.js';
 import { expect } from '../violation.js';
 import type { World } from '../world/world.js';
+import { applyRule } from './lifecycle-pass.js';
 import { LABEL } from './session.js';
 import * as model from './version-model.js';
 import { VersionSession } from './version-session.js';
@@ -32,6 +33,7 @@ export const versionWeights = [
   ['rename', 3],
   ['unlink', 2],
   ['tamper', 1],
+  ['lifecycle', 3],
 ] as const;
 
 export type VersionOperation = (typeof versionWeights)[number][0];
@@ -43,6 +45,8 @@ const PATHS = ['a', 'b', `${DIRECTORY}/c`];
 const KEYS = [...PATHS, 'e//f'];
 /** Beyond this number the client deletes versions, because it reads all of them after each crash. */
 const VERSIONS_MAX = 16;
+/** A pass removes each version on its own, so the model needs a state for each subset of those that are due. */
+const EXPIRING_MAX = 4;
 const O_RDWR = 2;
 const NO_FLAGS = { noReplace: false, exchange: false };
 const owner = { uid: 0, gid: 0 };
@@ -103,6 +107,7 @@ export class VersionClient extends VersionSession {
       truncate: onFile((each) => this.#truncate(each, random)),
       rename: onFile((each) => this.#rename(each, must(PATHS[(PATHS.indexOf(each) + 1 + random.below(2)) % PATHS.length], 'a path'))),
       unlink: onFile((each) => this.#unlink(each)),
+      lifecycle: () => this.#lifecycle(key, random),
       tamper: onFile((each) => this.#tamper(each, random)),
     };
     const isCrowded = [...state.keys.values()].flat().length > VERSIONS_MAX && random.below(4) > 0;
@@ -110,7 +115,7 @@ export class VersionClient extends VersionSession {
   }
 
   async #put(key: string, random: Random): Promise<void> {
-    const content = contentOf(random);
+    const content = contentOf(this.world, random);
     const isLocked = this.kind === 'locked' && random.below(3) === 0;
     const lock = isLocked ? { retention: this.#retention(random), legalHold: random.below(4) === 0 } : model.UNLOCKED;
     const done = await this.change('put', {
@@ -159,6 +164,43 @@ export class VersionClient extends VersionSession {
       isDurable: true,
     });
     if (done !== undefined) this.acknowledged(key, done.value?.version);
+  }
+
+  /** A lifecycle rule moves all versions of a key to another class. It also removes the oldest ones, unless they are locked. */
+  async #lifecycle(key: string, random: Random): Promise<void> {
+    const state = await this.stateWithIds();
+    const versions = model.versionsOf(state, key);
+    const kept = 1 + random.below(3);
+    const due = model.beyondNewest(versions, kept);
+    const expiring = due.length > EXPIRING_MAX ? [] : due;
+    const StorageClass = must(this.pick(random, this.namespace.classes.defined.names()), 'STANDARD');
+    const rule = {
+      Transitions: [{ Days: 1, StorageClass }],
+      NoncurrentVersionTransitions: [{ NoncurrentDays: 1, StorageClass }],
+      ...(expiring === due && { NoncurrentVersionExpiration: { NoncurrentDays: 1, NewerNoncurrentVersions: kept } }),
+    };
+    const isLocked = ({ lock }: model.Version): boolean => model.forbidsRemoval(lock, this.nowMs, false);
+    const unlocked = expiring.filter((version) => !isLocked(version));
+    const survivors = expiring.reduce(
+      (lists, gone) => [...lists, ...lists.map((list) => list.filter((each) => each !== gone))],
+      [versions],
+    );
+    const stateOf = (list: readonly model.Version[]): model.BucketState => model.withVersions(state, key, list);
+    for (const { id } of expiring) this.promised.delete(must(id, 'it was shown'));
+    const done = await this.change('lifecycle', {
+      work: ({ objects }, bucket) => applyRule(this.world, { store: objects, bucket, prefix: key }, rule),
+      outcomes: survivors.filter((list) => !unlocked.some((version) => list.includes(version))).map(stateOf),
+      partial: survivors.map(stateOf),
+    });
+    if (done === undefined) return;
+    const locked = expiring.filter(isLocked);
+    const left = model.versionsOf(await this.state(), key);
+    for (const { id } of locked)
+      expect(
+        left.some((version) => version.id === id),
+        'I12 history',
+        `${this.name}: a lifecycle rule removed the locked version ${id}`,
+      );
   }
 
   /** Switches the default retention of a bucket with Object Lock, and the versioning of any other. */
@@ -263,7 +305,7 @@ export class VersionClient extends VersionSession {
   async #writeOnce({ key, ino, handle }: OpenFile, random: Random, continues: boolean): Promise<boolean> {
     const state = await this.state();
     const old = (await this.#inoOf(key)) === ino ? model.fileOf(state, key)?.content : undefined;
-    const [data, truncates, syncs] = [contentOf(random), random.below(3) === 0, random.below(4) === 0];
+    const [data, truncates, syncs] = [contentOf(this.world, random), random.below(3) === 0, random.below(4) === 0];
     const base = truncates || old === undefined ? Buffer.alloc(0) : old;
     const offset = random.below(base.length + 1);
     const work = async (namespace: PoolNamespace): Promise<void> => {
@@ -287,7 +329,11 @@ export class VersionClient extends VersionSession {
   #interruptWrite(key: string, random: Random): Promise<void> {
     return this.#withOpen(key, async ({ ino, handle }) => {
       const state = await this.state();
-      const [data, content, holds] = [contentOf(random), contentOf(random), this.kind === 'locked' && random.below(2) === 0];
+      const [data, content, holds] = [
+        contentOf(this.world, random),
+        contentOf(this.world, random),
+        this.kind === 'locked' && random.below(2) === 0,
+      ];
       const written = model.overwritten(state, key, patched(must(model.fileOf(state, key), 'it is open').content, 0, data), false);
       const interrupted = (from: model.BucketState): model.BucketState =>
         holds
@@ -401,8 +447,8 @@ interface LockRequest {
 }
 
 /** Half of the contents are small enough to be stored inline and packed later. */
-function contentOf(random: Random): Buffer {
-  return Buffer.from(random.bytes(1 + random.below(random.below(2) === 0 ? 3000 : 80_000)));
+function contentOf(world: World, random: Random): Buffer {
+  return world.content(random.bytes(1 + random.below(random.below(2) === 0 ? 3000 : 80_000)));
 }
 
 function patched(content: Buffer, offset: number, data: Buffer): Buffer {

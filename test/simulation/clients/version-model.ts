@@ -84,6 +84,11 @@ export function renamed(state: BucketState, from: string, to: string): BucketSta
   return addedFile(fileOf(left, from) === undefined ? left : deleted(left, from), to, file.content, false, file.lock);
 }
 
+/** Returns the noncurrent versions and markers that have at least `count` newer noncurrent versions with content. */
+export function beyondNewest(versions: readonly Version[], count: number): readonly Version[] {
+  return versions.filter((_, at) => versions.slice(1, Math.max(1, at)).filter(({ content }) => content !== undefined).length >= count);
+}
+
 const inForce = (retention: Retention | undefined, nowMs: number): Retention | undefined =>
   retention !== undefined && retention.untilMs > nowMs ? retention : undefined;
 

@@ -52,6 +52,7 @@ export async function divergedCopy(world: World, seed: number): Promise<Map<Disk
   const environment: PoolEnvironment = {
     clock: new ProcessClock(time),
     random: mutation.random?.(random) ?? random,
+    keys: world.keys,
     opener: simulatedOpener(machine),
     stripeIo: new SimulatedStripeIo(),
     replicas: replicas.store(),

@@ -4,6 +4,7 @@
  */
 import { createHash } from 'node:crypto';
 import { assert, must } from '../../../src/base/assert.js';
+import type { MessageCipher } from '../../../src/base/crypto/message-cipher.js';
 import type { Journal } from '../../../src/quorum/api/quorum-log.js';
 import { decodeRecord } from '../../../src/quorum/format/record.js';
 import type { LogEntry } from '../../../src/quorum/api/state-machine.js';
@@ -62,13 +63,13 @@ export class Trace {
   }
 
   /** A journal whose appends are noted. */
-  journal(inner: Journal, noted: (entry: LogEntry) => void): Journal {
+  journal(inner: Journal, cipher: MessageCipher | undefined, noted: (entry: LogEntry) => void): Journal {
     return {
       capacityBytes: inner.capacityBytes,
       freeBytes: () => inner.freeBytes(),
       append: (record) => {
         inner.append(record);
-        noted(must(decodeRecord(Buffer.from(record)), 'the log appends records'));
+        noted(must(decodeRecord(Buffer.from(record), cipher), 'the log appends records'));
       },
       trim: (position) => {
         inner.trim(position);

@@ -5,6 +5,8 @@
  */
 import { must } from '../../../src/base/assert.js';
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';
+import { cipherFor } from '../../../src/base/crypto/message-cipher.js';
+import type { PoolKeys } from '../../../src/base/crypto/pool-keys.js';
 import { newUuid, type DiskNumber, type BlobId } from '../../../src/base/data/ids.js';
 import { KiB, MiB } from '../../../src/base/limits.js';
 import { formatCode, type Code } from '../../../src/base/values/code.js';
@@ -24,7 +26,6 @@ import { createNamespace } from '../../../src/namespace/pool-namespace.js';
 import { journalMemory, memoryJournal } from '../../../src/quorum/files/journal.js';
 import { openQuorumLog } from '../../../src/quorum/open.js';
 import type { OpenedLog, QuorumOptions } from '../../../src/quorum/api/quorum-log.js';
-import type { Storage } from '../../../src/storage/api/storage.js';
 import { createStorage } from '../../../src/storage/create-storage.js';
 import { lateIndex } from '../../index/late-index.js';
 import type { Mutation } from '../mutations/mutation.js';
@@ -32,6 +33,7 @@ import { has, SimulatedReplicas, SimulatedWorking, type ReplicaState, type Rows 
 import { difference, Trace } from './trace.js';
 import { expect, Violation } from '../violation.js';
 import { Watch } from '../watch.js';
+import { firstSlots, keysOf, makeCompressible, observeBlobs } from './encoding.js';
 import { PoolProcess } from './pool-process.js';
 import type { ProcessClock } from './virtual-time.js';
 import { VirtualTime } from './virtual-time.js';
@@ -46,6 +48,8 @@ export interface Shape {
   readonly segmentKiB?: number;
   /** The disks' file systems cannot punch holes, so they free only entire files. */
   readonly wholeFiles?: boolean;
+  /** The pool is encrypted and compressed, and the clients write content that partly compresses. */
+  readonly encoded?: boolean;
 }
 
 /** The journal is small so that it fills up. The longest entry takes a quarter of it. */
@@ -67,6 +71,7 @@ export class World {
   readonly replicas = new SimulatedReplicas();
   readonly watch = new Watch();
   readonly random: Random;
+  readonly keys: PoolKeys | undefined;
   membership: Membership;
   definition: PoolDefinition;
   /** The process that clients call. */
@@ -105,6 +110,7 @@ export class World {
     this.machine = new SimulatedMachine(seededRandom(seed ^ 0x5eed), (operation, run) => {
       this.#schedule(operation, run);
     });
+    this.keys = shape.encoded === true ? keysOf(seed) : undefined;
     const ids = seededRandom(seed);
     const { disks, code } = shape;
     const plan = planVoters(
@@ -137,10 +143,15 @@ export class World {
       poolId: this.membership.poolId,
       code: formatCode(code),
       members: members.map(({ number, id, role, directory }) => ({ number, id, role, directory })),
-      settings: { durability: shape.durability },
+      settings: { durability: shape.durability, ...(this.keys && { compressionLevel: 1 + (seed % 3) }) },
       lastMountpoint: null,
     };
     this.#follow(this.membership);
+  }
+
+  /** Turns random bytes into the content that clients write to this pool. */
+  content(random: Uint8Array): Buffer {
+    return this.keys === undefined ? Buffer.from(random) : makeCompressible(Buffer.from(random));
   }
 
   /** Counts an operation or event. */
@@ -199,9 +210,10 @@ export class World {
   async create(): Promise<void> {
     for (const { directory, id } of this.membership.members) this.#addDisk(directory, { capacityBytes: this.#capacityBytes, id });
     const process = new PoolProcess(this.time, this.#journal, 'init', this.#host);
-    const { clock, random, opener, replicas } = this.#environment(process);
+    const environment = this.#environment(process);
+    const slots = await firstSlots(environment, this.membership.poolId);
     await this.within(
-      initialisePool({ clock, random, opener, replicas }, this.membership, () => undefined),
+      initialisePool(environment, this.membership, () => undefined, slots),
       OPEN_LIMIT_MS,
       'making the pool',
     );
@@ -375,6 +387,7 @@ export class World {
     return {
       clock,
       random: this.mutation.random?.(random) ?? random,
+      keys: this.keys,
       opener: this.mutation.opener?.(this.watch.opener(opener, process)) ?? this.watch.opener(opener, process),
       stripeIo: this.mutation.stripeIo ?? new SimulatedStripeIo(),
       replicas: this.replicas.store(),
@@ -385,7 +398,7 @@ export class World {
       },
       openJournal: async () => {
         const journal = memoryJournal(process.journal, { poolId: this.membership.poolId, bootId: process.bootId });
-        return this.trace.journal(journal, (entry) => {
+        return this.trace.journal(journal, cipherFor('log', this), (entry) => {
           if (process.fenced) return;
           this.trace.append(entry);
           this.watch.appended(entry, process, () => this.trace.rows(entry.point.position));
@@ -411,7 +424,7 @@ export class World {
         const { code, segmentKiB = SEGMENT_KIB } = this.shape;
         const small = { ...options, segmentBytesMax: segmentKiB * KiB, blobBytesMax: code.k * SHARD_BYTES_MAX };
         const storage = await createStorage(mutation.storageOptions?.(small) ?? small);
-        if (this.storedBlobs !== undefined) recordBlobs(storage, this.storedBlobs);
+        observeBlobs(storage, this);
         return mutation.storage?.(storage, small) ?? storage;
       },
       createNamespace: async (options) => {
@@ -484,14 +497,4 @@ export class World {
       if (position > durable) throw new Violation('I4 durable', `the replica of voter ${number} is at ${position}, durable is ${durable}`);
     }
   }
-}
-
-function recordBlobs(storage: Storage, blobs: Map<BlobId, Buffer>): void {
-  const store = storage.store.bind(storage);
-  storage.store = async (data, ...rest) => {
-    const copy = Buffer.from(data);
-    const stored = await store(data, ...rest);
-    blobs.set(stored.location.blob, copy);
-    return stored;
-  };
 }
