@@ -12,6 +12,7 @@ const SIZES_MAX = [5_000, 70_000, 300_000, 3_000_000, 20_000_000] as const;
 const IO_BYTES_MAX = 100_000;
 /** The last ones are shown when something is wrong. */
 const SHOWN = 40;
+const DISTURB_EVERY = 100;
 
 export interface ExerciserTarget {
   readonly directory: string;
@@ -20,6 +21,10 @@ export interface ExerciserTarget {
   readonly dropCaches: () => Promise<void>;
   /** Nothing is open when it is called. */
   readonly remount: (() => Promise<void>) | undefined;
+  /** Makes two of three writes compressible. */
+  readonly compressible?: boolean;
+  /** Is called between operations at regular intervals, while the file is open. It must not change what the file holds. */
+  readonly disturb?: () => Promise<void>;
 }
 
 export class Exerciser {
@@ -46,6 +51,7 @@ export class Exerciser {
     await this.#open();
     try {
       for (let i = 0; i < operations; i++) {
+        if (i % DISTURB_EVERY === DISTURB_EVERY - 1) await this.#target.disturb?.();
         await this.#step();
         this.operations++;
       }
@@ -141,9 +147,10 @@ export class Exerciser {
     // A run of equal bytes now and then: zeros written are not a hole, but must read as zeros.
     if (this.#random.below(8) === 0) return data;
     let state = (this.#random.below(0x7fffffff) | 1) >>> 0;
+    const mask = this.#target.compressible === true && state % 3 > 0 ? 0x0f : 0xff;
     for (let i = 0; i < count; i++) {
       state = (Math.imul(state, 1_103_515_245) + 12_345) >>> 0;
-      data[i] = state >>> 16;
+      data[i] = (state >>> 16) & mask;
     }
     return data;
   }

@@ -4,6 +4,7 @@ import { PassThrough } from 'node:stream';
 import * as s3 from '@aws-sdk/client-s3';
 import t, { type Test } from 'tap';
 import { MiB } from '../../../src/base/limits.js';
+import { MixedPool } from '../../long/faults/mixed-pool.js';
 import { cannotResend } from '../../support/place.js';
 import { exists, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
@@ -136,6 +137,22 @@ t.test('power cuts during uploads', { skip: longOnly }, async (t) => {
     t.same(await load.verify(), [], `round ${round}: after ${load.acknowledged.changes} changes`);
   }
   await load.clear();
+  await isEmptyAndClean(t, looped);
+});
+
+t.test('power cuts during uploads and their conversion, on an encrypted, compressed pool', { skip: longOnly }, async (t) => {
+  const looped = await S3Pool.create(t, { loopBytes: 300 * MiB, encrypt: true });
+  const mixed = await MixedPool.around(looped.pool);
+  const cuts = await TestBucket.create(looped, 'cuts');
+  const load = new UploadLoad(cuts, 4);
+  const cut = (): Promise<void> => mixed.convert(cuts.at()).then(() => looped.pool.cutPower());
+  for (let round = 0; round < 3; round++) {
+    t.same(await load.runUntil(cut), [], `round ${round}: no request failed before`);
+    await looped.start();
+    t.same([await load.verify(), await mixed.verify()], [[], []], `round ${round}: after ${load.acknowledged.changes} changes`);
+  }
+  await load.clear();
+  await mixed.remove();
   await isEmptyAndClean(t, looped);
 });
 

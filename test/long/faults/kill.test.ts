@@ -3,8 +3,8 @@
  * I10). `kill-writer.ts` verifies that no acknowledged byte is lost or torn, and does so again after a clean stop. Finally all files are
  * deleted, and their space must be freed.
  *
- * Two pools on loop devices run at a time, each with two writers and an occasional `cp` of a tree. OSTRAKA_SEED repeats a run's moments and
- * contents, as far as timing allows.
+ * Two pools on loop devices run at a time, each with two writers and an occasional `cp` of a tree. One is a `MixedPool`, which is converting
+ * the writers' files at each kill. OSTRAKA_SEED repeats a run's moments and contents, as far as timing allows.
  */
 import t from 'tap';
 import { spawn, type ChildProcess } from 'node:child_process';
@@ -16,6 +16,7 @@ import { TestPool, sleep, until, type Teardown } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { describeTree, differences, smallTree } from '../../support/tree.js';
 import type { Stopped, Verified } from './kill-writer.js';
+import { MixedPool } from './mixed-pool.js';
 
 const KILLS = Number(process.env.OSTRAKA_KILLS ?? 200);
 const SEED = Number(process.env.OSTRAKA_SEED ?? Date.now() % 1_000_000);
@@ -71,11 +72,18 @@ interface Sum {
   verifiedBytes: number;
 }
 
-async function oneRound(t: Checks, pool: TestPool, writers: readonly Writer[], random: Random, round: number, sum: Sum): Promise<void> {
+interface Rig {
+  readonly pool: TestPool;
+  readonly mixed: MixedPool | undefined;
+  readonly writers: readonly Writer[];
+}
+
+async function oneRound(t: Checks, { pool, mixed, writers }: Rig, random: Random, round: number, sum: Sum): Promise<void> {
   const going = writers.map((writer) => writer.go());
   const copied = round % 8 === 0;
   if (copied) await run('cp', ['-a', smallTree, pool.at('tree')]);
-  await sleep(20 + random.below(600));
+  await Promise.all([sleep(20 + random.below(600)), mixed?.convert()]);
+  await mixed?.convert();
   await pool.kill9();
   sum.kills++;
   const stopped = await Promise.all(going);
@@ -89,6 +97,8 @@ async function oneRound(t: Checks, pool: TestPool, writers: readonly Writer[], r
     sum.verifiedBytes += bytes;
     t.same(wrong, [], `round ${round}: what was acknowledged is there`);
   }
+  if (mixed !== undefined && round % 4 === 0)
+    t.same(await mixed.verify(), [], `round ${round}: the other files and the snapshot are intact`);
   sum.operations = stopped.reduce((total, { operations }) => total + operations, 0);
   sum.acknowledgedBytes = stopped.reduce((total, { acknowledgedBytes }) => total + acknowledgedBytes, 0);
   if (!copied) return;
@@ -96,26 +106,30 @@ async function oneRound(t: Checks, pool: TestPool, writers: readonly Writer[], r
   await rm(pool.at('tree'), { recursive: true });
 }
 
-async function onePool(t: Checks, kills: number, seed: number): Promise<Sum> {
-  const pool = await TestPool.create(t, { loopBytes: DISK_BYTES, name: `kill${seed}` });
+async function onePool(t: Checks, kills: number, seed: number, isMixed: boolean): Promise<Sum> {
+  const pool = await TestPool.create(t, { loopBytes: DISK_BYTES, name: `kill${seed}`, encrypt: isMixed });
   const random = seededRandom(seed);
   await pool.mount();
+  const mixed = isMixed ? await MixedPool.around(pool) : undefined;
   const writers: Writer[] = [];
   for (let i = 0; i < 2; i++) {
-    await run('mkdir', [pool.at(`w${i}`)]);
-    writers.push(new Writer(t, pool.at(`w${i}`), seed + i));
+    await run('mkdir', ['-p', pool.at(`work/w${i}`)]);
+    writers.push(new Writer(t, pool.at(`work/w${i}`), seed + i));
   }
   const sum: Sum = { kills: 0, operations: 0, acknowledgedBytes: 0, verifiedBytes: 0 };
-  for (let round = 0; sum.kills < kills; round++) await oneRound(t, pool, writers, random, round, sum);
+  for (let round = 0; sum.kills < kills; round++) await oneRound(t, { pool, mixed, writers }, random, round, sum);
 
   const verified = async (when: string): Promise<void> => {
     await TestPool.dropCaches();
     for (const writer of writers) t.same((await writer.verify(true)).wrong, [], when);
+    if (mixed !== undefined) t.same(await mixed.verify(), [], when);
   };
   await verified('all of it, from the disks');
   t.equal((await pool.status()).endangered_blobs, 0, 'no blob is short of a shard');
+  await mixed?.converted();
   await pool.remount();
   await verified('and after a clean stop');
+  await mixed?.remove();
   for (const name of await readdir(pool.mountpoint)) await rm(pool.at(name), { recursive: true });
   await pool.ostraka(['sync', pool.name]);
   await until(
@@ -130,7 +144,9 @@ async function onePool(t: Checks, kills: number, seed: number): Promise<Sum> {
 t.test(`${KILLS} kills`, async (t) => {
   t.comment(`OSTRAKA_SEED=${SEED}`);
   const began = performance.now();
-  const sums = await Promise.all(Array.from({ length: POOLS }, (_, i) => onePool(t, Math.ceil(KILLS / POOLS), SEED + 100 * i)));
+  const sums = await Promise.all(
+    Array.from({ length: POOLS }, (_, i) => onePool(t, Math.ceil(KILLS / POOLS), SEED + 100 * i, i % 2 === 1)),
+  );
   const total = (of: (sum: Sum) => number): number => sums.reduce((all, sum) => all + of(sum), 0);
   const operations = total((sum) => sum.operations);
   const acknowledged = Math.round(total((sum) => sum.acknowledgedBytes) / MiB);

@@ -1,9 +1,9 @@
 /**
  * Cuts the power under load (`TestPool.cutPower`), and after each cut damages two of five voters, one of them below its synced mark (I4,
  * I7). Every synced file must be intact. A file that was not synced may be missing or a prefix of itself. The damaged voters must be found
- * and repaired, which the test proves by then removing two of the others.
+ * and repaired, which the test proves by then removing two of the others. Half of the cuts hit a `MixedPool` while it converts the files.
  */
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { open, readdir, readFile, rm, stat, unlink } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { must, assert } from '../../../src/base/assert.js';
@@ -13,9 +13,10 @@ import { readSuperblock } from '../../../src/disk/identity/superblock-file.js';
 import { readVoter } from '../../../src/quorum/files/voter-reader.js';
 import { logName } from '../../../src/quorum/format/voter-format.js';
 import { TestPool, exists, sleep, until } from '../../support/pool.js';
+import { MixedPool } from './mixed-pool.js';
 
 const MiB = 1024 ** 2;
-const CUTS = Number(process.env.OSTRAKA_CUTS ?? 5);
+const CUTS = Number(process.env.OSTRAKA_CUTS ?? 6);
 
 /** Content of a file by its name: what is found can be judged without a record of it. */
 function contentOf(name: string): Buffer {
@@ -38,11 +39,11 @@ class Load {
   readonly doubt = new Set<string>();
   /** Closed without fsync. */
   readonly closed = new Set<string>();
-  readonly #pool: TestPool;
+  readonly #directory: string;
   readonly #round: number;
 
-  constructor(pool: TestPool, round: number) {
-    this.#pool = pool;
+  constructor(directory: string, round: number) {
+    this.#directory = directory;
     this.#round = round;
   }
 
@@ -58,7 +59,7 @@ class Load {
   async #one(name: string, random: Random): Promise<void> {
     this.doubt.add(name);
     const sync = random.below(3) > 0;
-    const file = await open(this.#pool.at(name), 'wx');
+    const file = await open(join(this.#directory, name), 'wx');
     try {
       await file.writeFile(contentOf(name));
       if (sync) {
@@ -75,8 +76,8 @@ class Load {
     if (old === undefined) return;
     this.durable.delete(old);
     this.doubt.add(old);
-    await unlink(this.#pool.at(old));
-    const folder = await open(this.#pool.mountpoint);
+    await unlink(join(this.#directory, old));
+    const folder = await open(this.#directory);
     try {
       await folder.sync();
       this.gone.add(old);
@@ -89,12 +90,12 @@ class Load {
   /** What is wrong with what is there now. */
   async verify(): Promise<string[]> {
     const wrong: string[] = [];
-    const names = new Set((await readdir(this.#pool.mountpoint)).filter((name) => name.startsWith(`r${this.#round}-`)));
+    const names = new Set((await readdir(this.#directory)).filter((name) => name.startsWith(`r${this.#round}-`)));
     for (const name of this.durable) if (!names.has(name)) wrong.push(`${name} was synced and is gone`);
     for (const name of this.gone) if (names.has(name)) wrong.push(`${name} was removed durably and is back`);
     for (const name of names) {
       const want = contentOf(name);
-      const got = await readFile(this.#pool.at(name));
+      const got = await readFile(join(this.#directory, name));
       const may = this.durable.has(name) ? want : want.subarray(0, got.length);
       if (!got.equals(may)) wrong.push(`${name}: ${got.length} bytes, should be ${want.length}`);
       if (!this.durable.has(name) && !this.doubt.has(name) && !this.gone.has(name)) wrong.push(`${name} is nobody's`);
@@ -151,16 +152,19 @@ async function rotAll(folder: string): Promise<void> {
 const allFollow = (pool: TestPool): Promise<void> =>
   until('all voters are online', async () => (await pool.status()).voters.every((voter) => voter.state === 'online'), 60_000);
 
-t.test(`${CUTS} power cuts, two of five voters rotted after each`, async (t) => {
-  const pool = await TestPool.create(t, { loopBytes: 400 * MiB });
+async function cutPower(t: Test, cuts: number, isMixed: boolean): Promise<void> {
+  const pool = await TestPool.create(t, { loopBytes: 400 * MiB, encrypt: isMixed });
   const random = seededRandom(33);
   const loads: Load[] = [];
   await pool.mount();
-  for (let round = 0; round < CUTS; round++) {
-    const load = new Load(pool, round);
+  const mixed = isMixed ? await MixedPool.around(pool) : undefined;
+  const directory = mixed?.work ?? pool.mountpoint;
+  for (let round = 0; round < cuts; round++) {
+    const load = new Load(directory, round);
     loads.push(load);
     const lanes = [0, 1, 2].map((lane) => load.run(lane, seededRandom(round * 10 + lane)));
     await sleep(1500 + random.below(2500));
+    await mixed?.convert();
     await pool.cutPower();
     for (const code of await Promise.all(lanes))
       t.match(code, /^(ENOTCONN|ECONNABORTED|EIO)$/, `round ${round}: a writer ended with the mount`);
@@ -188,12 +192,23 @@ t.test(`${CUTS} power cuts, two of five voters rotted after each`, async (t) => 
     await rm(join(pool.root, 'state'), { recursive: true });
     await pool.mount();
     t.same(await load.verify(), [], `round ${round}: without two of the others`);
+    if (mixed !== undefined) t.same(await mixed.verify(), [], `round ${round}: the other files and the snapshot`);
     await allFollow(pool);
     // What was verified is the beginning of the next round: nothing is in doubt any more.
-    for (const name of [...load.doubt]) if (await exists(pool.at(name))) await unlink(pool.at(name));
+    for (const name of [...load.doubt]) if (await exists(join(directory, name))) await unlink(join(directory, name));
     await pool.ostraka(['sync', pool.name]);
     for (const name of load.doubt) load.gone.add(name);
     load.doubt.clear();
   }
+  if (mixed !== undefined) {
+    await mixed.converted();
+    t.same(await mixed.check(), [], 'the conversion has finished cleanly');
+  }
   await pool.unmount();
-});
+}
+
+const [mixedCuts, plainCuts] = [Math.floor(CUTS / 2), Math.ceil(CUTS / 2)];
+t.test(`${plainCuts} power cuts, two of five voters rotted after each`, (t) => cutPower(t, plainCuts, false));
+t.test(`${mixedCuts} more on an encrypted, compressed pool, during a conversion`, { skip: mixedCuts === 0 }, (t) =>
+  cutPower(t, mixedCuts, true),
+);

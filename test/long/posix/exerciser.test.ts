@@ -9,6 +9,7 @@ import { seededRandom } from '../../../src/base/async/clock.js';
 import { Exerciser, type ExerciserTarget } from '../../posix/exerciser.js';
 import { buildAgent, cannotRun, ext4 } from '../../posix/targets.js';
 import { TestPool } from '../../support/pool.js';
+import { MixedPool } from '../faults/mixed-pool.js';
 
 const OPERATIONS = 1500;
 const seconds = Number(process.env.OSTRAKA_EXERCISE_SECONDS ?? 25);
@@ -51,5 +52,22 @@ t.test('Ostraka', { skip }, async (t) => {
     0,
     'and it checks, with all data',
   );
+  await pool.unmount();
+});
+
+t.test('Ostraka, encrypted and compressed, with snapshots and conversions', { skip }, async (t) => {
+  const agent = await buildAgent(t);
+  const mixed = await MixedPool.create(t);
+  const { pool } = mixed;
+  let calls = 0;
+  const disturb = async (): Promise<void> => {
+    if (calls % 8 === 0) await pool.ostraka(['snapshot', 'create', pool.name, 'recent']);
+    if (calls++ % 8 === 6) await pool.ostraka(['snapshot', 'delete', pool.name, 'recent']);
+    await mixed.convert();
+  };
+  await exercise(t, { directory: mixed.work, agent, dropCaches, remount: () => pool.remount(), compressible: true, disturb }, seconds);
+  await mixed.converted();
+  t.same(await mixed.verify(), [], 'the other files and the first snapshot are intact');
+  t.same(await mixed.check(), []);
   await pool.unmount();
 });
