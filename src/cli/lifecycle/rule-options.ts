@@ -34,7 +34,7 @@ export function addRuleOptions(command: Command): void {
     .option('--transition <AGE:CLASS>', 'move current versions to a storage class; may be repeated', append)
     .option('--expire-noncurrent <AGE>', 'remove versions this long after they were replaced or deleted')
     .option('--transition-noncurrent <AGE:CLASS>', 'move such versions to a storage class; may be repeated', append)
-    .option('--keep-noncurrent <COUNT>', 'never remove the newest COUNT noncurrent versions of a key')
+    .option('--keep-noncurrent <COUNT>', 'remove the noncurrent versions of a key, except the newest COUNT')
     .option('--expire-markers', 'remove a delete marker once its key has no versions')
     .option('--abort-uploads <AGE>', 'abort unfinished multipart uploads at this age')
     .option('--disabled', 'store the rule, but do not apply it');
@@ -64,6 +64,8 @@ function sizeOf(option: string, text: string | undefined): number | undefined {
 }
 
 function filterOfOptions({ prefix, tag = [], largerThan, smallerThan }: RuleArguments): Rule['Filter'] {
+  // An unset shell variable must not select the whole bucket.
+  if (prefix === '') invalid('--prefix', prefix, 'To select all objects, omit the option.');
   const Tags = tag.map((each) => split('--tag', each, /=/, 'kind=log')).map(([Key, Value]) => ({ Key, Value }));
   const conditions = {
     Prefix: prefix,
@@ -80,6 +82,10 @@ export function ruleOf(id: string, options: RuleArguments): Rule {
   const moves = (option: string, texts: readonly string[] | undefined): [string, string][] | undefined =>
     texts?.map((text) => split(option, text, /[:=]/, '30d:ARCHIVE'));
   if (keepNoncurrent !== undefined && !/^\s*\d+\s*$/.test(keepNoncurrent)) invalid('--keep-noncurrent', keepNoncurrent, 'Give a number.');
+  if (keepNoncurrent !== undefined && expireNoncurrent === undefined && options.transitionNoncurrent !== undefined)
+    throw new OperatingError('EINVAL', '--keep-noncurrent would remove the other versions before they are moved', {
+      hint: 'Omit it to keep all versions, or add --expire-noncurrent AGE.',
+    });
   const older = {
     NoncurrentDays: expireNoncurrent === undefined ? undefined : daysOf('--expire-noncurrent', expireNoncurrent),
     NewerNoncurrentVersions: keepNoncurrent === undefined ? undefined : Number(keepNoncurrent),

@@ -188,6 +188,8 @@ export interface DeleteOptions {
   readonly bypassGovernance?: boolean | undefined;
   /** Nothing is removed unless `version` is a delete marker whose removal makes no version current. */
   readonly onlyIdleMarker?: true;
+  /** The current version is not deleted while the mount has it open for writing, or has uncommitted changes of it. */
+  readonly sparesWriters?: true;
 }
 
 export interface Deleted {

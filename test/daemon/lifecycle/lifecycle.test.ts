@@ -9,7 +9,7 @@ import { LifecycleService, RETRY_MS } from '../../../src/daemon/lifecycle/lifecy
 import { DAY_MS, STEP_ITEMS } from '../../../src/frontend/s3/lifecycle/limits.js';
 import type { Bucket, ObjectStore } from '../../../src/namespace/api/object-store.js';
 import { ARCHIVE } from '../../namespace/classes/fixture.js';
-import { root, writeFile } from '../../namespace/fixture.js';
+import { O_WRONLY, root, writeFile } from '../../namespace/fixture.js';
 import { BucketRig } from '../../namespace/objects/fixture.js';
 
 /** Noon of day 0. A period of N days therefore ends when day N + 1 begins. */
@@ -111,6 +111,27 @@ t.test('a file ages from its arrival, whatever time it was given', async (t) => 
   await rig.rule({ expire: '30d' });
   t.strictSame(await rig.day(130), []);
   t.strictSame(await rig.day(131), ['expire copied', 'expire restored', 'expire snapshot']);
+});
+
+t.test('an old file stays while the mount is writing it', async (t) => {
+  const rig = await Rig.open(t);
+  const { namespace } = rig.objects.pool;
+  const ino = await writeFile(namespace, rig.bucket.directory, 'dump', Buffer.from('old'));
+  await rig.rule({ expire: '7d' });
+  await rig.day(7, 1000);
+  const handle = await namespace.open(ino, O_WRONLY, root);
+  t.strictSame(await rig.day(8), [], 'it is open');
+  await namespace.write(ino, handle, 0, Buffer.from('newer'), root);
+  t.strictSame(await rig.day(9), [], 'the write is not committed');
+  await namespace.flush(ino, handle);
+  await namespace.release(ino, handle);
+  t.strictSame([await rig.day(10), await rig.history('dump')], [[], '5']);
+  t.strictSame(await rig.day(17), ['expire dump']);
+});
+
+t.test('options that would delete more than they say are refused', async (t) => {
+  t.throws(() => ruleOf('cold', { transitionNoncurrent: ['30d:ARCHIVE'], keepNoncurrent: '3' }), /would remove/);
+  t.throws(() => ruleOf('unset', { prefix: '', expire: '30d' }), /not a valid value for --prefix/);
 });
 
 t.test('noncurrent versions age from their replacement, and markers go last', async (t) => {

@@ -98,8 +98,9 @@ async function visitVersion(pass: Pass, listed: ObjectSummary, newer: number): P
   const expiry = rules.expiry(object, tags, newer);
   if (isDue(pass, expiry)) {
     const { isCurrent } = object.age;
+    // The age is that of the committed content, which a writer may be about to replace.
     const remove = async (): Promise<boolean> =>
-      (await store.delete(bucket, key, { precondition, ...(!isCurrent && { version }) })).existed;
+      (await store.delete(bucket, key, { precondition, ...(isCurrent ? { sparesWriters: true } : { version }) })).existed;
     return perform(pass, { action: isCurrent ? 'expire' : 'remove', ...subject, due: expiry }, remove);
   }
   const due = rules.transition(object, tags, newer, nowMs);
