@@ -13,6 +13,8 @@ const SALT_BYTES = 16;
 const CHECK_BYTES = 16;
 const ETAG_DIGITS = 32;
 const CHECKSUM_CONTEXT = Buffer.from('checksum');
+/** In a composite checksum, a hyphen and the number of parts follow the digest. */
+const DIGEST = /^[^-]+/;
 
 export class CustomerKey {
   /** The salt and the check value, in hexadecimal. */
@@ -64,15 +66,20 @@ export class CustomerKey {
     return createHmac('sha256', this.#etagKey).update(md5).digest('hex').slice(0, ETAG_DIGITS);
   }
 
-  /** A checksum would reveal short or predictable content, so it is stored encrypted. An empty one stays empty. */
+  /**
+   * A checksum would reveal short or predictable content, so it is stored encrypted. An empty one stays empty. The digest is sealed without
+   * its base64 encoding, because the checksums of 10,000 parts must fit into one log entry.
+   */
   sealChecksum(value: string): string {
-    return value && this.seal(Buffer.from(value), CHECKSUM_CONTEXT).toString('base64');
+    return value.replace(DIGEST, (digest) => this.seal(Buffer.from(digest, 'base64'), CHECKSUM_CONTEXT).toString('base64'));
   }
 
   /** @throws S3Error InternalError if the stored value was altered */
   unsealChecksum(stored: string): string {
-    const value = stored && this.unseal(Buffer.from(stored, 'base64'), CHECKSUM_CONTEXT)?.toString();
-    if (value === undefined) throw new S3Error('InternalError', 'A stored checksum of the encrypted object is damaged.');
-    return value;
+    return stored.replace(DIGEST, (sealed) => {
+      const digest = this.unseal(Buffer.from(sealed, 'base64'), CHECKSUM_CONTEXT);
+      if (digest === undefined) throw new S3Error('InternalError', 'A stored checksum of the encrypted object is damaged.');
+      return digest.toString('base64');
+    });
   }
 }

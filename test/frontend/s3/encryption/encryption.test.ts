@@ -3,8 +3,12 @@ import t from 'tap';
 import { createHash } from 'node:crypto';
 import type { GetObjectCommandInput, S3 } from '@aws-sdk/client-s3';
 import { must } from '../../../../src/base/assert.js';
+import { systemRandom } from '../../../../src/base/async/clock.js';
 import { KiB, MiB } from '../../../../src/base/limits.js';
-import { parseEtag } from '../../../../src/index/schema/object-rows.js';
+import { CustomerKey } from '../../../../src/frontend/s3/encryption/customer-key.js';
+import { WRITES_BYTES_MAX } from '../../../../src/index/kv/entry.js';
+import { encodeObjectParts, parseEtag } from '../../../../src/index/schema/object-rows.js';
+import { METADATA_BYTES_MAX } from '../../../../src/namespace/limits.js';
 import { codeOf as errnoOf, O_RDONLY, O_WRONLY, root, rowsByTable } from '../../../namespace/fixture.js';
 import { contentOfReader, md5 } from '../../../namespace/objects/fixture.js';
 import { AccessRig, deny, policyOf, sendRaw, toEveryone } from '../access/fixture.js';
@@ -219,4 +223,13 @@ t.test('SSE-S3 in an encrypted pool', async (t) => {
     { ServerSideEncryption },
     'a part has the header of its upload',
   );
+});
+
+t.test('the longest list of parts leaves room for the rest of its transaction', async (t) => {
+  const key = must(CustomerKey.create(bytesOf(32, 1), systemRandom), 'a key was given');
+  const sha256 = createHash('sha256').digest('base64');
+  const checksum = key.sealChecksum(sha256);
+  const parts = Array.from({ length: 10_000 }, (_, at) => ({ number: at + 1, size: 5120 * MiB, checksum }));
+  t.ok(encodeObjectParts(parts).length + 2 * METADATA_BYTES_MAX < WRITES_BYTES_MAX);
+  for (const value of [sha256, `${sha256}-10000`, '']) t.equal(key.unsealChecksum(key.sealChecksum(value)), value);
 });
