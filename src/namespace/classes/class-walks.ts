@@ -44,6 +44,13 @@ export async function addWalks(
   for (const kind of kinds) putWalk(change, { serial, kind, ino, storageClass, cursor: 0 });
 }
 
+/** Appends a search of all extents, unless the last walk is one that has not begun. */
+export async function addSearch(change: MetadataTransaction): Promise<void> {
+  const [last] = await change.scan({ ...tableRange(TABLES.classWalk, 1), reverse: true });
+  const row = last && decodeClassWalk(last);
+  if (row?.kind !== 'extents' || row.cursor > 0) await addWalks(change, ['extents']);
+}
+
 function putWalk(change: MetadataTransaction, row: ClassWalkRow): void {
   change.put(classWalkKey(row), encodeClassWalk(row));
 }

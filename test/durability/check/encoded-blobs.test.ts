@@ -7,7 +7,8 @@ import { Findings } from '../../../src/durability/check/finding.js';
 import { checkRecords } from '../../../src/durability/check/records.js';
 import { locationIn } from '../../../src/durability/survey/rows.js';
 import { decodeEndangered, encodeLocationRow } from '../../../src/index/schema/blob-rows.js';
-import { blobKey, endangeredKey } from '../../../src/index/schema/tables.js';
+import { decodeClassWalk } from '../../../src/index/schema/class-rows.js';
+import { blobKey, endangeredKey, tableRange, TABLES } from '../../../src/index/schema/tables.js';
 import { MetadataStore } from '../../../src/namespace/transactions/metadata-store.js';
 import { encodeLocation } from '../../../src/storage/format/location-codec.js';
 import { geometryOf } from '../../../src/storage/format/record.js';
@@ -37,7 +38,7 @@ async function poolWith(options: PoolShape['options']) {
     for (const { apply } of findings.all) if (apply) await metadataStore.change(apply);
     return findings.all;
   };
-  return { rig, location, index, repair };
+  return { rig, location, index, metadataStore, repair };
 }
 
 const rowOf = (location: Location): Uint8Array => encodeLocationRow(encodeLocation(location));
@@ -50,6 +51,17 @@ void t.test('a lost location is rebuilt with its encoding', async (t) => {
     const rebuilt = must(locationIn(must(await index.get(blobKey(location.blob)), 'row')), 'location');
     t.ok((await rig.get(rebuilt)).equals(content));
   }
+});
+
+void t.test('a rebuilt location has lost its class, so the data is searched for conversion', async (t) => {
+  const { index, metadataStore, repair } = await poolWith(level);
+  const walks = async (): Promise<unknown> => (await index.scan(tableRange(TABLES.classWalk, 9))).map((row) => decodeClassWalk(row).kind);
+  await repair(Buffer.of(99));
+  t.same(await walks(), [], 'a pool without classes gains no such row');
+  metadataStore.classes.set(1, { number: 1, name: 'COLD', k: 4, m: 2, compressionLevel: 3, group: '', firstBlob: 0 });
+  await repair(Buffer.of(99));
+  await repair(Buffer.of(99));
+  t.same(await walks(), ['extents']);
 });
 
 void t.test('a location is not rebuilt from a trailer that is not authentic', async (t) => {
