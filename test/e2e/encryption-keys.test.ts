@@ -118,7 +118,9 @@ t.test('a missing, wrong or unusable key changes nothing', { skip: longOnly }, a
   await mkdir(pool.scratch(), { recursive: true });
   await rename(pool.keyFile, pool.scratch(`ostraka-${name}`));
   await pool.ostraka(['check', name], { env: { ...pool.env, CREDENTIALS_DIRECTORY: pool.scratch() } });
-  await pool.ostraka(['destroy', name, '--confirm', name]);
+  const destroy = ['destroy', name, '--confirm', name];
+  t.match(await attempt(pool, ...destroy), { code: DENIED, stderr: /may have held snapshots/ }, 'omitting the key bypasses no hold');
+  await pool.ostraka([...destroy, '--ignore-locks']);
 });
 
 t.test('disks that claim to be unencrypted are refused', { skip: longOnly }, async (t) => {
@@ -198,7 +200,7 @@ t.test('keys change without two disks, and survive new disks and a recovery', { 
   const removed = await pool.ostraka(['encryption', 'remove-key', name, '1']);
   t.match(removed.stderr, /2 disks still hold the old key slots[^]*remembered key file .* no longer unlocks/);
   await pool.ostraka(['encryption', name, 'remember-key-file', '--key-file', second]);
-  await pool.ostraka(['encryption', name, 'remove-key', '2']);
+  t.match((await pool.ostraka(['encryption', name, 'remove-key', '2'])).stderr, /no recovery key now/);
   t.match(await attempt(pool, 'encryption', name, 'remove-key', '3'), { code: exitCodes.refused.code, stderr: /last key/ });
   t.match((await pool.ostraka(['audit', name])).stdout, /encryption-add-key[^]*encryption-remove-key/);
   await pool.unmount();

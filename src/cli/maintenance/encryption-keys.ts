@@ -128,6 +128,8 @@ async function change(session: Session, action: SlotAction, { add, remove }: { a
   }
   if (add !== undefined) context.output.line(`The new key of pool "${definition.name}" is in slot ${add.number}.`);
   if (slots.every(({ kind }) => kind === 'recovery')) context.output.warning('only the recovery key unlocks the pool now.');
+  if (remove?.kind === 'recovery' && !slots.some(({ kind }) => kind === 'recovery'))
+    context.output.warning(`the pool has no recovery key now. To get one, run: ostraka encryption replace-recovery-key ${definition.name}`);
   context.output.result({ pool: definition.name, ...answer });
 }
 

@@ -73,18 +73,23 @@ async function heldSnapshots(client: ControlClient): Promise<ListedSnapshot[]> {
   return held;
 }
 
-/** Most pools with snapshots have no hold, so one that cannot be opened gets only a warning. */
+/** Most pools with snapshots have no hold, so one that cannot be opened gets only a warning, unless it merely was not unlocked. */
 async function refuseHeldSnapshots(context: Context, name: string, verb: string): Promise<void> {
+  const isEncrypted = (await findDefinition(context.folders, name))?.encryption !== undefined;
+  const hint = 'Nothing was changed. To proceed although held snapshots may be lost, add --ignore-locks.';
   const held = await withPool(context, name, verb, heldSnapshots, { quiet: true, showsProgress: false }).catch((thrown: unknown) => {
     const { code, message } = asOperatingError(thrown);
     if (code === 'EBUSY') throw thrown;
-    context.output.warning(`pool "${name}" may have held snapshots, and cannot be opened to find out: ${message}`);
+    const problem = `pool "${name}" may have held snapshots, and cannot be opened to find out: ${message}`;
+    if (isEncrypted && context.unlocked === undefined && code !== 'ENXIO')
+      throw new OperatingError('EACCES', problem, { hint: `Give its key with --key-file FILE. ${hint}` });
+    context.output.warning(problem);
     return [];
   });
   const [last] = held.sort((a, b) => (b.held_until ?? 0) - (a.held_until ?? 0));
   if (last === undefined) return;
   const others = held.length === 1 ? '' : `, and ${plural(held.length - 1, 'other snapshot is', 'other snapshots are')} held too`;
   throw new OperatingError('EPERM', `snapshot "${last.name}" is held until ${formatMoment((last.held_until ?? 0) * 1000)}${others}`, {
-    hint: 'Nothing was changed. To proceed although held snapshots may be lost, add --ignore-locks.',
+    hint,
   });
 }
