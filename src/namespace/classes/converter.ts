@@ -218,7 +218,7 @@ class Pass {
       .then(() => this.#rewriter.rewrite(sources, storageClass))
       .catch((error: unknown) => {
         this.#blocked.add(storageClass);
-        this.result.obstacles.add(`class ${this.options.metadataStore.classes.nameOf(storageClass)}: ${asOperatingError(error).message}`);
+        this.result.obstacles.add(`class "${this.options.metadataStore.classes.nameOf(storageClass)}": ${asOperatingError(error).message}`);
       });
     if (rewritten === undefined) return;
     this.#unreadable ??= rewritten.unreadable;

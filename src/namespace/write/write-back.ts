@@ -245,7 +245,7 @@ export class WriteBack {
   async #makeRoom(bytes: number, storageClass: number | undefined): Promise<void> {
     const { space, metadataStore } = this.#options;
     const { name, group } = metadataStore.classes.get(storageClass);
-    const full = storageClass === undefined || group === '' ? 'the pool is full' : `the disks of the storage class ${name} are full`;
+    const full = storageClass === undefined || group === '' ? 'the pool is full' : `the disks of the storage class "${name}" are full`;
     while (!this.#hasRoom(bytes, storageClass))
       if (!(await space.reclaim()) && !this.#hasRoom(bytes, storageClass))
         throw (

@@ -108,7 +108,7 @@ await t.test('each class is judged by its own code, and heal and conversion wait
   const report = await status();
   t.match(report, { health: 'endangered', classes: [{ survives_now: 1 }, { survives_now: 0 }] }, 'two lost disks are not too many');
   await ask({ verb: 'class-set', ino, name: 'COLD' });
-  t.match(await ended('convert'), { state: 'failed', message: /1 file cannot be converted now: class COLD: too few of its disks/ });
+  t.match(await ended('convert'), { state: 'failed', message: /1 file cannot be converted now: class "COLD": too few of its disks/ });
   t.match(await status(), { awaiting_conversion: { files: 1, bytes: content.length } });
   await unplug(6, true);
   await ask({ verb: 'disk-replace', disk: '7', directory: disk(8), force: false });

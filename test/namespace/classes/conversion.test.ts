@@ -218,7 +218,7 @@ t.test('a conversion waits for missing disks, free space and unreadable blobs', 
   await setClass(rig, ino, 'ARCHIVE');
   const healthy = { lacking: false, missing: [], failReads: 0, capacityBytes: storage.capacityBytes };
   const faults = [
-    [{ lacking: true }, /ARCHIVE: too few of its disks are online/],
+    [{ lacking: true }, /"ARCHIVE": too few of its disks are online/],
     [{ missing: [1] }, /would lack shards/],
     [{ failReads: Infinity }, /cannot be read/],
     [{ capacityBytes: data.length + 67_000 }, /nearly full/],
