@@ -37,8 +37,9 @@ export async function dropDigests(index: IndexStore, locations: Locations): Prom
   await index.transact(
     async (tx) => {
       for (const { key, value } of await tx.scan(tableRange(TABLES.blob, BLOBS_MAX))) {
-        const { blob, codec, k, m, bytes, shards } = decodeLocation(decodeLocationRow(value));
-        const location = { blob, codec, k, m, bytes, shards };
+        const { blob, codec, k, m, bytes, shards, storageClass, encoding } = decodeLocation(decodeLocationRow(value));
+        const optional = { ...(storageClass !== undefined && { storageClass }), ...(encoding && { encoding }) };
+        const location = { blob, codec, k, m, bytes, shards, ...optional };
         tx.put(key, encodeLocationRow(encodeLocation(location)));
         all.push(location);
       }
