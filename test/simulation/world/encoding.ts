@@ -9,7 +9,6 @@ import type { CreationEnvironment } from '../../../src/daemon/pool/environment.j
 import type { Storage } from '../../../src/storage/api/storage.js';
 import { isCompressed, isEncrypted } from '../../../src/storage/codec/layout.js';
 import { expect } from '../violation.js';
-import type { World } from './world.js';
 
 /** This is no multiple of a chunk's size, so some chunks compress, some do not, and some do in part. */
 const RUN_BYTES = 45_000;
@@ -37,8 +36,15 @@ export function makeCompressible(data: Buffer): Buffer {
   return data;
 }
 
+/** The parts of the simulated world that observe blobs. */
+interface Observer {
+  readonly keys: PoolKeys | undefined;
+  readonly storedBlobs?: Map<number, Buffer> | undefined;
+  count(what: string): void;
+}
+
 /** Counts the blobs by encoding and class, and records their content if a client has asked for it. */
-export function observeBlobs(storage: Storage, world: World): void {
+export function observeBlobs(storage: Storage, world: Observer): void {
   const store = storage.store.bind(storage);
   storage.store = async (data, ...rest) => {
     const copy = world.storedBlobs && Buffer.from(data);
