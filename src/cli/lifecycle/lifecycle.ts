@@ -76,10 +76,10 @@ export function addLifecycle(program: Command, context: Context): void {
     );
 
   const examples = [
-    'backups old-logs --prefix logs/ --expire 90d --dry-run',
-    'backups history --expire-noncurrent 30d --keep-noncurrent 3',
-    'backups cold --larger-than 1M --transition 30d:ARCHIVE',
-    'backups --file rules.json',
+    'site logs --prefix log/ --expire 90d --dry-run',
+    'site history --expire-noncurrent 30d',
+    'site cold --transition 30d:ARCHIVE',
+    'site --file rules.json',
   ];
   const set = poolCommand(parent, 'set', 'add or replace a rule, or replace all rules', examples, SET_HELP)
     .argument('<BUCKET>', 'the bucket')
