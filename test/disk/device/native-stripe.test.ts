@@ -15,6 +15,7 @@ import { crc32c, encodeShard } from '../../support/simulated/reference-codec.js'
 import type { Disk, DiskFile } from '../../../src/disk/device/disk.js';
 import { frameSeed, type ShardRecord, type StripeGeometry } from '../../../src/disk/device/stripe.js';
 import { RECORD_HEADER_BYTES } from '../../../src/storage/limits.js';
+import { RECORD_FRAMES_MAX } from '../../../src/storage/limits.js';
 import { stripeConformance, type StripeSubject } from './stripe-conformance.js';
 
 const id = '0123456789abcdef0123456789abcdef' as Uuid;
@@ -256,7 +257,7 @@ each('arguments that cannot be are refused before anything starts', 2, async (t,
   const attempts: [string, () => unknown][] = [
     ['an unaligned shard', () => io.verify(1, 1, 4097, good, prefix)],
     ['no shard', () => io.verify(1, 1, 0, good, prefix)],
-    ['too large a shard', () => io.verify(1, 1, 512 * FRAME_BYTES + 4096, good, prefix)],
+    ['too large a shard', () => io.verify(1, 1, RECORD_FRAMES_MAX * FRAME_BYTES + 4096, good, prefix)],
     ['a shard behind the code', () => io.verify(1, 1, 4096, row(2, handle, 0, 1, -1), prefix)],
     ['a negative shard', () => io.verify(1, 1, 4096, row(-1, handle, 0, 1, -1), prefix)],
     ['a shard twice', () => io.verify(1, 1, 4096, row(0, handle, 0, 1, -1, 0, handle, 0, 1, -1), new Uint8Array(512))],
