@@ -14,8 +14,7 @@ import { NativeStripeIo } from '../../../src/disk/device/native-stripe.js';
 import { crc32c, encodeShard } from '../../support/simulated/reference-codec.js';
 import type { Disk, DiskFile } from '../../../src/disk/device/disk.js';
 import { frameSeed, type ShardRecord, type StripeGeometry } from '../../../src/disk/device/stripe.js';
-import { RECORD_HEADER_BYTES } from '../../../src/storage/limits.js';
-import { RECORD_FRAMES_MAX } from '../../../src/storage/limits.js';
+import { RECORD_FRAMES_MAX, RECORD_HEADER_BYTES } from '../../../src/storage/limits.js';
 import { stripeConformance, type StripeSubject } from './stripe-conformance.js';
 
 const id = '0123456789abcdef0123456789abcdef' as Uuid;

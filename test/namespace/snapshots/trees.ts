@@ -94,7 +94,7 @@ export function asCopied(tree: Tree): unknown[] {
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .map(([path, { attributes, content, ...file }]) => {
       const { ino } = attributes;
-      const kept = { ...attributes, ino: 0, ctime: 0 };
+      const kept = { ...attributes, ino: 0, ctime: 0, btime: isDirectory(attributes.mode) ? attributes.btime : undefined };
       if (!firstPaths.has(ino)) firstPaths.set(ino, path);
       return { path, same: firstPaths.get(ino), ...kept, ...file, content: isDirectory(kept.mode) ? '' : content };
     });
