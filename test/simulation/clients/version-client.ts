@@ -168,7 +168,8 @@ export class VersionClient extends VersionSession {
 
   /** A lifecycle rule moves all versions of a key to another class. It also removes the oldest ones, unless they are locked. */
   async #lifecycle(key: string, random: Random): Promise<void> {
-    const state = await this.stateWithIds();
+    // A pass lists the versions, after which a file no longer counts as new. The model learns that from a listing of its own.
+    const state = await this.observe(false);
     const versions = model.versionsOf(state, key);
     const kept = 1 + random.below(3);
     const due = model.beyondNewest(versions, kept);
