@@ -60,14 +60,15 @@ export default tseslint.config(
   },
   {
     files: ['src/**/*.ts'],
-    ignores: ['src/base/errors.ts'],
+    // A programmer error in the browser endangers no data.
+    ignores: ['src/base/errors.ts', 'src/web/**'],
     plugins: { local: { rules: { 'keep-bugs': keepBugs } } },
     rules: { 'local/keep-bugs': 'error' },
   },
   // Only these may read the real clock, set real timers or draw real randomness; everything else gets them from base/.
   {
     files: ['src/**/*.ts'],
-    ignores: ['src/base/**', 'src/cli/**'],
+    ignores: ['src/base/**', 'src/cli/**', 'src/web/**'],
     rules: {
       'no-restricted-globals': ['error', 'setTimeout', 'setInterval', 'setImmediate'],
       'no-restricted-properties': ['error', { object: 'Date', property: 'now' }, { object: 'Math', property: 'random' }],

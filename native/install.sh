@@ -19,4 +19,5 @@ unset MAKEFLAGS MAKELEVEL MFLAGS
 sh native/build.sh
 # Development checks the types. Their declarations are not installed here.
 node "$(node -p 'require.resolve("typescript/bin/tsc")')" -p . --noCheck --types null --incremental false --tsBuildInfoFile null
+sh src/web/build.sh
 chmod +x dist/src/cli/main.js

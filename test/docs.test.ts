@@ -5,7 +5,7 @@ import { join, posix } from 'node:path';
 import { packageRoot } from '../src/base/package-root.js';
 import { listFiles, readSource, readSources, type Source } from './support/sources.js';
 
-const MANUAL_BYTES_MAX = 365_000;
+const MANUAL_BYTES_MAX = 385_000;
 const LINE_LENGTH_MAX = 140;
 const FOLDERS = ['docs', 'src', 'test', 'native'];
 
@@ -34,7 +34,7 @@ function deadLinks({ path, text }: Source): string[] {
 
 /** Returns the names of source files in a text that no file of the project ends with. */
 function unknownFiles({ path, text }: Source): string[] {
-  const names = [...text.matchAll(/(?<![\w*./-])(?:\.\.\/)*((?:[\w-]+\/)*[\w-]+(?:\.test)?\.(?:ts|cc))\b/g)].map(([, name = '']) => name);
+  const names = [...text.matchAll(/(?<![\w*./-])(?:\.\.\/)*((?:[\w-]+\/)*[\w-]+(?:\.test)?\.(?:tsx?|cc))\b/g)].map(([, name = '']) => name);
   return names.filter((name) => !files.some((file) => `/${file}`.endsWith(`/${name}`))).map((name) => `${path}: ${name}`);
 }
 
@@ -63,7 +63,7 @@ t.test('each service has a page, and the README lists each page of docs/', async
 
 t.test('links and file names lead somewhere', async (t) => {
   t.same(pages.flatMap(deadLinks), []);
-  const sources = [...(await readSources('src', ['.ts'])), ...(await readSources('native', ['.cc', '.h']))];
+  const sources = [...(await readSources('src', ['.ts', '.tsx'])), ...(await readSources('native', ['.cc', '.h']))];
   t.same([...pages, ...sources].flatMap(unknownFiles), []);
 });
 

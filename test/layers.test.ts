@@ -37,9 +37,13 @@ async function filesIn(folder: string, pattern: RegExp): Promise<string[]> {
 /** Maps each TypeScript file below a folder to what it imports: a package, or a path relative to that folder, with a leading "./". */
 async function readImports(folder: string): Promise<Map<string, string[]>> {
   const imports = new Map<string, string[]>();
-  for (const file of await filesIn(folder, /\.ts$/)) {
+  for (const file of await filesIn(folder, /\.tsx?$/)) {
     const { importedFiles } = ts.preProcessFile(await readFile(join(packageRoot, folder, file), 'utf8'), true, true);
-    const resolved = (name: string): string => (name.startsWith('.') ? `./${join(dirname(file), name).replace(/\.js$/, '.ts')}` : name);
+    const resolved = (name: string): string => {
+      if (!name.startsWith('.')) return name;
+      const path = join(dirname(file), name).replace(/\.js$/, '.ts');
+      return `./${path}${existsSync(join(packageRoot, folder, `${path}x`)) ? 'x' : ''}`;
+    };
     imports.set(
       file,
       importedFiles.map(({ fileName }) => resolved(fileName)),
@@ -64,6 +68,9 @@ const owners: Readonly<Record<string, readonly string[]>> = {
   'cli-progress': ['cli'],
   'string-width': ['cli'],
   pino: ['daemon'],
+  'prom-client': ['daemon'],
+  preact: ['web'],
+  uplot: ['web'],
 };
 
 /** Explains why `from` may not import `imported`, or returns undefined if it may. */
@@ -116,7 +123,7 @@ t.test('imports point down the layers and sub-folders', async (t) => {
 });
 
 t.test('src/README.md lists exactly the folders that exist', async (t) => {
-  const folders = new Set((await filesIn('src', /(?<!\/limits)\.ts$/)).map(dirname));
+  const folders = new Set((await filesIn('src', /(?<!\/limits)\.tsx?$/)).map(dirname));
   const listed = [...structure.orders].flatMap(([folder, order]) => order.map((name) => join(folder, name)));
   t.same([...folders].sort(), [...new Set(listed)].sort());
 });
@@ -124,7 +131,7 @@ t.test('src/README.md lists exactly the folders that exist', async (t) => {
 t.test(`no folder has more than ${FOLDER_FILES_MAX} source files`, async (t) => {
   const counts = new Map<string, number>();
   for (const top of ['src', 'native', 'test'])
-    for (const file of await filesIn(top, /\.(ts|cc|h)$/)) {
+    for (const file of await filesIn(top, /\.(tsx?|cc|h)$/)) {
       const folder = join(top, dirname(file));
       counts.set(folder, (counts.get(folder) ?? 0) + 1);
     }

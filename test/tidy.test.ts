@@ -95,7 +95,7 @@ function usesGlobalBuffer({ text }: Source): boolean {
 }
 
 t.test('src/', async (t) => {
-  const sources = await readSources('src', ['.ts']);
+  const sources = await readSources('src', ['.ts', '.tsx']);
   t.ok(sources.length > 50, `${sources.length} files`);
   t.same(
     sources.filter(({ text }) => lines(text) > FILE_LINES_MAX).map(({ path, text }) => `${path}: ${lines(text)} lines`),

@@ -1,0 +1,32 @@
+/** What the browser application and the console's server agree on. The browser imports this file, so it must need nothing of Node. */
+
+/** The header that carries a session's token. */
+export const TOKEN_HEADER = 'x-console-token';
+/** Control requests with the same value of this header count as one connection, as a paged task needs. */
+export const CONNECTION_HEADER = 'x-console-connection';
+/** The parameter that authorises the URL of a download or preview. S3 ignores parameters that begin with `x-`. */
+export const TICKET_PARAMETER = 'x-ticket';
+/** With this parameter, content is shown in the browser if its type is harmless. Otherwise it is downloaded. */
+export const INLINE_PARAMETER = 'x-inline';
+/** The path and query of a request to the S3 gateway. They are in a parameter, because a browser would remove `..` from a path. */
+export const S3_TARGET_PARAMETER = 'target';
+
+export type Role = 'operator' | 'user';
+
+export interface SessionReport {
+  readonly pool: string;
+  readonly role: Role;
+  /** The name of the S3 user, or null for the operator. */
+  readonly user: string | null;
+  readonly ticket: string;
+}
+
+export type SignInRequest = { readonly link: string } | { readonly access_key: string; readonly secret_key: string };
+
+export interface SignInAnswer extends SessionReport {
+  readonly token: string;
+}
+
+export interface ErrorAnswer {
+  readonly error: { readonly code: string; readonly message: string; readonly hint?: string | undefined };
+}

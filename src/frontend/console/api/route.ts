@@ -1,0 +1,51 @@
+/** What a route of the console's API receives and returns. The server has checked the session and its role before a route runs. */
+import type * as v from 'valibot';
+import type { Role } from './messages.js';
+
+export interface Session {
+  /** Tells sessions apart. It is no secret. */
+  readonly id: number;
+  readonly role: Role;
+  /** The access key with which a user has signed in. */
+  readonly keyId: string | undefined;
+}
+
+export interface Call {
+  readonly session: Session;
+  /** The decoded parameters. A value may contain any character, also a NUL. */
+  readonly query: ReadonlyMap<string, string>;
+  /** Names are in lower case. */
+  readonly headers: ReadonlyMap<string, string>;
+  /** The announced length of the body, or Infinity. */
+  readonly bodyBytes: number;
+  /** Yields the body, which can be read once. It throws if the client leaves or stalls before the end. */
+  body(): AsyncGenerator<Uint8Array, void, undefined>;
+  /** Reads a body of JSON without NUL characters. @throws OperatingError EINVAL, E2BIG */
+  json<Schema extends v.GenericSchema>(schema: Schema): Promise<v.InferOutput<Schema>>;
+  /** Has the request recorded in the audit log, with its outcome, before it is answered. The details must hold no secret. */
+  audit(operation: string, details: Readonly<Record<string, unknown>>): void;
+}
+
+/** A file to send. */
+export interface Content {
+  /** The name under which the browser saves it, which also decides its type. */
+  readonly name: string;
+  readonly size: number;
+  /** The server is done with a piece before it asks for the next. */
+  read(start: number, end: number): AsyncGenerator<Uint8Array, void, undefined>;
+  /** The server calls this once, with any outcome. */
+  close(): Promise<void>;
+}
+
+export type Answer = { readonly json: unknown } | { readonly content: Content };
+
+export interface Route {
+  readonly method: 'GET' | 'POST' | 'PUT' | 'DELETE';
+  /** The exact path, such as /api/files/list. Arguments are in the query or the body. */
+  readonly path: string;
+  readonly access: Role | 'any';
+  /** The route only reads content, so a ticket in the URL may replace the token. */
+  readonly content?: true;
+  /** @throws OperatingError, whose code, message and hint the browser receives */
+  run(call: Call): Promise<Answer>;
+}

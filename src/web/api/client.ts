@@ -1,0 +1,156 @@
+/** Sends the requests of the browser application, with the session's token, and turns every failure into an `ApiError`. */
+import type { ShareReport } from '../../daemon/control/access-protocol.js';
+import type { ControlRequest } from '../../daemon/control/control-protocol.js';
+import {
+  CONNECTION_HEADER,
+  INLINE_PARAMETER,
+  S3_TARGET_PARAMETER,
+  TICKET_PARAMETER,
+  TOKEN_HEADER,
+  type ErrorAnswer,
+  type SessionReport,
+  type SignInAnswer,
+  type SignInRequest,
+} from '../../frontend/console/api/messages.js';
+
+export type Session = SessionReport;
+export type Query = Readonly<Record<string, string | number | undefined>>;
+export type Control = <Answer>(request: ControlRequest) => Promise<Answer>;
+
+export interface RequestOptions {
+  readonly query?: Query;
+  readonly headers?: Readonly<Record<string, string>>;
+  readonly json?: unknown;
+  readonly body?: BodyInit;
+  readonly signal?: AbortSignal;
+}
+
+const TOKEN_ITEM = 'ostraka-token';
+let ticket = '';
+
+/** `code` is an errno name or the code of an S3 error. `status` is 0 if the daemon could not be reached. */
+export class ApiError extends Error {
+  constructor(
+    readonly code: string,
+    message: string,
+    readonly status: number,
+    readonly hint?: string,
+  ) {
+    super(message);
+  }
+}
+
+function queryText(query: Query = {}): string {
+  const given = Object.entries(query).filter(([, value]) => value !== undefined);
+  return given.length === 0 ? '' : `?${given.map(([name, value = '']) => `${name}=${encodeURIComponent(value)}`).join('&')}`;
+}
+
+async function errorOf(response: Response): Promise<ApiError> {
+  const { status, headers } = response;
+  const text = await response.text();
+  if (text !== '' && headers.get('content-type')?.startsWith('application/json') === true) {
+    const { code, message, hint } = (JSON.parse(text) as ErrorAnswer).error;
+    return new ApiError(code, message, status, hint);
+  }
+  const field = (name: string): string | undefined => parseXml(text).querySelector(name)?.textContent ?? undefined;
+  return new ApiError(field('Code') ?? 'EIO', field('Message') ?? `The request failed with the status ${status}.`, status);
+}
+
+const parseXml = (text: string): Document => new DOMParser().parseFromString(text, 'application/xml');
+
+async function send(method: string, path: string, { query, headers, json, body, signal }: RequestOptions = {}): Promise<Response> {
+  const type: Record<string, string> = json === undefined ? {} : { 'content-type': 'application/json' };
+  const sent = { ...headers, ...type, [TOKEN_HEADER]: localStorage.getItem(TOKEN_ITEM) ?? '' };
+  try {
+    return await fetch(path + queryText(query), { method, headers: sent, body: json === undefined ? body : JSON.stringify(json), signal });
+  } catch (error) {
+    if (signal?.aborted === true) throw error;
+    throw new ApiError('ENOTCONN', 'The pool cannot be reached.', 0, 'Check the network, and that the pool is mounted or served.');
+  }
+}
+
+/** Returns a successful response. If the session has ended, it also loads the sign-in page. @throws ApiError */
+export async function api(method: string, path: string, options?: RequestOptions): Promise<Response> {
+  const response = await send(method, path, options);
+  if (response.ok) return response;
+  if (response.status === 401) await signOut();
+  throw await errorOf(response);
+}
+
+/** The caller then loads the page again. @throws ApiError */
+export async function signIn(request: SignInRequest): Promise<void> {
+  const response = await send('POST', '/api/session', { json: request });
+  if (!response.ok) throw await errorOf(response);
+  localStorage.setItem(TOKEN_ITEM, ((await response.json()) as SignInAnswer).token);
+}
+
+/** Ends the session, and loads the sign-in page. */
+export async function signOut(): Promise<void> {
+  await send('DELETE', '/api/session');
+  localStorage.removeItem(TOKEN_ITEM);
+  location.reload();
+}
+
+/** The application calls this before it shows a page. A link that is opened during a session replaces that session. */
+export async function currentSession(): Promise<Session> {
+  const link = /^#login=(.+)$/.exec(location.hash)?.[1];
+  if (link !== undefined) {
+    history.replaceState(null, '', '/');
+    // If the link was used before, the present session continues.
+    await signIn({ link }).catch(() => undefined);
+  }
+  const session = (await (await api('GET', '/api/session')).json()) as Session;
+  ticket = session.ticket;
+  return session;
+}
+
+/** Returns true if the browser has a session although it got the sign-in page. It withholds the cookie after a link from another site. */
+export async function hasSession(): Promise<boolean> {
+  return localStorage.getItem(TOKEN_ITEM) !== null && (await send('GET', '/api/session')).ok;
+}
+
+function controlWith(headers: Record<string, string>): Control {
+  return async <Answer>(json: ControlRequest) => (await (await api('POST', '/api/control', { json, headers })).json()) as Answer;
+}
+
+/** Sends a request of the control protocol. Only the operator may. */
+export const control = controlWith({});
+
+/** Sends the requests of a paged task, which ends with `work`. */
+export async function withConnection<T>(work: (control: Control) => Promise<T>): Promise<T> {
+  const headers = { [CONNECTION_HEADER]: crypto.getRandomValues(new Uint32Array(2)).join('-') };
+  try {
+    return await work(controlWith(headers));
+  } finally {
+    // The server also ends a connection that stays idle.
+    send('DELETE', '/api/control', { headers }).catch(() => undefined);
+  }
+}
+
+/** Returns a URL for a download or, with `inline`, for an image, audio or video element. It works only in this browser. */
+export function contentUrl(path: string, query: Query, inline = false): string {
+  return path + queryText({ ...query, [INLINE_PARAMETER]: inline ? '' : undefined, [TICKET_PARAMETER]: ticket });
+}
+
+function s3Target(bucket: string, key: string, query: Query | undefined): Query {
+  return { [S3_TARGET_PARAMETER]: `/${encodeURIComponent(bucket)}${key === '' ? '' : `/${encodeURIComponent(key)}`}${queryText(query)}` };
+}
+
+/** Sends an S3 request as the user of the session. An empty key addresses the bucket, and an empty bucket the service. */
+export function s3(method: string, bucket: string, key: string, options: RequestOptions = {}): Promise<Response> {
+  return api(method, '/api/s3', { ...options, query: s3Target(bucket, key, options.query) });
+}
+
+export async function s3Xml(method: string, bucket: string, key: string, options?: RequestOptions): Promise<Document> {
+  return parseXml(await (await s3(method, bucket, key, options)).text());
+}
+
+/** Works like `contentUrl`, for an object. */
+export function s3Url(bucket: string, key: string, query?: Query, inline = false): string {
+  return contentUrl('/api/s3', s3Target(bucket, key, query), inline);
+}
+
+/** Presigns a download with the key of the session's user. */
+export async function shareAsUser(bucket: string, key: string, seconds: number): Promise<ShareReport> {
+  return (await (await api('POST', '/api/share', { json: { bucket, key, seconds } })).json()) as ShareReport;
+}
