@@ -52,6 +52,8 @@ const RULES: Rules = {
   findings: UNRECORDED,
   traffic: UNRECORDED,
   'stop-progress': UNRECORDED,
+  events: UNRECORDED,
+  'alert-test': { fields: ['id'] },
   restart: { fields: ['command'] },
   stop: { fields: ['lazy'] },
   settings: { fields: ['settings'], when: ({ settings }) => Object.keys(settings).length > 0 },

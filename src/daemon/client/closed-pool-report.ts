@@ -13,10 +13,9 @@ import { fileSystemState } from '../health/probe.js';
 import { deriveHealth, type DiskFacts } from '../health/verdict.js';
 import { inspectDisks, newestMembership, type Inspected } from '../members/inspect.js';
 import { following, type PoolDefinition } from '../config/pool-definition.js';
-import { reasonWithoutPath } from '../control/disk-reason.js';
 import { s3Report } from '../control/s3-report.js';
 import { findForeignDisks } from '../pool/pool-disks.js';
-import { shownState, type DiskReport, type StatusReport, type VoterReport } from '../control/status-report.js';
+import { reasonWithoutPath, shownState, type DiskReport, type StatusReport, type VoterReport } from '../control/status-report.js';
 import { PlannedOutages, takenOffline, withOutage } from '../members/planned-outages.js';
 
 type Inspections = Map<string, Inspected | OperatingError>;

@@ -14,6 +14,7 @@ import { lifecycleRequestSchemas } from './lifecycle-protocol.js';
 import { accountRequestSchemas, ownerFields } from './account-protocol.js';
 import { classRequestSchemas } from './class-protocol.js';
 import { encryptionRequestSchemas } from './encryption-protocol.js';
+import { eventRequestSchemas } from './event-protocol.js';
 
 /** A longer request or answer closes the connection. The status of 256 disks takes about 100 KiB. */
 export const CONTROL_LINE_BYTES_MAX = 1024 * 1024;
@@ -128,6 +129,7 @@ export const requestSchema = v.variant('verb', [
   ...classRequestSchemas,
   ...lifecycleRequestSchemas,
   ...encryptionRequestSchemas,
+  ...eventRequestSchemas,
   /** Creates a bucket. `directory` is an existing one: its inode number, or its path from the root of the pool. → BucketReport */
   v.strictObject({
     verb: v.literal('bucket-create'),

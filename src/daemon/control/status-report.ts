@@ -67,6 +67,16 @@ export interface HealthProblem {
  */
 export type ShownDiskState = 'online' | 'suspect' | 'offline' | 'failed' | 'draining' | 'healing';
 
+/** The device that holds a disk. For an offline disk it is the device as it was last seen. */
+export interface DiskHardware {
+  /** Such as /dev/sda. */
+  readonly device: string;
+  readonly model: string | null;
+  readonly serial: string | null;
+  /** The device's own verdict. Null if smartctl is not installed, or cannot read it. */
+  readonly smart: 'passed' | 'failing' | null;
+}
+
 export interface DiskReport {
   readonly path: string;
   readonly id: string;
@@ -108,6 +118,8 @@ export interface DiskReport {
   /** Seconds since 1970. */
   readonly counted_at: number | null;
   readonly errors: number;
+  /** Null unless the disk lies on one known device. Older daemons omit this. */
+  readonly hardware?: DiskHardware | null;
 }
 
 export interface VoterReport {
@@ -256,6 +268,12 @@ export function shownState(device: DiskState, member: MemberState, healing: bool
   if (member === 'draining') return 'draining';
   if (device === 'suspect') return 'suspect';
   return healing ? 'healing' : 'online';
+}
+
+/** Words the reason why a disk is offline. The reason is always shown next to the disk's path, so it does not repeat that path. */
+export function reasonWithoutPath(message: string, directory: string): string {
+  const named = new RegExp(`( on disk |(?<= )disk |^|(?<= ))${directory.replace(/[^\w/]/g, '\\$&')}(?=$|[ :,])`, 'g');
+  return message.replace(named, (_found, before: string) => (before === ' on disk ' ? '' : 'its directory'));
 }
 
 /** Summarises the status in one line, for a service manager. */

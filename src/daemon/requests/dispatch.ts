@@ -42,6 +42,10 @@ export async function handlePoolRequest(
 ): Promise<unknown> {
   if (isAccountRequest(request)) return handleAccountRequest(pool.namespace.objects, systemClock.now().seconds, request);
   switch (request.verb) {
+    case 'events':
+      return { items: [] };
+    case 'alert-test':
+      return [];
     case 'where':
       return whereIs(pool, request.ino, request.from);
     case 'sync':

@@ -22,11 +22,18 @@ import { fileSystemState, probeDisk, takeOffline, type Probe } from '../health/p
 import { deriveHealth, type DiskFacts } from '../health/verdict.js';
 import type { MountOptions } from '../config/mount-options.js';
 import { compressionReport } from '../control/compression-report.js';
-import { reasonWithoutPath } from '../control/disk-reason.js';
 import type { S3Report } from '../control/s3-report.js';
 import type { SnapshotsStatus } from '../control/snapshot-report.js';
 import type { Pool } from '../pool/pool.js';
-import { jobReport, shownState, type CountReport, type DiskReport, type StatusReport, type VoterReport } from '../control/status-report.js';
+import {
+  jobReport,
+  reasonWithoutPath,
+  shownState,
+  type CountReport,
+  type DiskReport,
+  type StatusReport,
+  type VoterReport,
+} from '../control/status-report.js';
 import { withOutage } from '../members/planned-outages.js';
 import { reportClasses } from './class-report.js';
 

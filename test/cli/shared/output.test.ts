@@ -9,7 +9,7 @@ import { RELEASED_JOB_FIELDS } from '../../../src/cli/shared/json.js';
 import { Output, typedPaths } from '../../../src/cli/shared/output.js';
 import { barLine, type Progress } from '../../../src/cli/shared/progress.js';
 import { foldersOf } from '../../../src/daemon/config/folders.js';
-import { reasonWithoutPath } from '../../../src/daemon/control/disk-reason.js';
+import { reasonWithoutPath } from '../../../src/daemon/control/status-report.js';
 import { journalLine } from '../../../src/daemon/process/logger.js';
 import { nativeError } from '../../../src/disk/device/native-error.js';
 
