@@ -216,6 +216,11 @@ export interface StatusReport extends ClassFields {
   readonly health: PoolHealth;
   /** Why the pool is not healthy, the worst problem first. */
   readonly problems: readonly HealthProblem[];
+  /**
+   * How many more disks, whichever they are, can fail without loss of data. It is the least that any storage class, the index and any
+   * endangered blob survives now. It is absent while the pool is closed, and older daemons omit it.
+   */
+  readonly disks_may_fail?: number;
   /** Risks in the pool's layout, such as disks that share a device. They do not affect its health. */
   readonly warnings: readonly string[];
   /** The messages of `problems`, followed by notes that do not affect health. */

@@ -77,3 +77,25 @@ export function trafficReport(pool: string, now: TrafficSample, previous: Traffi
     })),
   };
 }
+
+/** The load on one front end between two samples. */
+export interface TrafficPoint {
+  readonly read_bytes_per_second: number;
+  readonly write_bytes_per_second: number;
+  /** Requests of every kind. */
+  readonly operations_per_second: number;
+  /** The mean, or null if there was no such request. */
+  readonly read_latency_ms: number | null;
+  readonly write_latency_ms: number | null;
+}
+
+/** The answer to the `traffic-history` request: the last ten minutes in steps of two seconds, oldest first. */
+export interface TrafficHistory {
+  readonly samples: readonly {
+    /** Seconds since 1970. */
+    readonly time: number;
+    /** Null while that front end is not running. */
+    readonly mount: TrafficPoint | null;
+    readonly s3: TrafficPoint | null;
+  }[];
+}

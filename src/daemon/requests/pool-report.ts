@@ -123,6 +123,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     state: running === undefined ? 'unmounted' : options.readOnly || pool.readOnlyReason !== undefined ? 'read-only' : running,
     health,
     problems,
+    disks_may_fail: Math.min(...classes.status.classes.map((each) => each.survives_now)),
     warnings: await sharedDeviceWarnings(examined.filter(({ report }) => report.role === 'data')),
     messages: [...problems.map(({ message }) => message), ...notes(options, emptied, keptUnknown)],
     code: formatCode(pool.namespace.classes.defined.get()),
