@@ -1,6 +1,8 @@
 /** Durations, as people read and type them. */
 import { ambiguous, NUMBER, plainText, readNumber } from './number.js';
 
+export { formatDuration } from './readable.js';
+
 const DAY_MS = 86_400_000;
 
 /** The units from the largest to the smallest, each with its usual name first. `plainText` turns the micro sign into the Greek letter. */
@@ -52,13 +54,4 @@ export function formatMicroseconds(us: number): string {
   if (us < 1000) return `${us} µs`;
   if (us < 999_500) return `${(us / 1000).toPrecision(3)} ms`;
   return us < 100e6 ? `${(us / 1e6).toPrecision(3)} s` : `${Math.round(us / 1e6)} s`;
-}
-
-/** 75 → "1 min 15 s". */
-export function formatDuration(seconds: number): string {
-  const total = Math.max(0, Math.round(seconds));
-  const [days, hours, minutes] = [Math.floor(total / 86_400), Math.floor(total / 3600) % 24, Math.floor(total / 60) % 60];
-  if (days > 0) return `${days} d ${hours} h`;
-  if (hours > 0) return `${hours} h ${minutes} min`;
-  return minutes > 0 ? `${minutes} min ${total % 60} s` : `${total} s`;
 }

@@ -3,6 +3,8 @@ import { KiB, MiB } from '../limits.js';
 import { parseDuration } from './duration.js';
 import { ambiguous, isUnlimited, plainText, readNumber, splitUnit } from './number.js';
 
+export { formatBytes } from './readable.js';
+
 /** Parses a size such as 512, 64K, 10Gi, 1,5G or "1.5 GiB" into bytes. */
 export function parseSize(text: string): number | undefined {
   return sizeIn(text, text);
@@ -40,17 +42,4 @@ export function parseRate(text: string): number | undefined {
 /** Formats a size without rounding. Settings are stored in this form, so every release must be able to parse it. */
 export function formatExactBytes(bytes: number): string {
   return bytes % MiB === 0 ? `${bytes / MiB}MiB` : bytes % KiB === 0 ? `${bytes / KiB}KiB` : `${bytes}`;
-}
-
-/** 1536 → "1.5 KiB". */
-export function formatBytes(bytes: number): string {
-  const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'];
-  let value = bytes;
-  let unit = 0;
-  while (value >= 1024 && unit < units.length - 1) {
-    value /= 1024;
-    unit++;
-  }
-  const digits = unit === 0 || value >= 100 ? 0 : 1;
-  return `${value.toFixed(digits)} ${units[unit] ?? ''}`;
 }

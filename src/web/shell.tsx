@@ -1,0 +1,148 @@
+/** The frame around every page: the navigation, the pool's health, and the banner that reports a lost daemon. */
+import type { FunctionComponent } from 'preact';
+import { useEffect, useErrorBoundary, useRef } from 'preact/hooks';
+import type { StatusReport } from '../daemon/control/status-report.js';
+import { ApiError, control, currentSession, signOut } from './api/client.js';
+import { Button } from './ui/button.js';
+import { Confirmations } from './ui/dialog.js';
+import { errorText } from './ui/format.js';
+import { Icon, Logo, type IconName } from './ui/icons.js';
+import { Badge, Notice } from './ui/indicators.js';
+import { useLoad, useStore, type Load } from './ui/load.js';
+import { Card, Page, type PageProps } from './ui/page.js';
+import { HEALTH, PoolStatus } from './ui/pool-status.js';
+import { href, useRoute } from './ui/router.js';
+import { Empty, ErrorState, Loaded, Loading } from './ui/states.js';
+import { chooseTheme, theme } from './ui/theme.js';
+import { attempt, Toasts } from './ui/toast.js';
+
+export interface PageEntry {
+  /** The first segment of the page's routes. */
+  readonly id: string;
+  readonly label: string;
+  readonly icon: IconName;
+  /** Whether S3 users see the page too. */
+  readonly forUsers?: boolean;
+  readonly load: () => Promise<FunctionComponent<PageProps>>;
+}
+
+type Session = PageProps['session'];
+
+/** Progress bars move smoothly at this interval, and a status costs the daemon little. */
+const STATUS_EVERY_MS = 2000;
+/** A user's page asks only to learn whether the daemon and the session are still there. */
+const SESSION_EVERY_MS = 10_000;
+
+const THEMES = {
+  system: { icon: 'screen', next: 'light' },
+  light: { icon: 'sun', next: 'dark' },
+  dark: { icon: 'moon', next: 'system' },
+} as const;
+
+function showSignIn(): void {
+  location.reload();
+}
+
+function Account({ session }: { readonly session: Session }) {
+  const chosen = useStore(theme);
+  const { icon, next } = THEMES[chosen];
+  const leave = async () => {
+    await signOut();
+    location.replace(location.pathname);
+  };
+  return (
+    <div class="account">
+      <span class="grow muted">{session.user ?? 'Operator'}</span>
+      <Button variant="ghost" icon={icon} label={`Theme: ${chosen}. Switch to ${next}`} onClick={() => { chooseTheme(next); }} />
+      <Button variant="ghost" icon="sign-out" label="Sign out" onClick={() => void attempt(leave)} />
+    </div>
+  );
+}
+
+function Health({ status }: { readonly status: Load<StatusReport> }) {
+  const { label, tone } = HEALTH[status.error === undefined ? (status.data?.health ?? 'unknown') : 'unknown'];
+  return (
+    <span role="status">
+      {(status.data !== undefined || status.error !== undefined) && <a href={href(['overview'])} aria-label={`Health: ${label}`}><Badge tone={tone} dot>{label}</Badge></a>}
+    </span>
+  );
+}
+
+function Banner({ error }: { readonly error: unknown }) {
+  const status = error instanceof ApiError ? error.status : 0;
+  return (
+    <div class="banner">
+      <Notice tone="danger">
+        {status === 401 ? (
+          <div class="row"><strong class="grow">Your session has ended.</strong><Button small onClick={showSignIn}>Sign in again</Button></div>
+        ) : (
+          <p><strong>{status === 0 ? 'The daemon cannot be reached.' : errorText(error)}</strong> This page may be out of date. The console keeps trying.</p>
+        )}
+      </Notice>
+    </div>
+  );
+}
+
+function Content({ entry, ...props }: PageProps & { readonly entry: PageEntry }) {
+  const code = useLoad(entry.load, [entry]);
+  const [crash] = useErrorBoundary() as [unknown, unknown];
+  const error = crash ?? code.error;
+  // A browser remembers that a module failed to load, so only a reload can try again.
+  if (error !== undefined) return <ErrorState title="This page could not be shown" error={error} retry={() => { location.reload(); }} />;
+  return code.data === undefined ? <Loading /> : <code.data {...props} />;
+}
+
+function Shell({ session, pages }: { readonly session: Session; readonly pages: readonly PageEntry[] }) {
+  const operator = session.role === 'operator';
+  const route = useRoute();
+  const main = useRef<HTMLElement>(null);
+  const poll = useLoad(
+    () => (operator ? control<StatusReport>({ verb: 'status' }) : currentSession().then(() => undefined)),
+    [operator],
+    operator ? STATUS_EVERY_MS : SESSION_EVERY_MS,
+  );
+  const status = poll as Load<StatusReport>;
+  const visible = pages.filter((page) => operator || page.forUsers === true);
+  const entry = route.page === '' || route.page.startsWith('login=') ? visible[0] : visible.find(({ id }) => id === route.page);
+  const shown = useRef(entry);
+  useEffect(() => {
+    if (shown.current === entry) return;
+    shown.current = entry;
+    main.current?.focus({ preventScroll: true });
+    window.scrollTo(0, 0);
+  }, [entry]);
+  return (
+    <PoolStatus.Provider value={status}>
+      <div class="shell">
+        <header class="sidebar">
+          <button type="button" class="button skip-link" onClick={() => main.current?.focus()}>Skip to the content</button>
+          <div class="brand"><Logo /><span>Ostraka</span></div>
+          <div class="pool-summary">
+            <strong title={session.pool}>{session.pool}</strong>
+            {operator && <Health status={status} />}
+          </div>
+          <nav class="navigation" aria-label="Pages">
+            {visible.map((page) => <a key={page.id} href={href([page.id])} aria-current={page === entry ? 'page' : undefined}><Icon name={page.icon} size={18} />{page.label}</a>)}
+          </nav>
+          <Account session={session} />
+        </header>
+        <main ref={main} tabIndex={-1}>
+          {status.error !== undefined && <Banner error={status.error} />}
+          {entry === undefined ? (
+            <Page title="Page not found">
+              <Card><Empty icon="search" title="There is no such page" action={<Button href="#/">Go to the first page</Button>}>The address is wrong, or only the operator may see this page.</Empty></Card>
+            </Page>
+          ) : (
+            <Content key={entry.id} entry={entry} session={session} route={route} />
+          )}
+        </main>
+      </div>
+      <Confirmations />
+      <Toasts />
+    </PoolStatus.Provider>
+  );
+}
+
+export function Application({ pages }: { readonly pages: readonly PageEntry[] }) {
+  return <Loaded load={useLoad(() => currentSession(), [])}>{(session) => <Shell session={session} pages={pages} />}</Loaded>;
+}

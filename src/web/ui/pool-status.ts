@@ -1,0 +1,39 @@
+/** The pool's status, which the shell polls for an operator and shares with every page. */
+import { createContext } from 'preact';
+import { useContext } from 'preact/hooks';
+import type { DiskReport, PoolHealth, ShownDiskState, StatusReport } from '../../daemon/control/status-report.js';
+import type { Tone } from './indicators.js';
+import type { Load } from './load.js';
+
+export const PoolStatus = createContext<Load<StatusReport>>({ data: undefined, error: undefined, reload: () => undefined });
+
+/** An S3 user never gets data. */
+export function usePoolStatus(): Load<StatusReport> {
+  return useContext(PoolStatus);
+}
+
+interface Look {
+  readonly label: string;
+  readonly tone: Tone;
+}
+
+export const HEALTH: Readonly<Record<PoolHealth, Look>> = {
+  good: { label: 'Healthy', tone: 'good' },
+  degraded: { label: 'Degraded', tone: 'warning' },
+  endangered: { label: 'Endangered', tone: 'danger' },
+  failing: { label: 'Failing', tone: 'danger' },
+  unknown: { label: 'Unknown', tone: 'neutral' },
+};
+
+const DISK_STATES: Readonly<Record<ShownDiskState, Look>> = {
+  online: { label: 'Online', tone: 'good' },
+  suspect: { label: 'Suspect', tone: 'warning' },
+  offline: { label: 'Offline', tone: 'danger' },
+  failed: { label: 'Failed', tone: 'danger' },
+  draining: { label: 'Draining', tone: 'info' },
+  healing: { label: 'Healing', tone: 'info' },
+};
+
+export function diskLook(disk: DiskReport): Look {
+  return disk.taken_offline === true && disk.state === 'offline' ? { label: 'Taken offline', tone: 'warning' } : DISK_STATES[disk.state];
+}
