@@ -2,7 +2,7 @@
 import type { FunctionComponent } from 'preact';
 import { useEffect, useErrorBoundary, useRef } from 'preact/hooks';
 import type { StatusReport } from '../daemon/control/status-report.js';
-import { ApiError, control, currentSession, signOut } from './api/client.js';
+import { ApiError, control, currentSession, signOut, type Session } from './api/client.js';
 import { Button } from './ui/button.js';
 import { Confirmations } from './ui/dialog.js';
 import { errorText } from './ui/format.js';
@@ -26,8 +26,6 @@ export interface PageEntry {
   readonly load: () => Promise<FunctionComponent<PageProps>>;
 }
 
-type Session = PageProps['session'];
-
 /** Progress bars move smoothly at this interval, and a status costs the daemon little. */
 const STATUS_EVERY_MS = 2000;
 /** A user's page asks only to learn whether the daemon and the session are still there. */
@@ -39,22 +37,21 @@ const THEMES = {
   dark: { icon: 'moon', next: 'system' },
 } as const;
 
-function showSignIn(): void {
-  location.reload();
-}
-
 function Account({ session }: { readonly session: Session }) {
   const chosen = useStore(theme);
   const { icon, next } = THEMES[chosen];
-  const leave = async () => {
-    await signOut();
-    location.replace(location.pathname);
-  };
   return (
     <div class="account">
       <span class="grow muted">{session.user ?? 'Operator'}</span>
-      <Button variant="ghost" icon={icon} label={`Theme: ${chosen}. Switch to ${next}`} onClick={() => { chooseTheme(next); }} />
-      <Button variant="ghost" icon="sign-out" label="Sign out" onClick={() => void attempt(leave)} />
+      <Button
+        variant="ghost"
+        icon={icon}
+        label={`Theme: ${chosen}. Switch to ${next}`}
+        onClick={() => {
+          chooseTheme(next);
+        }}
+      />
+      <Button variant="ghost" icon="sign-out" label="Sign out" onClick={() => void attempt(signOut)} />
     </div>
   );
 }
@@ -63,7 +60,13 @@ function Health({ status }: { readonly status: Load<StatusReport> }) {
   const { label, tone } = HEALTH[status.error === undefined ? (status.data?.health ?? 'unknown') : 'unknown'];
   return (
     <span role="status">
-      {(status.data !== undefined || status.error !== undefined) && <a href={href(['overview'])} aria-label={`Health: ${label}`}><Badge tone={tone} dot>{label}</Badge></a>}
+      {(status.data !== undefined || status.error !== undefined) && (
+        <a href={href(['overview'])} aria-label={`Health: ${label}`}>
+          <Badge tone={tone} dot>
+            {label}
+          </Badge>
+        </a>
+      )}
     </span>
   );
 }
@@ -73,11 +76,10 @@ function Banner({ error }: { readonly error: unknown }) {
   return (
     <div class="banner">
       <Notice tone="danger">
-        {status === 401 ? (
-          <div class="row"><strong class="grow">Your session has ended.</strong><Button small onClick={showSignIn}>Sign in again</Button></div>
-        ) : (
-          <p><strong>{status === 0 ? 'The daemon cannot be reached.' : errorText(error)}</strong> This page may be out of date. The console keeps trying.</p>
-        )}
+        <p>
+          <strong>{status === 0 ? 'The daemon cannot be reached.' : errorText(error)}</strong> This page may be out of date. The console
+          keeps trying.
+        </p>
       </Notice>
     </div>
   );
@@ -88,7 +90,16 @@ function Content({ entry, ...props }: PageProps & { readonly entry: PageEntry })
   const [crash] = useErrorBoundary() as [unknown, unknown];
   const error = crash ?? code.error;
   // A browser remembers that a module failed to load, so only a reload can try again.
-  if (error !== undefined) return <ErrorState title="This page could not be shown" error={error} retry={() => { location.reload(); }} />;
+  if (error !== undefined)
+    return (
+      <ErrorState
+        title="This page could not be shown"
+        error={error}
+        retry={() => {
+          location.reload();
+        }}
+      />
+    );
   return code.data === undefined ? <Loading /> : <code.data {...props} />;
 }
 
@@ -103,7 +114,12 @@ function Shell({ session, pages }: { readonly session: Session; readonly pages: 
   );
   const status = poll as Load<StatusReport>;
   const visible = pages.filter((page) => operator || page.forUsers === true);
-  const entry = route.page === '' || route.page.startsWith('login=') ? visible[0] : visible.find(({ id }) => id === route.page);
+  const isLink = route.page.startsWith('login=');
+  useEffect(() => {
+    // A sign-in link that is opened in this tab changes only the fragment, so the browser does not load the page again.
+    if (isLink && location.hash !== '') location.reload();
+  }, [isLink]);
+  const entry = route.page === '' || isLink ? visible[0] : visible.find(({ id }) => id === route.page);
   const shown = useRef(entry);
   useEffect(() => {
     if (shown.current === entry) return;
@@ -115,14 +131,24 @@ function Shell({ session, pages }: { readonly session: Session; readonly pages: 
     <PoolStatus.Provider value={status}>
       <div class="shell">
         <header class="sidebar">
-          <button type="button" class="button skip-link" onClick={() => main.current?.focus()}>Skip to the content</button>
-          <div class="brand"><Logo /><span>Ostraka</span></div>
+          <button type="button" class="button skip-link" onClick={() => main.current?.focus()}>
+            Skip to the content
+          </button>
+          <div class="brand">
+            <Logo />
+            <span>Ostraka</span>
+          </div>
           <div class="pool-summary">
             <strong title={session.pool}>{session.pool}</strong>
             {operator && <Health status={status} />}
           </div>
           <nav class="navigation" aria-label="Pages">
-            {visible.map((page) => <a key={page.id} href={href([page.id])} aria-current={page === entry ? 'page' : undefined}><Icon name={page.icon} size={18} />{page.label}</a>)}
+            {visible.map((page) => (
+              <a key={page.id} href={href([page.id])} aria-current={page === entry ? 'page' : undefined}>
+                <Icon name={page.icon} size={18} />
+                {page.label}
+              </a>
+            ))}
           </nav>
           <Account session={session} />
         </header>
@@ -130,7 +156,11 @@ function Shell({ session, pages }: { readonly session: Session; readonly pages: 
           {status.error !== undefined && <Banner error={status.error} />}
           {entry === undefined ? (
             <Page title="Page not found">
-              <Card><Empty icon="search" title="There is no such page" action={<Button href="#/">Go to the first page</Button>}>The address is wrong, or only the operator may see this page.</Empty></Card>
+              <Card>
+                <Empty icon="search" title="There is no such page" action={<Button href="#/">Go to the first page</Button>}>
+                  The address is wrong, or only the operator may see this page.
+                </Empty>
+              </Card>
             </Page>
           ) : (
             <Content key={entry.id} entry={entry} session={session} route={route} />

@@ -7,5 +7,7 @@ export function nowMs(): number {
 /** Calls `run` after a delay. The returned function cancels the call. */
 export function after(delayMs: number, run: () => void): () => void {
   const timer = window.setTimeout(run, delayMs);
-  return () => { window.clearTimeout(timer); };
+  return () => {
+    window.clearTimeout(timer);
+  };
 }

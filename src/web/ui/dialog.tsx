@@ -27,7 +27,14 @@ export function Dialog({ title, wide = false, onClose, children, footer }: Dialo
     };
   }, []);
   return (
-    <dialog ref={element} class={wide ? 'dialog wide' : 'dialog'} aria-labelledby={id} onClose={(event) => { if (event.currentTarget.isConnected) onClose(); }}>
+    <dialog
+      ref={element}
+      class={wide ? 'dialog wide' : 'dialog'}
+      aria-labelledby={id}
+      onClose={(event) => {
+        if (event.currentTarget.isConnected) onClose();
+      }}
+    >
       <div class="dialog-header">
         <h2 id={id}>{title}</h2>
         <Button variant="ghost" small icon="close" label="Close" onClick={onClose} />
@@ -65,12 +72,20 @@ export function FormDialog({ submitLabel, danger = false, disabled = false, onSu
   };
   return (
     <Dialog {...dialog}>
-      <form class="stack" onSubmit={(event) => { event.preventDefault(); if (!busy && !disabled) void submit(); }}>
+      <form
+        class="stack"
+        onSubmit={(event) => {
+          event.preventDefault();
+          if (!busy && !disabled) void submit();
+        }}
+      >
         {children}
         {error !== undefined && <Notice tone="danger">{error}</Notice>}
         <div class="dialog-footer">
           <Button onClick={dialog.onClose}>Cancel</Button>
-          <Button type="submit" variant={danger ? 'danger' : 'primary'} busy={busy} disabled={disabled}>{submitLabel}</Button>
+          <Button type="submit" variant={danger ? 'danger' : 'primary'} busy={busy} disabled={disabled}>
+            {submitLabel}
+          </Button>
         </div>
       </form>
     </Dialog>
@@ -110,7 +125,18 @@ export function confirm(question: Question): Promise<boolean> {
 function Confirmation({ title, message, confirmLabel, danger = true, typed, answer }: OpenQuestion) {
   const [text, setText] = useState('');
   return (
-    <FormDialog title={title} submitLabel={confirmLabel} danger={danger} disabled={typed !== undefined && text !== typed} onSubmit={() => { answer(true); }} onClose={() => { answer(false); }}>
+    <FormDialog
+      title={title}
+      submitLabel={confirmLabel}
+      danger={danger}
+      disabled={typed !== undefined && text !== typed}
+      onSubmit={() => {
+        answer(true);
+      }}
+      onClose={() => {
+        answer(false);
+      }}
+    >
       <div>{message}</div>
       {typed !== undefined && <TextField label={`Type ${typed} to confirm`} value={text} onChange={setText} />}
     </FormDialog>

@@ -23,12 +23,24 @@ interface TextProps extends FieldProps<string> {
 function useField<Value>({ label, hideLabel = false, hint, error, required, disabled }: FieldProps<Value>) {
   const id = useId();
   const note = error ?? hint;
-  const attributes = { id, required, disabled, 'aria-invalid': error !== undefined, 'aria-describedby': note === undefined ? undefined : `${id}-note` };
+  const attributes = {
+    id,
+    required,
+    disabled,
+    'aria-invalid': error !== undefined,
+    'aria-describedby': note === undefined ? undefined : `${id}-note`,
+  };
   const wrap = (control: ComponentChildren) => (
     <div class="field">
-      <label for={id} class={hideLabel ? 'visually-hidden' : undefined}>{label}</label>
+      <label for={id} class={hideLabel ? 'visually-hidden' : undefined}>
+        {label}
+      </label>
       {control}
-      {note !== undefined && <p id={`${id}-note`} class={error === undefined ? 'hint' : 'field-error'}>{note}</p>}
+      {note !== undefined && (
+        <p id={`${id}-note`} class={error === undefined ? 'hint' : 'field-error'}>
+          {note}
+        </p>
+      )}
     </div>
   );
   return { attributes, wrap };
@@ -45,7 +57,17 @@ export function TextField(props: TextFieldProps) {
   const { attributes, wrap } = useField(props);
   const { value, placeholder, min, max, autocomplete = 'off' } = props;
   return wrap(
-    <input {...attributes} {...{ value, placeholder, min, max, autocomplete }} type={(props.type ?? 'text') as 'text'} class={props.mono === true ? 'input mono' : 'input'} spellcheck={false} autocapitalize="off" onInput={(event) => { props.onChange(event.currentTarget.value); }} />,
+    <input
+      {...attributes}
+      {...{ value, placeholder, min, max, autocomplete }}
+      type={(props.type ?? 'text') as 'text'}
+      class={props.mono === true ? 'input mono' : 'input'}
+      spellcheck={false}
+      autocapitalize="off"
+      onInput={(event) => {
+        props.onChange(event.currentTarget.value);
+      }}
+    />,
   );
 }
 
@@ -53,15 +75,36 @@ export function TextArea(props: TextProps & { readonly rows?: number }) {
   const { attributes, wrap } = useField(props);
   const { value, placeholder, rows = 8 } = props;
   return wrap(
-    <textarea {...attributes} {...{ value, placeholder, rows }} class={props.mono === true ? 'input mono' : 'input'} spellcheck={false} onInput={(event) => { props.onChange(event.currentTarget.value); }} />,
+    <textarea
+      {...attributes}
+      {...{ value, placeholder, rows }}
+      class={props.mono === true ? 'input mono' : 'input'}
+      spellcheck={false}
+      onInput={(event) => {
+        props.onChange(event.currentTarget.value);
+      }}
+    />,
   );
 }
 
-export function Select<Value extends string>(props: FieldProps<Value> & { readonly options: readonly { readonly value: Value; readonly label: string }[] }) {
+export function Select<Value extends string>(
+  props: FieldProps<Value> & { readonly options: readonly { readonly value: Value; readonly label: string }[] },
+) {
   const { attributes, wrap } = useField(props);
   return wrap(
-    <select {...attributes} class="input" value={props.value} onChange={(event) => { props.onChange(event.currentTarget.value as Value); }}>
-      {props.options.map(({ value, label }) => <option key={value} value={value}>{label}</option>)}
+    <select
+      {...attributes}
+      class="input"
+      value={props.value}
+      onChange={(event) => {
+        props.onChange(event.currentTarget.value as Value);
+      }}
+    >
+      {props.options.map(({ value, label }) => (
+        <option key={value} value={value}>
+          {label}
+        </option>
+      ))}
     </select>,
   );
 }
@@ -70,9 +113,20 @@ export function Checkbox(props: FieldProps<boolean>) {
   const { attributes } = useField(props);
   return (
     <div class="checkbox">
-      <input {...attributes} type="checkbox" checked={props.value} onChange={(event) => { props.onChange(event.currentTarget.checked); }} />
+      <input
+        {...attributes}
+        type="checkbox"
+        checked={props.value}
+        onChange={(event) => {
+          props.onChange(event.currentTarget.checked);
+        }}
+      />
       <label for={attributes.id}>{props.label}</label>
-      {props.hint !== undefined && <p id={attributes['aria-describedby']} class="hint">{props.hint}</p>}
+      {props.hint !== undefined && (
+        <p id={attributes['aria-describedby']} class="hint">
+          {props.hint}
+        </p>
+      )}
     </div>
   );
 }

@@ -21,7 +21,12 @@ export function Badge({ tone = 'neutral', dot = false, children }: ToneProps & {
 export function Progress({ value, label, tone = 'info' }: { readonly value: number | null; readonly label: string; readonly tone?: Tone }) {
   const percent = value === null || Number.isNaN(value) ? undefined : Math.min(100, Math.max(0, value * 100));
   return (
-    <div class={`progress tone-${tone}${percent === undefined ? ' unknown' : ''}`} role="progressbar" aria-label={label} aria-valuenow={percent === undefined ? undefined : Math.round(percent)}>
+    <div
+      class={`progress tone-${tone}${percent === undefined ? ' unknown' : ''}`}
+      role="progressbar"
+      aria-label={label}
+      aria-valuenow={percent === undefined ? undefined : Math.round(percent)}
+    >
       <div style={percent === undefined ? {} : { width: `${percent}%` }} />
     </div>
   );

@@ -41,7 +41,9 @@ export function useLoad<Data>(load: (signal: AbortSignal) => Promise<Data>, inpu
       cancelTimer?.();
     };
   }, [subject, round, everyMs]);
-  const reload = useCallback(() => { setRound((last) => last + 1); }, []);
+  const reload = useCallback(() => {
+    setRound((last) => last + 1);
+  }, []);
   return result.subject === subject ? { data: result.data, error: result.error, reload } : { data: undefined, error: undefined, reload };
 }
 
@@ -62,7 +64,9 @@ export function useStore<Value>(store: Store<Value>): Value {
   useLayoutEffect(() => {
     store.listeners.add(setValue);
     setValue(store.value);
-    return () => { store.listeners.delete(setValue); };
+    return () => {
+      store.listeners.delete(setValue);
+    };
   }, [store]);
   return value;
 }

@@ -38,10 +38,29 @@ export function Menu({ label, items }: { readonly label: string; readonly items:
   if (shown.length === 0) return null;
   return (
     <>
-      <button ref={button} type="button" class="button ghost small icon-only" aria-label={label} popovertarget={id} onClick={place} onKeyDown={moveFocus}><Icon name="more" size={18} /></button>
+      <button
+        ref={button}
+        type="button"
+        class="button ghost small icon-only"
+        aria-label={label}
+        popovertarget={id}
+        onClick={place}
+        onKeyDown={moveFocus}
+      >
+        <Icon name="more" size={18} />
+      </button>
       <div ref={list} id={id} class="menu" popover="auto" onKeyDown={moveFocus}>
         {shown.map((item) => (
-          <button key={item.label} type="button" class={item.danger === true ? 'destructive' : undefined} onClick={() => { list.current?.hidePopover(); button.current?.focus(); item.onSelect(); }}>
+          <button
+            key={item.label}
+            type="button"
+            class={item.danger === true ? 'destructive' : undefined}
+            onClick={() => {
+              list.current?.hidePopover();
+              button.current?.focus();
+              item.onSelect();
+            }}
+          >
             {item.icon !== undefined && <Icon name={item.icon} />}
             {item.label}
           </button>

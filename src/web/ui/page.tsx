@@ -1,13 +1,13 @@
 /** The layout of a page: its heading, cards, tabs and lists of facts. */
 import { Fragment, type ComponentChildren } from 'preact';
 import { useEffect } from 'preact/hooks';
-import type { currentSession } from '../api/client.js';
+import type { Session } from '../api/client.js';
 import { Icon } from './icons.js';
 import type { Route } from './router.js';
 
 /** What the shell passes to each page. */
 export interface PageProps {
-  readonly session: Awaited<ReturnType<typeof currentSession>>;
+  readonly session: Session;
   readonly route: Route;
 }
 
@@ -33,7 +33,12 @@ export function Page({ title, back, description, actions, children }: PageLayout
     <div class="page">
       <header class="page-header">
         <div>
-          {back !== undefined && <a class="back-link small" href={back.href}><Icon name="left" size={14} />{back.label}</a>}
+          {back !== undefined && (
+            <a class="back-link small" href={back.href}>
+              <Icon name="left" size={14} />
+              {back.label}
+            </a>
+          )}
           <h1>{title}</h1>
           {description !== undefined && <p class="muted">{description}</p>}
         </div>
@@ -45,7 +50,13 @@ export function Page({ title, back, description, actions, children }: PageLayout
 }
 
 /** `flush` removes the padding, for a table that reaches the card's edges. */
-export function Card({ title, description, actions, flush = false, children }: SectionProps & { readonly title?: string; readonly flush?: boolean }) {
+export function Card({
+  title,
+  description,
+  actions,
+  flush = false,
+  children,
+}: SectionProps & { readonly title?: string; readonly flush?: boolean }) {
   return (
     <section class="card">
       {title !== undefined && (
@@ -66,7 +77,14 @@ export function Card({ title, description, actions, flush = false, children }: S
 export function Facts({ items }: { readonly items: readonly (readonly [name: string, value: ComponentChildren])[] }) {
   return (
     <dl class="facts">
-      {items.filter(([, value]) => value !== null && value !== undefined).map(([name, value]) => <Fragment key={name}><dt>{name}</dt><dd>{value}</dd></Fragment>)}
+      {items
+        .filter(([, value]) => value !== null && value !== undefined)
+        .map(([name, value]) => (
+          <Fragment key={name}>
+            <dt>{name}</dt>
+            <dd>{value}</dd>
+          </Fragment>
+        ))}
     </dl>
   );
 }
@@ -84,9 +102,13 @@ export function Tabs<Id extends string>({ label, tabs, current, onSelect }: Tabs
     <nav class="tabs" aria-label={label}>
       {tabs.map((tab) =>
         tab.href === undefined ? (
-          <button key={tab.id} type="button" class="tab" aria-pressed={tab.id === current} onClick={() => onSelect?.(tab.id)}>{tab.label}</button>
+          <button key={tab.id} type="button" class="tab" aria-pressed={tab.id === current} onClick={() => onSelect?.(tab.id)}>
+            {tab.label}
+          </button>
         ) : (
-          <a key={tab.id} class="tab" href={tab.href} aria-current={tab.id === current ? 'page' : undefined}>{tab.label}</a>
+          <a key={tab.id} class="tab" href={tab.href} aria-current={tab.id === current ? 'page' : undefined}>
+            {tab.label}
+          </a>
         ),
       )}
     </nav>

@@ -27,7 +27,9 @@ function currentRoute(): Route {
 }
 
 const route = new Store(currentRoute());
-window.addEventListener('hashchange', () => { route.set(currentRoute()); });
+window.addEventListener('hashchange', () => {
+  route.set(currentRoute());
+});
 
 export function useRoute(): Route {
   return useStore(route);

@@ -15,7 +15,9 @@ interface EmptyProps {
 export function Empty({ icon = 'info', title, action, children }: EmptyProps) {
   return (
     <div class="state">
-      <span class="state-icon tone-neutral"><Icon name={icon} size={22} /></span>
+      <span class="state-icon tone-neutral">
+        <Icon name={icon} size={22} />
+      </span>
       <strong>{title}</strong>
       {children !== undefined && <p class="muted">{children}</p>}
       {action !== undefined && <div class="row">{action}</div>}
@@ -24,16 +26,37 @@ export function Empty({ icon = 'info', title, action, children }: EmptyProps) {
 }
 
 export function Loading({ label = 'Loading…' }: { readonly label?: string }) {
-  return <div class="state muted" role="status"><span class="spinner" />{label}</div>;
+  return (
+    <div class="state muted" role="status">
+      <span class="spinner" />
+      {label}
+    </div>
+  );
 }
 
-export function ErrorState({ error, title = 'This could not be loaded', retry }: { readonly error: unknown; readonly title?: string; readonly retry?: () => void }) {
+export function ErrorState({
+  error,
+  title = 'This could not be loaded',
+  retry,
+}: {
+  readonly error: unknown;
+  readonly title?: string;
+  readonly retry?: () => void;
+}) {
   return (
     <div class="state" role="alert">
-      <span class="state-icon tone-danger"><Icon name="danger" size={22} /></span>
+      <span class="state-icon tone-danger">
+        <Icon name="danger" size={22} />
+      </span>
       <strong>{title}</strong>
       <p class="muted">{errorText(error)}</p>
-      {retry !== undefined && <div class="row"><Button icon="refresh" onClick={retry}>Try again</Button></div>}
+      {retry !== undefined && (
+        <div class="row">
+          <Button icon="refresh" onClick={retry}>
+            Try again
+          </Button>
+        </div>
+      )}
     </div>
   );
 }

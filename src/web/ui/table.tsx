@@ -31,15 +31,31 @@ export function Table<Row>({ label, columns, rows, rowKey, actions, empty }: Tab
       <table class="table" aria-label={label}>
         <thead>
           <tr>
-            {columns.map((column) => <th key={column.header} scope="col" class={classOf(column)}>{column.header}</th>)}
-            {actions !== undefined && <th scope="col"><span class="visually-hidden">Actions</span></th>}
+            {columns.map((column) => (
+              <th key={column.header} scope="col" class={classOf(column)}>
+                {column.header}
+              </th>
+            ))}
+            {actions !== undefined && (
+              <th scope="col">
+                <span class="visually-hidden">Actions</span>
+              </th>
+            )}
           </tr>
         </thead>
         <tbody>
           {rows.map((row) => (
             <tr key={rowKey(row)}>
-              {columns.map((column) => <td key={column.header} class={classOf(column)} data-label={column.header}><div>{column.cell(row)}</div></td>)}
-              {actions !== undefined && <td class="actions"><div>{actions(row)}</div></td>}
+              {columns.map((column) => (
+                <td key={column.header} class={classOf(column)} data-label={column.header}>
+                  <div>{column.cell(row)}</div>
+                </td>
+              ))}
+              {actions !== undefined && (
+                <td class="actions">
+                  <div>{actions(row)}</div>
+                </td>
+              )}
             </tr>
           ))}
         </tbody>

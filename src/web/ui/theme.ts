@@ -28,6 +28,8 @@ export function restoreTheme(): void {
 }
 
 export function chooseTheme(chosen: Theme): void {
-  withStorage((storage) => { storage.setItem(STORAGE_KEY, chosen); });
+  withStorage((storage) => {
+    storage.setItem(STORAGE_KEY, chosen);
+  });
   apply(chosen);
 }

@@ -21,7 +21,10 @@ function dismiss(id: number): void {
 export function toast(message: string, tone: Tone = 'good'): void {
   const id = ++lastId;
   toasts.set([...toasts.value, { id, message, tone }].slice(-TOASTS_MAX));
-  if (tone !== 'danger') after(TOAST_MS, () => { dismiss(id); });
+  if (tone !== 'danger')
+    after(TOAST_MS, () => {
+      dismiss(id);
+    });
 }
 
 /** Runs an action, and reports its error or the message `done` in a toast. Returns whether it succeeded. */
@@ -44,7 +47,15 @@ export function Toasts() {
         <div key={id} class={`toast tone-${tone}`}>
           <Icon name={toneIcon(tone)} size={18} />
           <p class="grow">{message}</p>
-          <Button variant="ghost" small icon="close" label="Dismiss" onClick={() => { dismiss(id); }} />
+          <Button
+            variant="ghost"
+            small
+            icon="close"
+            label="Dismiss"
+            onClick={() => {
+              dismiss(id);
+            }}
+          />
         </div>
       ))}
     </div>
