@@ -34,8 +34,12 @@ interface Ban {
 
 const bans: readonly Ban[] = [
   { what: 'the type any', pattern: /(:|\bas|<|\|)\s*any\b/, allowed: [] },
-  { what: 'the real clock', pattern: /\b(Date\.now|new Date\(\)|performance\.now|process\.hrtime)/, allowed: ['src/base/'] },
-  { what: 'real timers', pattern: /\b(setTimeout|setInterval|setImmediate)\(/, allowed: ['src/base/', 'src/cli/'] },
+  {
+    what: 'the real clock',
+    pattern: /\b(Date\.now|new Date\(\)|performance\.now|process\.hrtime)/,
+    allowed: ['src/base/', 'src/web/ui/clock.ts'],
+  },
+  { what: 'real timers', pattern: /\b(setTimeout|setInterval|setImmediate)\(/, allowed: ['src/base/', 'src/cli/', 'src/web/ui/clock.ts'] },
   { what: 'real randomness', pattern: /\b(Math\.random|randomBytes|randomUUID)\(/, allowed: ['src/base/'] },
   { what: 'console', pattern: /\bconsole\./, allowed: [] },
   {
