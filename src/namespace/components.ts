@@ -29,6 +29,7 @@ import { Space } from './content/space.js';
 import { LockedFiles } from './files/locked-files.js';
 import { Unsaved } from './inodes/unsaved.js';
 import { Locker } from './locks/locker.js';
+import { PoolPaths } from './paths/pool-paths.js';
 import { PoolSnapshots } from './snapshots/pool-snapshots.js';
 import { lockGuard } from './transactions/lock-guard.js';
 import { WriteBack } from './write/write-back.js';
@@ -62,6 +63,7 @@ export interface Components {
   readonly lockedFiles: LockedFiles;
   readonly locker: Locker;
   readonly snapshots: PoolSnapshots;
+  readonly paths: PoolPaths;
   readonly classes: PoolClasses;
 }
 
@@ -114,9 +116,11 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const parts = { activeInodes, activity, writeBack, packer, fetcher, pins, directories, xattrs };
   const objects = new PoolObjects({ ...common, ...parts, random: options.random, lockedFiles, stopped, checkWritable, beforeFeature });
   const scheduler = new CommitScheduler(writeBack, committer, budget, background, clock, settings);
+  const snapshots = new PoolSnapshots({ ...common, ...parts, changes: objects.changes, scheduler, stopped });
   return {
     objects,
-    snapshots: new PoolSnapshots({ ...common, ...parts, changes: objects.changes, scheduler, stopped }),
+    snapshots,
+    paths: new PoolPaths({ ...objects.contentOptions, changes: objects.changes, directories, snapshots, checkWritable }),
     classes: new PoolClasses({ ...rewriting, changes: objects.changes, stopped }),
     lockedFiles,
     locker: new Locker({ ...common, lockedFiles, changes: objects.changes, writeBack, beforeFeature }),

@@ -31,6 +31,7 @@ import type {
   OpenPlace,
   RenameFlags,
 } from './api/namespace.js';
+import type { PathStore } from './api/path-store.js';
 import type { SnapshotStore } from './api/snapshots.js';
 import type { PoolClasses } from './classes/pool-classes.js';
 import { createComponents, type Components } from './components.js';
@@ -70,6 +71,8 @@ export class PoolNamespace implements Namespace {
   readonly space: Space;
   /** The same files, addressed by bucket and key. */
   readonly objects: PoolObjects;
+  /** The same files, addressed by path. */
+  readonly paths: PathStore;
   readonly snapshots: SnapshotStore;
   readonly locker: Locker;
   readonly classes: PoolClasses;
@@ -84,6 +87,7 @@ export class PoolNamespace implements Namespace {
       metadataStore: this.metadataStore,
       activity: this.activity,
       objects: this.objects,
+      paths: this.paths,
       snapshots: this.snapshots,
       locker: this.locker,
       classes: this.classes,

@@ -105,7 +105,10 @@ class NativeMount implements Mount {
     this.#byHelper = request.byHelper ?? !mayMount();
     this.#clock = request.clock ?? systemClock;
     const { objectChanges } = request;
-    if (objectChanges !== undefined) objectChanges.beforeCommit = refuseOtherChanges;
+    if (objectChanges !== undefined) {
+      objectChanges.beforeCommit = refuseOtherChanges;
+      objectChanges.isMountedExclusively = true;
+    }
     const aborted = new Promise<void>((resolve) => {
       this.#abort = resolve;
     });

@@ -374,7 +374,11 @@ export interface ObjectChangeFeed {
   onOutdated: ((outdated: Outdated) => Promise<void>) | undefined;
   /** Makes the kernel send a file's dirty pages and drop its cache of the file, before the file is locked. */
   flushKernel?: ((ino: Ino) => Promise<void>) | undefined;
+  /** Is set by a mount that cannot learn of changes, so that an upload is refused before its data is sent. */
+  isMountedExclusively?: boolean | undefined;
   readonly hasBuckets: boolean;
+  /** True once this process has used the path store, which makes changes in a pool without buckets too. */
+  readonly usesPaths?: boolean;
   /** Returns true if this process has given the inode to the kernel, and the kernel has not reported that it forgot it. */
   hasLookups(ino: Ino): boolean;
 }

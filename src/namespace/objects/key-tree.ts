@@ -4,6 +4,7 @@
  */
 import { must } from '../../base/assert.js';
 import type { Time } from '../../base/async/clock.js';
+import { refuse } from '../../base/errors.js';
 import { classOf, withClass } from '../../index/schema/class-rows.js';
 import {
   changedInode,
@@ -30,7 +31,7 @@ import {
 import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { allowDespiteLock, changeLock, mayRemoveDirectory } from '../transactions/lock-changes.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
-import { defaultAclOf, type Directories, directory, fresh, grown } from '../tree/directories.js';
+import { defaultAclOf, type Directories, directory, fresh, grown, target as targetOf } from '../tree/directories.js';
 import type { Xattrs } from '../tree/xattrs.js';
 import {
   deleteVersion,
@@ -50,7 +51,14 @@ import { lockOfPut, withSoftRetention } from './versioning-rules.js';
 const UMASK = 0o022;
 
 /** Returns the row of a new inode in `parent`, with what it inherits from there. `ino` is given if the inode exists without a name. */
-async function newRow(change: MetadataTransaction, parent: Ino, mode: number, owner: Owner, now: Time, ino?: Ino): Promise<InodeRow> {
+export async function newRow(
+  change: MetadataTransaction,
+  parent: Ino,
+  mode: number,
+  owner: Owner,
+  now: Time,
+  ino?: Ino,
+): Promise<InodeRow> {
   const above = await directory(change, parent);
   const caller = { uid: owner.uid, gid: owner.gid, pid: 0, umask: UMASK };
   return fresh(change, above, await defaultAclOf(change, above, mode), mode, caller, now, ino);
@@ -75,6 +83,21 @@ export async function addEntry(
   change.putDirent(parent, name, { ino: row.ino, type: fileType(row.mode), cookie: named.cookie });
   change.putInode(grown(above, added, isDirectory(row.mode) ? 1 : 0, now, above.nextCookie + added));
   return named;
+}
+
+/** Gives a complete file a name, at any path. It replaces the file that has this name. @throws OperatingError EISDIR */
+export async function publishFile(
+  change: MetadataTransaction,
+  directories: Directories,
+  row: InodeRow,
+  { parent, name }: { readonly parent: Ino; readonly name: string },
+  now: Time,
+): Promise<void> {
+  const quota = change.quotas.effective((await directory(change, parent)).quota);
+  const entry = await change.dirent(parent, name);
+  if (entry?.type === S_IFDIR) refuse('EISDIR', 'a directory is in the place of the file');
+  if (entry !== undefined) await directories.dropLink(change, await targetOf(change, entry), now);
+  await addEntry(change, parent, name, changedInode(row, { quota, ctime: now }), now, entry?.cookie);
 }
 
 export async function makeDirectory(

@@ -28,6 +28,8 @@ export class ObjectChanges implements ObjectChangeFeed {
   beforeCommit: ObjectChangeFeed['beforeCommit'];
   onOutdated: ObjectChangeFeed['onOutdated'];
   flushKernel: ObjectChangeFeed['flushKernel'];
+  isMountedExclusively: ObjectChangeFeed['isMountedExclusively'];
+  usesPaths = false;
   readonly #options: ObjectChangesOptions;
   /** The calls of `onOutdated` in progress. The requests in progress bound them. */
   readonly #notifying = new Set<Promise<void>>();

@@ -74,6 +74,11 @@ export class PoolObjects implements api.ObjectStore {
     this.buckets = new BucketStore({ ...parts, uploads: this.uploads });
   }
 
+  /** What drafts and readers share, also those of the path store. */
+  get contentOptions(): DraftOptions & OpenObjectOptions {
+    return this.#options;
+  }
+
   /** Reads the buckets and the accounts. It must be called before any change of the namespace. */
   async load(): Promise<void> {
     const { metadataStore, clock } = this.#options;

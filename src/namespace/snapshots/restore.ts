@@ -14,11 +14,11 @@ import { CONTROL_NAME, type Ino } from '../api/namespace.js';
 import type { RestoreOptions, RestoreProgress, Snapshot } from '../api/snapshots.js';
 import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { LINKS_MAX, RESTORED_LINKS_MAX } from '../limits.js';
-import { addEntry, makeDirectory } from '../objects/key-tree.js';
+import { addEntry, makeDirectory, publishFile } from '../objects/key-tree.js';
 import type { ObjectChanges } from '../objects/object-changes.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
-import { checkName, directory, target, type Directories } from '../tree/directories.js';
+import { checkName, directory, type Directories } from '../tree/directories.js';
 import type { WriteBack } from '../write/write-back.js';
 import { hasChanged } from './comparison.js';
 import { InodeCopier, type CopierParts, type Cursor } from './inode-copier.js';
@@ -237,7 +237,13 @@ export class Restore {
     const quota = change.quotas.effective((await directory(change, place.parent)).quota);
     if (row === undefined || !hasName(row) || row.links >= LINKS_MAX || change.quotas.effective(row.quota) !== quota) return false;
     if ((await change.dirent(place.parent, place.name))?.ino === ino) return true;
-    await this.#publish(change, changedInode(row, { links: row.links + 1, flags: row.flags | INODE_HAD_NAMES }), place, now);
+    await publishFile(
+      change,
+      this.parts.directories,
+      changedInode(row, { links: row.links + 1, flags: row.flags | INODE_HAD_NAMES }),
+      place,
+      now,
+    );
     return true;
   }
 
@@ -250,7 +256,7 @@ export class Restore {
           const copied = await this.#copier.copyStep(change, source, from, now);
           if (copied.next === undefined) {
             const storageClass = isRegular(source.mode) ? classOf(await directory(change, place.parent)) : 0;
-            await this.#publish(change, withClass(changedInode(copied.row, { links: 1 }), storageClass), place, now);
+            await publishFile(change, this.parts.directories, withClass(changedInode(copied.row, { links: 1 }), storageClass), place, now);
           }
           return copied;
         });
@@ -262,13 +268,5 @@ export class Restore {
       const held = cursor && this.parts.activeInodes.hold(cursor.ino);
       await held?.then((release) => release()).catch(ignoreFailure);
     }
-  }
-
-  async #publish(change: MetadataTransaction, row: InodeRow, { parent, name }: Place, now: Time): Promise<void> {
-    const quota = change.quotas.effective((await directory(change, parent)).quota);
-    const entry = await change.dirent(parent, name);
-    if (entry?.type === S_IFDIR) refuse('EISDIR', 'a directory is in the place of the file');
-    if (entry !== undefined) await this.parts.directories.dropLink(change, await target(change, entry), now);
-    await addEntry(change, parent, name, changedInode(row, { quota, ctime: now }), now, entry?.cookie);
   }
 }

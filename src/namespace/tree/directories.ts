@@ -268,28 +268,34 @@ export class Directories {
   }
 
   unlink(parent: Ino, name: string): Awaitable<Committed<void>> {
-    return this.#changeIn(parent, (change, above, now) =>
-      when(entry(change, parent, name), (dirent) => {
-        if (dirent.type === S_IFDIR) refuse('EISDIR', 'is a directory');
-        change.deleteDirent(parent, name, dirent);
-        change.putInode(grown(above, -1, 0, now));
-        return when(target(change, dirent), (row) => this.dropLink(change, row, now));
-      }),
-    );
+    return this.#changeIn(parent, (change, above, now) => this.unlinkIn(change, above, name, now));
+  }
+
+  /** Works like `unlink`, in the caller's transaction. */
+  unlinkIn(change: MetadataTransaction, above: InodeRow, name: string, now: Time): Awaitable<void> {
+    return when(entry(change, above.ino, name), (dirent) => {
+      if (dirent.type === S_IFDIR) refuse('EISDIR', 'is a directory');
+      change.deleteDirent(above.ino, name, dirent);
+      change.putInode(grown(above, -1, 0, now));
+      return when(target(change, dirent), (row) => this.dropLink(change, row, now));
+    });
   }
 
   rmdir(parent: Ino, name: string): Awaitable<Committed<void>> {
-    return this.#changeIn(parent, (change, above, now) =>
-      when(entry(change, parent, name), (dirent) => {
-        if (dirent.type !== S_IFDIR) refuse('ENOTDIR', 'not a directory');
-        checkNotBucket(this.#metadataStore.buckets, dirent.ino);
-        return when(checkEmpty(change, dirent.ino), () => {
-          change.deleteDirent(parent, name, dirent);
-          change.putInode(grown(above, -1, -1, now));
-          return when(target(change, dirent), (row) => this.#activeInodes.remove(change, changedInode(row, { ctime: now })));
-        });
-      }),
-    );
+    return this.#changeIn(parent, (change, above, now) => this.rmdirIn(change, above, name, now));
+  }
+
+  /** Works like `rmdir`, in the caller's transaction. */
+  rmdirIn(change: MetadataTransaction, above: InodeRow, name: string, now: Time): Awaitable<void> {
+    return when(entry(change, above.ino, name), (dirent) => {
+      if (dirent.type !== S_IFDIR) refuse('ENOTDIR', 'not a directory');
+      checkNotBucket(this.#metadataStore.buckets, dirent.ino);
+      return when(checkEmpty(change, dirent.ino), () => {
+        change.deleteDirent(above.ino, name, dirent);
+        change.putInode(grown(above, -1, -1, now));
+        return when(target(change, dirent), (row) => this.#activeInodes.remove(change, changedInode(row, { ctime: now })));
+      });
+    });
   }
 
   /** Removes one link from an inode other than a directory. */

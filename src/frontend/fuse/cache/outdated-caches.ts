@@ -14,7 +14,7 @@
  *   Only a new directory is marked as expired, because dropping it would detach the working directory of a process that has already entered
  *   it.
  * - GETATTR replies that a notification has overtaken are ignored by the kernel (`attr_version`). Replies to SETATTR, LINK and MKDIR are
- *   not, so their attributes are uncacheable while the pool has buckets or a snapshot is being restored.
+ *   not, so their attributes are uncacheable while the pool has buckets, a snapshot is being restored, or the path store is in use.
  * - A reply that introduces an inode may be applied after the notification, which then fails with ENOENT. We repeat the notification for up
  *   to four seconds while the inode has outstanding lookups.
  * - RENAME moves an outdated name away from its notification. Both names are notified again.
@@ -123,7 +123,8 @@ export class OutdatedCaches {
 
   /** True if the object store may change the namespace. */
   get inUse(): boolean {
-    return this.#options.changes.hasBuckets || this.#options.isRestoring?.() === true;
+    const { changes, isRestoring } = this.#options;
+    return changes.hasBuckets || changes.usesPaths === true || isRestoring?.() === true;
   }
 
   /** Returns true if the object store has changed this name and the kernel may not know that yet. */
