@@ -39,6 +39,12 @@ export function decodeName(bytes: Buffer): string {
   return text;
 }
 
+/** Reverses `decodeName`. */
+export function encodeName(text: string): Buffer {
+  const parts = text.split(/([\udc80-\udcff])/u);
+  return Buffer.concat(parts.map((part, at) => (at % 2 === 0 ? Buffer.from(part) : Buffer.of(part.charCodeAt(0) - RAW_BYTE_BASE))));
+}
+
 /** Quotes a word for the shell if it needs it, so that a command in a message can be copied as it is shown. */
 export function shellWord(word: string): string {
   if (/^[\p{L}\p{N}_@%+=:,./-]+$/u.test(word)) return word;

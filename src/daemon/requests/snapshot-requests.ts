@@ -6,7 +6,7 @@ import { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
 import { ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
-import { decodeName } from '../../base/printable.js';
+import { decodeName, encodeName } from '../../base/printable.js';
 import { formatMoment } from '../../base/values/moment.js';
 import { S_IFDIR, S_IFLNK, S_IFREG } from '../../namespace/api/modes.js';
 import type { Difference, RestoreProgress, Snapshot, SnapshotStore } from '../../namespace/api/snapshots.js';
@@ -42,7 +42,7 @@ const TYPES: Readonly<Partial<Record<number, DifferenceReport['type']>>> = {
 };
 
 const shownPath = (names: readonly string[]): string => `/${decodeName(Buffer.from(names.join('/'), 'latin1'))}`;
-const storedPath = (names: readonly string[]): string[] => names.map((name) => Buffer.from(name).toString('latin1'));
+const storedPath = (names: readonly string[]): string[] => names.map((name) => encodeName(name).toString('latin1'));
 
 function differenceReport({ change, type, path, from }: Difference): DifferenceReport {
   return { change, type: TYPES[type] ?? 'special', path: shownPath(path), from: from === undefined ? null : shownPath(from) };
