@@ -1,0 +1,41 @@
+/** Reads the query parameters of the file routes. `messages.ts` describes how names are written. */
+import { Buffer } from 'node:buffer';
+import { refuse } from '../../../base/errors.js';
+import { decodeName, printable } from '../../../base/printable.js';
+import type { Path } from '../../../namespace/api/path-store.js';
+import type { Call } from '../api/route.js';
+
+export function required({ query }: Call, name: string): string {
+  return query.get(name) ?? refuse('EINVAL', `the parameter ${name} is missing`);
+}
+
+export function count(call: Call, name: string): number {
+  const text = required(call, name);
+  return /^\d{1,15}$/.test(text) ? Number(text) : refuse('EINVAL', `the parameter ${name} is not a whole number`);
+}
+
+/** Returns a string with one character for each byte. */
+export function bytesOf(escaped = ''): string {
+  if (/%(?![\da-f]{2})/i.test(escaped)) refuse('EINVAL', 'a percent sign in a name must be written as %25');
+  const bytes = Buffer.from(escaped).toString('latin1');
+  return bytes.replace(/%([\da-f]{2})/gi, (_, digits: string) => String.fromCharCode(parseInt(digits, 16)));
+}
+
+export function escapedOf(bytes: string): string {
+  return bytes.replace(/[^\w.-]/g, (byte) => `%${byte.charCodeAt(0).toString(16).padStart(2, '0')}`);
+}
+
+export function textOf(bytes: string): string {
+  return decodeName(Buffer.from(bytes, 'latin1'));
+}
+
+/** The path store checks the names. */
+export function pathOf(call: Call): Path {
+  const text = required(call, 'path');
+  return text === '' ? [] : text.split('/').map((name) => bytesOf(name));
+}
+
+/** Returns a path as the audit log shows it. */
+export function shownPath(path: Path): string {
+  return `/${printable(textOf(path.join('/')))}`;
+}

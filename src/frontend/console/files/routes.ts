@@ -1,0 +1,130 @@
+/** The routes with which the operator browses and changes the whole tree of the pool. A user reaches files only through the S3 gateway. */
+import type { Clock, Random } from '../../../base/async/clock.js';
+import { refuse } from '../../../base/errors.js';
+import { NAME_BYTES_MAX, KEY_BYTES_MAX } from '../../../base/limits.js';
+import { needsCustomerKey, type ObjectStore } from '../../../namespace/api/object-store.js';
+import type { PathStore } from '../../../namespace/api/path-store.js';
+import type { Snapshot, SnapshotStore } from '../../../namespace/api/snapshots.js';
+import { parseVersionId } from '../../../namespace/api/version-ids.js';
+import { objectTags } from '../../s3/protocol/tags.js';
+import type { Answer, Call, Route } from '../api/route.js';
+import { listDirectory, listWithDeleted } from './listing.js';
+import type { RemovalReport, TagsReport, UploadReport } from './messages.js';
+import { bytesOf, count, pathOf, required, shownPath, textOf } from './parameters.js';
+import { Uploads } from './uploads.js';
+
+/** The entries that one request removes. The browser repeats the request, so it can show progress and stop. */
+const REMOVALS_MAX = 256;
+
+export interface FileRoutesOptions {
+  readonly namespace: { readonly paths: PathStore; readonly objects: ObjectStore; readonly snapshots: SnapshotStore };
+  readonly clock: Pick<Clock, 'after'>;
+  readonly random: Random;
+}
+
+export class FileRoutes {
+  readonly routes: readonly Route[];
+  readonly #namespace: FileRoutesOptions['namespace'];
+  readonly #uploads: Uploads;
+
+  constructor({ namespace, clock, random }: FileRoutesOptions) {
+    this.#namespace = namespace;
+    this.#uploads = new Uploads(namespace.paths, clock, random);
+    const route = (method: Route['method'], name: string, run: Route['run']): Route => {
+      return { method, path: `/api/files/${name}`, access: 'operator', run };
+    };
+    const json = (method: Route['method'], name: string, run: (call: Call) => Promise<unknown>): Route =>
+      route(method, name, async (call) => ({ json: (await run(call)) ?? {} }));
+    this.routes = [
+      json('GET', 'list', (call) => this.#list(call)),
+      json('GET', 'tags', (call) => this.#tags(call)),
+      { ...route('GET', 'content', (call) => this.#content(call)), content: true },
+      { ...route('GET', 'version', (call) => this.#version(call)), content: true },
+      json('POST', 'upload', (call) => this.#beginUpload(call)),
+      json('PUT', 'upload', (call) => this.#uploads.write(this.#upload(call), count(call, 'offset'), call.body())),
+      json('DELETE', 'upload', (call) => this.#uploads.cancel(this.#upload(call))),
+      json('POST', 'finish', (call) => this.#finishUpload(call)),
+      json('POST', 'directory', (call) => this.#makeDirectory(call)),
+      json('DELETE', 'entry', (call) => this.#remove(call)),
+    ];
+  }
+
+  /** Drops the unfinished uploads. The caller has ended all requests, and closes the pool afterwards. */
+  close(): Promise<void> {
+    return this.#uploads.close();
+  }
+
+  #snapshot({ query }: Call): Snapshot | undefined {
+    const name = query.get('snapshot');
+    if (name === undefined) return undefined;
+    return this.#namespace.snapshots.get(name) ?? refuse('ENOENT', `there is no snapshot "${name.slice(0, NAME_BYTES_MAX)}"`);
+  }
+
+  #list(call: Call): Promise<unknown> {
+    const { paths, objects } = this.#namespace;
+    const request = { path: pathOf(call), prefix: bytesOf(call.query.get('prefix')), after: bytesOf(call.query.get('after')) };
+    if (request.prefix.length > NAME_BYTES_MAX || request.after.length > KEY_BYTES_MAX)
+      refuse('ENAMETOOLONG', 'the filter or the start of the page is longer than any name');
+    return call.query.has('deleted') ? listWithDeleted(paths, objects, request) : listDirectory(paths, request, this.#snapshot(call));
+  }
+
+  async #tags(call: Call): Promise<TagsReport> {
+    return { tags: objectTags(await this.#namespace.paths.metadata(pathOf(call), this.#snapshot(call))) };
+  }
+
+  async #content(call: Call): Promise<Answer> {
+    const path = pathOf(call);
+    call.audit('file-download', { path: shownPath(path), snapshot: call.query.get('snapshot') });
+    const reader = await this.#namespace.paths.open(path, this.#snapshot(call));
+    const name = textOf(path.at(-1) ?? '').replace(/\p{Cs}/gu, '\ufffd');
+    return { content: { name, size: reader.size, read: (start, end) => reader.read(start, end), close: () => reader.close() } };
+  }
+
+  async #version(call: Call): Promise<Answer> {
+    const { objects } = this.#namespace;
+    const [name, key, id] = [required(call, 'bucket'), required(call, 'key'), required(call, 'id')];
+    call.audit('file-download', { bucket: name, key, id });
+    const [bucket, version] = [objects.buckets.get(name), parseVersionId(id)];
+    const reader = bucket === undefined || version === undefined || key === '' ? undefined : await objects.open(bucket, key, version);
+    if (reader === undefined) refuse('ENOENT', 'there is no such version, or it is a delete marker');
+    const { size, customerKey } = reader.info;
+    const close = (): Promise<void> => reader.close();
+    if (customerKey === undefined)
+      return { content: { name: key.slice(key.lastIndexOf('/') + 1), size, read: (start, end) => reader.read(start, end), close } };
+    await close();
+    throw needsCustomerKey();
+  }
+
+  #upload(call: Call): ReturnType<Uploads['get']> {
+    return this.#uploads.get(call.session.id, required(call, 'id'));
+  }
+
+  /** An upload gets its line in the audit log when it is refused or finished. */
+  async #beginUpload(call: Call): Promise<UploadReport> {
+    const request = { path: pathOf(call), bytes: count(call, 'size'), overwrite: call.query.get('overwrite') === 'true' };
+    try {
+      return { id: await this.#uploads.begin(call.session.id, request) };
+    } catch (error) {
+      call.audit('file-upload', { ...request, path: shownPath(request.path) });
+      throw error;
+    }
+  }
+
+  #finishUpload(call: Call): Promise<void> {
+    const upload = this.#upload(call);
+    call.audit('file-upload', { path: shownPath(upload.path), bytes: upload.bytes, overwrite: upload.overwrite });
+    return this.#uploads.finish(upload);
+  }
+
+  #makeDirectory(call: Call): Promise<void> {
+    const path = pathOf(call);
+    call.audit('file-mkdir', { path: shownPath(path) });
+    return this.#namespace.paths.makeDirectory(path);
+  }
+
+  #remove(call: Call): Promise<RemovalReport> {
+    const path = pathOf(call);
+    call.audit('file-delete', { path: shownPath(path) });
+    return this.#namespace.paths.remove(path, count(call, 'ino'), REMOVALS_MAX);
+  }
+}
