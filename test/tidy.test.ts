@@ -41,7 +41,7 @@ const bans: readonly Ban[] = [
   },
   { what: 'real timers', pattern: /\b(setTimeout|setInterval|setImmediate)\(/, allowed: ['src/base/', 'src/cli/', 'src/web/ui/clock.ts'] },
   { what: 'real randomness', pattern: /\b(Math\.random|randomBytes|randomUUID)\(/, allowed: ['src/base/'] },
-  { what: 'console', pattern: /\bconsole\./, allowed: [] },
+  { what: 'console', pattern: /(?<![\w./'"`-]|the )console\.\w+\(/, allowed: [] },
   {
     // `Output` escapes what it prints. These files only measure the streams, watch them for errors, ask a fixed question or copy an export.
     what: 'a standard stream',

@@ -33,6 +33,7 @@ const verbs = new Map<string, () => Promise<Add>>([
   ['snapshot', async () => (await import('./pools/snapshot.js')).addSnapshot],
   ['lock', async () => (await import('./pools/lock.js')).addLock],
   ['s3', async () => (await import('./s3/s3.js')).addS3],
+  ['console', async () => (await import('./console/console.js')).addConsole],
   ['user', async () => (await import('./s3/user.js')).addUser],
   ['group', async () => (await import('./s3/group.js')).addGroup],
   ['role', async () => (await import('./s3/role.js')).addRole],

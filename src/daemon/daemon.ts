@@ -17,6 +17,7 @@ import { cipherFor } from '../base/crypto/message-cipher.js';
 import { ignoreFailure, isErrno, OperatingError, orElse } from '../base/errors.js';
 import { cleanStaleMount } from '../frontend/fuse/stale-mount.js';
 import { AuditLog } from './audit/audit-log.js';
+import type { Caller } from './control/caller.js';
 import type { ControlRequest } from './control/control-protocol.js';
 import { ControlServer } from './control/control-server.js';
 import { nativeEnvironment } from './pool/environment.js';
@@ -30,7 +31,7 @@ import { followMembership } from './config/pool-definition.js';
 import { reportPool, reportStop } from './requests/pool-report.js';
 import { SERVE } from './client/launch.js';
 import { openWhenFree } from './client/pool-status.js';
-import { stayReachable } from './control/reachable.js';
+import { stayReachable } from './client/reachable.js';
 import { watchStalls } from './members/stalled-disks.js';
 import type { StatusReport } from './control/status-report.js';
 import { MountSession, warnUnlessWritten, type MountSessionOptions } from './mount-session.js';
@@ -40,6 +41,7 @@ import { isSnapshotRequest, SnapshotRequests } from './requests/snapshot-request
 import { sampleTraffic } from './requests/traffic-request.js';
 import { isLifecycleRequest } from './control/lifecycle-protocol.js';
 import { LifecycleService } from './lifecycle/lifecycle-service.js';
+import { isMonitoringRequest, Monitoring } from './monitoring.js';
 import { S3Service } from './s3-service.js';
 
 export interface DaemonOptions extends MountSessionOptions {
@@ -72,6 +74,7 @@ export class Daemon {
   #audit: AuditLog | undefined;
   #s3: S3Service | undefined;
   #lifecycle: LifecycleService | undefined;
+  #monitoring: Monitoring | undefined;
   #snapshots: SnapshotRequests | undefined;
   #stopping: Promise<void> | undefined;
   #closing: Promise<void> | undefined;
@@ -139,7 +142,11 @@ export class Daemon {
       sizeBytes: () => pool.settings.auditBytes,
       keyExists: (id) => store.accounts.accessKey(id) !== undefined,
     }));
-    const s3 = (this.#s3 = new S3Service({ folders, definition, store, encrypted: keys !== undefined, log, audit }));
+    const shared = { folders, definition, encrypted: keys !== undefined, log, audit };
+    const s3 = (this.#s3 = new S3Service({ ...shared, store }));
+    const control = (request: ControlRequest, connection: AbortSignal, caller: Caller | undefined): Promise<unknown> =>
+      audit.control.run(request, connection, caller, () => this.#handle(request, connection, caller));
+    this.#monitoring = new Monitoring({ ...shared, pool, s3, control, status: () => this.status() });
     const record = audit.recordLifecycle.bind(audit);
     this.#lifecycle = new LifecycleService({ store, activity: pool.namespace.activity, clock: systemClock, log, record });
     const snapshots = (this.#snapshots = new SnapshotRequests({ pool, clock: systemClock, log, checkRestore: () => this.#checkRestore() }));
@@ -148,9 +155,7 @@ export class Daemon {
     for (const path of new Set([mountpoint, definition.lastMountpoint]))
       if (typeof path === 'string' && !this.#session.takesOver && (await cleanStaleMount(path).catch(orElse(0))) > 0)
         log('info', 'the mount of a dead daemon was removed', { path });
-    this.#control = await ControlServer.open(paths.socket, (request, connection, caller) =>
-      audit.control.run(request, connection, caller, () => this.#handle(request, connection)),
-    );
+    this.#control = await ControlServer.open(paths.socket, control);
     await linkSocket(folders, definition).catch(ignoreFailure);
     this.#stopReachabilityChecks = stayReachable(this.#control, folders, definition.name, log);
     if (mountpoint === undefined) log('info', `open without a mount, for "ostraka ${this.#work}"`, { epoch: pool.log.epoch });
@@ -175,6 +180,7 @@ export class Daemon {
   async #startObjectChanges(): Promise<void> {
     if (!this.#options.mountOptions.readOnly) this.#lifecycle?.start();
     await this.#s3?.start();
+    await this.#monitoring?.startServing();
   }
 
   /** `ostraka serve` started the daemon. */
@@ -200,7 +206,7 @@ export class Daemon {
   async status(): Promise<StatusReport> {
     const { definition, mountpoint, mountOptions } = this.#options;
     const pool = must(this.#pool, 'an open pool has a status');
-    return reportPool({
+    const report = await reportPool({
       pool,
       name: definition.name,
       mountpoint: (await this.#session.mount?.place()) ?? mountpoint,
@@ -217,6 +223,7 @@ export class Daemon {
       endsBecause: this.#session.endsBecause,
       frontEnd: this.#session.mount === undefined ? null : reportFrontEnd(this.#session.mount, loopDelay()),
     });
+    return { ...report, console: this.#monitoring?.web.report ?? null };
   }
 
   /** Sends a request through the mount, and hangs as long as that request does. Resolves at once if nothing is mounted. */
@@ -273,7 +280,7 @@ export class Daemon {
     this.#handingOver = true;
     try {
       // A suspended mount cannot tell the kernel of changes through S3, or of a restore.
-      await Promise.all([this.#s3?.stop(), this.#lifecycle?.stop(), this.#snapshots?.interrupt()]);
+      await Promise.all([this.#s3?.stop(), this.#monitoring?.stopServing(), this.#lifecycle?.stop(), this.#snapshots?.interrupt()]);
       await this.#session.probing;
       this.#handedOver = { connection: await mount.suspend(), command };
     } catch (error) {
@@ -342,7 +349,7 @@ export class Daemon {
     this.#stopReachabilityChecks?.();
     this.#control?.stopListening();
     try {
-      await Promise.all([this.#s3?.stop(), this.#lifecycle?.stop(), this.#snapshots?.stop()]);
+      await Promise.all([this.#s3?.stop(), this.#monitoring?.stopServing(), this.#lifecycle?.stop(), this.#snapshots?.stop()]);
       await this.#pool?.close();
       if (this.#pool?.log.hasUndurable === true) log('warn', 'the disks are released, but the latest changes are not durable');
       else if (this.#pool !== undefined) log('info', 'everything is durable, the disks are released');
@@ -375,12 +382,13 @@ export class Daemon {
     return this.#pool?.namespace.writers() ?? [];
   }
 
-  async #handle(request: ControlRequest, connection: AbortSignal): Promise<unknown> {
+  async #handle(request: ControlRequest, connection: AbortSignal, caller: Caller | undefined): Promise<unknown> {
     const pool = this.#pool;
     const step = this.#closing !== undefined ? 'closing' : this.#stopping !== undefined ? 'unmounting' : 'serving';
     if (request.verb === 'stop-progress') return reportStop(pool, step, this.#options);
     if (pool === undefined || this.#closing !== undefined) throw new OperatingError('ECONNRESET', 'the daemon is shutting down');
     if (isSnapshotRequest(request)) return must(this.#snapshots, 'the pool is open').handle(request, connection);
+    if (isMonitoringRequest(request)) return must(this.#monitoring, 'the pool is open').handle(request, caller);
     if (isLifecycleRequest(request)) {
       if (this.#cannotNotify)
         throw new OperatingError('EBUSY', 'the daemon is starting or being replaced', { hint: 'Try again in a moment.' });

@@ -6,6 +6,7 @@ import { parseDuration } from '../../base/values/duration.js';
 import { formatBytes, parseSize } from '../../base/values/size.js';
 import { filterOf, type Moment, type Noncurrent, type Rule } from '../../frontend/s3/lifecycle/configuration.js';
 import { DAY_MS } from '../../frontend/s3/lifecycle/limits.js';
+import { append } from '../shared/pool-arguments.js';
 
 export interface RuleArguments {
   readonly prefix?: string;
@@ -21,8 +22,6 @@ export interface RuleArguments {
   readonly abortUploads?: string;
   readonly disabled?: boolean;
 }
-
-const append = (word: string, before: string[] = []): string[] => [...before, word];
 
 export function addRuleOptions(command: Command): void {
   command

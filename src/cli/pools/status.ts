@@ -87,6 +87,9 @@ function print(output: Output, report: StatusReport): void {
   if (report.encrypted === true) fields.push(['encrypted', 'yes']);
   const { s3 = null } = report;
   if (s3 !== null) fields.push(...s3Fields(s3));
+  const { console: web = null } = report;
+  if (web !== null)
+    fields.push(['console', web.url ?? `enabled for ${web.listen}, not running${web.error === null ? '' : `: ${web.error}`}`]);
   if (report.log !== null) {
     fields.push(
       [

@@ -1,29 +1,22 @@
 /** `ostraka s3`: turns the S3 API of a pool on and off. */
-import { resolve } from 'node:path';
 import type { Command } from 'commander';
-import { OperatingError } from '../../base/errors.js';
-import { reachDaemon } from '../../daemon/client/control-client.js';
-import { refuseOpenPool, refuseWaitingMount } from '../../daemon/client/pool-status.js';
-import { readDefinition, storeS3Settings } from '../../daemon/config/pool-definition.js';
+import { storeS3Settings } from '../../daemon/config/pool-definition.js';
 import {
   checkCertificate,
   DEFAULT_LISTEN,
   DEFAULT_REGION,
   isExposed,
   parseDomain,
-  parseListen,
   parseRegion,
   type S3Settings,
 } from '../../daemon/config/s3-settings.js';
 import { s3Report, type S3Report } from '../../daemon/control/s3-report.js';
-import { audited } from '../shared/audited.js';
 import type { Context } from '../shared/context.js';
+import { append } from '../shared/pool-arguments.js';
 import { LIMITS_HELP, parseLimits, parseProxy } from './limits.js';
+import { configureServer, listeningOf, type ListenArguments } from './server-settings.js';
 
-interface EnableArguments {
-  readonly listen: string;
-  readonly cert?: string;
-  readonly key?: string;
+interface EnableArguments extends ListenArguments {
   readonly domain?: string;
   readonly region: string;
   readonly signatureV2?: boolean;
@@ -42,8 +35,6 @@ Example:
   ostraka s3 enable photos --listen 0.0.0.0:443 --cert s3.crt --key s3.key
   ostraka s3 enable photos --limit key-rate=500 --trusted-proxy 127.0.0.1
 `;
-
-const append = (text: string, earlier: readonly string[] = []): string[] => [...earlier, text];
 
 export function addS3(program: Command, context: Context): void {
   const { output } = context;
@@ -77,12 +68,9 @@ export function addS3(program: Command, context: Context): void {
 }
 
 function settingsOf(options: EnableArguments): S3Settings {
-  const { listen, cert, key, domain, region, signatureV2 = false, blockPublicAccess, limit, trustedProxy } = options;
-  if ((cert === undefined) !== (key === undefined))
-    throw new OperatingError('EINVAL', '--cert and --key must be given together', { hint: 'If one file holds both, give it twice.' });
+  const { domain, region, signatureV2 = false, blockPublicAccess, limit, trustedProxy } = options;
   return {
-    ...parseListen(listen),
-    ...(cert !== undefined && key !== undefined && { tls: { cert: resolve(cert), key: resolve(key) } }),
+    ...listeningOf(options),
     ...(domain !== undefined && { domain: parseDomain(domain) }),
     region: parseRegion(region),
     signatureV2,
@@ -107,21 +95,6 @@ async function enable(context: Context, name: string, settings: S3Settings): Pro
 
 /** Changes the S3 settings through the pool's daemon or, if none runs, in its definition. Undefined disables S3. */
 async function configureS3(context: Context, name: string, settings: S3Settings | undefined): Promise<S3Report | null> {
-  const { folders } = context;
-  const definition = await readDefinition(folders, name);
-  let client = await reachDaemon(folders, definition);
-  if (client === undefined) {
-    await refuseWaitingMount(definition);
-    await refuseOpenPool(definition);
-    await audited(context, name, settings === undefined ? 's3-disable' : 's3-enable', { settings }, () =>
-      storeS3Settings(folders, name, settings),
-    );
-    // A daemon reads the settings after it opens its socket. One that has started meanwhile either sees them or is found here.
-    client = await reachDaemon(folders, definition);
-  }
-  try {
-    return client === undefined ? s3Report(settings) : ((await client.request({ verb: 's3', settings })) as S3Report | null);
-  } finally {
-    client?.close();
-  }
+  const store = (): Promise<void> => storeS3Settings(context.folders, name, settings);
+  return ((await configureServer(context, name, { verb: 's3', settings }, store)) as S3Report | null) ?? s3Report(settings);
 }

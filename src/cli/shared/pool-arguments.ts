@@ -112,3 +112,6 @@ async function diskName({ output }: Context, { members }: PoolDefinition, text: 
   // The daemon may know the disk by a directory that the definition lacks. It has another working directory.
   return only ?? (text.includes('/') || text.startsWith('.') ? absolute : text);
 }
+
+/** Collects the values of an option that may be repeated. */
+export const append = (text: string, earlier: readonly string[] = []): string[] => [...earlier, text];

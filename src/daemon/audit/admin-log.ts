@@ -60,6 +60,7 @@ export class AdminLog {
       time: timeText(this.clock.now()),
       kind: 'admin',
       request_id: id,
+      address: caller.address,
       user: bounded(caller.user, NAME_LENGTH_MAX),
       uid: caller.uid,
       sudo_user: bounded(caller.sudoUser, NAME_LENGTH_MAX),

@@ -4,9 +4,9 @@ import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import type { OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { EndedRequest, RequestAudit } from '../../frontend/s3/api/audit.js';
-import { ownCaller } from '../control/caller.js';
+import { ownCaller, type Caller } from '../control/caller.js';
 import type { LifecycleAction } from '../control/lifecycle-protocol.js';
-import { AdminLog, flushInTime } from './admin-log.js';
+import { AdminLog, flushInTime, type Failure } from './admin-log.js';
 import { ControlAudit } from './control-audit.js';
 import { FileWriter } from './file-writer.js';
 import { SPARE_BYTES, UNTRUSTED_SHARE } from './limits.js';
@@ -75,6 +75,11 @@ export class AuditLog implements RequestAudit {
     this.#queues.authenticated.add(
       lineText({ time: timeText(this.#options.clock.now()), kind: 'authenticated', ...subject, ...outcome, details }),
     );
+  }
+
+  /** Records an administrative action that is no control request. Resolves when the line is durable. */
+  recordAction(caller: Caller, operation: string, details: Readonly<Record<string, unknown>>, outcome: Failure | 'ok'): Promise<void> {
+    return this.#admin.record(this.#admin.begin(caller, operation, details), outcome);
   }
 
   /** Records that the pool is mounted or served. If no `daemon-exit` follows, the daemon has died, and lines may be missing. */

@@ -81,6 +81,8 @@ const RULES: Rules = {
   'lock-show': UNRECORDED,
   'lock-pool': UNRECORDED,
   s3: { fields: ['settings'], operation: ({ settings }) => (settings === undefined ? 's3-disable' : 's3-enable') },
+  console: { fields: ['settings'], operation: ({ settings }) => (settings === undefined ? 'console-disable' : 'console-enable') },
+  'console-login': { fields: [] },
   'user-create': { fields: ['name', 'admin', 'policies', 'groups', 'uid', 'gid', 'reuseName'] },
   'user-set': { fields: ['name', 'admin', 'policies', 'groups', 'uid', 'gid', 'disabled'] },
   'user-list': UNRECORDED,

@@ -13,6 +13,7 @@ import { fileSystemState } from '../health/probe.js';
 import { deriveHealth, type DiskFacts } from '../health/verdict.js';
 import { inspectDisks, newestMembership, type Inspected } from '../members/inspect.js';
 import { following, type PoolDefinition } from '../config/pool-definition.js';
+import { consoleReport } from '../control/console-protocol.js';
 import { s3Report } from '../control/s3-report.js';
 import { findForeignDisks } from '../pool/pool-disks.js';
 import { reasonWithoutPath, shownState, type DiskReport, type StatusReport, type VoterReport } from '../control/status-report.js';
@@ -84,6 +85,7 @@ export async function reportClosedPool(folders: Folders, known: PoolDefinition, 
     daemon_pid: null,
     front_end: null,
     s3: s3Report(definition.s3),
+    console: consoleReport(definition.console),
     audit: null,
     snapshots: null,
     classes: null,

@@ -13,6 +13,7 @@ import { POOL_DISKS_MAX } from '../../base/limits.js';
 import { integer, uuid } from '../../base/data/schemas.js';
 import type { Membership } from '../../disk/identity/membership.js';
 import { openNativeDirectory, type NativeDirectory } from '../../disk/device/native-disk.js';
+import { consoleSettingsSchema, type ConsoleSettings } from './console-settings.js';
 import { ensureFolder, renameDurably, syncFolder, type Folders } from './folders.js';
 import { readJsonFile, type JsonFile } from './json-file.js';
 import { s3SettingsSchema, type S3Settings } from './s3-settings.js';
@@ -40,6 +41,8 @@ const definitionSchema = v.strictObject({
   lastMountpoint: v.nullable(path),
   /** Present while S3 is enabled. */
   s3: v.optional(s3SettingsSchema),
+  /** Present while the console is enabled. */
+  console: v.optional(consoleSettingsSchema),
   /** Present if the pool is encrypted. Commands use `keyFile` if they are given no other key. */
   encryption: v.optional(v.strictObject({ keyFile: v.optional(path) })),
 });
@@ -213,6 +216,11 @@ export async function followMembership(folders: Folders, name: string, membershi
 /** Stores how the pool serves S3. Undefined disables it. */
 export async function storeS3Settings(folders: Folders, name: string, s3: S3Settings | undefined): Promise<void> {
   await changeDefinition(folders, name, (definition) => ({ ...definition, s3 }));
+}
+
+/** Stores how the pool serves its console. Undefined disables it. */
+export async function storeConsoleSettings(folders: Folders, name: string, settings: ConsoleSettings | undefined): Promise<void> {
+  await changeDefinition(folders, name, (definition) => ({ ...definition, console: settings }));
 }
 
 /** A change takes milliseconds. */

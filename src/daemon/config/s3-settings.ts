@@ -49,6 +49,8 @@ export const s3SettingsSchema = v.strictObject({
 });
 
 export type S3Settings = v.InferOutput<typeof s3SettingsSchema>;
+/** The settings that the console shares. */
+export type Listening = Pick<S3Settings, 'host' | 'port' | 'tls'>;
 
 /** Parses HOST:PORT, [IPV6]:PORT, :PORT for all IPv4 addresses, or PORT for the loopback address. @throws OperatingError EINVAL */
 export function parseListen(text: string): Pick<S3Settings, 'host' | 'port'> {
@@ -82,7 +84,7 @@ export function parseRegion(text: string): string {
 }
 
 /** Returns whether other machines could read the requests. */
-export function isExposed({ host, tls }: S3Settings): boolean {
+export function isExposed({ host, tls }: Listening): boolean {
   return tls === undefined && !/^(127(\.\d+){3}|::1|localhost)$/.test(host);
 }
 
@@ -97,7 +99,7 @@ async function readPem(file: string): Promise<Buffer> {
 }
 
 /** @throws OperatingError if the certificate or its key cannot be read, or if they do not belong together */
-export async function checkCertificate({ tls }: S3Settings): Promise<void> {
+export async function checkCertificate({ tls }: Listening): Promise<void> {
   if (tls === undefined) return;
   const [cert, key] = [await readPem(tls.cert), await readPem(tls.key)];
   const { createSecureContext } = await import('node:tls');

@@ -18,7 +18,10 @@ export const callerSchema = v.object({
   path: v.optional(v.string()),
 });
 
-export type Caller = Omit<v.InferOutput<typeof callerSchema>, 'verb'>;
+export type Caller = Omit<v.InferOutput<typeof callerSchema>, 'verb'> & {
+  /** The address of the browser, for a request through the console. */
+  readonly address?: string;
+};
 
 /** Describes this process. It reads the user database, so a daemon calls it only once. */
 export function ownCaller(): Caller {

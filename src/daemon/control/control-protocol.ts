@@ -13,6 +13,7 @@ import { accessRequestSchemas } from './access-protocol.js';
 import { lifecycleRequestSchemas } from './lifecycle-protocol.js';
 import { accountRequestSchemas, ownerFields } from './account-protocol.js';
 import { classRequestSchemas } from './class-protocol.js';
+import { consoleRequestSchemas } from './console-protocol.js';
 import { encryptionRequestSchemas } from './encryption-protocol.js';
 import { eventRequestSchemas } from './event-protocol.js';
 
@@ -127,6 +128,7 @@ export const requestSchema = v.variant('verb', [
   ...accountRequestSchemas,
   ...accessRequestSchemas,
   ...classRequestSchemas,
+  ...consoleRequestSchemas,
   ...lifecycleRequestSchemas,
   ...encryptionRequestSchemas,
   ...eventRequestSchemas,

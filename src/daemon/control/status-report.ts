@@ -9,6 +9,7 @@ import type { Job, JobState } from '../../durability/jobs/progress.js';
 import type { VoterState } from '../../quorum/api/quorum-log.js';
 import type { ClassesStatus } from './class-protocol.js';
 import type { CompressionReport } from './compression-report.js';
+import type { ConsoleReport } from './console-protocol.js';
 import type { FrontEndReport } from './front-end-report.js';
 import type { S3Report } from './s3-report.js';
 import type { SnapshotsStatus } from './snapshot-report.js';
@@ -260,6 +261,8 @@ export interface StatusReport extends ClassFields {
   readonly front_end: FrontEndReport | null;
   /** Null unless S3 is enabled. Older daemons omit this. */
   readonly s3?: S3Report | null;
+  /** Null unless the console is enabled. Older daemons omit this. */
+  readonly console?: ConsoleReport | null;
   /** Null while the pool is closed. Older daemons omit this. */
   readonly snapshots?: SnapshotsStatus | null;
   /** The count begins when the daemon starts. Null while the pool is closed. Older daemons omit this. */

@@ -77,6 +77,7 @@ export async function importPool(options: ImportOptions): Promise<Imported> {
       ...(known?.synced !== undefined && { synced: known.synced }),
       lastMountpoint: known?.lastMountpoint ?? null,
       ...(known?.s3 !== undefined && { s3: known.s3 }),
+      ...(known?.console !== undefined && { console: known.console }),
       ...(encrypted && { encryption: { keyFile: options.keyFile ?? known?.encryption?.keyFile } }),
     };
   };

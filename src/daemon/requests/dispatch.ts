@@ -28,6 +28,7 @@ type PoolRequest = Exclude<
       | 'restart'
       | 'stop'
       | 's3'
+      | `console${string}`
       | `snapshot-${string}`
       | `lifecycle-${string}`;
   }

@@ -10,8 +10,21 @@ export interface Session {
   readonly keyId: string | undefined;
 }
 
+/** The local user who has asked for a sign-in link. The audit log names that user for everything that the session does. */
+export interface LocalUser {
+  readonly uid: number;
+  readonly user?: string | undefined;
+  readonly sudoUser?: string | undefined;
+}
+
+/** The sender of a request, for the audit log. */
+export interface Actor extends Partial<LocalUser> {
+  readonly address: string;
+}
+
 export interface Call {
   readonly session: Session;
+  readonly actor: Actor;
   /** The decoded parameters. A value may contain any character, also a NUL. */
   readonly query: ReadonlyMap<string, string>;
   /** Names are in lower case. */

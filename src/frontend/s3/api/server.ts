@@ -4,6 +4,7 @@ import type { Log } from '../../../base/log.js';
 import type { ObjectStore } from '../../../namespace/api/object-store.js';
 import type { RequestAudit } from './audit.js';
 import type { GivenLimits, Limits, Load } from './load.js';
+import type { Site } from './site.js';
 
 export interface S3ServerOptions {
   readonly store: ObjectStore;
@@ -30,6 +31,8 @@ export interface S3ServerOptions {
   readonly log: Log;
   /** Receives every request when it has ended. */
   readonly audit?: RequestAudit | undefined;
+  /** If it is given, it answers all requests. */
+  readonly site?: Site | undefined;
 }
 
 export interface S3Server {

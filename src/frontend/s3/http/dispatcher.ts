@@ -22,6 +22,7 @@ import { Incoming } from './incoming.js';
 import { Outgoing, errorDocument } from './outgoing.js';
 import { Ticket } from './ticket.js';
 import { RequestRecord } from './request-record.js';
+import { siteRequest } from './site-request.js';
 
 export class Dispatcher {
   /** Once this is set, every response closes its connection. */
@@ -59,7 +60,8 @@ export class Dispatcher {
     const ticket = new Ticket(this.admission, connection);
     const incoming = new Incoming(connection, ticket, request, response, awaitsContinue);
     const outgoing = new Outgoing(connection, ticket, incoming, response, this);
-    outgoing.addHeaders({ 'x-amz-request-id': id, Server: 'Ostraka' });
+    const { site } = this.options;
+    outgoing.addHeaders(site?.headers ?? { 'x-amz-request-id': id, Server: 'Ostraka' });
     const { method = '', url = '' } = request;
     const { headers } = incoming;
     let { client } = connection;
@@ -71,6 +73,11 @@ export class Dispatcher {
       if (request.rawHeaders.length > 2 * HEADERS_MAX)
         throw new S3Error('RequestHeaderSectionTooLarge', `A request may have at most ${HEADERS_MAX} headers.`);
       if (connection.peer.isProxy) ticket.group = addressGroup((client = this.proxies.clientOf(client, headers)).address);
+      if (site !== undefined) {
+        const shared = { handler: this.handler, resources: this.#resources, nowSeconds: this.clock.now().seconds };
+        answer = await site.answer(siteRequest({ method, url, client, incoming, ticket, record, ...shared }));
+        return await outgoing.send(answer);
+      }
       const target = parseTarget(url, headers.get('host') ?? '', this.#domain);
       path = target.path;
       record.target = target;
@@ -92,7 +99,8 @@ export class Dispatcher {
       else if (record.target && isStsRequest({ method, target: record.target, headers })) await outgoing.send(stsErrorResponse(error, id));
       else await outgoing.send({ status: error.status, headers: error.headers, xml: errorDocument(error, path, id) });
     } finally {
-      this.options.audit?.record(record.ended(client.address, incoming, outgoing, answer));
+      if (site === undefined || notes.operation !== undefined || notes.identity !== undefined)
+        this.options.audit?.record(record.ended(client.address, incoming, outgoing, answer));
       await answer?.content?.return().catch(ignoreFailure);
       await answer?.close?.().catch(ignoreFailure);
       ticket.end();

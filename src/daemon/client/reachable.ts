@@ -6,7 +6,7 @@ import { systemClock, type Cancel } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeater.js';
 import { ignoreFailure } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
-import type { ControlServer } from './control-server.js';
+import type { ControlServer } from '../control/control-server.js';
 import { poolPaths, writePid, type Folders } from '../config/folders.js';
 
 /** How often the daemon checks that commands can still find it. */

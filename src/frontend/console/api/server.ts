@@ -1,0 +1,44 @@
+/** The interface between the daemon and the console's server. `startConsole` in ../server.ts implements it. */
+import type { ObjectStore } from '../../../namespace/api/object-store.js';
+import type { PathStore } from '../../../namespace/api/path-store.js';
+import type { SnapshotStore } from '../../../namespace/api/snapshots.js';
+import type { S3Server, S3ServerOptions } from '../../s3/api/server.js';
+import type { Actor, LocalUser } from './route.js';
+
+export interface AuditedAction {
+  readonly operation: string;
+  readonly details: Readonly<Record<string, unknown>>;
+  readonly failure: { readonly code: string; readonly message: string } | undefined;
+}
+
+/** What the daemon does for the console. */
+export interface ConsoleBackend {
+  /** Runs a request of the control protocol for the operator. A paged task ends when `connection` aborts. @throws OperatingError */
+  control(message: unknown, connection: AbortSignal, actor: Actor): Promise<unknown>;
+  /** Presigns a download with a user's own key. @throws OperatingError */
+  share(keyId: string, wanted: { readonly bucket: string; readonly key: string; readonly seconds: number }): Promise<unknown>;
+  /** Resolves when the line is durable. */
+  record(actor: Actor, action: AuditedAction): Promise<void>;
+  metrics(): Promise<{ readonly contentType: string; readonly text: string }>;
+  /** Returns false if the pool fails requests, or has not answered in time. */
+  isServing(): Promise<boolean>;
+  /** Returns the SHA-256 of the token for /metrics, in hexadecimal. */
+  metricsTokenSha256(): string | undefined;
+  /** Returns the S3 server's present settings, which also apply to a user's requests through the console. */
+  s3Settings(): Pick<S3ServerOptions, 'region' | 'blockPublicAccess'>;
+}
+
+type SharedOptions = Omit<S3ServerOptions, 'store' | 'domain' | 'region' | 'blockPublicAccess' | 'signatureV2' | 'limits' | 'site'>;
+
+export interface ConsoleOptions extends SharedOptions {
+  readonly pool: string;
+  /** The host names under which browsers may reach the server, besides localhost and `host`. */
+  readonly domains?: readonly string[] | undefined;
+  readonly backend: ConsoleBackend;
+  readonly namespace: { readonly paths: PathStore; readonly objects: ObjectStore; readonly snapshots: SnapshotStore };
+}
+
+export interface ConsoleServer extends Pick<S3Server, 'url' | 'close'> {
+  /** Returns a secret that starts one operator's session, and the end of its validity in seconds since 1970. */
+  createLink(user: LocalUser): { readonly secret: string; readonly expiresSeconds: number };
+}

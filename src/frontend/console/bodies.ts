@@ -1,0 +1,47 @@
+/** Reads the body of a request to the console. */
+import { Buffer } from 'node:buffer';
+import * as v from 'valibot';
+import { crashOnBug, OperatingError } from '../../base/errors.js';
+import type { SiteRequest } from '../s3/api/site.js';
+
+/** No request nests as deeply. JSON.parse with a reviver would overflow the stack, which counts as a programmer error. */
+const DEPTH_MAX = 16;
+
+export async function* bodyOf(request: SiteRequest): AsyncGenerator<Uint8Array, void, undefined> {
+  for (let piece = await request.next(); piece !== undefined; piece = await request.next()) yield piece;
+}
+
+/** Node throws a TypeError for a path with a NUL, and a URIError for a lone surrogate. */
+function isPlain(value: unknown, depth = 0): boolean {
+  if (typeof value === 'string') return !/[\0\p{Surrogate}]/u.test(value);
+  if (typeof value !== 'object' || value === null) return true;
+  return depth < DEPTH_MAX && Object.values(value).every((each) => isPlain(each, depth + 1));
+}
+
+/** @throws OperatingError EINVAL, E2BIG */
+export async function readJson<Schema extends v.GenericSchema>(
+  request: SiteRequest,
+  schema: Schema,
+  bytesMax: number,
+): Promise<v.InferOutput<Schema>> {
+  if (request.headers.get('content-type')?.split(';')[0]?.trim() !== 'application/json')
+    throw new OperatingError('EINVAL', 'the body must have the type application/json');
+  if (request.bodyBytes > bytesMax) throw new OperatingError('E2BIG', `the body needs a Content-Length of at most ${bytesMax} bytes`);
+  const data = Buffer.alloc(request.bodyBytes);
+  let filled = 0;
+  for await (const piece of bodyOf(request)) {
+    data.set(piece, filled);
+    filled += piece.length;
+  }
+  let value: unknown;
+  try {
+    value = JSON.parse(data.toString());
+  } catch (error) {
+    crashOnBug(error);
+    throw new OperatingError('EINVAL', 'the body is not valid JSON');
+  }
+  if (!isPlain(value)) throw new OperatingError('EINVAL', 'the request contains a NUL or invalid Unicode, or is nested too deeply');
+  const parsed = v.safeParse(schema, value);
+  if (parsed.success) return parsed.output;
+  throw new OperatingError('EINVAL', `the request is not valid at "${v.getDotPath(parsed.issues[0]) ?? 'its top'}"`);
+}

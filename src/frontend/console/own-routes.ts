@@ -1,0 +1,37 @@
+/** The routes that pass a request on to the daemon: the operator's control requests, and a user's shared links. */
+import * as v from 'valibot';
+import { must } from '../../base/assert.js';
+import { integer } from '../../base/data/schemas.js';
+import { PRESIGNED_SECONDS_MAX } from '../s3/protocol/limits.js';
+import { CONNECTION_HEADER } from './api/messages.js';
+import type { Call, Route } from './api/route.js';
+import type { ConsoleBackend } from './api/server.js';
+import type { ControlConnections } from './control-connections.js';
+
+const shareSchema = v.strictObject({ bucket: v.string(), key: v.string(), seconds: integer(1, PRESIGNED_SECONDS_MAX) });
+
+function connectionName({ session, headers }: Call): string | undefined {
+  const name = headers.get(CONNECTION_HEADER);
+  return name === undefined ? undefined : `${session.id} ${name}`;
+}
+
+export function ownRoutes(backend: ConsoleBackend, connections: ControlConnections): Route[] {
+  const control = async (call: Call): ReturnType<Route['run']> => {
+    const message = await call.json(v.unknown());
+    return { json: await connections.run(connectionName(call), (connection) => backend.control(message, connection, call.actor)) };
+  };
+  const endConnection = async (call: Call): ReturnType<Route['run']> => {
+    connections.end(connectionName(call) ?? '');
+    return { json: {} };
+  };
+  const share = async (call: Call): ReturnType<Route['run']> => {
+    const wanted = await call.json(shareSchema);
+    // A user's request gets no line among the administrative actions, which it could displace. The use of the link is recorded.
+    return { json: await backend.share(must(call.session.keyId, 'a user has a key'), wanted) };
+  };
+  return [
+    { method: 'POST', path: '/api/control', access: 'operator', run: control },
+    { method: 'DELETE', path: '/api/control', access: 'operator', run: endConnection },
+    { method: 'POST', path: '/api/share', access: 'user', run: share },
+  ];
+}

@@ -1,0 +1,193 @@
+/** Authenticates and routes every request to the console. Only /healthz is answered without credentials. */
+import * as v from 'valibot';
+import { asOperatingError } from '../../base/errors.js';
+import type { S3Response } from '../s3/api/exchange.js';
+import type { Site, SiteRequest } from '../s3/api/site.js';
+import { S3Error } from '../s3/protocol/errors.js';
+import { parseQuery, parseTarget } from '../s3/protocol/target.js';
+import { JSON_BYTES_MAX, SESSION_SECONDS, SIGN_IN_BYTES_MAX } from './api/limits.js';
+import { INLINE_PARAMETER, S3_TARGET_PARAMETER, TICKET_PARAMETER, TOKEN_HEADER, type SessionReport } from './api/messages.js';
+import type { Actor, Answer, Call, Route } from './api/route.js';
+import { digestOf } from './api/secrets.js';
+import type { AuditedAction, ConsoleOptions } from './api/server.js';
+import type { Assets } from './assets.js';
+import { bodyOf, readJson } from './bodies.js';
+import { contentResponse, harmlessS3Response } from './content.js';
+import { hasKnownHost, hostOf, isFromOtherSite, isFromThisMachine } from './origins.js';
+import { COMMON_HEADERS, errorResponse, failureResponse, jsonResponse, textResponse } from './responses.js';
+import type { OpenSession, Sessions } from './sessions.js';
+
+type Query = ReadonlyMap<string, string>;
+
+const SESSION_PATH = '/api/session';
+const S3_PATH = '/api/s3';
+const signInSchema = v.union([v.strictObject({ link: v.string() }), v.strictObject({ access_key: v.string(), secret_key: v.string() })]);
+
+const matches = (given: string | undefined, secret: string): boolean => given !== undefined && digestOf(given) === digestOf(secret);
+const isRead = ({ method }: SiteRequest): boolean => method === 'GET' || method === 'HEAD';
+const actorOf = ({ operator }: OpenSession, { client }: SiteRequest): Actor => ({ ...operator, address: client.address });
+/** Cookies ignore the port, so the name keeps the consoles of several pools apart. */
+const cookieName = (request: SiteRequest): string => `ostraka-${hostOf(request).port}`;
+
+function setCookie(request: SiteRequest, value: string, seconds: number): Record<string, string> {
+  const secure = request.client.secure ? '; Secure' : '';
+  return { 'set-cookie': `${cookieName(request)}=${value}; Path=/; Max-Age=${seconds}; HttpOnly; SameSite=Strict${secure}` };
+}
+
+async function refuse(request: SiteRequest, status: number, message: string, hint?: string): Promise<S3Response> {
+  await request.refuse();
+  return errorResponse(status, { code: 'EACCES', message, hint }, status === 401 ? { 'www-authenticate': 'Bearer' } : {});
+}
+
+export class ConsoleSite implements Site {
+  readonly headers = COMMON_HEADERS;
+  readonly #names: readonly string[];
+
+  constructor(
+    private readonly options: ConsoleOptions,
+    private readonly sessions: Sessions,
+    private readonly assets: Assets,
+    private readonly routes: readonly Route[],
+  ) {
+    this.#names = [options.host, ...(options.domains ?? [])];
+  }
+
+  async answer(request: SiteRequest): Promise<S3Response> {
+    try {
+      return await this.#answer(request);
+    } catch (thrown) {
+      const response = failureResponse(thrown);
+      await request.refuse();
+      return response;
+    }
+  }
+
+  async #answer(request: SiteRequest): Promise<S3Response> {
+    const { url, headers } = request;
+    const [path = ''] = url.split('?', 1);
+    // A load balancer and Prometheus may know this machine by any name.
+    if (path === '/healthz' && isRead(request)) return this.#health(request);
+    if (path === '/metrics' && isRead(request)) return this.#metrics(request);
+    if (!hasKnownHost(request, this.#names))
+      return refuse(request, 403, 'the console does not know this host name', 'Allow it with "ostraka console enable --domain".');
+    const isPage = path === '/' && isRead(request);
+    if (!isPage && isFromOtherSite(request)) return refuse(request, 403, 'the request comes from another site');
+    if (path === SESSION_PATH && request.method === 'POST') return this.#signIn(request);
+    const session = this.#sessionOf(request);
+    if (session === undefined && isPage) return request.admit(undefined).then(() => this.assets.signInPage(headers));
+    if (session === undefined) return refuse(request, 401, 'you are not signed in');
+    const file = isRead(request) ? this.assets.file(path, headers) : undefined;
+    if (file !== undefined) return request.admit(this.#sender(session)).then(() => file);
+    // A browser that has lost its token must be able to get back to the sign-in page.
+    if (path === SESSION_PATH && request.method === 'DELETE') return this.#signOut(request, session);
+    return this.#answerApi(request, session, path, parseQuery(url.slice(path.length + 1)));
+  }
+
+  async #answerApi(request: SiteRequest, session: OpenSession, path: string, query: Query): Promise<S3Response> {
+    const method = isRead(request) ? 'GET' : request.method;
+    const route = this.routes.find((each) => each.path === path && each.method === method);
+    const readsContent = method === 'GET' && (path === S3_PATH || route?.content === true);
+    const hasToken = matches(request.headers.get(TOKEN_HEADER), session.token);
+    if (!hasToken && !(readsContent && matches(query.get(TICKET_PARAMETER), session.ticket)))
+      return refuse(request, 401, "the request lacks the session's token");
+    if (path === S3_PATH) return this.#runS3(request, session, query, hasToken);
+    await request.admit(this.#sender(session));
+    if (path === SESSION_PATH && method === 'GET') return jsonResponse(this.#report(session));
+    if (route === undefined) return errorResponse(404, { code: 'ENOENT', message: 'the console has no such route' });
+    if (route.access !== 'any' && route.access !== session.role)
+      return refuse(request, 403, `only ${route.access === 'user' ? 'an S3 user' : 'the operator'} may do this`);
+    const answer = await this.#run(route, request, session, query);
+    if ('json' in answer) return jsonResponse(answer.json);
+    return contentResponse(answer.content, request.headers.get('range'), query.has(INLINE_PARAMETER));
+  }
+
+  async #run(route: Route, request: SiteRequest, session: OpenSession, query: Query): Promise<Answer> {
+    const [actor, actions] = [actorOf(session, request), new Array<Omit<AuditedAction, 'failure'>>()];
+    const call: Call = {
+      session,
+      actor,
+      query,
+      headers: request.headers,
+      bodyBytes: request.bodyBytes,
+      body: () => bodyOf(request),
+      json: (schema) => readJson(request, schema, JSON_BYTES_MAX),
+      audit: (operation, details) => void actions.push({ operation, details }),
+    };
+    let failure: AuditedAction['failure'];
+    try {
+      return await route.run(call);
+    } catch (thrown) {
+      failure = asOperatingError(thrown);
+      throw thrown;
+    } finally {
+      for (const action of actions) await this.options.backend.record(actor, { ...action, failure });
+    }
+  }
+
+  async #runS3(request: SiteRequest, session: OpenSession, query: Query, hasToken: boolean): Promise<S3Response> {
+    const identity = this.sessions.identityOf(session);
+    if (identity === undefined) return refuse(request, 403, 'only an S3 user may do this');
+    const target = query.get(S3_TARGET_PARAMETER) ?? '';
+    if (!/^\/[!-~]*$/.test(target)) throw new S3Error('InvalidURI');
+    const { key, query: parameters } = parseTarget(target, '', undefined);
+    if (!hasToken && (key === '' || [...parameters.keys()].some((name) => name !== 'versionId')))
+      return refuse(request, 403, 'a ticket allows only downloads');
+    return harmlessS3Response(await request.runS3(identity, target), key, query.has(INLINE_PARAMETER));
+  }
+
+  async #health(request: SiteRequest): Promise<S3Response> {
+    await request.admit(undefined);
+    return (await this.options.backend.isServing()) ? textResponse(200, 'ok\n') : textResponse(503, 'failing\n');
+  }
+
+  async #metrics(request: SiteRequest): Promise<S3Response> {
+    const { backend } = this.options;
+    const token = /^Bearer +(\S+)$/i.exec(request.headers.get('authorization') ?? '')?.[1];
+    const hasToken = token !== undefined && digestOf(token) === backend.metricsTokenSha256();
+    if (!hasToken && !(isFromThisMachine(request) && hasKnownHost(request, this.#names) && !isFromOtherSite(request)))
+      return refuse(request, 401, 'the metrics need a valid bearer token', 'Create one with "ostraka console token".');
+    await request.admit('metrics');
+    const { contentType, text } = await backend.metrics();
+    return textResponse(200, text, contentType);
+  }
+
+  async #signIn(request: SiteRequest): Promise<S3Response> {
+    // The body is read before the admission, so a sender who withholds it occupies no place and has a fixed deadline.
+    const credentials = await readJson(request, signInSchema, SIGN_IN_BYTES_MAX);
+    await request.admit(undefined);
+    const session = this.sessions.signIn(credentials);
+    const isLink = 'link' in credentials;
+    request.record({ operation: 'ConsoleSignIn', identity: session && this.sessions.identityOf(session), failed: session === undefined });
+    if (session === undefined)
+      return isLink
+        ? refuse(request, 401, 'this link was used before, or has expired', 'Get a new one with "ostraka console login".')
+        : refuse(request, 401, 'the access key or its secret is wrong, or the key is disabled or has expired');
+    const earlier = this.#sessionOf(request);
+    if (earlier !== undefined) this.sessions.end(earlier);
+    if (isLink)
+      await this.options.backend.record(actorOf(session, request), { operation: 'console-sign-in', details: {}, failure: undefined });
+    return jsonResponse({ ...this.#report(session), token: session.token }, setCookie(request, session.cookie, SESSION_SECONDS));
+  }
+
+  async #signOut(request: SiteRequest, session: OpenSession): Promise<S3Response> {
+    await request.admit(this.#sender(session));
+    if (matches(request.headers.get(TOKEN_HEADER), session.token)) this.sessions.end(session);
+    return jsonResponse({}, setCookie(request, '', 0));
+  }
+
+  #sessionOf(request: SiteRequest): OpenSession | undefined {
+    const prefix = `${cookieName(request)}=`;
+    const cookies = (request.headers.get('cookie') ?? '').split(/[;,] */).filter((each) => each.startsWith(prefix));
+    // A page on another port can add a cookie of the same name.
+    return cookies.map((each) => this.sessions.find(each.slice(prefix.length))).find((each) => each !== undefined);
+  }
+
+  #sender({ keyId }: OpenSession): string {
+    return keyId ?? 'operator';
+  }
+
+  #report(session: OpenSession): SessionReport {
+    const user = this.sessions.identityOf(session)?.user.name ?? null;
+    return { pool: this.options.pool, role: session.role, user, ticket: session.ticket };
+  }
+}

@@ -1,0 +1,35 @@
+/** Lets the console use the S3 server's HTTP layer, with its timeouts, limits and TLS, and run S3 operations for a user it has signed in. */
+import type { Client, Identity } from './caller.js';
+import type { S3Response } from './exchange.js';
+
+export interface SiteRequest {
+  readonly method: string;
+  /** The path and the query, as they were sent. */
+  readonly url: string;
+  /** Names are in lower case. */
+  readonly headers: ReadonlyMap<string, string>;
+  readonly client: Client;
+  /** The announced length of the body, or Infinity. */
+  readonly bodyBytes: number;
+  /** Returns the next bytes of the body, or undefined at its end. @throws S3Error */
+  next(): Promise<Uint8Array | undefined>;
+  /**
+   * Waits until the limits allow the request. A request calls either this or `runS3`, once.
+   * @param sender the name under which an authenticated sender's requests are counted
+   * @throws S3Error SlowDown
+   */
+  admit(sender: string | undefined): Promise<void>;
+  /** Counts a refusal, and delays it if the client's address has had too many. */
+  refuse(): Promise<void>;
+  /** Has the audit log record the request, which it otherwise does only after `runS3`. */
+  record(what: { readonly operation: string; readonly identity: Identity | undefined; readonly failed: boolean }): void;
+  /** Runs the request as the S3 operation that `target`, a path and query, names. The audit log records it. @throws S3Error */
+  runS3(identity: Identity, target: string): Promise<S3Response>;
+}
+
+export interface Site {
+  /** Every response gets these. */
+  readonly headers: Readonly<Record<string, string>>;
+  /** @throws S3Error, which the client receives as an S3 error document */
+  answer(request: SiteRequest): Promise<S3Response>;
+}

@@ -1,0 +1,60 @@
+/** Presents a request to a `Site`, and notes what the audit log is to record of it. */
+import type { Client, Identity } from '../api/caller.js';
+import type { Handler, S3Response } from '../api/exchange.js';
+import type { SiteRequest } from '../api/site.js';
+import { VerifiedBody, type BodyResources } from '../body/verified-body.js';
+import { asS3Error, S3Error } from '../protocol/errors.js';
+import { parseTarget, percentEncode } from '../protocol/target.js';
+import type { Incoming } from './incoming.js';
+import type { RequestRecord } from './request-record.js';
+import type { Ticket } from './ticket.js';
+
+interface Parts {
+  readonly method: string;
+  readonly url: string;
+  readonly client: Client;
+  readonly incoming: Incoming;
+  readonly ticket: Ticket;
+  readonly record: RequestRecord;
+  readonly handler: Handler;
+  readonly resources: BodyResources;
+  readonly nowSeconds: number;
+}
+
+export function siteRequest(parts: Parts): SiteRequest {
+  const { method, url, client, incoming, ticket, record } = parts;
+  return {
+    method,
+    url,
+    client,
+    headers: incoming.headers,
+    bodyBytes: incoming.length,
+    next: () => incoming.next(),
+    // Only an upload competes for the slots of large requests.
+    admit: async (sender) =>
+      ticket.admit(sender, { method: method === 'PUT' ? method : 'GET', key: url, query: new Map() }, incoming.length),
+    refuse: async () => void (await ticket.refuse(new S3Error('AccessDenied'))),
+    record: ({ operation, identity, failed }) => {
+      Object.assign(record.notes, { operation, identity });
+      if (failed) record.error = 'AccessDenied';
+    },
+    runS3: (identity, target) =>
+      runS3(parts, identity, target).catch((thrown: unknown) => {
+        const error = asS3Error(thrown);
+        record.error = error.s3Code;
+        throw error;
+      }),
+  };
+}
+
+async function runS3(parts: Parts, identity: Identity, path: string): Promise<S3Response> {
+  const { method, client, incoming, ticket, record, handler, resources, nowSeconds } = parts;
+  const { bucket, key, query } = (record.target = parseTarget(path, '', undefined));
+  const [{ headers }, { notes }] = [incoming, record];
+  notes.identity = identity;
+  await ticket.admit(identity.keyId, { method, key, query }, incoming.length);
+  // Policies see what the holder of the secret could have sent.
+  const signature = { version: 'AWS4-HMAC-SHA256', type: 'REST-HEADER', seconds: nowSeconds } as const;
+  const body = new VerifiedBody(resources, incoming, headers);
+  return handler({ method, bucket, key, query, headers, bucketUrl: `/${percentEncode(bucket)}`, identity, signature, client, notes, body });
+}
