@@ -10,7 +10,7 @@ const PAGES: readonly PageEntry[] = [
 
   // { id: 'disks', label: 'Disks', icon: 'disk', load: async () => (await import('./disks/page.js')).DisksPage },
 
-  // { id: 'files', label: 'Files', icon: 'folder', forUsers: true, load: async () => (await import('./files/page.js')).FilesPage },
+  { id: 'files', label: 'Files', icon: 'folder', forUsers: true, load: async () => (await import('./files/page.js')).FilesPage },
 
   // { id: 'buckets', label: 'Buckets', icon: 'bucket', forUsers: true, load: async () => (await import('./buckets/page.js')).BucketsPage },
 

@@ -1,0 +1,118 @@
+/** The dialogs that delete, restore from a snapshot, and ask for a name. Closing one stops its work after the present step. */
+import { useEffect, useMemo, useState } from 'preact/hooks';
+import type { TaskPage } from '../../daemon/control/paged-task.js';
+import type { RestoreFailure } from '../../daemon/control/snapshot-report.js';
+import type { RestoreProgress } from '../../namespace/api/snapshots.js';
+import { withConnection } from '../api/client.js';
+import { FormDialog } from '../ui/dialog.js';
+import { Select, TextField } from '../ui/field.js';
+import { plural, sentence } from '../ui/format.js';
+import { toast } from '../ui/toast.js';
+import type { DialogProps } from './file-dialog.js';
+import { shownName } from './names.js';
+import { pathOf } from './source.js';
+
+/** The failures of a restore that its error names. */
+const FAILURES_SHOWN_MAX = 5;
+
+/** Returns a signal that aborts when the dialog has closed. */
+function useClosing(): AbortSignal {
+  const controller = useMemo(() => new AbortController(), []);
+  useEffect(() => () => controller.abort(), [controller]);
+  return controller.signal;
+}
+
+/** @throws Error */
+export function checkName(name: string): string {
+  if (name.includes('/') || name === '.' || name === '..') throw new Error('A name cannot contain a slash, or be "." or "..".');
+  return name;
+}
+
+export function DeleteDialog({ source, item, onClose, onChanged }: DialogProps) {
+  const [removed, setRemoved] = useState(0);
+  const closing = useClosing();
+  const name = shownName(item.entry.name);
+  const isFolder = item.entry.type === 'directory';
+  const remove = async () => {
+    try {
+      for await (const count of source.remove(item)) {
+        if (closing.aborted) return;
+        setRemoved((before) => before + count);
+      }
+      toast(`"${name}" was deleted.`);
+    } finally {
+      onChanged();
+    }
+  };
+  return (
+    <FormDialog danger title={`Delete "${name}"?`} submitLabel="Delete" onSubmit={remove} onClose={() => closing.aborted || onClose()}>
+      <p>
+        {isFolder && 'This deletes the folder and everything in it. '}
+        {item.folder.bucket?.versioned === true
+          ? 'While the bucket has versioning enabled, a deleted file can be restored from its versions.'
+          : 'Only a snapshot that was taken earlier can bring it back.'}
+      </p>
+      {isFolder && removed > 0 && <p class="muted">Deleted so far: {plural(removed, 'item')}.</p>}
+    </FormDialog>
+  );
+}
+
+const TARGETS = [
+  { value: 'place', label: 'Its original place' },
+  { value: 'copy', label: 'A copy with another name' },
+] as const;
+
+export function RestoreDialog({ item, onClose }: DialogProps) {
+  const { snapshot = '', path: folder } = item.view;
+  const name = shownName(item.entry.name);
+  const [target, setTarget] = useState<'place' | 'copy'>('place');
+  const [copy, setCopy] = useState(name.replace(/(?<=.)(\.\w+)?$/, ' (restored)$1'));
+  const [files, setFiles] = useState(0);
+  const closing = useClosing();
+  const restore = () =>
+    withConnection(async (control) => {
+      type Page = TaskPage<RestoreFailure, RestoreProgress>;
+      const to = [...folder, target === 'place' ? item.entry.name : checkName(copy)];
+      let page = await control<Page>({ verb: 'snapshot-restore', name: snapshot, path: [...pathOf(item)], to });
+      const failures: RestoreFailure[] = [];
+      for (; ; page = await control<Page>({ verb: 'snapshot-more' })) {
+        failures.push(...page.items.slice(0, FAILURES_SHOWN_MAX - failures.length));
+        setFiles(page.state.files);
+        if (page.done) break;
+        if (closing.aborted) return;
+      }
+      const reasons = failures.map(({ path, reason }) => sentence(`${shownName(path)}: ${reason}`)).join(' ');
+      if (page.state.failed > 0) throw new Error(`${plural(page.state.failed, 'item')} could not be restored. ${reasons}`);
+      toast(page.state.files === 0 ? `"${name}" is already as in the snapshot.` : `"${name}" was restored.`);
+    });
+  return (
+    <FormDialog title={`Restore "${name}"?`} submitLabel="Restore" onSubmit={restore} onClose={() => closing.aborted || onClose()}>
+      <p>
+        The pool copies it from the snapshot "{snapshot}". A file that now has the same path is replaced.
+        {item.entry.type === 'directory' && ' Files that were added to the folder later stay.'}
+      </p>
+      <Select label="Restore to" options={TARGETS} value={target} onChange={setTarget} />
+      {target === 'copy' && <TextField label="Name of the copy" required value={copy} onChange={setCopy} />}
+      {files > 0 && <p class="muted">Restored so far: {plural(files, 'item')}.</p>}
+    </FormDialog>
+  );
+}
+
+interface NameDialogProps {
+  readonly title: string;
+  readonly label: string;
+  readonly submitLabel: string;
+  readonly hint?: string;
+  readonly isOptional?: boolean;
+  readonly onSubmit: (text: string) => unknown;
+  readonly onClose: () => void;
+}
+
+export function NameDialog({ label, hint, isOptional = false, onSubmit, ...dialog }: NameDialogProps) {
+  const [text, setText] = useState('');
+  return (
+    <FormDialog {...dialog} onSubmit={() => onSubmit(text)}>
+      <TextField label={label} hint={hint} required={!isOptional} value={text} onChange={setText} />
+    </FormDialog>
+  );
+}

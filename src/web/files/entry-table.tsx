@@ -1,0 +1,99 @@
+/** The table of a folder's entries, with the actions on each. */
+import { Button } from '../ui/button.js';
+import { formatBytes, formatTime, plural } from '../ui/format.js';
+import { Icon, type IconName } from '../ui/icons.js';
+import { Badge } from '../ui/indicators.js';
+import { Menu } from '../ui/menu.js';
+import { Table, type Column } from '../ui/table.js';
+import { canDownload, canShare, tabsOf, type Action } from './file-dialog.js';
+import { folderLink, kindOf, shownName, type Path } from './names.js';
+import { pathOf, type Entry, type FileSource, type Item, type Listing, type View } from './source.js';
+
+interface EntryTableProps {
+  readonly source: FileSource;
+  readonly view: View;
+  readonly pages: readonly [Listing, ...Listing[]];
+  readonly onAction: (action: Action, item: Item) => void;
+}
+
+const collator = new Intl.Collator(undefined, { numeric: true });
+
+/** Returns the link to another folder that is shown in the same way. */
+export function viewLink({ snapshot, deleted }: View, path: Path): string {
+  return folderLink(path, { snapshot, deleted: deleted ? 'yes' : undefined });
+}
+
+/** A folder that fits on one page is sorted for people. A larger one stays in the order in which its pages arrive. */
+function entriesOf(pages: EntryTableProps['pages']): Entry[] {
+  const entries = pages.flatMap((page) => page.entries);
+  const rank = ({ type }: Entry) => Number(type !== 'directory');
+  return pages[0].next === undefined ? entries.sort((a, b) => rank(a) - rank(b) || collator.compare(a.name, b.name)) : entries;
+}
+
+function sizeOf({ type, size }: Entry): string | null {
+  if (size === undefined) return null;
+  return type === 'directory' ? plural(size, 'item') : type === 'file' ? formatBytes(size) : null;
+}
+
+export function EntryTable({ source, view, pages, onAction }: EntryTableProps) {
+  const areBuckets = !source.isWholePool && view.path.length === 0;
+  const iconOf = ({ type, name }: Entry): IconName =>
+    areBuckets ? 'bucket' : type === 'directory' ? 'folder' : type === 'symlink' ? 'link' : kindOf(name);
+  const nameCell = (item: Item) => {
+    const { entry } = item;
+    const [tab] = tabsOf(item);
+    const name = <bdi class="file-name">{shownName(entry.name)}</bdi>;
+    return (
+      <div class={`entry ${entry.type}`}>
+        <Icon name={iconOf(entry)} size={18} />
+        <div>
+          {tab === undefined ? (
+            <a href={viewLink(view, pathOf(item))}>{name}</a>
+          ) : (
+            <button type="button" onClick={() => onAction(tab, item)}>
+              {name}
+            </button>
+          )}
+          {entry.target !== undefined && <bdi class="file-name muted"> → {shownName(entry.target)}</bdi>}
+          {entry.deleted === true && <Badge tone="warning">Deleted</Badge>}
+          {entry.protection !== undefined && <Badge>Locked</Badge>}
+          {entry.customer_key === true && <Badge>SSE-C</Badge>}
+          {entry.ino !== undefined && entry.modified_at === undefined && <Badge tone="danger">Damaged</Badge>}
+          <p class="entry-facts small muted">{[sizeOf(entry), timeOf(entry)].filter(Boolean).join(' · ')}</p>
+        </div>
+      </div>
+    );
+  };
+  const columns: readonly Column<Item>[] = [
+    { header: 'Name', cell: nameCell },
+    { header: 'Size', align: 'right', wideOnly: true, cell: ({ entry }) => <span class="muted">{sizeOf(entry)}</span> },
+    { header: 'Modified', align: 'right', wideOnly: true, cell: ({ entry }) => <span class="muted">{timeOf(entry)}</span> },
+  ];
+  const actions = (item: Item) => {
+    const name = shownName(item.entry.name);
+    const choice = (action: Action, label: string, icon: IconName) => ({ label, icon, onSelect: () => onAction(action, item) });
+    const isPast = view.snapshot !== undefined;
+    const items = [
+      tabsOf(item).includes('details') && choice('details', 'Details', 'info'),
+      tabsOf(item).includes('versions') && choice('versions', 'Versions', 'history'),
+      canShare(item) && choice('share', 'Share a link', 'link'),
+      !isPast && item.entry.deleted !== true && { ...choice('delete', 'Delete', 'trash'), danger: true },
+    ];
+    return (
+      <>
+        {isPast && <Button small variant="ghost" icon="history" label={`Restore ${name}`} onClick={() => onAction('restore', item)} />}
+        {canDownload(item) && (
+          <Button small variant="ghost" icon="download" label={`Download ${name}`} href={source.url(item)} download="" />
+        )}
+        <Menu label={`Actions for ${name}`} items={items} />
+      </>
+    );
+  };
+  const rows = entriesOf(pages).map((entry) => ({ view, folder: pages[0], entry }));
+  const rowKey = ({ entry }: Item) => `${entry.type}/${entry.name}`;
+  return <Table label="Files" columns={columns} rows={rows} rowKey={rowKey} actions={areBuckets ? undefined : actions} />;
+}
+
+function timeOf({ modified_at: modified }: Entry): string | null {
+  return modified === undefined ? null : formatTime(modified);
+}

@@ -1,0 +1,67 @@
+/** The dialog of one file, with its preview, details and versions. */
+import { useState } from 'preact/hooks';
+import { Button } from '../ui/button.js';
+import { Dialog } from '../ui/dialog.js';
+import { Tabs } from '../ui/page.js';
+import { Details } from './details.js';
+import { shownName } from './names.js';
+import { Preview, type ItemProps } from './preview.js';
+import type { Item } from './source.js';
+import { Versions } from './versions.js';
+
+const LABELS = { preview: 'Preview', details: 'Details', versions: 'Versions' } as const;
+
+export type Tab = keyof typeof LABELS;
+export type Action = Tab | 'share' | 'restore' | 'delete';
+
+export interface DialogProps extends ItemProps {
+  readonly onClose: () => void;
+  /** Is called when the folder's contents may have changed. */
+  readonly onChanged: () => void;
+}
+
+export const canDownload = ({ entry }: Item): boolean => entry.type === 'file' && entry.deleted !== true && entry.customer_key !== true;
+export const canShare = (item: Item): boolean => canDownload(item) && item.view.snapshot === undefined;
+
+export function tabsOf({ entry, folder }: Item): readonly Tab[] {
+  if (entry.type !== 'file') return entry.type === 'directory' ? [] : ['details'];
+  if (entry.deleted === true) return ['versions'];
+  return folder.bucket?.versioned === true ? ['preview', 'details', 'versions'] : ['preview', 'details'];
+}
+
+export function FileDialog(props: DialogProps & { readonly first: Tab; readonly onAction: (action: Action) => void }) {
+  const { source, item, onClose, onChanged, onAction } = props;
+  const [tab, setTab] = useState(props.first);
+  const tabs = tabsOf(item).map((id) => ({ id, label: LABELS[id] }));
+  const footer = (
+    <>
+      {item.view.snapshot !== undefined && (
+        <Button icon="history" onClick={() => onAction('restore')}>
+          Restore
+        </Button>
+      )}
+      {canShare(item) && (
+        <Button icon="link" onClick={() => onAction('share')}>
+          Share a link
+        </Button>
+      )}
+      {canDownload(item) && (
+        <Button variant="primary" icon="download" href={source.url(item)} download="">
+          Download
+        </Button>
+      )}
+    </>
+  );
+  const restored = () => {
+    onChanged();
+    onClose();
+  };
+  return (
+    <Dialog wide title={shownName(item.entry.name)} onClose={onClose} footer={footer}>
+      {tabs.length > 1 && <Tabs label="About the file" tabs={tabs} current={tab} onSelect={setTab} />}
+      {tab === 'preview' && <Preview source={source} item={item} />}
+      {tab === 'details' && <Details source={source} item={item} />}
+      {tab === 'versions' && <Versions source={source} item={item} onRestored={restored} />}
+    </Dialog>
+  );
+}

@@ -1,0 +1,144 @@
+/** The Files page. The fragment names the folder, and the snapshot or the deleted files to show. */
+import { useRef, useState } from 'preact/hooks';
+import type { TaskPage } from '../../daemon/control/paged-task.js';
+import type { SnapshotReport } from '../../daemon/control/snapshot-report.js';
+import { control, withConnection } from '../api/client.js';
+import { Button } from '../ui/button.js';
+import { Select } from '../ui/field.js';
+import { formatTime } from '../ui/format.js';
+import { Icon } from '../ui/icons.js';
+import { Notice } from '../ui/indicators.js';
+import { useLoad } from '../ui/load.js';
+import { Menu } from '../ui/menu.js';
+import { Page, type PageProps } from '../ui/page.js';
+import { usePoolStatus } from '../ui/pool-status.js';
+import { navigate } from '../ui/router.js';
+import { attempt, toast } from '../ui/toast.js';
+import { checkName, NameDialog } from './change-dialogs.js';
+import { useDrop, type Chosen } from './drop.js';
+import './files.css';
+import { Folder } from './folder.js';
+import { folderLink, pathOfLink, shownName } from './names.js';
+import { poolSource } from './pool-source.js';
+import { s3Source } from './s3-source.js';
+import type { View } from './source.js';
+import { UploadList } from './upload-list.js';
+import { enqueue } from './upload-queue.js';
+
+/** Returns the snapshots, newest first. */
+function listSnapshots(): Promise<SnapshotReport[]> {
+  return withConnection(async (send) => {
+    let page = await send<TaskPage<SnapshotReport, number>>({ verb: 'snapshot-list', sizes: false });
+    const all = [...page.items];
+    for (; !page.done; all.push(...page.items)) page = await send({ verb: 'snapshot-more' });
+    return all.reverse();
+  });
+}
+
+function SnapshotSelector({ view, snapshots }: { readonly view: View; readonly snapshots: readonly SnapshotReport[] }) {
+  if (snapshots.length === 0) return null;
+  const past = snapshots.map(({ name, created_at: created }) => ({ value: name, label: `${name} · ${formatTime(created)}` }));
+  const choose = (name: string) => navigate(folderLink(view.path, { snapshot: name || undefined }));
+  return (
+    <Select
+      label="Snapshot"
+      hideLabel
+      options={[{ value: '', label: 'Current files' }, ...past]}
+      value={view.snapshot ?? ''}
+      onChange={choose}
+    />
+  );
+}
+
+function UploadButton({ onChosen }: { readonly onChosen: (files: Chosen[]) => void }) {
+  const input = useRef<HTMLInputElement>(null);
+  const choose = ({ currentTarget }: { currentTarget: HTMLInputElement }) => {
+    onChosen(Array.from(currentTarget.files ?? [], (file) => ({ path: [file.name], file })));
+    currentTarget.value = '';
+  };
+  return (
+    <>
+      <Button variant="primary" icon="upload" onClick={() => input.current?.click()}>
+        Upload
+      </Button>
+      <input ref={input} type="file" multiple hidden onChange={choose} />
+    </>
+  );
+}
+
+const DIALOGS = {
+  folder: { title: 'New folder', label: 'Name', submitLabel: 'Create' },
+  path: { title: 'Go to a path', label: 'Path', submitLabel: 'Go', hint: 'Begin at the top, as in photos/summer.' },
+  snapshot: {
+    title: 'Take a snapshot of the pool',
+    label: 'Name',
+    submitLabel: 'Take it',
+    hint: 'The default is the time.',
+    isOptional: true,
+  },
+} as const;
+
+export function FilesPage({ session, route }: PageProps) {
+  const isOperator = session.role === 'operator';
+  const source = isOperator ? poolSource : s3Source;
+  const snapshot = (isOperator && route.query.get('snapshot')) || undefined;
+  const view: View = { path: pathOfLink(location.hash), snapshot, deleted: snapshot === undefined && route.query.has('deleted') };
+  const [dialog, setDialog] = useState<keyof typeof DIALOGS | undefined>(undefined);
+  const [round, setRound] = useState(0);
+  const snapshotCount = usePoolStatus().data?.snapshots?.count;
+  const snapshots = useLoad(() => (isOperator ? listSnapshots() : Promise.resolve([])), [round, snapshotCount]);
+  const canAdd = snapshot === undefined && (isOperator || view.path.length > 0);
+  const upload = (files: Chosen[] | Promise<Chosen[]>) => void attempt(async () => enqueue(source, view.path, await files));
+  const isDragging = useDrop(canAdd ? upload : undefined);
+  const top = isOperator ? session.pool : 'Buckets';
+  const submit = async (text: string) => {
+    if (dialog === 'path') return navigate(folderLink(text.split('/').filter(Boolean), { snapshot }));
+    if (dialog === 'folder') await source.makeFolder([...view.path, checkName(text)]);
+    else toast(`The snapshot "${(await control<SnapshotReport>({ verb: 'snapshot-create', name: text || undefined })).name}" was taken.`);
+    setRound(round + 1);
+  };
+  const actions = (
+    <>
+      {canAdd && (
+        <Button icon="folder-plus" onClick={() => setDialog('folder')}>
+          New folder
+        </Button>
+      )}
+      {canAdd && <UploadButton onChosen={upload} />}
+      <Menu
+        label="More actions"
+        items={[
+          { label: 'Go to a path', icon: 'search', onSelect: () => setDialog('path') },
+          isOperator && { label: 'Take a snapshot', icon: 'clock', onSelect: () => setDialog('snapshot') },
+        ]}
+      />
+    </>
+  );
+  return (
+    <Page title="Files" actions={actions}>
+      {snapshot !== undefined && (
+        <Notice>
+          These are the files of the snapshot <strong>{snapshot}</strong>. You can download and restore them.{' '}
+          <a href={folderLink(view.path)}>Back to the current files</a>
+        </Notice>
+      )}
+      {snapshots.error !== undefined && <Notice tone="warning">The list of snapshots could not be loaded.</Notice>}
+      <UploadList />
+      <Folder
+        key={folderLink(view.path)}
+        {...{ source, view, top, round }}
+        snapshotSelector={<SnapshotSelector view={view} snapshots={snapshots.data ?? []} />}
+        onGoTo={() => setDialog('path')}
+      />
+      {dialog !== undefined && <NameDialog {...DIALOGS[dialog]} onSubmit={submit} onClose={() => setDialog(undefined)} />}
+      {isDragging && (
+        <div class="drop-zone">
+          <Icon name="upload" size={36} />
+          <strong>
+            Drop to upload into <bdi>{shownName(view.path.at(-1) ?? top)}</bdi>
+          </strong>
+        </div>
+      )}
+    </Page>
+  );
+}

@@ -1,0 +1,33 @@
+/** A hook that loads a list page by page, on demand. */
+import { useState } from 'preact/hooks';
+import { useLoad, type Load } from '../ui/load.js';
+import { attempt } from '../ui/toast.js';
+
+export interface Pages<Page> {
+  /** The pages so far. A reload starts again with the first. */
+  readonly load: Load<readonly [Page, ...Page[]]>;
+  /** Loads the next page. It is undefined after the last. */
+  readonly more: (() => void) | undefined;
+  readonly isBusy: boolean;
+}
+
+/** @param nextOf returns the `after` of the page that follows, or undefined if none does */
+export function usePages<Page extends object>(
+  fetchPage: (after: string | undefined, signal?: AbortSignal) => Promise<Page>,
+  nextOf: (page: Page) => string | undefined,
+  inputs: readonly unknown[],
+): Pages<Page> {
+  const { data: first, error, reload } = useLoad((signal) => fetchPage(undefined, signal), inputs);
+  const [later, setLater] = useState<{ first?: Page | undefined; pages: readonly Page[] }>({ pages: [] });
+  const [isBusy, setBusy] = useState(false);
+  const pages = later.first === first ? later.pages : [];
+  const next = first && nextOf(pages.at(-1) ?? first);
+  const more = async () => {
+    setBusy(true);
+    await attempt(async () => setLater({ first, pages: [...pages, await fetchPage(next)] }));
+    setBusy(false);
+  };
+  // An outdated list must not hide that its reload has failed.
+  const data = first === undefined || error !== undefined ? undefined : ([first, ...pages] as const);
+  return { load: { data, error, reload }, more: next === undefined ? undefined : () => void more(), isBusy };
+}

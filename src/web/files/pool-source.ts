@@ -1,0 +1,84 @@
+/** The operator's files: the whole tree, through the routes below /api/files and the control requests. */
+import type { ObjectPlace, VersionPage } from '../../daemon/control/s3-report.js';
+import type { RemovalReport, TagsReport, UploadReport } from '../../frontend/console/files/messages.js';
+import { api, ApiError, contentUrl, control, type Query, type RequestOptions } from '../api/client.js';
+import { escapeName, type Path } from './names.js';
+import { objectOf, pathOf, type FileSource, type Item, type Listing } from './source.js';
+
+/** The progress bar moves once for each part. */
+const PART_BYTES = 4 * 1024 * 1024;
+
+async function call<Answer>(method: string, route: string, query: Query, options?: RequestOptions): Promise<Answer> {
+  return (await (await api(method, `/api/files/${route}`, { ...options, query })).json()) as Answer;
+}
+
+const escapePath = (path: Path): string => path.map(escapeName).join('/');
+const fileQuery = (item: Item): Query => ({ path: escapePath(pathOf(item)), snapshot: item.view.snapshot });
+const base64 = (text: string): string => btoa(String.fromCharCode(...new TextEncoder().encode(text)));
+
+/** Returns the inode numbers of an entry and its folder. A listing with deleted files has none, so they are looked up. */
+export async function inodesOf({ view, folder, entry }: Item): Promise<{ readonly folder: number; readonly file: number }> {
+  if (folder.ino !== undefined && entry.ino !== undefined) return { folder: folder.ino, file: entry.ino };
+  const { ino, entries } = await call<Listing>('GET', 'list', { path: escapePath(view.path), prefix: escapeName(entry.name) });
+  const file = entries.find(({ name }) => name === entry.name)?.ino;
+  if (ino === undefined || file === undefined) throw new ApiError('ENOENT', 'There is no such file or folder any more.', 404);
+  return { folder: ino, file };
+}
+
+export const poolSource: FileSource = {
+  isWholePool: true,
+
+  list({ path, snapshot, deleted }, { prefix, after }, signal) {
+    const query = { path: escapePath(path), snapshot, deleted: deleted ? '' : undefined, prefix: escapeName(prefix), after };
+    return call('GET', 'list', query, { signal });
+  },
+
+  url(item, { version, inline } = {}) {
+    if (version === undefined) return contentUrl('/api/files/content', fileQuery(item), inline);
+    return contentUrl('/api/files/version', { ...objectOf(item), id: version }, inline);
+  },
+
+  async head(item, bytes, signal) {
+    const headers = { range: `bytes=0-${bytes - 1}` };
+    return (await api('GET', '/api/files/content', { query: fileQuery(item), headers, signal })).arrayBuffer();
+  },
+
+  async tags(item) {
+    return (await call<TagsReport>('GET', 'tags', fileQuery(item))).tags;
+  },
+
+  async versions(item, id) {
+    const object = objectOf(item);
+    const after = id === undefined ? undefined : { key: base64(object.key), id };
+    return (await control<VersionPage>({ verb: 'version-list', ...object, below: false, after })).items;
+  },
+
+  async restoreVersion(item, id) {
+    await control({ verb: 'version-restore', ...objectOf(item), id });
+  },
+
+  async share(item, seconds, user) {
+    const { folder, file } = await inodesOf(item);
+    const object = await control<ObjectPlace>({ verb: 'share-locate', ino: folder, name: item.entry.name, file });
+    return control({ verb: 'share', ...object, seconds, user });
+  },
+
+  async makeFolder(path) {
+    await call('POST', 'directory', { path: escapePath(path) });
+  },
+
+  async *remove(item) {
+    const query = { path: escapePath(pathOf(item)), ino: (await inodesOf(item)).file };
+    for (let step = { removed: 0, done: false }; !step.done; yield step.removed) step = await call<RemovalReport>('DELETE', 'entry', query);
+  },
+
+  async upload(path, file, overwrite) {
+    const { id } = await call<UploadReport>('POST', 'upload', { path: escapePath(path), size: file.size, overwrite: String(overwrite) });
+    return {
+      partBytes: PART_BYTES,
+      send: (offset, body, signal) => call('PUT', 'upload', { id, offset }, { body, signal }),
+      finish: () => call('POST', 'finish', { id }),
+      cancel: () => call('DELETE', 'upload', { id }),
+    };
+  },
+};

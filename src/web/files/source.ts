@@ -1,0 +1,67 @@
+/** What the page needs of the pool's files. The operator gets them from the file routes, and a user through S3. */
+import type { ShareReport } from '../../daemon/control/access-protocol.js';
+import type { VersionReport } from '../../daemon/control/s3-report.js';
+import type { EntryReport, ListingReport, TagsReport } from '../../frontend/console/files/messages.js';
+import { ApiError } from '../api/client.js';
+import type { Path } from './names.js';
+
+export type Entry = EntryReport;
+export type Listing = ListingReport;
+export type Version = Pick<VersionReport, 'id' | 'latest' | 'delete_marker' | 'modified_at' | 'size'>;
+
+/** A folder, and how it is shown. */
+export interface View {
+  readonly path: Path;
+  readonly snapshot: string | undefined;
+  /** The deleted files of a versioned bucket are listed too. */
+  readonly deleted: boolean;
+}
+
+/** An entry, and where it was listed. */
+export interface Item {
+  readonly view: View;
+  readonly folder: Pick<Listing, 'ino' | 'bucket'>;
+  readonly entry: Entry;
+}
+
+/** An upload in progress. Its parts are sent in order, and each may be sent again. */
+export interface Transfer {
+  readonly partBytes: number;
+  send(offset: number, part: Blob, signal: AbortSignal): Promise<void>;
+  finish(): Promise<void>;
+  cancel(): Promise<void>;
+}
+
+export interface FileSource {
+  /** True for the operator, who sees the whole tree. For a user, the top folders are the buckets. */
+  readonly isWholePool: boolean;
+  list(view: View, page: { readonly prefix: string; readonly after?: string }, signal?: AbortSignal): Promise<Listing>;
+  url(item: Item, options?: { readonly version?: string; readonly inline?: boolean }): string;
+  /** Returns the first bytes of a file that is not empty. */
+  head(item: Item, bytes: number, signal: AbortSignal): Promise<ArrayBuffer>;
+  tags(item: Item): Promise<TagsReport['tags']>;
+  /** Returns at most VERSIONS_PAGE versions, newest first. */
+  versions(item: Item, after?: string): Promise<readonly Version[]>;
+  restoreVersion(item: Item, id: string): Promise<void>;
+  share(item: Item, seconds: number, user?: string): Promise<ShareReport>;
+  makeFolder(path: Path): Promise<void>;
+  /** Removes a file, or a folder with its contents. It yields the number of entries that each step has removed. */
+  remove(item: Item): AsyncGenerator<number, void, undefined>;
+  /** Without `overwrite`, this or a method of the transfer fails with EEXIST if the file exists. */
+  upload(path: Path, file: File, overwrite: boolean): Promise<Transfer>;
+}
+
+/** The size of a page of the `version-list` request. */
+export const VERSIONS_PAGE = 100;
+
+export const pathOf = ({ view, entry }: Item): Path => [...view.path, entry.name];
+
+/** Returns the S3 address of a file. @throws ApiError if it has none */
+export function objectOf({ folder: { bucket }, entry }: Item): { readonly bucket: string; readonly key: string } {
+  if (bucket === undefined || /\p{Cs}/u.test(entry.name)) throw new ApiError('EINVAL', 'No S3 key leads to this file.', 400);
+  return { bucket: bucket.name, key: bucket.prefix + entry.name };
+}
+
+export function hasCode(error: unknown, ...codes: string[]): boolean {
+  return error instanceof ApiError && codes.includes(error.code);
+}

@@ -1,0 +1,74 @@
+/** Lists the versions of a file, and restores one. */
+import { useState } from 'preact/hooks';
+import { Button } from '../ui/button.js';
+import { confirm } from '../ui/dialog.js';
+import { errorText, formatBytes, formatTime } from '../ui/format.js';
+import { Badge, Notice } from '../ui/indicators.js';
+import { Empty, Loaded } from '../ui/states.js';
+import { Table, type Column } from '../ui/table.js';
+import { toast } from '../ui/toast.js';
+import { shownName } from './names.js';
+import { usePages } from './pages.js';
+import type { ItemProps } from './preview.js';
+import { VERSIONS_PAGE, type Version } from './source.js';
+
+const COLUMNS: readonly Column<Version>[] = [
+  {
+    header: 'Modified',
+    cell: ({ modified_at: modified, latest, delete_marker: isMarker }) => (
+      <>
+        {formatTime(modified)} {isMarker ? <Badge tone="warning">Deleted</Badge> : latest && <Badge tone="good">Current</Badge>}
+      </>
+    ),
+  },
+  { header: 'Version', wideOnly: true, cell: ({ id }) => <span class="mono small muted">{id}</span> },
+  { header: 'Size', align: 'right', cell: ({ size }) => (size === null ? null : formatBytes(size)) },
+];
+
+export function Versions({ source, item, onRestored }: ItemProps & { readonly onRestored: () => void }) {
+  const [failure, setFailure] = useState<string | undefined>(undefined);
+  const nextOf = (page: readonly Version[]) => (page.length < VERSIONS_PAGE ? undefined : page.at(-1)?.id);
+  const { load, more, isBusy } = usePages((after) => source.versions(item, after), nextOf, [item]);
+  const name = shownName(item.entry.name);
+  const restore = async ({ id, modified_at: modified }: Version) => {
+    const message = `A copy of the version of ${formatTime(modified)} becomes the current content of "${name}".`;
+    if (!(await confirm({ title: 'Restore this version?', message, confirmLabel: 'Restore', danger: false }))) return;
+    await source.restoreVersion(item, id);
+    toast(`"${name}" was restored.`);
+    onRestored();
+  };
+  const actions = (version: Version) =>
+    !version.delete_marker && (
+      <>
+        {!version.latest && (
+          <Button small icon="history" onClick={() => void restore(version).catch((error: unknown) => setFailure(errorText(error)))}>
+            Restore
+          </Button>
+        )}
+        <Button
+          small
+          variant="ghost"
+          icon="download"
+          label="Download this version"
+          href={source.url(item, { version: version.id })}
+          download=""
+        />
+      </>
+    );
+  const empty = <Empty icon="history" title="This file has no versions" />;
+  return (
+    <>
+      {failure !== undefined && <Notice tone="danger">{failure}</Notice>}
+      <Loaded load={load}>
+        {(pages) => (
+          <Table label="Versions" columns={COLUMNS} rows={pages.flat()} rowKey={({ id }) => id} actions={actions} empty={empty} />
+        )}
+      </Loaded>
+      {more !== undefined && (
+        <Button busy={isBusy} onClick={more}>
+          Show older versions
+        </Button>
+      )}
+    </>
+  );
+}
