@@ -1,14 +1,15 @@
 /** The entry of the console: its list of pages, and the start of the application. */
 import { render } from 'preact';
 import './shell.css';
+import { OverviewPage } from './overview/page.js';
 import { Application, type PageEntry } from './shell.js';
 import { restoreTheme } from './ui/theme.js';
 
 /** The pages in the order of the navigation. A session starts on the first one that it may see. */
 const PAGES: readonly PageEntry[] = [
-  // { id: 'overview', label: 'Overview', icon: 'overview', load: () => Promise.resolve(OverviewPage) },
+  { id: 'overview', label: 'Overview', icon: 'overview', load: () => Promise.resolve(OverviewPage) },
 
-  // { id: 'disks', label: 'Disks', icon: 'disk', load: async () => (await import('./disks/page.js')).DisksPage },
+  { id: 'disks', label: 'Disks', icon: 'disk', load: async () => (await import('./disks/page.js')).DisksPage },
 
   { id: 'files', label: 'Files', icon: 'folder', forUsers: true, load: async () => (await import('./files/page.js')).FilesPage },
 

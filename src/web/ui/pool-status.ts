@@ -37,3 +37,12 @@ const DISK_STATES: Readonly<Record<ShownDiskState, Look>> = {
 export function diskLook(disk: DiskReport): Look {
   return disk.taken_offline === true && disk.state === 'offline' ? { label: 'Taken offline', tone: 'warning' } : DISK_STATES[disk.state];
 }
+
+/** Returns the share of a disk's file system that is used, from 0 to 1. */
+export function usedShare({ used_bytes: used, free_bytes: free }: DiskReport): number {
+  return used + free === 0 ? 0 : used / (used + free);
+}
+
+export function spaceTone(share: number): Tone {
+  return share >= 0.95 ? 'danger' : share >= 0.85 ? 'warning' : 'info';
+}

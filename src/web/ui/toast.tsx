@@ -8,7 +8,7 @@ import { Store, useStore } from './load.js';
 
 /** More toasts would cover a phone's screen. */
 const TOASTS_MAX = 3;
-/** Long enough to read two lines. An error stays until it is dismissed. */
+/** Long enough to read two lines. An error or warning stays until it is dismissed. */
 const TOAST_MS = 6000;
 
 const toasts = new Store<readonly { readonly id: number; readonly message: string; readonly tone: Tone }[]>([]);

@@ -1,0 +1,50 @@
+/** Everything that the status says about one disk. */
+import type { DiskReport, StatusReport } from '../../daemon/control/status-report.js';
+import { Dialog } from '../ui/dialog.js';
+import { formatBytes, formatCount, sentence } from '../ui/format.js';
+import { Badge, Notice } from '../ui/indicators.js';
+import { Facts } from '../ui/page.js';
+import { diskLook } from '../ui/pool-status.js';
+
+export const diskName = ({ role, number }: DiskReport) => `${role === 'witness' ? 'Witness' : 'Disk'} ${number}`;
+
+export function DiskState({ disk }: { readonly disk: DiskReport }) {
+  const { label, tone } = diskLook(disk);
+  return <Badge tone={tone} dot>{label}</Badge>;
+}
+
+export function Smart({ disk }: { readonly disk: DiskReport }) {
+  const smart = disk.hardware?.smart ?? null;
+  if (smart === null) return <span class="muted">Unknown</span>;
+  return smart === 'passed' ? <>Passed</> : <Badge tone="danger">Failing</Badge>;
+}
+
+export function DetailsDialog({ disk, status, onClose }: { readonly disk: DiskReport; readonly status: StatusReport; readonly onClose: () => void }) {
+  const space = (bytes: number | null) => (disk.present && bytes !== null ? formatBytes(bytes) : null);
+  const voter = status.voters.find(({ path }) => path === disk.path);
+  return (
+    <Dialog title={diskName(disk)} onClose={onClose}>
+      {disk.reason !== null && <Notice tone="warning">{sentence(disk.reason)}</Notice>}
+      <Facts
+        items={[
+          ['State', <DiskState disk={disk} />],
+          ['Directory', disk.path],
+          ['Device', disk.hardware?.device],
+          ['Model', disk.hardware?.model],
+          ['Serial number', disk.hardware?.serial],
+          ['SMART', <Smart disk={disk} />],
+          ['Errors', formatCount(disk.errors)],
+          ['Size', space(disk.size_bytes)],
+          ['Free', space(disk.free_bytes)],
+          ["This pool's data", space(disk.shard_bytes)],
+          ['Reserve', space(disk.reserve_bytes)],
+          ['Other data', space(disk.other_bytes)],
+          ['Zone', disk.zone],
+          ['Group', disk.group],
+          ['Copy of the index', disk.voter ? `Yes, ${voter?.state ?? 'unknown'}` : 'No'],
+          ['ID', <code>{disk.id}</code>],
+        ]}
+      />
+    </Dialog>
+  );
+}

@@ -1,0 +1,103 @@
+/** The list of the jobs, with their progress or last outcome, and the buttons that control them. */
+import { useState } from 'preact/hooks';
+import type { JobReport } from '../../daemon/control/status-report.js';
+import type { JobAction } from '../../daemon/jobs/jobs.js';
+import type { ScrubResult } from '../../durability/scrub/scrub.js';
+import { control } from '../api/client.js';
+import { isActive, jobName, JobProgress } from '../overview/job-progress.js';
+import { Message } from '../overview/message.js';
+import { Button } from '../ui/button.js';
+import { confirm } from '../ui/dialog.js';
+import { formatAgo, formatBytes, formatDuration, plural, sentence } from '../ui/format.js';
+import { Badge, type Tone } from '../ui/indicators.js';
+import { usePoolStatus } from '../ui/pool-status.js';
+import { attempt } from '../ui/toast.js';
+
+interface Kind {
+  readonly purpose: string;
+  /** What a cancellation means. A job without it has no buttons. */
+  readonly afterCancel?: string;
+  readonly pauses?: boolean;
+}
+
+/** The controls match those of the commands. A drain is started and cancelled at its disk. */
+const KINDS: Readonly<Record<string, Kind>> = {
+  scrub: { purpose: 'Reads and verifies everything on the disks, and repairs any damage.', afterCancel: 'The next scrub starts from the beginning.', pauses: true },
+  heal: { purpose: 'Rebuilds missing or damaged shards. It also starts automatically.', afterCancel: 'Data that lacks shards stays endangered until heal runs again.' },
+  rebalance: { purpose: 'Moves data until the disks are about equally full.', afterCancel: 'Data that was moved stays where it is.', pauses: true },
+  drain: { purpose: 'Moves all data off the disks that are draining.' },
+};
+
+const STATES: Readonly<Record<JobReport['state'], readonly [string, Tone]>> = {
+  idle: ['Never run', 'neutral'],
+  waiting: ['Waiting', 'neutral'],
+  running: ['Running', 'info'],
+  paused: ['Paused', 'warning'],
+  done: ['Done', 'good'],
+  failed: ['Failed', 'danger'],
+  cancelled: ['Cancelled', 'neutral'],
+};
+
+function scrubFindings({ bytes, badRecords, missingRecords, repairedRecords }: ScrubResult): string {
+  const damaged = badRecords + missingRecords;
+  const found = damaged === 0 ? 'found no damaged record' : `repaired ${repairedRecords} of ${plural(damaged, 'damaged or missing record')}`;
+  return `It read ${formatBytes(bytes)} and ${found}.`;
+}
+
+function lastRun({ kind, state, started_at: startedAt, finished_at: finishedAt, message, result }: JobReport): string | undefined {
+  if (startedAt === null || finishedAt === null) return undefined;
+  const findings = kind === 'scrub' && state === 'done' && result !== null ? [scrubFindings(result as ScrubResult)] : [];
+  const ended = `The last run ended ${formatAgo(finishedAt)} and took ${formatDuration(Math.max(1, finishedAt - startedAt))}.`;
+  return [ended, ...findings, ...(message === null ? [] : [sentence(message)])].join(' ');
+}
+
+function Controls({ job, afterCancel, pauses = false }: Kind & { readonly job: JobReport }) {
+  const { reload } = usePoolStatus();
+  const [pending, setPending] = useState<JobAction | undefined>(undefined);
+  const { kind } = job;
+  const send = async (action: JobAction) => {
+    if (action === 'cancel' && !(await confirm({ title: `Cancel the ${kind}?`, message: afterCancel, confirmLabel: `Stop the ${kind}` }))) return;
+    setPending(action);
+    await attempt(() => control({ verb: 'job', kind, action }), action === 'start' ? `The ${kind} has started.` : undefined);
+    setPending(undefined);
+    reload();
+  };
+  const button = (action: JobAction, icon: 'play' | 'pause' | 'close') => (
+    <Button small icon={icon} label={`${jobName(action)} ${kind}`} busy={pending === action} onClick={() => void send(action)}>{jobName(action)}</Button>
+  );
+  const first = !isActive(job) ? button('start', 'play') : job.state === 'paused' ? button('resume', 'play') : pauses && button('pause', 'pause');
+  return <div class="row">{first}{isActive(job) && button('cancel', 'close')}</div>;
+}
+
+function neverRun(kind: string): JobReport {
+  const counts = { done_bytes: 0, total_bytes: 0, done_items: 0, total_items: 0, rate_per_second: 0 };
+  return { kind, state: 'idle', ...counts, seconds_left: null, started_at: null, finished_at: null, message: null, result: null };
+}
+
+export function Jobs({ jobs, readOnly }: { readonly jobs: readonly JobReport[]; readonly readOnly: boolean }) {
+  const always = ['scrub', 'heal', 'rebalance'];
+  const shown = [
+    ...always.map((kind) => jobs.find((job) => job.kind === kind) ?? neverRun(kind)),
+    ...jobs.filter((job) => !always.includes(job.kind) && (isActive(job) || job.state === 'failed' || (job.kind === 'drain' && job.state !== 'idle'))),
+  ];
+  return (
+    <ul class="jobs" aria-label="Jobs">
+      {shown.map((job) => {
+        const kind = KINDS[job.kind];
+        const [label, tone] = STATES[job.state];
+        const last = lastRun(job);
+        return (
+          <li key={job.kind}>
+            <div>
+              <div class="row"><h3>{jobName(job.kind)}</h3><Badge tone={tone}>{label}</Badge></div>
+              {kind !== undefined && <p class="muted small">{kind.purpose}</p>}
+              {last !== undefined && <p class="small break"><Message text={last} /></p>}
+            </div>
+            {kind?.afterCancel !== undefined && !readOnly && <Controls job={job} {...kind} />}
+            {isActive(job) && <JobProgress job={job} />}
+          </li>
+        );
+      })}
+    </ul>
+  );
+}

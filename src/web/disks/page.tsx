@@ -1,0 +1,54 @@
+/** The page of the disks and the jobs. `#/disks/ID` also shows the details of one disk. */
+import { useState } from 'preact/hooks';
+import type { DiskReport, StatusReport } from '../../daemon/control/status-report.js';
+import { Message } from '../overview/message.js';
+import { Button } from '../ui/button.js';
+import { plural } from '../ui/format.js';
+import { Notice } from '../ui/indicators.js';
+import { Card, Page, type PageProps } from '../ui/page.js';
+import { HEALTH, usePoolStatus } from '../ui/pool-status.js';
+import { href, navigate } from '../ui/router.js';
+import { Loaded } from '../ui/states.js';
+import { DetailsDialog } from './details.js';
+import { AddDialog, RemoveDialog, ReplaceDialog } from './dialogs.js';
+import { DiskTable } from './disk-table.js';
+import './disks.css';
+import { Jobs } from './jobs.js';
+
+type Open = { readonly kind: 'add' } | { readonly kind: 'replace' | 'remove'; readonly disk: DiskReport };
+
+function summaryOf({ disks, disks_may_fail: mayFail = 0 }: StatusReport): string {
+  const present = disks.filter((disk) => disk.present).length;
+  const margin = mayFail === 0 ? 'Another failure may lose data.' : `${mayFail} more may fail without loss of data.`;
+  return `${present} of ${plural(disks.length, 'disk')} ${present === 1 ? 'is' : 'are'} working. ${margin}`;
+}
+
+export function DisksPage({ route }: PageProps) {
+  const load = usePoolStatus();
+  const [open, setOpen] = useState<Open | undefined>(undefined);
+  const close = () => {
+    setOpen(undefined);
+    load.reload();
+  };
+  const { data: status } = load;
+  const readOnly = status === undefined || status.state === 'read-only';
+  const detailed = status?.disks.find(({ id }) => id === route.segments[0]);
+  return (
+    <Page title="Disks and jobs" description={status && summaryOf(status)} actions={<Button variant="primary" icon="plus" disabled={readOnly} onClick={() => { setOpen({ kind: 'add' }); }}>Add a disk</Button>}>
+      <Loaded load={load}>
+        {({ disks, jobs, health, problems }) => (
+          <>
+            {problems[0] !== undefined && <Notice tone={HEALTH[health].tone}><Message text={problems[0].message} /></Notice>}
+            {readOnly && <Notice>The disks cannot be changed while the pool is read-only.</Notice>}
+            <Card flush><DiskTable disks={disks} open={readOnly ? undefined : (kind, disk) => { setOpen({ kind, disk }); }} /></Card>
+            <Card title="Jobs" flush><Jobs jobs={jobs} readOnly={readOnly} /></Card>
+          </>
+        )}
+      </Loaded>
+      {open?.kind === 'add' && <AddDialog onClose={close} />}
+      {open?.kind === 'replace' && <ReplaceDialog disk={status?.disks.find(({ id }) => id === open.disk.id) ?? open.disk} onClose={close} />}
+      {open?.kind === 'remove' && <RemoveDialog disk={open.disk} onClose={close} />}
+      {status !== undefined && detailed !== undefined && <DetailsDialog disk={detailed} status={status} onClose={() => { navigate(href(['disks']), { replace: true }); }} />}
+    </Page>
+  );
+}

@@ -1,0 +1,65 @@
+/** The overview's key figures: how many disks may fail, the space, the number of files, and the last scrub. */
+import type { ComponentChildren } from 'preact';
+import type { StatusReport } from '../../daemon/control/status-report.js';
+import { formatAgo, formatBytes, formatCount, plural } from '../ui/format.js';
+import { Progress } from '../ui/indicators.js';
+import { spaceTone } from '../ui/pool-status.js';
+import { href } from '../ui/router.js';
+import { isActive } from './job-progress.js';
+
+interface Props {
+  readonly status: StatusReport;
+}
+
+function Figure({ name, value, children }: { readonly name: string; readonly value: string; readonly children: ComponentChildren }) {
+  return <section class="card figure"><h2>{name}</h2><p class="figure-value">{value}</p>{children}</section>;
+}
+
+function Tolerance({ status }: Props) {
+  const left = status.disks_may_fail ?? 0;
+  const parity = Math.max(left, Number(status.code.split('+')[1] ?? 0));
+  return (
+    <Figure name="Redundancy" value={left === 0 ? 'None left' : plural(left, 'more disk')}>
+      <div class={`pips tone-${left === parity ? 'good' : 'warning'}`}>
+        {Array.from({ length: parity }, (_, i) => <span key={i} class={i < left ? 'left' : undefined} />)}
+      </div>
+      <p class="muted small">{left === 0 ? 'Another failure may lose data' : 'may fail without loss of data'}</p>
+    </Figure>
+  );
+}
+
+function Space({ status }: Props) {
+  const share = status.usable_bytes === 0 ? 0 : status.used_bytes / status.usable_bytes;
+  return (
+    <Figure name="Free space" value={formatBytes(status.free_bytes)}>
+      <Progress label="Used space" value={share} tone={spaceTone(share)} />
+      <p class="muted small">{formatBytes(status.used_bytes)} of {formatBytes(status.usable_bytes)} used</p>
+    </Figure>
+  );
+}
+
+function Scrub({ status }: Props) {
+  const job = status.jobs.find(({ kind }) => kind === 'scrub');
+  const finishedAt = job?.finished_at ?? null;
+  const ended = finishedAt === null ? 'Never' : formatAgo(finishedAt).replace('just', 'Just');
+  const outcome = { done: 'It verified the whole pool.', failed: 'It failed.', cancelled: 'It was cancelled.' }[String(job?.state)];
+  const active = job !== undefined && isActive(job);
+  return (
+    <Figure name="Last scrub" value={active ? (job.state === 'paused' ? 'Paused' : 'In progress') : ended}>
+      <p class="muted small">{outcome ?? 'A scrub finds and repairs silent damage.'} <a href={href(['disks'])}>See the jobs</a></p>
+    </Figure>
+  );
+}
+
+export function Figures({ status }: Props) {
+  return (
+    <div class="figures">
+      <Tolerance status={status} />
+      <Space status={status} />
+      <Figure name="Files and folders" value={formatCount(status.objects)}>
+        <p class="muted small">The default code is {status.code}, and the pool is {status.encrypted === true ? 'encrypted' : 'not encrypted'}.</p>
+      </Figure>
+      <Scrub status={status} />
+    </div>
+  );
+}

@@ -1,0 +1,44 @@
+/** The overview, which shows the state of the pool at a glance. */
+import type { StatusReport } from '../../daemon/control/status-report.js';
+import { Card, Page, type PageProps } from '../ui/page.js';
+import { usePoolStatus } from '../ui/pool-status.js';
+import { href } from '../ui/router.js';
+import { Loaded } from '../ui/states.js';
+import { Bays } from './bays.js';
+import { EventsPage, RecentEvents } from './events.js';
+import { Figures } from './figures.js';
+import { isActive, jobName, JobProgress } from './job-progress.js';
+import './overview.css';
+import { Traffic } from './traffic.js';
+import { Verdict } from './verdict.js';
+
+function whereServed({ state, mountpoint, s3 }: StatusReport): string {
+  const mount = mountpoint === null ? 'Served without a mount' : `Mounted at ${mountpoint}`;
+  return [mount, ...(state === 'read-only' ? ['Read-only'] : []), ...(typeof s3?.endpoint === 'string' ? [`S3 at ${s3.endpoint}`] : [])].join(' · ');
+}
+
+function Overview({ status }: { readonly status: StatusReport }) {
+  const jobs = status.jobs.filter(isActive);
+  return (
+    <>
+      <Verdict status={status} />
+      <Figures status={status} />
+      <Card title="Disks" actions={<a href={href(['disks'])}>Manage</a>}>
+        <Bays disks={status.disks} />
+        {jobs.map((job) => <div key={job.kind} class="job-progress"><h3>{jobName(job.kind)}</h3><JobProgress job={job} /></div>)}
+      </Card>
+      <Traffic />
+      <RecentEvents />
+    </>
+  );
+}
+
+export function OverviewPage({ route }: PageProps) {
+  const status = usePoolStatus();
+  if (route.segments[0] === 'events') return <EventsPage />;
+  return (
+    <Page title="Overview" description={status.data && <span class="break">{whereServed(status.data)}</span>}>
+      <Loaded load={status}>{(data) => <Overview status={data} />}</Loaded>
+    </Page>
+  );
+}

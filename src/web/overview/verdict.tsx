@@ -1,0 +1,81 @@
+/** The pool's health in one sentence, and what to do about it. The daemon judges the health; this file only words it. */
+import type { HealthProblem, StatusReport } from '../../daemon/control/status-report.js';
+import { Button } from '../ui/button.js';
+import { plural } from '../ui/format.js';
+import { Icon } from '../ui/icons.js';
+import { toneIcon } from '../ui/indicators.js';
+import { HEALTH } from '../ui/pool-status.js';
+import { href } from '../ui/router.js';
+import { Message } from './message.js';
+
+interface Advice {
+  readonly headline: string;
+  readonly remedy: string;
+  /** Whether the remedy is on the page of the disks. */
+  readonly onDisksPage: boolean;
+}
+
+const DISK_PROBLEM = /^disk|^too-few-disks$|^pool-full$|^blobs-|^scrub-damage$/;
+
+function offlineAdvice({ disks }: StatusReport): Advice {
+  const offline = disks.filter(({ state }) => state === 'offline');
+  const [first] = offline;
+  const one = offline.length === 1 && first !== undefined;
+  const them = one ? 'it' : 'them';
+  const planned = offline.every((disk) => disk.taken_offline === true);
+  const remedy = planned ? `Bring ${them} online when your work on ${them} is done.` : `Reconnect ${them}, or replace ${them} with ${one ? 'a new disk' : 'new disks'}.`;
+  return { headline: `${one ? `Disk ${first.number} is` : `${offline.length} disks are`} offline, and the pool is degraded.`, remedy, onDisksPage: true };
+}
+
+function adviceFor(status: StatusReport, worst: HealthProblem): Advice {
+  const has = (code: HealthProblem['code']) => status.problems.some((problem) => problem.code === code);
+  const onDisksPage = status.problems.some(({ code }) => DISK_PROBLEM.test(code));
+  if (status.health === 'failing') {
+    const unreadable = status.problems.some(({ code, health }) => health === 'failing' && (code === 'disks-missing' || code === 'blobs-lost'));
+    const remedy = has('disk-offline') ? 'Reconnect the offline disks now, and do not erase any of them.' : worst.message;
+    return { headline: `The pool is failing: ${unreadable ? 'some files cannot be read' : 'it cannot store some changes'}.`, remedy, onDisksPage };
+  }
+  if (status.health === 'endangered') {
+    const remedy = has('disk-offline') ? offlineAdvice(status).remedy : worst.message;
+    return { headline: 'Some data is endangered, because it has lost redundancy.', remedy, onDisksPage };
+  }
+  if (has('disk-offline')) return offlineAdvice(status);
+  if (has('disk-failed'))
+    return { headline: 'The pool is degraded until a failed disk is rebuilt.', remedy: 'Keep the other disks connected until heal has finished.', onDisksPage };
+  return { headline: 'The pool is degraded and needs attention.', remedy: worst.message, onDisksPage };
+}
+
+function adviceOf(status: StatusReport): Advice {
+  const [worst] = status.problems;
+  if (worst !== undefined) return adviceFor(status, worst);
+  const doubtful = status.disks.find(({ hardware }) => hardware?.smart === 'failing');
+  if (doubtful !== undefined)
+    return { headline: 'The pool is healthy, but a disk is about to fail.', remedy: `Replace disk ${doubtful.number}, which has failed its SMART test.`, onDisksPage: true };
+  const present = status.disks.filter((disk) => disk.present).length;
+  const disks = present === status.disks.length && present > 1 ? `All ${present} disks are` : plural(present, 'disk is', 'disks are');
+  return { headline: 'The pool is healthy.', remedy: `${disks} working, and there is nothing to do.`, onDisksPage: false };
+}
+
+function List({ messages }: { readonly messages: readonly string[] }) {
+  return <ul>{messages.map((text) => <li key={text}><Message text={text} /></li>)}</ul>;
+}
+
+export function Verdict({ status }: { readonly status: StatusReport }) {
+  const { headline, remedy, onDisksPage } = adviceOf(status);
+  const tone = status.health === 'good' && onDisksPage ? 'warning' : HEALTH[status.health].tone;
+  const problems = status.problems.map(({ message }) => message);
+  const details = problems.filter((message) => message !== remedy);
+  const notes = [...new Set([...status.warnings, ...status.messages])].filter((message) => !problems.includes(message));
+  return (
+    <section class={`verdict tone-${tone}`} aria-label="Health">
+      <Icon name={toneIcon(tone)} size={28} />
+      <div class="grow">
+        <h2>{headline}</h2>
+        <p><Message text={remedy} /></p>
+        {details.length > 0 && <List messages={details} />}
+        {notes.length > 0 && <details class="notes"><summary>{plural(notes.length, 'note')} on this pool</summary><List messages={notes} /></details>}
+      </div>
+      {onDisksPage && <Button variant="primary" href={href(['disks'])}>Go to the disks</Button>}
+    </section>
+  );
+}

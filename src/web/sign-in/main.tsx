@@ -1,0 +1,82 @@
+/** The sign-in page. It redeems the operator's one-time link, or takes an S3 user's access key. */
+import { render } from 'preact';
+import { useEffect, useState } from 'preact/hooks';
+import { hasSession, signIn } from '../api/client.js';
+import { Button } from '../ui/button.js';
+import { TextField } from '../ui/field.js';
+import { errorText } from '../ui/format.js';
+import { Logo } from '../ui/icons.js';
+import { Notice } from '../ui/indicators.js';
+import { restoreTheme } from '../ui/theme.js';
+import './sign-in.css';
+
+/** Returns the token of a sign-in link, and removes it from the address bar and the history. */
+function takeLink(): string | undefined {
+  const link = /^#login=(.+)$/.exec(location.hash)?.[1];
+  if (link !== undefined) history.replaceState(null, '', location.pathname);
+  return link;
+}
+
+/** Resolves true if the browser has a session, from a link or from before. */
+async function resume(): Promise<boolean> {
+  const link = takeLink();
+  if (link === undefined) return hasSession();
+  await signIn({ link });
+  return true;
+}
+
+function SignIn() {
+  const [step, setStep] = useState<'resuming' | 'asking' | 'sending'>('resuming');
+  const [error, setError] = useState<string | undefined>(undefined);
+  const [accessKey, setAccessKey] = useState('');
+  const [secretKey, setSecretKey] = useState('');
+
+  const enter = async (attempt: Promise<boolean>) => {
+    setError(undefined);
+    try {
+      if (await attempt) {
+        location.reload();
+        return;
+      }
+    } catch (thrown) {
+      setError(errorText(thrown));
+    }
+    setStep('asking');
+  };
+  useEffect(() => {
+    void enter(resume());
+    window.addEventListener('hashchange', () => void enter(resume()));
+  }, []);
+  const submit = (event: Event) => {
+    event.preventDefault();
+    if (step === 'sending') return;
+    setStep('sending');
+    void enter(signIn({ access_key: accessKey.trim(), secret_key: secretKey }).then(() => true));
+  };
+
+  return (
+    <main class="sign-in">
+      <header><Logo size={48} /><h1>Sign in to Ostraka</h1></header>
+      {error !== undefined && <Notice tone="danger">{error}</Notice>}
+      {step === 'resuming' ? (
+        <p class="sign-in-wait row muted" role="status"><span class="spinner" />Signing in…</p>
+      ) : (
+        <div class="sign-in-card">
+          <form class="stack" onSubmit={submit}>
+            <TextField label="Access key" autocomplete="username" mono required value={accessKey} onChange={setAccessKey} />
+            <TextField label="Secret key" type="password" autocomplete="current-password" mono required value={secretKey} onChange={setSecretKey} />
+            <Button type="submit" variant="primary" busy={step === 'sending'}>Sign in</Button>
+          </form>
+          <section class="stack">
+            <h2>Are you the operator?</h2>
+            <p class="muted">Run this command on the pool's machine, and open the link that it prints.</p>
+            <pre>ostraka console login POOL</pre>
+          </section>
+        </div>
+      )}
+    </main>
+  );
+}
+
+restoreTheme();
+render(<SignIn />, document.getElementById('app') ?? document.body);
