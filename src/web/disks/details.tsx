@@ -10,7 +10,11 @@ export const diskName = ({ role, number }: DiskReport) => `${role === 'witness' 
 
 export function DiskState({ disk }: { readonly disk: DiskReport }) {
   const { label, tone } = diskLook(disk);
-  return <Badge tone={tone} dot>{label}</Badge>;
+  return (
+    <Badge tone={tone} dot>
+      {label}
+    </Badge>
+  );
 }
 
 export function Smart({ disk }: { readonly disk: DiskReport }) {
@@ -19,7 +23,15 @@ export function Smart({ disk }: { readonly disk: DiskReport }) {
   return smart === 'passed' ? <>Passed</> : <Badge tone="danger">Failing</Badge>;
 }
 
-export function DetailsDialog({ disk, status, onClose }: { readonly disk: DiskReport; readonly status: StatusReport; readonly onClose: () => void }) {
+export function DetailsDialog({
+  disk,
+  status,
+  onClose,
+}: {
+  readonly disk: DiskReport;
+  readonly status: StatusReport;
+  readonly onClose: () => void;
+}) {
   const space = (bytes: number | null) => (disk.present && bytes !== null ? formatBytes(bytes) : null);
   const voter = status.voters.find(({ path }) => path === disk.path);
   return (

@@ -35,12 +35,30 @@ function absolutePath(typed: string): string {
 const orUndefined = (text: string) => (text.trim() === '' ? undefined : text.trim());
 
 function DirectoryField(props: { readonly value: string; readonly onChange: (value: string) => void }) {
-  return <TextField {...props} label="Directory of the new disk" hint="An empty directory on the pool's machine, where the new disk is mounted." placeholder="/srv/disk7" mono required />;
+  return (
+    <TextField
+      {...props}
+      label="Directory of the new disk"
+      hint="An empty directory on the pool's machine, where the new disk is mounted."
+      placeholder="/srv/disk7"
+      mono
+      required
+    />
+  );
 }
 
 /** Names the device, so that the operator pulls the right one. */
 function Identity({ disk: { path, hardware } }: Pick<Props, 'disk'>) {
-  return <Facts items={[['Directory', path], ['Device', hardware?.device], ['Model', hardware?.model], ['Serial number', hardware?.serial]]} />;
+  return (
+    <Facts
+      items={[
+        ['Directory', path],
+        ['Device', hardware?.device],
+        ['Model', hardware?.model],
+        ['Serial number', hardware?.serial],
+      ]}
+    />
+  );
 }
 
 export function AddDialog({ onClose }: Pick<Props, 'onClose'>) {
@@ -48,15 +66,30 @@ export function AddDialog({ onClose }: Pick<Props, 'onClose'>) {
   const [zone, setZone] = useState('');
   const [group, setGroup] = useState('');
   const add = async () => {
-    const { disk } = await changeDisks({ verb: 'disk-add', directory: absolutePath(directory), zone: orUndefined(zone) ?? null, group: orUndefined(group) });
+    const { disk } = await changeDisks({
+      verb: 'disk-add',
+      directory: absolutePath(directory),
+      zone: orUndefined(zone) ?? null,
+      group: orUndefined(group),
+    });
     toast(`Disk ${disk.number} has joined the pool. Start a rebalance to move existing data to it.`);
   };
   return (
     <FormDialog title="Add a disk" submitLabel="Add disk" onSubmit={add} onClose={onClose}>
       <p class="muted">The disk may have any size, and receives new data at once.</p>
       <DirectoryField value={directory} onChange={setDirectory} />
-      <TextField label="Zone (optional)" hint="Disks in one zone, such as an enclosure, can fail together." value={zone} onChange={setZone} />
-      <TextField label="Group (optional)" hint="A storage class can keep its data on one group of disks." value={group} onChange={setGroup} />
+      <TextField
+        label="Zone (optional)"
+        hint="Disks in one zone, such as an enclosure, can fail together."
+        value={zone}
+        onChange={setZone}
+      />
+      <TextField
+        label="Group (optional)"
+        hint="A storage class can keep its data on one group of disks."
+        value={group}
+        onChange={setGroup}
+      />
     </FormDialog>
   );
 }
@@ -75,7 +108,13 @@ export function ReplaceDialog({ disk, onClose }: Props) {
     }
   };
   return (
-    <FormDialog title={`Replace disk ${disk.number}`} submitLabel="Replace disk" danger={!disk.present} onSubmit={replace} onClose={onClose}>
+    <FormDialog
+      title={`Replace disk ${disk.number}`}
+      submitLabel="Replace disk"
+      danger={!disk.present}
+      onSubmit={replace}
+      onClose={onClose}
+    >
       <p>
         {disk.present
           ? 'The disk still works, so its data is moved to the other disks. Leave it connected until it is empty, and then remove it.'
@@ -92,14 +131,23 @@ export function RemoveDialog({ disk, onClose }: Props) {
   const [force, setForce] = useState(false);
   const remove = async () => {
     const { gone } = await changeDisks({ verb: 'disk-remove', disk: disk.id, force });
-    toast(gone ? `Disk ${disk.number} has left the pool and can be unplugged.` : `Disk ${disk.number} leaves the pool when its data is rebuilt.`);
+    toast(
+      gone
+        ? `Disk ${disk.number} has left the pool and can be unplugged.`
+        : `Disk ${disk.number} leaves the pool when its data is rebuilt.`,
+    );
   };
   return (
     <FormDialog title={`Remove disk ${disk.number}?`} submitLabel="Remove disk" danger onSubmit={remove} onClose={onClose}>
       <p>The disk leaves the pool permanently. Nothing on it is deleted. A disk that still holds data must be drained first.</p>
       <Identity disk={disk} />
       {disk.state === 'offline' && (
-        <Checkbox label="Force the removal" hint="The disk is declared failed, and its data is rebuilt from the other disks. Files that cannot be rebuilt are lost." value={force} onChange={setForce} />
+        <Checkbox
+          label="Force the removal"
+          hint="The disk is declared failed, and its data is rebuilt from the other disks. Files that cannot be rebuilt are lost."
+          value={force}
+          onChange={setForce}
+        />
       )}
     </FormDialog>
   );

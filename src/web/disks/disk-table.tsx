@@ -19,17 +19,34 @@ export type OpenDialog = (kind: 'replace' | 'remove', disk: DiskReport) => void;
 
 function Name(disk: DiskReport) {
   const labels = [disk.zone === null ? '' : `zone ${disk.zone}`, disk.group ? `group ${disk.group}` : ''].filter((label) => label !== '');
-  return <><a href={href(['disks', disk.id])}><strong>{diskName(disk)}</strong></a><div class="muted small">{[disk.path, ...labels].join(' · ')}</div></>;
+  return (
+    <>
+      <a href={href(['disks', disk.id])}>
+        <strong>{diskName(disk)}</strong>
+      </a>
+      <div class="muted small">{[disk.path, ...labels].join(' · ')}</div>
+    </>
+  );
 }
 
 function State(disk: DiskReport) {
-  return <><DiskState disk={disk} />{disk.reason !== null && <div class="disk-reason muted small break">{sentence(disk.reason)}</div>}</>;
+  return (
+    <>
+      <DiskState disk={disk} />
+      {disk.reason !== null && <div class="disk-reason muted small break">{sentence(disk.reason)}</div>}
+    </>
+  );
 }
 
 function Device({ hardware }: DiskReport) {
   if (hardware === undefined || hardware === null) return <span class="muted">Unknown</span>;
   const details = [hardware.model === null ? null : hardware.device, hardware.serial].filter((text) => text !== null);
-  return <>{hardware.model ?? hardware.device}<div class="muted small">{details.join(' · ')}</div></>;
+  return (
+    <>
+      {hardware.model ?? hardware.device}
+      <div class="muted small">{details.join(' · ')}</div>
+    </>
+  );
 }
 
 function Space(disk: DiskReport) {
@@ -37,7 +54,9 @@ function Space(disk: DiskReport) {
   const share = usedShare(disk);
   return (
     <div class="disk-space">
-      <span class="small nowrap">{formatBytes(disk.used_bytes)} <span class="muted">of {formatBytes(disk.size_bytes)}</span></span>
+      <span class="small nowrap">
+        {formatBytes(disk.used_bytes)} <span class="muted">of {formatBytes(disk.size_bytes)}</span>
+      </span>
       <Progress label={`Used space of disk ${disk.number}`} value={share} tone={spaceTone(share)} />
     </div>
   );
@@ -49,7 +68,12 @@ const COLUMNS: readonly Column<DiskReport>[] = [
   { header: 'Device', cell: Device },
   { header: 'SMART', cell: (disk) => <Smart disk={disk} /> },
   { header: 'Space', cell: Space },
-  { header: 'Errors', align: 'right', wideOnly: true, cell: ({ errors }) => (errors === 0 ? '0' : <Badge tone="warning">{formatCount(errors)}</Badge>) },
+  {
+    header: 'Errors',
+    align: 'right',
+    wideOnly: true,
+    cell: ({ errors }) => (errors === 0 ? '0' : <Badge tone="warning">{formatCount(errors)}</Badge>),
+  },
 ];
 
 function Actions({ disk, open }: { readonly disk: DiskReport; readonly open: OpenDialog }) {
@@ -72,20 +96,40 @@ function Actions({ disk, open }: { readonly disk: DiskReport; readonly open: Ope
     else toast(`Disk ${number} cannot be used yet: ${sentence(reason ?? 'it cannot be found')}`, 'warning');
   };
   const planned = disk.taken_offline === true;
-  const replace = () => { open('replace', disk); };
+  const replace = () => {
+    open('replace', disk);
+  };
   const urgent = state !== 'failed' && state !== 'draining' && !planned && (state === 'offline' || disk.hardware?.smart === 'failing');
   return (
     <>
-      {urgent && <Button small label={`Replace disk ${number}`} onClick={replace}>Replace</Button>}
+      {urgent && (
+        <Button small label={`Replace disk ${number}`} onClick={replace}>
+          Replace
+        </Button>
+      )}
       <Menu
         label={`Actions for disk ${number}`}
         items={[
           { label: 'Replace…', icon: 'swap', onSelect: replace },
-          role === 'data' && disk.present && state !== 'draining' && state !== 'failed' && { label: 'Drain…', icon: 'upload', onSelect: () => void drain() },
-          state === 'draining' && { label: 'Cancel the drain', icon: 'close', onSelect: () => void send({ verb: 'disk-drain', disk: id, on: false }, `Disk ${number} is in use again.`) },
+          role === 'data' &&
+            disk.present &&
+            state !== 'draining' &&
+            state !== 'failed' && { label: 'Drain…', icon: 'upload', onSelect: () => void drain() },
+          state === 'draining' && {
+            label: 'Cancel the drain',
+            icon: 'close',
+            onSelect: () => void send({ verb: 'disk-drain', disk: id, on: false }, `Disk ${number} is in use again.`),
+          },
           disk.present && !planned && { label: 'Take offline…', icon: 'pause', onSelect: () => void takeOffline() },
           planned && { label: 'Bring online', icon: 'play', onSelect: () => void attempt(bringOnline).then(reload) },
-          { label: 'Remove…', icon: 'trash', danger: true, onSelect: () => { open('remove', disk); } },
+          {
+            label: 'Remove…',
+            icon: 'trash',
+            danger: true,
+            onSelect: () => {
+              open('remove', disk);
+            },
+          },
         ]}
       />
     </>
@@ -97,5 +141,13 @@ export function DiskTable({ disks, open }: { readonly disks: readonly DiskReport
   const hasSmart = disks.some(({ hardware }) => typeof hardware?.smart === 'string');
   const hasDevices = disks.some(({ hardware }) => typeof hardware?.device === 'string');
   const columns = COLUMNS.filter(({ header }) => (header !== 'SMART' || hasSmart) && (header !== 'Device' || hasDevices));
-  return <Table label="Disks" columns={columns} rows={disks} rowKey={({ id }) => id} actions={open && ((disk) => <Actions disk={disk} open={open} />)} />;
+  return (
+    <Table
+      label="Disks"
+      columns={columns}
+      rows={disks}
+      rowKey={({ id }) => id}
+      actions={open && ((disk) => <Actions disk={disk} open={open} />)}
+    />
+  );
 }

@@ -22,9 +22,20 @@ interface Kind {
 
 /** The controls match those of the commands. A drain is started and cancelled at its disk. */
 const KINDS: Readonly<Record<string, Kind>> = {
-  scrub: { purpose: 'Reads and verifies everything on the disks, and repairs any damage.', afterCancel: 'The next scrub starts from the beginning.', pauses: true },
-  heal: { purpose: 'Rebuilds missing or damaged shards. It also starts automatically.', afterCancel: 'Data that lacks shards stays endangered until heal runs again.' },
-  rebalance: { purpose: 'Moves data until the disks are about equally full.', afterCancel: 'Data that was moved stays where it is.', pauses: true },
+  scrub: {
+    purpose: 'Reads and verifies everything on the disks, and repairs any damage.',
+    afterCancel: 'The next scrub starts from the beginning.',
+    pauses: true,
+  },
+  heal: {
+    purpose: 'Rebuilds missing or damaged shards. It also starts automatically.',
+    afterCancel: 'Data that lacks shards stays endangered until heal runs again.',
+  },
+  rebalance: {
+    purpose: 'Moves data until the disks are about equally full.',
+    afterCancel: 'Data that was moved stays where it is.',
+    pauses: true,
+  },
   drain: { purpose: 'Moves all data off the disks that are draining.' },
 };
 
@@ -40,7 +51,8 @@ const STATES: Readonly<Record<JobReport['state'], readonly [string, Tone]>> = {
 
 function scrubFindings({ bytes, badRecords, missingRecords, repairedRecords }: ScrubResult): string {
   const damaged = badRecords + missingRecords;
-  const found = damaged === 0 ? 'found no damaged record' : `repaired ${repairedRecords} of ${plural(damaged, 'damaged or missing record')}`;
+  const found =
+    damaged === 0 ? 'found no damaged record' : `repaired ${repairedRecords} of ${plural(damaged, 'damaged or missing record')}`;
   return `It read ${formatBytes(bytes)} and ${found}.`;
 }
 
@@ -56,17 +68,29 @@ function Controls({ job, afterCancel, pauses = false }: Kind & { readonly job: J
   const [pending, setPending] = useState<JobAction | undefined>(undefined);
   const { kind } = job;
   const send = async (action: JobAction) => {
-    if (action === 'cancel' && !(await confirm({ title: `Cancel the ${kind}?`, message: afterCancel, confirmLabel: `Stop the ${kind}` }))) return;
+    if (action === 'cancel' && !(await confirm({ title: `Cancel the ${kind}?`, message: afterCancel, confirmLabel: `Stop the ${kind}` })))
+      return;
     setPending(action);
     await attempt(() => control({ verb: 'job', kind, action }), action === 'start' ? `The ${kind} has started.` : undefined);
     setPending(undefined);
     reload();
   };
   const button = (action: JobAction, icon: 'play' | 'pause' | 'close') => (
-    <Button small icon={icon} label={`${jobName(action)} ${kind}`} busy={pending === action} onClick={() => void send(action)}>{jobName(action)}</Button>
+    <Button small icon={icon} label={`${jobName(action)} ${kind}`} busy={pending === action} onClick={() => void send(action)}>
+      {jobName(action)}
+    </Button>
   );
-  const first = !isActive(job) ? button('start', 'play') : job.state === 'paused' ? button('resume', 'play') : pauses && button('pause', 'pause');
-  return <div class="row">{first}{isActive(job) && button('cancel', 'close')}</div>;
+  const first = !isActive(job)
+    ? button('start', 'play')
+    : job.state === 'paused'
+      ? button('resume', 'play')
+      : pauses && button('pause', 'pause');
+  return (
+    <div class="row">
+      {first}
+      {isActive(job) && button('cancel', 'close')}
+    </div>
+  );
 }
 
 function neverRun(kind: string): JobReport {
@@ -78,7 +102,9 @@ export function Jobs({ jobs, readOnly }: { readonly jobs: readonly JobReport[]; 
   const always = ['scrub', 'heal', 'rebalance'];
   const shown = [
     ...always.map((kind) => jobs.find((job) => job.kind === kind) ?? neverRun(kind)),
-    ...jobs.filter((job) => !always.includes(job.kind) && (isActive(job) || job.state === 'failed' || (job.kind === 'drain' && job.state !== 'idle'))),
+    ...jobs.filter(
+      (job) => !always.includes(job.kind) && (isActive(job) || job.state === 'failed' || (job.kind === 'drain' && job.state !== 'idle')),
+    ),
   ];
   return (
     <ul class="jobs" aria-label="Jobs">
@@ -89,9 +115,16 @@ export function Jobs({ jobs, readOnly }: { readonly jobs: readonly JobReport[]; 
         return (
           <li key={job.kind}>
             <div>
-              <div class="row"><h3>{jobName(job.kind)}</h3><Badge tone={tone}>{label}</Badge></div>
+              <div class="row">
+                <h3>{jobName(job.kind)}</h3>
+                <Badge tone={tone}>{label}</Badge>
+              </div>
               {kind !== undefined && <p class="muted small">{kind.purpose}</p>}
-              {last !== undefined && <p class="small break"><Message text={last} /></p>}
+              {last !== undefined && (
+                <p class="small break">
+                  <Message text={last} />
+                </p>
+              )}
             </div>
             {kind?.afterCancel !== undefined && !readOnly && <Controls job={job} {...kind} />}
             {isActive(job) && <JobProgress job={job} />}

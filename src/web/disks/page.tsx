@@ -34,21 +34,63 @@ export function DisksPage({ route }: PageProps) {
   const readOnly = status === undefined || status.state === 'read-only';
   const detailed = status?.disks.find(({ id }) => id === route.segments[0]);
   return (
-    <Page title="Disks and jobs" description={status && summaryOf(status)} actions={<Button variant="primary" icon="plus" disabled={readOnly} onClick={() => { setOpen({ kind: 'add' }); }}>Add a disk</Button>}>
+    <Page
+      title="Disks and jobs"
+      description={status && summaryOf(status)}
+      actions={
+        <Button
+          variant="primary"
+          icon="plus"
+          disabled={readOnly}
+          onClick={() => {
+            setOpen({ kind: 'add' });
+          }}
+        >
+          Add a disk
+        </Button>
+      }
+    >
       <Loaded load={load}>
         {({ disks, jobs, health, problems }) => (
           <>
-            {problems[0] !== undefined && <Notice tone={HEALTH[health].tone}><Message text={problems[0].message} /></Notice>}
+            {problems[0] !== undefined && (
+              <Notice tone={HEALTH[health].tone}>
+                <Message text={problems[0].message} />
+              </Notice>
+            )}
             {readOnly && <Notice>The disks cannot be changed while the pool is read-only.</Notice>}
-            <Card flush><DiskTable disks={disks} open={readOnly ? undefined : (kind, disk) => { setOpen({ kind, disk }); }} /></Card>
-            <Card title="Jobs" flush><Jobs jobs={jobs} readOnly={readOnly} /></Card>
+            <Card flush>
+              <DiskTable
+                disks={disks}
+                open={
+                  readOnly
+                    ? undefined
+                    : (kind, disk) => {
+                        setOpen({ kind, disk });
+                      }
+                }
+              />
+            </Card>
+            <Card title="Jobs" flush>
+              <Jobs jobs={jobs} readOnly={readOnly} />
+            </Card>
           </>
         )}
       </Loaded>
       {open?.kind === 'add' && <AddDialog onClose={close} />}
-      {open?.kind === 'replace' && <ReplaceDialog disk={status?.disks.find(({ id }) => id === open.disk.id) ?? open.disk} onClose={close} />}
+      {open?.kind === 'replace' && (
+        <ReplaceDialog disk={status?.disks.find(({ id }) => id === open.disk.id) ?? open.disk} onClose={close} />
+      )}
       {open?.kind === 'remove' && <RemoveDialog disk={open.disk} onClose={close} />}
-      {status !== undefined && detailed !== undefined && <DetailsDialog disk={detailed} status={status} onClose={() => { navigate(href(['disks']), { replace: true }); }} />}
+      {status !== undefined && detailed !== undefined && (
+        <DetailsDialog
+          disk={detailed}
+          status={status}
+          onClose={() => {
+            navigate(href(['disks']), { replace: true });
+          }}
+        />
+      )}
     </Page>
   );
 }

@@ -5,20 +5,39 @@ import { diskLook, usedShare } from '../ui/pool-status.js';
 import { href } from '../ui/router.js';
 
 function Bay({ disk }: { readonly disk: DiskReport }) {
-  const { label, tone } = disk.state === 'online' && disk.hardware?.smart === 'failing' ? { label: 'SMART failing', tone: 'warning' } : diskLook(disk);
+  const { label, tone } =
+    disk.state === 'online' && disk.hardware?.smart === 'failing' ? { label: 'SMART failing', tone: 'warning' } : diskLook(disk);
   const percent = Math.round(usedShare(disk) * 100);
   return (
     <a class={`bay tone-${tone}`} href={href(['disks', disk.id])} title={disk.path}>
       <span class={disk.present ? 'bay-gauge' : 'bay-gauge absent'}>{disk.present && <span style={{ height: `${percent}%` }} />}</span>
       <span class="grow">
-        <strong>{disk.role === 'witness' ? 'Witness' : 'Disk'} {disk.number}</strong>
-        <span class="bay-path muted small"><bdi>{disk.path}</bdi></span>
-        {tone === 'good' ? <span class="muted small">{percent}% of {formatBytes(disk.size_bytes)}</span> : <span class="bay-state small">{label}</span>}
+        <strong>
+          {disk.role === 'witness' ? 'Witness' : 'Disk'} {disk.number}
+        </strong>
+        <span class="bay-path muted small">
+          <bdi>{disk.path}</bdi>
+        </span>
+        {tone === 'good' ? (
+          <span class="muted small">
+            {percent}% of {formatBytes(disk.size_bytes)}
+          </span>
+        ) : (
+          <span class="bay-state small">{label}</span>
+        )}
       </span>
     </a>
   );
 }
 
 export function Bays({ disks }: { readonly disks: readonly DiskReport[] }) {
-  return <ul class="bays">{disks.map((disk) => <li key={disk.id}><Bay disk={disk} /></li>)}</ul>;
+  return (
+    <ul class="bays">
+      {disks.map((disk) => (
+        <li key={disk.id}>
+          <Bay disk={disk} />
+        </li>
+      ))}
+    </ul>
+  );
 }

@@ -33,21 +33,43 @@ function optionsFor(frame: HTMLElement, { format, floor, steps }: ChartProps, on
     // A value between two gaps has no line, so it gets a point.
     points: { show: false, size: 4, fill: () => colourOf(series), filter: (plot, index) => lonePoints(plot.data[index] ?? []) },
   });
-  const axis: uPlot.Axis = { stroke: () => getComputedStyle(frame).color, font: `11px ${getComputedStyle(frame).fontFamily}`, ticks: { show: false } };
+  const axis: uPlot.Axis = {
+    stroke: () => getComputedStyle(frame).color,
+    font: `11px ${getComputedStyle(frame).fontFamily}`,
+    ticks: { show: false },
+  };
   return {
     width: frame.clientWidth,
     height: HEIGHT_PX,
     padding: [8, 14, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false, y: false } },
-    hooks: { setCursor: [(plot) => { onHover(plot.cursor.idx ?? null); }] },
+    hooks: {
+      setCursor: [
+        (plot) => {
+          onHover(plot.cursor.idx ?? null);
+        },
+      ],
+    },
     scales: {
-      x: { range: ({ data: [times] }) => [Math.min(times[0] ?? 0, (times[times.length - 1] ?? 0) - SPAN_SECONDS_MIN), times[times.length - 1] ?? 0] },
+      x: {
+        range: ({ data: [times] }) => [
+          Math.min(times[0] ?? 0, (times[times.length - 1] ?? 0) - SPAN_SECONDS_MIN),
+          times[times.length - 1] ?? 0,
+        ],
+      },
       y: { range: (_plot, _min, max: number | null) => [0, Math.max(floor, (max ?? 0) * 1.1)] },
     },
     series: [{}, line('read'), { ...line('write'), dash: [5 * devicePixelRatio, 2 * devicePixelRatio] }],
     axes: [
-      { ...axis, size: 26, space: 64, incrs: [60, 120, 300], grid: { show: false }, values: (_plot, times) => times.map((time) => clockTime.format(time * 1000)) },
+      {
+        ...axis,
+        size: 26,
+        space: 64,
+        incrs: [60, 120, 300],
+        grid: { show: false },
+        values: (_plot, times) => times.map((time) => clockTime.format(time * 1000)),
+      },
       {
         ...axis,
         size: 72,
@@ -76,17 +98,23 @@ export function Chart(props: ChartProps) {
     const element = frame.current;
     if (element === null) return undefined;
     const chart = (plot.current = new uPlot(optionsFor(element, props, setHovered), data, element));
-    const resizes = new ResizeObserver(() => { chart.setSize({ width: element.clientWidth, height: HEIGHT_PX }); });
+    const resizes = new ResizeObserver(() => {
+      chart.setSize({ width: element.clientWidth, height: HEIGHT_PX });
+    });
     resizes.observe(element);
     const scheme = matchMedia('(prefers-color-scheme: dark)');
-    scheme.onchange = () => { chart.redraw(); };
+    scheme.onchange = () => {
+      chart.redraw();
+    };
     return () => {
       scheme.onchange = null;
       resizes.disconnect();
       chart.destroy();
     };
   }, [chosenTheme]);
-  useEffect(() => { plot.current?.setData(data); }, [data]);
+  useEffect(() => {
+    plot.current?.setData(data);
+  }, [data]);
 
   const valueOf = (values: readonly (number | null)[]) => {
     const value = values.at(hovered ?? -1) ?? null;
@@ -94,9 +122,21 @@ export function Chart(props: ChartProps) {
   };
   const legend = (
     <>
-      <span class="series series-read"><i /><span class="muted">Read</span><strong>{valueOf(data[1])}</strong></span>
-      <span class="series series-write"><i /><span class="muted">Write</span><strong>{valueOf(data[2])}</strong></span>
+      <span class="series series-read">
+        <i />
+        <span class="muted">Read</span>
+        <strong>{valueOf(data[1])}</strong>
+      </span>
+      <span class="series series-write">
+        <i />
+        <span class="muted">Write</span>
+        <strong>{valueOf(data[2])}</strong>
+      </span>
     </>
   );
-  return <Card title={title} actions={legend}><div ref={frame} class="chart" role="img" aria-label={`${title} of reads and writes in the last minutes`} /></Card>;
+  return (
+    <Card title={title} actions={legend}>
+      <div ref={frame} class="chart" role="img" aria-label={`${title} of reads and writes in the last minutes`} />
+    </Card>
+  );
 }

@@ -26,14 +26,24 @@ function toneOf({ severity, resolves }: EventReport): Tone {
 
 /** Shows the newest event first. */
 function EventList({ events, when }: { readonly events: readonly EventReport[]; readonly when: (seconds: number) => string }) {
-  if (events.length === 0) return <Empty icon="activity" title="Nothing has happened yet">Changes of health, disks and jobs will appear here.</Empty>;
+  if (events.length === 0)
+    return (
+      <Empty icon="activity" title="Nothing has happened yet">
+        Changes of health, disks and jobs will appear here.
+      </Empty>
+    );
   return (
     <ul class="events">
       {events.toReversed().map((event) => (
         <li key={event.id} class={`tone-${toneOf(event)}`}>
           <Icon name={toneIcon(toneOf(event))} />
-          <span class="grow"><span class="visually-hidden">{event.severity}: </span><Message text={event.message} /></span>
-          <time class="muted small nowrap" title={formatTime(event.time)}>{when(event.time)}</time>
+          <span class="grow">
+            <span class="visually-hidden">{event.severity}: </span>
+            <Message text={event.message} />
+          </span>
+          <time class="muted small nowrap" title={formatTime(event.time)}>
+            {when(event.time)}
+          </time>
         </li>
       ))}
     </ul>
@@ -49,7 +59,10 @@ export function RecentEvents() {
   );
 }
 
-const FILTERS = [{ id: 'all', label: 'All' }, { id: 'trouble', label: 'Warnings and critical' }] as const;
+const FILTERS = [
+  { id: 'all', label: 'All' },
+  { id: 'trouble', label: 'Warnings and critical' },
+] as const;
 
 export function EventsPage() {
   const known = useRef<readonly EventReport[]>([]);
@@ -57,7 +70,7 @@ export function EventsPage() {
   const [shown, setShown] = useState(PAGE_EVENTS);
   const load = useLoad(
     async (signal) => {
-      for (let events = known.current; ; ) {
+      for (let events = known.current; ;) {
         const { items } = await control<EventPage>({ verb: 'events', after: events.at(-1)?.id ?? 0, limit: PAGE_EVENTS });
         events = [...events, ...items].slice(-EVENTS_MAX);
         if (items.length === 0 || signal.aborted) return (known.current = events);
@@ -68,14 +81,36 @@ export function EventsPage() {
   );
   const matching = (load.data ?? []).filter(({ severity }) => filter === 'all' || severity !== 'info');
   return (
-    <Page title="Events" back={{ label: 'Overview', href: href(['overview']) }} description={<>To have events sent to you, run <code>ostraka alert add</code>.</>}>
+    <Page
+      title="Events"
+      back={{ label: 'Overview', href: href(['overview']) }}
+      description={
+        <>
+          To have events sent to you, run <code>ostraka alert add</code>.
+        </>
+      }
+    >
       <Tabs label="Severity" tabs={FILTERS} current={filter} onSelect={setFilter} />
       <Card flush>
         <Loaded load={load}>
-          {() => matching.length === 0 && filter === 'trouble' ? <Empty icon="good" title="There was no trouble" /> : <EventList events={matching.slice(-shown)} when={formatTime} />}
+          {() =>
+            matching.length === 0 && filter === 'trouble' ? (
+              <Empty icon="good" title="There was no trouble" />
+            ) : (
+              <EventList events={matching.slice(-shown)} when={formatTime} />
+            )
+          }
         </Loaded>
       </Card>
-      {matching.length > shown && <Button onClick={() => { setShown(shown + PAGE_EVENTS); }}>Show older events</Button>}
+      {matching.length > shown && (
+        <Button
+          onClick={() => {
+            setShown(shown + PAGE_EVENTS);
+          }}
+        >
+          Show older events
+        </Button>
+      )}
     </Page>
   );
 }

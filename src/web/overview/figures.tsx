@@ -12,7 +12,13 @@ interface Props {
 }
 
 function Figure({ name, value, children }: { readonly name: string; readonly value: string; readonly children: ComponentChildren }) {
-  return <section class="card figure"><h2>{name}</h2><p class="figure-value">{value}</p>{children}</section>;
+  return (
+    <section class="card figure">
+      <h2>{name}</h2>
+      <p class="figure-value">{value}</p>
+      {children}
+    </section>
+  );
 }
 
 function Tolerance({ status }: Props) {
@@ -21,7 +27,9 @@ function Tolerance({ status }: Props) {
   return (
     <Figure name="Redundancy" value={left === 0 ? 'None left' : plural(left, 'more disk')}>
       <div class={`pips tone-${left === parity ? 'good' : 'warning'}`}>
-        {Array.from({ length: parity }, (_, i) => <span key={i} class={i < left ? 'left' : undefined} />)}
+        {Array.from({ length: parity }, (_, i) => (
+          <span key={i} class={i < left ? 'left' : undefined} />
+        ))}
       </div>
       <p class="muted small">{left === 0 ? 'Another failure may lose data' : 'may fail without loss of data'}</p>
     </Figure>
@@ -33,7 +41,9 @@ function Space({ status }: Props) {
   return (
     <Figure name="Free space" value={formatBytes(status.free_bytes)}>
       <Progress label="Used space" value={share} tone={spaceTone(share)} />
-      <p class="muted small">{formatBytes(status.used_bytes)} of {formatBytes(status.usable_bytes)} used</p>
+      <p class="muted small">
+        {formatBytes(status.used_bytes)} of {formatBytes(status.usable_bytes)} used
+      </p>
     </Figure>
   );
 }
@@ -46,7 +56,9 @@ function Scrub({ status }: Props) {
   const active = job !== undefined && isActive(job);
   return (
     <Figure name="Last scrub" value={active ? (job.state === 'paused' ? 'Paused' : 'In progress') : ended}>
-      <p class="muted small">{outcome ?? 'A scrub finds and repairs silent damage.'} <a href={href(['disks'])}>See the jobs</a></p>
+      <p class="muted small">
+        {outcome ?? 'A scrub finds and repairs silent damage.'} <a href={href(['disks'])}>See the jobs</a>
+      </p>
     </Figure>
   );
 }
@@ -57,7 +69,9 @@ export function Figures({ status }: Props) {
       <Tolerance status={status} />
       <Space status={status} />
       <Figure name="Files and folders" value={formatCount(status.objects)}>
-        <p class="muted small">The default code is {status.code}, and the pool is {status.encrypted === true ? 'encrypted' : 'not encrypted'}.</p>
+        <p class="muted small">
+          The default code is {status.code}, and the pool is {status.encrypted === true ? 'encrypted' : 'not encrypted'}.
+        </p>
       </Figure>
       <Scrub status={status} />
     </div>

@@ -32,7 +32,11 @@ function outlookOf({ state, seconds_left: secondsLeft }: JobReport): string {
 export function JobProgress({ job }: { readonly job: JobReport }) {
   const fraction = fractionOf(job);
   const running = job.state === 'running';
-  const details = [...(fraction === null ? [] : [`${Math.floor(fraction * 100)}%`]), ...amountsOf(job), ...(job.message === null ? [] : [job.message])];
+  const details = [
+    ...(fraction === null ? [] : [`${Math.floor(fraction * 100)}%`]),
+    ...amountsOf(job),
+    ...(job.message === null ? [] : [job.message]),
+  ];
   return (
     <div class="job-progress">
       <Progress label={`Progress of ${job.kind}`} value={fraction ?? (running ? null : 0)} tone={running ? 'info' : 'neutral'} />

@@ -14,7 +14,11 @@ import { Verdict } from './verdict.js';
 
 function whereServed({ state, mountpoint, s3 }: StatusReport): string {
   const mount = mountpoint === null ? 'Served without a mount' : `Mounted at ${mountpoint}`;
-  return [mount, ...(state === 'read-only' ? ['Read-only'] : []), ...(typeof s3?.endpoint === 'string' ? [`S3 at ${s3.endpoint}`] : [])].join(' · ');
+  return [
+    mount,
+    ...(state === 'read-only' ? ['Read-only'] : []),
+    ...(typeof s3?.endpoint === 'string' ? [`S3 at ${s3.endpoint}`] : []),
+  ].join(' · ');
 }
 
 function Overview({ status }: { readonly status: StatusReport }) {
@@ -25,7 +29,12 @@ function Overview({ status }: { readonly status: StatusReport }) {
       <Figures status={status} />
       <Card title="Disks" actions={<a href={href(['disks'])}>Manage</a>}>
         <Bays disks={status.disks} />
-        {jobs.map((job) => <div key={job.kind} class="job-progress"><h3>{jobName(job.kind)}</h3><JobProgress job={job} /></div>)}
+        {jobs.map((job) => (
+          <div key={job.kind} class="job-progress">
+            <h3>{jobName(job.kind)}</h3>
+            <JobProgress job={job} />
+          </div>
+        ))}
       </Card>
       <Traffic />
       <RecentEvents />

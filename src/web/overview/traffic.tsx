@@ -33,7 +33,8 @@ function latencyOf(samples: Samples): ChartData {
 }
 
 const formatRate = (bytes: number) => `${formatBytes(Math.round(bytes))}/s`;
-const formatLatency = (ms: number) => (ms >= 1000 ? `${Number((ms / 1000).toPrecision(3))} s` : `${Number(ms.toPrecision(ms < 1 ? 2 : 3))} ms`);
+const formatLatency = (ms: number) =>
+  ms >= 1000 ? `${Number((ms / 1000).toPrecision(3))} s` : `${Number(ms.toPrecision(ms < 1 ? 2 : 3))} ms`;
 
 export function Traffic() {
   const known = useRef<Samples>([]);
@@ -48,7 +49,12 @@ export function Traffic() {
     SAMPLE_MS,
   );
   const [throughput, latency] = useMemo(() => [throughputOf(data ?? []), latencyOf(data ?? [])], [data]);
-  if (data === undefined && error !== undefined) return <Card><ErrorState title="The charts could not be loaded" error={error} retry={reload} /></Card>;
+  if (data === undefined && error !== undefined)
+    return (
+      <Card>
+        <ErrorState title="The charts could not be loaded" error={error} retry={reload} />
+      </Card>
+    );
   return (
     <div class="columns">
       <Chart title="Throughput" data={throughput} format={formatRate} floor={1024 * 1024} steps={BYTE_STEPS} />

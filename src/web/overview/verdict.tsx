@@ -23,17 +23,29 @@ function offlineAdvice({ disks }: StatusReport): Advice {
   const one = offline.length === 1 && first !== undefined;
   const them = one ? 'it' : 'them';
   const planned = offline.every((disk) => disk.taken_offline === true);
-  const remedy = planned ? `Bring ${them} online when your work on ${them} is done.` : `Reconnect ${them}, or replace ${them} with ${one ? 'a new disk' : 'new disks'}.`;
-  return { headline: `${one ? `Disk ${first.number} is` : `${offline.length} disks are`} offline, and the pool is degraded.`, remedy, onDisksPage: true };
+  const remedy = planned
+    ? `Bring ${them} online when your work on ${them} is done.`
+    : `Reconnect ${them}, or replace ${them} with ${one ? 'a new disk' : 'new disks'}.`;
+  return {
+    headline: `${one ? `Disk ${first.number} is` : `${offline.length} disks are`} offline, and the pool is degraded.`,
+    remedy,
+    onDisksPage: true,
+  };
 }
 
 function adviceFor(status: StatusReport, worst: HealthProblem): Advice {
   const has = (code: HealthProblem['code']) => status.problems.some((problem) => problem.code === code);
   const onDisksPage = status.problems.some(({ code }) => DISK_PROBLEM.test(code));
   if (status.health === 'failing') {
-    const unreadable = status.problems.some(({ code, health }) => health === 'failing' && (code === 'disks-missing' || code === 'blobs-lost'));
+    const unreadable = status.problems.some(
+      ({ code, health }) => health === 'failing' && (code === 'disks-missing' || code === 'blobs-lost'),
+    );
     const remedy = has('disk-offline') ? 'Reconnect the offline disks now, and do not erase any of them.' : worst.message;
-    return { headline: `The pool is failing: ${unreadable ? 'some files cannot be read' : 'it cannot store some changes'}.`, remedy, onDisksPage };
+    return {
+      headline: `The pool is failing: ${unreadable ? 'some files cannot be read' : 'it cannot store some changes'}.`,
+      remedy,
+      onDisksPage,
+    };
   }
   if (status.health === 'endangered') {
     const remedy = has('disk-offline') ? offlineAdvice(status).remedy : worst.message;
@@ -41,7 +53,11 @@ function adviceFor(status: StatusReport, worst: HealthProblem): Advice {
   }
   if (has('disk-offline')) return offlineAdvice(status);
   if (has('disk-failed'))
-    return { headline: 'The pool is degraded until a failed disk is rebuilt.', remedy: 'Keep the other disks connected until heal has finished.', onDisksPage };
+    return {
+      headline: 'The pool is degraded until a failed disk is rebuilt.',
+      remedy: 'Keep the other disks connected until heal has finished.',
+      onDisksPage,
+    };
   return { headline: 'The pool is degraded and needs attention.', remedy: worst.message, onDisksPage };
 }
 
@@ -50,14 +66,26 @@ function adviceOf(status: StatusReport): Advice {
   if (worst !== undefined) return adviceFor(status, worst);
   const doubtful = status.disks.find(({ hardware }) => hardware?.smart === 'failing');
   if (doubtful !== undefined)
-    return { headline: 'The pool is healthy, but a disk is about to fail.', remedy: `Replace disk ${doubtful.number}, which has failed its SMART test.`, onDisksPage: true };
+    return {
+      headline: 'The pool is healthy, but a disk is about to fail.',
+      remedy: `Replace disk ${doubtful.number}, which has failed its SMART test.`,
+      onDisksPage: true,
+    };
   const present = status.disks.filter((disk) => disk.present).length;
   const disks = present === status.disks.length && present > 1 ? `All ${present} disks are` : plural(present, 'disk is', 'disks are');
   return { headline: 'The pool is healthy.', remedy: `${disks} working, and there is nothing to do.`, onDisksPage: false };
 }
 
 function List({ messages }: { readonly messages: readonly string[] }) {
-  return <ul>{messages.map((text) => <li key={text}><Message text={text} /></li>)}</ul>;
+  return (
+    <ul>
+      {messages.map((text) => (
+        <li key={text}>
+          <Message text={text} />
+        </li>
+      ))}
+    </ul>
+  );
 }
 
 export function Verdict({ status }: { readonly status: StatusReport }) {
@@ -71,11 +99,22 @@ export function Verdict({ status }: { readonly status: StatusReport }) {
       <Icon name={toneIcon(tone)} size={28} />
       <div class="grow">
         <h2>{headline}</h2>
-        <p><Message text={remedy} /></p>
+        <p>
+          <Message text={remedy} />
+        </p>
         {details.length > 0 && <List messages={details} />}
-        {notes.length > 0 && <details class="notes"><summary>{plural(notes.length, 'note')} on this pool</summary><List messages={notes} /></details>}
+        {notes.length > 0 && (
+          <details class="notes">
+            <summary>{plural(notes.length, 'note')} on this pool</summary>
+            <List messages={notes} />
+          </details>
+        )}
       </div>
-      {onDisksPage && <Button variant="primary" href={href(['disks'])}>Go to the disks</Button>}
+      {onDisksPage && (
+        <Button variant="primary" href={href(['disks'])}>
+          Go to the disks
+        </Button>
+      )}
     </section>
   );
 }

@@ -56,16 +56,32 @@ function SignIn() {
 
   return (
     <main class="sign-in">
-      <header><Logo size={48} /><h1>Sign in to Ostraka</h1></header>
+      <header>
+        <Logo size={48} />
+        <h1>Sign in to Ostraka</h1>
+      </header>
       {error !== undefined && <Notice tone="danger">{error}</Notice>}
       {step === 'resuming' ? (
-        <p class="sign-in-wait row muted" role="status"><span class="spinner" />Signing in…</p>
+        <p class="sign-in-wait row muted" role="status">
+          <span class="spinner" />
+          Signing in…
+        </p>
       ) : (
         <div class="sign-in-card">
           <form class="stack" onSubmit={submit}>
             <TextField label="Access key" autocomplete="username" mono required value={accessKey} onChange={setAccessKey} />
-            <TextField label="Secret key" type="password" autocomplete="current-password" mono required value={secretKey} onChange={setSecretKey} />
-            <Button type="submit" variant="primary" busy={step === 'sending'}>Sign in</Button>
+            <TextField
+              label="Secret key"
+              type="password"
+              autocomplete="current-password"
+              mono
+              required
+              value={secretKey}
+              onChange={setSecretKey}
+            />
+            <Button type="submit" variant="primary" busy={step === 'sending'}>
+              Sign in
+            </Button>
           </form>
           <section class="stack">
             <h2>Are you the operator?</h2>

@@ -11,14 +11,24 @@ import type { Test } from 'tap';
 import type { TestPool } from '../../support/pool.js';
 import type { Credentials } from '../../support/s3-pool.js';
 
-const CHROMIUM_FLAGS = ['--disable-gpu', '--disable-quic', '--no-first-run', '--disable-background-networking', '--disable-component-update', '--disable-sync'];
+const CHROMIUM_FLAGS = [
+  '--disable-gpu',
+  '--disable-quic',
+  '--no-first-run',
+  '--disable-background-networking',
+  '--disable-component-update',
+  '--disable-sync',
+];
 /** A loaded machine needs this long for a step that usually takes a second. */
 const STEP_LIMIT_MS = 60_000;
 const WIDE = { width: 1360, height: 900 };
 const NARROW = { width: 390, height: 800 };
 const THEMES = ['light', 'dark'] as const;
 
-const chromiumPath = (process.env.PATH ?? '').split(delimiter).map((folder) => join(folder, 'chromium')).find((path) => existsSync(path));
+const chromiumPath = (process.env.PATH ?? '')
+  .split(delimiter)
+  .map((folder) => join(folder, 'chromium'))
+  .find((path) => existsSync(path));
 
 /** The options of a test that needs the browser. */
 export const needsChromium = { skip: chromiumPath === undefined && 'chromium is not installed' };
