@@ -14,6 +14,7 @@ import type { Folders } from './config/folders.js';
 import { readDefinition, storeS3Settings, type PoolDefinition } from './config/pool-definition.js';
 import { checkCertificate, type S3Settings } from './config/s3-settings.js';
 import { s3Report, type S3Report } from './control/s3-report.js';
+import { S3Meters, type S3Counters } from './metrics/s3-meters.js';
 
 /** At boot, the address may not be assigned yet, or the certificate's file system may not be mounted. */
 const RETRY_MS = 2000;
@@ -38,6 +39,7 @@ export interface S3ServiceOptions {
 export class S3Service {
   readonly #options: S3ServiceOptions;
   readonly #changing = new Mutex();
+  readonly #meters = new S3Meters();
   #settings: S3Settings | undefined;
   /** True between `start` and `stop`. At other times a change of the settings is only stored. */
   #started = false;
@@ -52,6 +54,11 @@ export class S3Service {
 
   get report(): S3Report | null {
     return s3Report(this.#settings, this.#server, this.#failure?.message);
+  }
+
+  /** Undefined while S3 is not enabled. */
+  get counters(): S3Counters | undefined {
+    return this.#settings && this.#meters.counters(this.#server);
   }
 
   /** Why the server is not running although it should be. */
@@ -119,7 +126,13 @@ export class S3Service {
   }
 
   async #listen(settings: S3Settings): Promise<S3Server> {
-    const { store, encrypted, log, audit } = this.#options;
+    const { store, encrypted, log } = this.#options;
+    const audit: RequestAudit = {
+      record: (request) => {
+        this.#meters.record(request);
+        this.#options.audit?.record(request);
+      },
+    };
     await checkCertificate(settings);
     const { startS3Server } = await import('../frontend/s3/server.js');
     try {

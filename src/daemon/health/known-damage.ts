@@ -1,5 +1,6 @@
 /** Reads what is known about damage in an open pool: the table of endangered blobs, and the results of scrub and check. */
 import type { Clock } from '../../base/async/clock.js';
+import type { DiskNumber } from '../../base/data/ids.js';
 import type { FullScrubResult } from '../../durability/metadata/full-scrub.js';
 import { describeLeft } from '../../durability/metadata/report.js';
 import { inconsistentText } from '../../durability/survey/parity.js';
@@ -19,24 +20,31 @@ export interface DamagedBlobs {
   readonly spare: ReadonlyMap<number, number>;
 }
 
-/** In a pool that has had storage classes, each blob is judged by its own code. */
-export async function countDamagedBlobs(store: MetadataStore, clock: Clock): Promise<DamagedBlobs> {
+/**
+ * In a pool that has had storage classes, each blob is judged by its own code.
+ * @param unavailable the disks that cannot be read; a blob lacks its shards on them in addition to its bad ones
+ */
+export async function countDamagedBlobs(store: MetadataStore, clock: Clock, unavailable: ReadonlySet<DiskNumber>): Promise<DamagedBlobs> {
   const { index, classes, features } = store;
   const count = { endangered: 0, lost: 0, spare: new Map<number, number>() };
   const standard = { storageClass: 0, m: classes.get().m };
   const parityMin = Math.min(...classes.all().map(({ m }) => m));
   const mostBad = { seen: 0 };
+  let looked = 0;
   for await (const rows of endangeredRows(index, clock)) {
     count.endangered += rows.length;
     for (const { blob, bad } of rows.filter((row) => row !== undefined)) {
       const isMixed = features.has('classes');
       if (isMixed && count.endangered > ENDANGERED_LOOKUPS_MAX && bad.length <= Math.min(mostBad.seen, parityMin)) continue;
       mostBad.seen = Math.max(mostBad.seen, bad.length);
-      const value = isMixed ? await index.get(blobKey(blob)) : undefined;
-      const { storageClass, m } = (value && locationIn(value)) ?? standard;
+      const needsPlaces = unavailable.size > 0 && looked++ < ENDANGERED_LOOKUPS_MAX;
+      const value = isMixed || needsPlaces ? await index.get(blobKey(blob)) : undefined;
+      const location = value && locationIn(value);
+      const { storageClass, m } = location ?? standard;
+      const unreachable = location?.shards.filter(({ disk }, shard) => unavailable.has(disk) && !bad.includes(shard)).length ?? 0;
       const { number } = classes.get(storageClass);
       if (bad.length > m) count.lost++;
-      count.spare.set(number, Math.min(m - bad.length, count.spare.get(number) ?? Infinity));
+      count.spare.set(number, Math.min(m - bad.length - unreachable, count.spare.get(number) ?? Infinity));
     }
   }
   return count;

@@ -75,7 +75,10 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
   ]);
   const { log, jobs } = pool;
   const { membership } = pool.diskSet;
-  const damaged = await countDamagedBlobs(pool.namespace.metadataStore, systemClock);
+  const unavailable = probed
+    .filter(({ disk, member }) => disk === undefined || member.state === 'failed')
+    .map(({ member }) => member.number);
+  const damaged = await countDamagedBlobs(pool.namespace.metadataStore, systemClock, new Set(unavailable));
   const { endangered, lost } = damaged;
   const status = pool.namespace.status();
   const emptied = emptiedDisks(pool, counted);

@@ -52,6 +52,8 @@ export interface OperationStats extends Durations {
   readonly operation: string;
   /** Counted like `MountStats.failures`. */
   readonly failures: number;
+  /** The sum of the durations. */
+  readonly totalMs: number;
 }
 
 export interface MountStats {

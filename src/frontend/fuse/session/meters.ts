@@ -41,9 +41,10 @@ export class RequestMeters {
 
   /** The most frequent first. */
   stats(): OperationStats[] {
-    const all = [...this.#meters].map(([opcode, { histogram, failures }]) => ({
+    const all = [...this.#meters].map(([opcode, { histogram, failures, totalMs }]) => ({
       operation: opcodeName(opcode),
       failures,
+      totalMs,
       ...histogram.durations,
     }));
     return all.sort((a, b) => b.count - a.count);

@@ -58,6 +58,12 @@ export function noRefusals(): Refusals {
   return Object.fromEntries([...LIMIT_NAMES, 'memory', 'timeout'].map((cause) => [cause, 0])) as Refusals;
 }
 
+/** The bytes of request bodies that were read, and of response bodies that were sent. */
+export interface BodyBytes {
+  readonly bytesIn: number;
+  readonly bytesOut: number;
+}
+
 export interface Load {
   readonly connections: number;
   /** The requests in flight. */

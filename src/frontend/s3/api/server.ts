@@ -3,7 +3,7 @@ import type { Clock, Random } from '../../../base/async/clock.js';
 import type { Log } from '../../../base/log.js';
 import type { ObjectStore } from '../../../namespace/api/object-store.js';
 import type { RequestAudit } from './audit.js';
-import type { GivenLimits, Limits, Load } from './load.js';
+import type { BodyBytes, GivenLimits, Limits, Load } from './load.js';
 import type { Site } from './site.js';
 
 export interface S3ServerOptions {
@@ -41,6 +41,8 @@ export interface S3Server {
   /** The limits in force. The limit on open files may have lowered those on connections. */
   readonly limits: Limits;
   readonly load: Load;
+  /** What the requests that have not ended yet have transferred so far. */
+  readonly bytesInFlight: BodyBytes;
   /**
    * Stops listening, gives the requests in progress a few seconds, and then closes their connections. When it resolves, no request uses
    * the store.

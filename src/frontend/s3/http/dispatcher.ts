@@ -4,6 +4,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Clock } from '../../../base/async/clock.js';
 import { ignoreFailure } from '../../../base/errors.js';
 import type { Handler, S3Response, S3Request } from '../api/exchange.js';
+import type { BodyBytes } from '../api/load.js';
 import type { S3ServerOptions } from '../api/server.js';
 import { Authenticator } from '../auth/authenticator.js';
 import type { SignedRequest } from '../auth/credentials.js';
@@ -32,6 +33,7 @@ export class Dispatcher {
   readonly #resources: BodyResources;
   readonly #domain: string | undefined;
   readonly #idPrefix: string;
+  readonly #inFlight = new Map<Incoming, Outgoing>();
   #requests = 0;
   #loggedMs = -Infinity;
   #unlogged = 0;
@@ -48,6 +50,15 @@ export class Dispatcher {
     this.#resources = { hasher, clock: this.clock, bufferedBytes: 0 };
     this.#domain = options.domain?.toLowerCase();
     this.#idPrefix = Buffer.from(options.random.bytes(4)).toString('hex').toUpperCase();
+  }
+
+  get bytesInFlight(): BodyBytes {
+    const sum = { bytesIn: 0, bytesOut: 0 };
+    for (const [incoming, outgoing] of this.#inFlight) {
+      sum.bytesIn += incoming.readBytes;
+      sum.bytesOut += outgoing.sentBytes;
+    }
+    return sum;
   }
 
   nextId(): string {
@@ -69,6 +80,7 @@ export class Dispatcher {
     const { notes } = record;
     let path: string | undefined;
     let answer: S3Response | undefined;
+    this.#inFlight.set(incoming, outgoing);
     try {
       if (request.rawHeaders.length > 2 * HEADERS_MAX)
         throw new S3Error('RequestHeaderSectionTooLarge', `A request may have at most ${HEADERS_MAX} headers.`);
@@ -99,6 +111,7 @@ export class Dispatcher {
       else if (record.target && isStsRequest({ method, target: record.target, headers })) await outgoing.send(stsErrorResponse(error, id));
       else await outgoing.send({ status: error.status, headers: error.headers, xml: errorDocument(error, path, id) });
     } finally {
+      this.#inFlight.delete(incoming);
       if (site === undefined || notes.operation !== undefined || notes.identity !== undefined)
         this.options.audit?.record(record.ended(client.address, incoming, outgoing, answer));
       await answer?.content?.return().catch(ignoreFailure);

@@ -9,7 +9,7 @@ import type { Cancel } from '../../../base/async/clock.js';
 import { descriptorLimit } from '../../../base/async/descriptors.js';
 import { OperatingError, asOperatingError } from '../../../base/errors.js';
 import type { Handler } from '../api/exchange.js';
-import { noRefusals, resolveLimits, type GivenLimits, type Limits, type Load } from '../api/load.js';
+import { noRefusals, resolveLimits, type BodyBytes, type GivenLimits, type Limits, type Load } from '../api/load.js';
 import type { S3Server, S3ServerOptions } from '../api/server.js';
 import type { Hasher } from '../hashing/hasher.js';
 import { Proxies, addressGroup, plainAddress } from '../overload/addresses.js';
@@ -109,6 +109,10 @@ class Listener implements S3Server {
 
   get load(): Load {
     return { connections: this.#connections.count, requests: this.#admission.inFlight, refusals: { ...this.#admission.refusals } };
+  }
+
+  get bytesInFlight(): BodyBytes {
+    return this.#dispatcher.bytesInFlight;
   }
 
   async listen(): Promise<void> {

@@ -1,0 +1,55 @@
+/** Counts the requests of the S3 server as they end. The counters outlive a server that is replaced after a change of its settings. */
+import { Histogram } from '../../base/async/histogram.js';
+import type { OperationStats } from '../../frontend/api/mount.js';
+import type { EndedRequest } from '../../frontend/s3/api/audit.js';
+import type { Load, BodyBytes } from '../../frontend/s3/api/load.js';
+
+/** The operation of a request that was refused before it was routed. */
+const UNKNOWN = 'Unknown';
+
+interface Meter {
+  readonly histogram: Histogram;
+  failures: number;
+  totalMs: number;
+}
+
+/** The counters of the S3 front end at one moment. */
+export interface S3Counters extends BodyBytes {
+  /** A failure is a response with a status of 500 or more. */
+  readonly operations: readonly OperationStats[];
+  /** The responses by the first digit of their status. */
+  readonly responses: Readonly<Record<'2xx' | '3xx' | '4xx' | '5xx', number>>;
+  /** Null while no server runs. */
+  readonly load: Load | null;
+}
+
+export class S3Meters {
+  /** The names come from the server's table of routes, and never from a client. */
+  readonly #meters = new Map<string, Meter>();
+  readonly #responses = { '2xx': 0, '3xx': 0, '4xx': 0, '5xx': 0 };
+  #bytesIn = 0;
+  #bytesOut = 0;
+
+  record({ notes: { operation = UNKNOWN }, status, durationMs, bytesIn, bytesOut }: EndedRequest): void {
+    let meter = this.#meters.get(operation);
+    if (meter === undefined) this.#meters.set(operation, (meter = { histogram: new Histogram(), failures: 0, totalMs: 0 }));
+    meter.histogram.add(durationMs);
+    meter.totalMs += durationMs;
+    if (status >= 500) meter.failures++;
+    this.#responses[status < 300 ? '2xx' : status < 400 ? '3xx' : status < 500 ? '4xx' : '5xx']++;
+    this.#bytesIn += bytesIn;
+    this.#bytesOut += bytesOut;
+  }
+
+  /** The bytes include those of unfinished requests, so that a long transfer shows as a steady rate. */
+  counters(server: { readonly load: Load; readonly bytesInFlight: BodyBytes } | undefined): S3Counters {
+    const { bytesIn = 0, bytesOut = 0 } = server?.bytesInFlight ?? {};
+    return {
+      operations: [...this.#meters].map(([operation, { histogram, ...counts }]) => ({ operation, ...counts, ...histogram.durations })),
+      responses: { ...this.#responses },
+      bytesIn: this.#bytesIn + bytesIn,
+      bytesOut: this.#bytesOut + bytesOut,
+      load: server?.load ?? null,
+    };
+  }
+}
