@@ -22,6 +22,8 @@ const verbs = new Map<string, () => Promise<Add>>([
   ['import', async () => (await import('./pools/import.js')).addImport],
   ['destroy', async () => (await import('./pools/destroy.js')).addDestroy],
   ['iostat', async () => (await import('./pools/iostat.js')).addIostat],
+  ['events', async () => (await import('./alerts/events.js')).addEvents],
+  ['alert', async () => (await import('./alerts/alert.js')).addAlert],
   ['sync', async () => (await import('./pools/sync.js')).addSync],
   ['where', async () => (await import('./pools/where.js')).addWhere],
   ['disk', async () => (await import('./maintenance/disk.js')).addDisk],

@@ -169,6 +169,7 @@ export class Daemon {
       // After any unmount, ours or an external one, nothing is left to serve.
       void mount.closed.then(() => this.#close().catch(ignoreFailure));
     }
+    await this.#monitoring.events.start(this.#lasting);
     if (!this.#lasting || this.#closing !== undefined || this.handsOver) return;
     audit.recordStart({ mountpoint, readOnly });
     if (!readOnly) snapshots.scheduler.start();
@@ -223,7 +224,7 @@ export class Daemon {
       endsBecause: this.#session.endsBecause,
       frontEnd: this.#session.mount === undefined ? null : reportFrontEnd(this.#session.mount, loopDelay()),
     });
-    return { ...report, console: this.#monitoring?.web.report ?? null };
+    return { ...(this.#monitoring?.events.annotate(report) ?? report), console: this.#monitoring?.web.report ?? null };
   }
 
   /** Sends a request through the mount, and hangs as long as that request does. Resolves at once if nothing is mounted. */
@@ -350,6 +351,7 @@ export class Daemon {
     this.#control?.stopListening();
     try {
       await Promise.all([this.#s3?.stop(), this.#monitoring?.stopServing(), this.#lifecycle?.stop(), this.#snapshots?.stop()]);
+      await this.#monitoring?.events.stop();
       await this.#pool?.close();
       if (this.#pool?.log.hasUndurable === true) log('warn', 'the disks are released, but the latest changes are not durable');
       else if (this.#pool !== undefined) log('info', 'everything is durable, the disks are released');

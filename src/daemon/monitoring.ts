@@ -1,10 +1,11 @@
 /** The services through which an operator watches a running pool. `Daemon` starts and stops them, and passes their requests on. */
 import { OperatingError } from '../base/errors.js';
+import { EventService } from './alerts/event-service.js';
 import { ConsoleService, type ConsoleServiceOptions } from './console/console-service.js';
 import { ownCaller, type Caller } from './control/caller.js';
 import type { ControlRequest } from './control/control-protocol.js';
 
-const VERBS = ['console', 'console-login'] as const;
+const VERBS = ['console', 'console-login', 'events', 'alert-test'] as const;
 
 export type MonitoringRequest = Extract<ControlRequest, { verb: (typeof VERBS)[number] }>;
 export type MonitoringOptions = Omit<ConsoleServiceOptions, 'metrics'>;
@@ -15,11 +16,14 @@ export function isMonitoringRequest(request: ControlRequest): request is Monitor
 
 export class Monitoring {
   readonly web: ConsoleService;
+  /** Unlike the others, it also runs while the pool is open for one command. */
+  readonly events: EventService;
 
   constructor(options: MonitoringOptions) {
     const metrics = (): never => {
       throw new OperatingError('ENOSYS', 'there are no metrics');
     };
+    this.events = new EventService(options);
     this.web = new ConsoleService({ ...options, metrics });
   }
 
@@ -35,6 +39,9 @@ export class Monitoring {
 
   async handle(request: MonitoringRequest, caller: Caller | undefined): Promise<unknown> {
     switch (request.verb) {
+      case 'events':
+      case 'alert-test':
+        return this.events.handle(request);
       case 'console':
         await this.web.configure(request.settings);
         return this.web.report;

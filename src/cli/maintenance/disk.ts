@@ -57,6 +57,9 @@ Space on the disk's file system:
   LEVEL     SHARDS as a share of SHARDS plus FREE; "ostraka rebalance" evens it
             out
 
+A second table has each disk's model, serial number and SMART state, if the
+system knows them. An offline disk is shown as it was last seen.
+
 Example:
   ostraka disk list photos
 `,
@@ -113,6 +116,15 @@ function print(output: Output, { disks, voters }: StatusReport): void {
     }),
     [0, 4, 5, 6, 7, 8, 9, 10, 11],
   );
+  const devices = disks.flatMap(({ number, hardware }) => (hardware && (hardware.model ?? hardware.serial ?? hardware.smart) ? [{ number, ...hardware }] : []));
+  if (devices.length > 0) {
+    output.line();
+    output.table(
+      ['NUMBER', 'DEVICE', 'MODEL', 'SERIAL', 'SMART'],
+      devices.map(({ number, device, model, serial, smart }) => [String(number), device, model ?? '-', serial ?? '-', smart === 'failing' ? colours.red(smart) : (smart ?? '-')]),
+      [0],
+    );
+  }
   for (const { path, reason } of disks) if (reason !== null) output.paragraph(`${path}: ${reason}`);
 }
 

@@ -1,6 +1,6 @@
 /** Builds the status of a pool that no daemon has open, from the superblocks and the file systems of its disks. */
 import { systemClock } from '../../base/async/clock.js';
-import { OperatingError } from '../../base/errors.js';
+import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import { parseCode } from '../../base/values/code.js';
 import type { Member } from '../../disk/identity/membership.js';
 import { isEncrypted } from '../../disk/identity/superblock.js';
@@ -9,6 +9,8 @@ import { votersOf } from '../../quorum/change-membership.js';
 import { isBeingDestroyed } from '../config/destroy-record.js';
 import type { Folders } from '../config/folders.js';
 import { sharedDeviceWarnings, type PlacedDisk } from '../health/devices.js';
+import { readEventState } from '../events/event-store.js';
+import { identifyDevice, remembering, withHardware } from '../events/hardware.js';
 import { fileSystemState } from '../health/probe.js';
 import { deriveHealth, type DiskFacts } from '../health/verdict.js';
 import { inspectDisks, newestMembership, type Inspected } from '../members/inspect.js';
@@ -44,7 +46,7 @@ export async function reportClosedPool(folders: Folders, known: PoolDefinition, 
       ).then((disk) => withOutage(disk, outages)),
     ),
   );
-  const disks = examined.map(({ report }) => report);
+  const disks = await describeDevices(folders, known, examined);
   const voters = disks.filter(({ voter }) => voter).map(voterReport);
   const state = await fileSystemState(folders.state);
   const { health, problems } = deriveHealth({
@@ -92,6 +94,18 @@ export async function reportClosedPool(folders: Folders, known: PoolDefinition, 
     index: null,
     awaiting_conversion: null,
   };
+}
+
+/** The SMART state, and the device of a missing disk, are those that the last daemon saw. */
+async function describeDevices(folders: Folders, pool: PoolDefinition, disks: readonly ExaminedDisk[]): Promise<DiskReport[]> {
+  const state = await readEventState(folders, pool).catch(ignoreFailure);
+  return Promise.all(
+    disks.map(async ({ report, fileSystem }) => {
+      const earlier = state?.hardware[report.id];
+      const found = fileSystem === undefined ? undefined : await identifyDevice(fileSystem);
+      return withHardware(report, found === undefined ? earlier : remembering(found, earlier));
+    }),
+  );
 }
 
 /** Inspects the members' directories that are not in `inspections` yet, and returns all disks of this pool's own history found so far. */

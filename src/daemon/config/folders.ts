@@ -122,6 +122,20 @@ export async function renameDurably(from: string, to: string): Promise<void> {
   await syncFolder(dirname(to));
 }
 
+/** Replaces a file atomically and durably with one that only its owner can read. The caller keeps other writers away. */
+export async function replacePrivateFile(path: string, text: string): Promise<void> {
+  const temporary = `${path}.new`;
+  await rm(temporary, { force: true });
+  const file = await open(temporary, 'wx', 0o600);
+  try {
+    await file.writeFile(text);
+    await file.sync();
+  } finally {
+    await file.close();
+  }
+  await renameDurably(temporary, path);
+}
+
 /** Any user could create root's directory in /dev/shm first, which would block root's pools until a reboot. Root renames it. */
 async function moveForeignAside(path: string): Promise<void> {
   const ownerOf = async (name: string): Promise<number | undefined> => (await lstat(name).catch(ignoreFailure))?.uid;

@@ -250,7 +250,7 @@ export function changeDefinition(
  * Runs `action` with the configuration directory locked.
  * @throws OperatingError EBUSY if another process keeps the lock too long
  */
-async function withConfigLock<T>(folders: Folders, action: () => Promise<T>): Promise<T> {
+export async function withConfigLock<T>(folders: Folders, action: () => Promise<T>): Promise<T> {
   const folder = await openNativeDirectory(folders.config).catch(ignoreFailure);
   try {
     // A missing or read-only directory needs no lock. The action reports the problem if it matters.

@@ -14,10 +14,6 @@ export const eventRequestSchemas = [
 
 export type EventRequest = v.InferOutput<(typeof eventRequestSchemas)[number]>;
 
-export function isEventRequest(request: { readonly verb: string }): request is EventRequest {
-  return request.verb === 'events' || request.verb === 'alert-test';
-}
-
 /** The least severe comes first. */
 export const SEVERITIES = ['info', 'warning', 'critical'] as const;
 export type Severity = (typeof SEVERITIES)[number];

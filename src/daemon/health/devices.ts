@@ -50,7 +50,7 @@ export async function sharedDeviceWarnings(
 }
 
 /** Returns the names of the whole devices that hold a file system, or nothing if the kernel does not report them. */
-async function physicalDevices(fileSystem: string, sysfs: string): Promise<string[]> {
+export async function physicalDevices(fileSystem: string, sysfs: string): Promise<string[]> {
   if (fileSystem.startsWith(BTRFS_PREFIX))
     return devicesBelow(await entries(join(sysfs, 'fs/btrfs', fileSystem.slice(BTRFS_PREFIX.length), 'devices')), 0);
   if (!/^\d+$/.test(fileSystem)) return [];

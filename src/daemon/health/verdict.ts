@@ -94,7 +94,17 @@ function problem(code: ProblemCode, health: HealthProblem['health'], message: st
   return { code, health, message: /[.!?]$/.test(message) ? message : `${message}.` };
 }
 
-const named = ({ report }: DiskFacts): string => `${report.role === 'data' ? 'Disk' : 'Witness'} ${report.number} (${report.path})`;
+/** Names a disk at the start of a sentence. */
+export function diskName({ role, number, path }: Pick<DiskReport, 'role' | 'number' | 'path'>): string {
+  return `${role === 'data' ? 'Disk' : 'Witness'} ${number} (${path})`;
+}
+
+/** The message of every problem of one disk begins with its name. */
+export function isAboutDisk({ message }: HealthProblem, disk: DiskReport): boolean {
+  return message.startsWith(diskName(disk));
+}
+
+const named = ({ report }: DiskFacts): string => diskName(report);
 const isUnavailable = ({ report }: DiskFacts): boolean => report.state === 'offline' || report.state === 'failed';
 const holdsData = ({ report, emptied }: DiskFacts): boolean => report.role === 'data' && !emptied;
 /** Returns true for an unavailable disk that may hold shards. */

@@ -71,6 +71,8 @@ export interface Trouble {
 }
 
 export class Services {
+  /** How many bad shards were found in this session, by disk. Those that scrub found count under undefined. */
+  readonly badShards = new Map<number | undefined, number>();
   readonly #options: ServicesOptions;
   readonly #collector: Collector;
   readonly #compactor: Compactor;
@@ -147,6 +149,7 @@ export class Services {
       disks: diskSet,
       usage: namespace.activity,
       repair: async (blob, shard) => {
+        this.#countBadShard(undefined);
         await recordEndangered(this.#options.index, new Map([[blob, [shard]]]));
         this.#scrubWaits = false;
         this.#wantHeal();
@@ -174,12 +177,17 @@ export class Services {
   }
 
   /** Reports a bad shard that a reader or scrub found. */
-  damaged({ blob, shard, code }: Pick<DamageReport, 'blob' | 'shard' | 'code'>): void {
+  damaged({ blob, shard, code, disk }: Pick<DamageReport, 'blob' | 'shard' | 'code'> & Partial<DamageReport>): void {
     if (!BAD_RECORD.has(code)) return;
+    this.#countBadShard(disk);
     const shards = this.#damaged.get(blob);
     if (shards !== undefined) shards.add(shard);
     else if (this.#damaged.size < DAMAGED_BLOBS_MAX) this.#damaged.set(blob, new Set([shard]));
     this.#wake();
+  }
+
+  #countBadShard(disk: number | undefined): void {
+    this.badShards.set(disk, (this.badShards.get(disk) ?? 0) + 1);
   }
 
   /** Reports that a segment file has vanished from a disk. The affected blobs are not known yet. */

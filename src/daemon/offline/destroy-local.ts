@@ -8,6 +8,7 @@ import { removeDestroyRecord, type DestroyRecord } from '../config/destroy-recor
 import { daemonPaths, exists, poolPaths, syncFolder, unlinkSocket, type Folders, type PoolIdentity } from '../config/folders.js';
 import { definitionPath } from '../config/pool-definition.js';
 import { adoptSharedPath } from '../config/shared-files.js';
+import { EVENT_FILE_NAME, eventFolder } from '../events/event-store.js';
 import { outagesPath } from '../members/planned-outages.js';
 import { removeMountState } from '../process/takeover.js';
 import { listOwn, removeOwn, type Layout } from './own-files.js';
@@ -35,7 +36,7 @@ async function stateLayout(folders: Folders, pool: PoolIdentity): Promise<Layout
     ...((await isUnique(/^(.+)-begun$/.exec(pool.name)?.[1])) ? [`recover-${name}\\.ostraka${temporary}`] : []),
     ...((await isUnique(`${pool.name}-begun`)) ? [`recover-${name}-begun\\.ostraka${temporary}`] : []),
   );
-  return { files, directories: [[oneOf(literal(basename(poolPaths(folders, pool.name).audit))), { files: AUDIT_FILE_NAME }]] };
+  return { files, directories: [[oneOf(literal(basename(poolPaths(folders, pool.name).audit))), { files: AUDIT_FILE_NAME }], [oneOf(literal(basename(eventFolder(folders, pool)))), { files: EVENT_FILE_NAME }]] };
 }
 
 /** @param root may be a symbolic link, because it is a directory that the operator chose */
@@ -72,7 +73,7 @@ export async function destroyLocal(folders: Folders, name: string, { poolId, mem
     await removeBelow(folders.state, await stateLayout(folders, pool));
     // Ostraka created the directories of these witnesses. One that is not empty stays.
     for (const { directory } of members) if (dirname(directory) === dirname(own.witness)) await rmdir(directory).catch(ignoreFailure);
-    await removeBelow(folders.config, { files: oneOf(`${literal(name)}\\.json\\.\\d+\\.new`) });
+    await removeBelow(folders.config, { files: oneOf(`${literal(name)}\\.json\\.\\d+\\.new`, `${literal(name)}\\.alerts(\\.new)?`) });
     await rm(definitionPath(folders, name), { force: true });
     await syncFolder(folders.config);
     await removeDestroyRecord(folders, name);

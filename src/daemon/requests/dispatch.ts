@@ -28,6 +28,8 @@ type PoolRequest = Exclude<
       | 'restart'
       | 'stop'
       | 's3'
+      | 'events'
+      | 'alert-test'
       | `console${string}`
       | `snapshot-${string}`
       | `lifecycle-${string}`;
@@ -43,10 +45,6 @@ export async function handlePoolRequest(
 ): Promise<unknown> {
   if (isAccountRequest(request)) return handleAccountRequest(pool.namespace.objects, systemClock.now().seconds, request);
   switch (request.verb) {
-    case 'events':
-      return { items: [] };
-    case 'alert-test':
-      return [];
     case 'where':
       return whereIs(pool, request.ino, request.from);
     case 'sync':

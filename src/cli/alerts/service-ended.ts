@@ -1,0 +1,34 @@
+/**
+ * `ostraka alert service-ended`: the ExecStopPost= command of a pool's service. It records a failure and exits at once, because systemd starts
+ * the next daemon only afterwards. A second process delivers the alert, and the unit's KillMode=process lets it live on.
+ */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import type { Command } from 'commander';
+import { asOperatingError } from '../../base/errors.js';
+import type { Log } from '../../base/log.js';
+import { deliverWithoutDaemon, recordServiceFailure } from '../../daemon/alerts/crash-report.js';
+import { readReceivers } from '../../daemon/alerts/receivers.js';
+import { readDefinition } from '../../daemon/config/pool-definition.js';
+import type { Context } from '../shared/context.js';
+
+export function addServiceEnded(alert: Command, { folders, output }: Context): void {
+  const log: Log = (_level, message) => output.warning(message);
+  alert
+    .command('service-ended', { hidden: true })
+    .description("report the failure of a pool's service; its systemd unit runs this")
+    .argument('<NAME>', 'the pool')
+    .option('--deliver', 'deliver the pending alerts, unless a daemon does')
+    .addHelpText('after', '\nExample:\n  SERVICE_RESULT=watchdog ostraka alert service-ended photos\n')
+    .action(async (name: string, { deliver }: { deliver?: boolean }) => {
+      if (deliver !== true && (process.env.SERVICE_RESULT ?? 'success') === 'success') return;
+      const pool = await readDefinition(folders, name);
+      if (deliver === true) return deliverWithoutDaemon(folders, pool, log);
+      if (!(await recordServiceFailure(folders, pool, process.env, log)) || (await readReceivers(folders, name)).length === 0) return;
+      const child = spawn(process.execPath, [...process.argv.slice(1), '--deliver'], { detached: true, stdio: 'ignore' });
+      child.unref();
+      await once(child, 'spawn').catch((error: unknown) => {
+        throw asOperatingError(error);
+      });
+    });
+}
