@@ -4,6 +4,7 @@ import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import type { OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { EndedRequest, RequestAudit } from '../../frontend/s3/api/audit.js';
+import type { AuditPage, AuditSearchRequest } from '../control/access-protocol.js';
 import { ownCaller, type Caller } from '../control/caller.js';
 import type { LifecycleAction } from '../control/lifecycle-protocol.js';
 import { AdminLog, flushInTime, type Failure } from './admin-log.js';
@@ -13,6 +14,7 @@ import { SPARE_BYTES, UNTRUSTED_SHARE } from './limits.js';
 import { LineQueue } from './line-queue.js';
 import { lineText, timeText, type Kind } from './line.js';
 import { deletionLines, requestLine, requestText } from './request-line.js';
+import { AuditSearch } from './search.js';
 
 export interface AuditLogOptions {
   readonly folder: string;
@@ -86,6 +88,12 @@ export class AuditLog implements RequestAudit {
   recordStart(details: Readonly<Record<string, unknown>>): void {
     this.#started = true;
     void this.#admin.record(this.#admin.begin(this.#self, 'daemon-start', details), 'ok');
+  }
+
+  /** @throws OperatingError if a file cannot be read */
+  search({ filter, from }: AuditSearchRequest): Promise<AuditPage> {
+    const { folder, clock, cipher } = this.#options;
+    return new AuditSearch(folder, filter, clock, cipher).page(from);
   }
 
   /** The number of lines that were dropped since the daemon started. */

@@ -38,5 +38,10 @@ export const SYNC_WAIT_MS = 20_000;
 
 /** The size of one read of a search. It exceeds the longest line. */
 export const READ_BYTES = 2 * LINE_BYTES_MAX;
+/** A page of the console's search has at most this many lines. With one more line, its bytes still fit into a control message. */
+export const PAGE_LINES_MAX = 100;
+export const PAGE_BYTES_MAX = 2 * LINE_BYTES_MAX;
+/** The most rounds of reads for one page, so that a search without matches answers in about a second. */
+export const PAGE_READS_MAX = 32;
 /** How often a search that follows the log checks for new lines. */
 export const FOLLOW_POLL_MS = 200;

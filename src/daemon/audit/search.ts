@@ -1,10 +1,12 @@
 /** Searches a pool's audit log. It needs no daemon, merges the kinds by time, and holds only one piece of each kind in memory. */
+import { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
 import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import { crashOnBug } from '../../base/errors.js';
+import type { AuditPage } from '../control/access-protocol.js';
 import { FileReader, START, type Position, type StoredLine } from './file-reader.js';
 import { droppedBy, matches, type AuditFilter, type FoundLine } from './filter.js';
-import { FOLLOW_POLL_MS } from './limits.js';
+import { FOLLOW_POLL_MS, PAGE_BYTES_MAX, PAGE_LINES_MAX, PAGE_READS_MAX } from './limits.js';
 import { KINDS, type Kind } from './line.js';
 import { isSealedLine, unsealLine } from './sealed-line.js';
 
@@ -73,6 +75,34 @@ export class AuditSearch {
     }
   }
 
+  /**
+   * Returns the matches that precede `from`, or else the last ones. A search is used for one page only.
+   * @throws OperatingError if a file cannot be read
+   */
+  async page(from?: Readonly<Partial<Record<string, Position>>>): Promise<AuditPage> {
+    const next: Record<string, Position> = {};
+    for (const { kind, reader } of this.#sources) {
+      if (from === undefined) await reader.seekEnd();
+      else reader.position = from[kind] ?? START;
+      next[kind] = reader.position;
+    }
+    const items: FoundLine[] = [];
+    let [bytes, more] = [0, true];
+    const hasRoom = (): boolean => items.length < PAGE_LINES_MAX && bytes < PAGE_BYTES_MAX;
+    for (let reads = 0; more && reads < PAGE_READS_MAX && hasRoom(); reads++) {
+      more = await this.#fill('backward', true);
+      while (hasRoom()) {
+        const [source, match] = this.#merge('backward', 1)[0] ?? [];
+        if (source === undefined || match === undefined) break;
+        items.push(match.line);
+        bytes += Buffer.byteLength(JSON.stringify(match.line));
+        next[source.kind] = match.position;
+      }
+      for (const { kind, reader, matches: waiting } of this.#sources) if (waiting.length === 0) next[kind] = reader.position;
+    }
+    return { items, next: more ? next : null, has_gaps: this.damaged + this.dropped > 0 };
+  }
+
   /** Moves each reader to its first line among the last `count` matches. Returns how many there are. */
   async #seekLast(count: number): Promise<number> {
     const starts = new Map<Source, Position>();
@@ -91,9 +121,9 @@ export class AuditSearch {
   }
 
   /** Reads one more piece of each source that has no match waiting. Returns false if all have ended. */
-  async #fill(direction: 'forward' | 'backward'): Promise<boolean> {
+  async #fill(direction: 'forward' | 'backward', onlyPass = false): Promise<boolean> {
     // The last lines are read in both directions, and must be counted once.
-    const counts = direction === (this.options.last === undefined || this.options.follow === true ? 'forward' : 'backward');
+    const counts = onlyPass || direction === (this.options.last === undefined || this.options.follow === true ? 'forward' : 'backward');
     for (const source of this.#sources) {
       if (source.ended || source.matches.length > 0) continue;
       const lines = await source.reader[direction]();

@@ -1,4 +1,4 @@
-/** The control requests of `ostraka share` and `ostraka policy test`, and their answers, whose field names are stable. */
+/** The control requests on shared links, policy tests and the audit log, and their answers, whose field names are stable. */
 import * as v from 'valibot';
 import { integer } from '../../base/data/schemas.js';
 import { PRESIGNED_SECONDS_MAX } from '../../frontend/s3/protocol/limits.js';
@@ -35,6 +35,37 @@ export const accessRequestSchemas = [
 ] as const;
 
 export type AccessRequest<Verb extends string = string> = Extract<v.InferOutput<(typeof accessRequestSchemas)[number]>, { verb: Verb }>;
+
+const position = v.strictObject({ file: integer(0), offset: integer(0) });
+
+/** Searches the audit log from its end, or from the `next` of an earlier answer. → AuditPage */
+export const auditSearchSchema = v.strictObject({
+  verb: v.literal('audit-search'),
+  filter: v.strictObject({
+    sinceMs: v.optional(integer(0)),
+    user: text,
+    accessKey: text,
+    bucket: text,
+    prefix: text,
+    operation: text,
+    denied: v.optional(v.boolean()),
+    failed: v.optional(v.boolean()),
+    admin: v.optional(v.boolean()),
+  }),
+  from: v.optional(v.record(v.string(), position)),
+});
+
+export type AuditSearchRequest = v.InferOutput<typeof auditSearchSchema>;
+
+/** A page may be short or empty although older lines match, because one request reads only a part of the log. */
+export interface AuditPage {
+  /** The newest first. docs/audit.md describes the fields. A file may have been edited, so they may have any type. */
+  readonly items: readonly (Readonly<Record<string, unknown>> & { readonly time: string })[];
+  /** Null at the start of the log. */
+  readonly next: NonNullable<AuditSearchRequest['from']> | null;
+  /** Whether the part that was read has damaged lines, or reports dropped ones. */
+  readonly has_gaps: boolean;
+}
 
 export interface ShareReport {
   readonly url: string;
