@@ -146,7 +146,7 @@ export class Daemon {
     const s3 = (this.#s3 = new S3Service({ ...shared, store }));
     const control = (request: ControlRequest, connection: AbortSignal, caller: Caller | undefined): Promise<unknown> =>
       audit.control.run(request, connection, caller, () => this.#handle(request, connection, caller));
-    this.#monitoring = new Monitoring({ ...shared, pool, s3, control, status: () => this.status() });
+    this.#monitoring = new Monitoring({ ...shared, pool, s3, control, status: () => this.status(), mount: () => this.#session.mount });
     const record = audit.recordLifecycle.bind(audit);
     this.#lifecycle = new LifecycleService({ store, activity: pool.namespace.activity, clock: systemClock, log, record });
     const snapshots = (this.#snapshots = new SnapshotRequests({ pool, clock: systemClock, log, checkRestore: () => this.#checkRestore() }));

@@ -1,14 +1,19 @@
 /** The services through which an operator watches a running pool. `Daemon` starts and stops them, and passes their requests on. */
+import { systemClock } from '../base/async/clock.js';
 import { OperatingError } from '../base/errors.js';
 import { EventService } from './alerts/event-service.js';
 import { ConsoleService, type ConsoleServiceOptions } from './console/console-service.js';
 import { ownCaller, type Caller } from './control/caller.js';
 import type { ControlRequest } from './control/control-protocol.js';
+import type { PoolMetrics } from './metrics/pool-metrics.js';
+import type { MetricsSources } from './metrics/sources.js';
+import type { S3Service } from './s3-service.js';
 
-const VERBS = ['console', 'console-login', 'events', 'alert-test'] as const;
+const VERBS = ['console', 'console-login', 'events', 'alert-test', 'traffic-history', 'audit-search'] as const;
 
 export type MonitoringRequest = Extract<ControlRequest, { verb: (typeof VERBS)[number] }>;
-export type MonitoringOptions = Omit<ConsoleServiceOptions, 'metrics'>;
+export type MonitoringOptions = Omit<ConsoleServiceOptions, 'metrics'> &
+  Pick<MetricsSources, 'mount'> & { readonly s3: Pick<S3Service, 'counters'> };
 
 export function isMonitoringRequest(request: ControlRequest): request is MonitoringRequest {
   return (VERBS as readonly string[]).includes(request.verb);
@@ -18,11 +23,12 @@ export class Monitoring {
   readonly web: ConsoleService;
   /** Unlike the others, it also runs while the pool is open for one command. */
   readonly events: EventService;
+  readonly #options: MonitoringOptions;
+  #metrics: Promise<PoolMetrics> | undefined;
 
   constructor(options: MonitoringOptions) {
-    const metrics = (): never => {
-      throw new OperatingError('ENOSYS', 'there are no metrics');
-    };
+    this.#options = options;
+    const metrics = async (): ReturnType<PoolMetrics['render']> => (await this.#startMetrics()).render();
     this.events = new EventService(options);
     this.web = new ConsoleService({ ...options, metrics });
   }
@@ -30,11 +36,13 @@ export class Monitoring {
   /** The daemon calls this once the pool is mounted or served, and again if it could not hand its mount over. */
   async startServing(): Promise<void> {
     await this.web.start();
+    if (this.web.settings !== undefined) await this.#startMetrics();
   }
 
   /** When this resolves, no request of the console uses the pool. */
   async stopServing(): Promise<void> {
     await this.web.stop();
+    await this.#stopMetrics();
   }
 
   async handle(request: MonitoringRequest, caller: Caller | undefined): Promise<unknown> {
@@ -44,9 +52,27 @@ export class Monitoring {
         return this.events.handle(request);
       case 'console':
         await this.web.configure(request.settings);
+        await (this.web.server === undefined ? this.#stopMetrics() : this.#startMetrics());
         return this.web.report;
       case 'console-login':
         return this.web.login(caller ?? ownCaller());
+      case 'traffic-history':
+        if (this.#metrics === undefined) throw new OperatingError('ENOTCONN', 'the traffic is sampled only while the console runs');
+        return (await this.#metrics).history(request.after);
+      case 'audit-search':
+        return this.#options.audit.search(request);
     }
+  }
+
+  #startMetrics(): Promise<PoolMetrics> {
+    const { definition, pool, status, mount, s3 } = this.#options;
+    const sources = { name: definition.name, pool, status, mount, clock: systemClock, s3Counters: () => s3.counters };
+    return (this.#metrics ??= import('./metrics/pool-metrics.js').then((module) => new module.PoolMetrics(sources)));
+  }
+
+  async #stopMetrics(): Promise<void> {
+    const metrics = this.#metrics;
+    this.#metrics = undefined;
+    (await metrics)?.stop();
   }
 }

@@ -51,6 +51,8 @@ const RULES: Rules = {
   release: UNRECORDED,
   findings: UNRECORDED,
   traffic: UNRECORDED,
+  'traffic-history': UNRECORDED,
+  'audit-search': UNRECORDED,
   'stop-progress': UNRECORDED,
   events: UNRECORDED,
   'alert-test': { fields: ['id'] },

@@ -9,7 +9,7 @@ import { BYPASS_CHOICES } from '../../frontend/s3/api/object-lock.js';
 import { DEFAULT_RETENTION_MAX } from '../../namespace/limits.js';
 import { s3SettingsSchema } from '../config/s3-settings.js';
 import { settingsSchema } from '../config/settings.js';
-import { accessRequestSchemas } from './access-protocol.js';
+import { accessRequestSchemas, auditSearchSchema } from './access-protocol.js';
 import { lifecycleRequestSchemas } from './lifecycle-protocol.js';
 import { accountRequestSchemas, ownerFields } from './account-protocol.js';
 import { classRequestSchemas } from './class-protocol.js';
@@ -102,6 +102,8 @@ export const requestSchema = v.variant('verb', [
   v.strictObject({ verb: v.literal('online'), disk: v.string() }),
   /** Reads the I/O counters. → TrafficSample */
   v.strictObject({ verb: v.literal('traffic') }),
+  /** Returns the rates of the front ends since a time in seconds since 1970, while the console runs. → TrafficHistory */
+  v.strictObject({ verb: v.literal('traffic-history'), after: v.optional(v.number()) }),
   /** Sets a directory's quota. Null means no limit, and an omitted limit is unchanged. → QuotaAnswer, as for quota-show */
   v.strictObject({ verb: v.literal('quota-set'), ino: inoSchema, bytes: limitSchema, inodes: limitSchema }),
   /** Removes a directory's own quota. → an empty QuotaAnswer */
@@ -127,6 +129,7 @@ export const requestSchema = v.variant('verb', [
   v.strictObject({ verb: v.literal('s3'), settings: v.optional(s3SettingsSchema) }),
   ...accountRequestSchemas,
   ...accessRequestSchemas,
+  auditSearchSchema,
   ...classRequestSchemas,
   ...consoleRequestSchemas,
   ...lifecycleRequestSchemas,

@@ -22,7 +22,8 @@ type PoolRequest = Exclude<
     verb:
       | 'stop-progress'
       | 'status'
-      | 'traffic'
+      | `traffic${string}`
+      | 'audit-search'
       | 'writers'
       | 'release'
       | 'restart'
