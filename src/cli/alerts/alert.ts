@@ -7,7 +7,16 @@ import { systemClock } from '../../base/async/clock.js';
 import { asOperatingError, crashOnBug, ignoreFailure, isErrno, OperatingError, orElse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { deliveryOf, pendingFor } from '../../daemon/alerts/dispatcher.js';
-import { addReceiver, checkTarget, formatFor, readReceivers, removeReceiver, shownTarget, WEBHOOK_FORMATS, type Receiver } from '../../daemon/alerts/receivers.js';
+import {
+  addReceiver,
+  checkTarget,
+  formatFor,
+  readReceivers,
+  removeReceiver,
+  shownTarget,
+  WEBHOOK_FORMATS,
+  type Receiver,
+} from '../../daemon/alerts/receivers.js';
 import { sendTest } from '../../daemon/alerts/send.js';
 import { reachDaemon } from '../../daemon/client/control-client.js';
 import { readDefinition, type PoolDefinition } from '../../daemon/config/pool-definition.js';
@@ -143,7 +152,9 @@ async function add(context: Context, name: string, given: AddArguments): Promise
     addReceiver(folders, name, { ...wanted, format, level: given.level, addedAt: systemClock.now().seconds }),
   );
   await askDaemon(context, pool, { verb: 'events', limit: 1 }).catch(ignoreFailure);
-  output.line(`Added receiver ${receiver.id}: ${receiver.type} ${shownTarget(receiver)}${format === undefined ? '' : `, format ${format}`}`);
+  output.line(
+    `Added receiver ${receiver.id}: ${receiver.type} ${shownTarget(receiver)}${format === undefined ? '' : `, format ${format}`}`,
+  );
   output.line(`Try it: ostraka alert test ${name} ${receiver.id}`);
   output.result(reportOf(receiver));
 }
@@ -162,7 +173,14 @@ async function list({ folders, output }: Context, name: string): Promise<void> {
       const last = deliveredAt === null ? 'nothing delivered yet' : `last delivered ${formatSince(deliveredAt, nowSeconds())}`;
       const text = error === null ? last : output.colours.red(`failed ${plural(failures, 'time')}: ${error}`);
       const type = receiver.format === undefined ? receiver.type : `${receiver.type} (${receiver.format})`;
-      return [String(receiver.id), type, shownTarget(receiver), receiver.level, String(pending), dropped > 0 ? `${text}; ${dropped} dropped` : text];
+      return [
+        String(receiver.id),
+        type,
+        shownTarget(receiver),
+        receiver.level,
+        String(pending),
+        dropped > 0 ? `${text}; ${dropped} dropped` : text,
+      ];
     }),
     [0, 4],
     5,

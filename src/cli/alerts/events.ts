@@ -48,12 +48,16 @@ function print(output: Output, event: EventReport): void {
   const { time, severity, message, resolves } = event;
   const colour = resolves !== null ? green : { info: String, warning: yellow, critical: red }[severity];
   if (output.wantsJson) output.jsonLine(event);
-  else output.line(`${formatMoment(time * 1000)}  ${colour((resolves === null ? severity : 'resolved').padEnd(SEVERITY_COLUMNS))}  ${message}`);
+  else
+    output.line(
+      `${formatMoment(time * 1000)}  ${colour((resolves === null ? severity : 'resolved').padEnd(SEVERITY_COLUMNS))}  ${message}`,
+    );
 }
 
 async function showEvents({ folders, output }: Context, name: string, { last, follow }: EventArguments): Promise<void> {
   const count = last === undefined ? EVENTS_MAX : parseCount(last);
-  if (count === undefined) throw new OperatingError('EINVAL', `"${last}" is not a valid count`, { hint: 'Give a whole number, such as 10.' });
+  if (count === undefined)
+    throw new OperatingError('EINVAL', `"${last}" is not a valid count`, { hint: 'Give a whole number, such as 10.' });
   const pool = await readDefinition(folders, name);
   let state = await readEventState(folders, pool);
   const events = state.events.slice(Math.max(0, state.events.length - count));

@@ -116,12 +116,20 @@ function print(output: Output, { disks, voters }: StatusReport): void {
     }),
     [0, 4, 5, 6, 7, 8, 9, 10, 11],
   );
-  const devices = disks.flatMap(({ number, hardware }) => (hardware && (hardware.model ?? hardware.serial ?? hardware.smart) ? [{ number, ...hardware }] : []));
+  const devices = disks.flatMap(({ number, hardware }) =>
+    hardware && (hardware.model ?? hardware.serial ?? hardware.smart) ? [{ number, ...hardware }] : [],
+  );
   if (devices.length > 0) {
     output.line();
     output.table(
       ['NUMBER', 'DEVICE', 'MODEL', 'SERIAL', 'SMART'],
-      devices.map(({ number, device, model, serial, smart }) => [String(number), device, model ?? '-', serial ?? '-', smart === 'failing' ? colours.red(smart) : (smart ?? '-')]),
+      devices.map(({ number, device, model, serial, smart }) => [
+        String(number),
+        device,
+        model ?? '-',
+        serial ?? '-',
+        smart === 'failing' ? colours.red(smart) : (smart ?? '-'),
+      ]),
       [0],
     );
   }

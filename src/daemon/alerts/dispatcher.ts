@@ -83,7 +83,8 @@ export class Dispatcher {
     }
     if (this.#stopped) return;
     const { state } = store;
-    if (this.failure === undefined) state.deliveries = Object.fromEntries(this.receivers.map((each) => [keyOf(each), deliveryOf(state, each)]));
+    if (this.failure === undefined)
+      state.deliveries = Object.fromEntries(this.receivers.map((each) => [keyOf(each), deliveryOf(state, each)]));
     for (const [key, atMs] of this.#retryAtMs) if (atMs <= clock.monotonicMs() || !(key in state.deliveries)) this.#retryAtMs.delete(key);
     for (const [key, { abort }] of this.#working) if (!(key in state.deliveries)) abort.abort();
     for (const receiver of this.receivers) {

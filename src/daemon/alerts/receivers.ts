@@ -119,7 +119,8 @@ export function addReceiver(folders: Folders, pool: string, wanted: Omit<Receive
   checkTarget(wanted);
   return change(folders, pool, (file) => {
     const same = file.receivers.find(({ type, target }) => type === wanted.type && target === wanted.target);
-    if (same !== undefined) throw new OperatingError('EEXIST', `this is already receiver ${same.id}`, { hint: 'To change it, remove it first.' });
+    if (same !== undefined)
+      throw new OperatingError('EEXIST', `this is already receiver ${same.id}`, { hint: 'To change it, remove it first.' });
     if (file.receivers.length >= RECEIVERS_MAX) throw new OperatingError('EINVAL', `a pool can have at most ${RECEIVERS_MAX} receivers`);
     const receiver = { id: ++file.lastId, ...wanted };
     file.receivers.push(receiver);

@@ -132,11 +132,27 @@ export async function send(receiver: Receiver, pool: PoolIdentity, event: EventR
  * Sends a test message to one receiver or to all, once. It is not part of the history.
  * @throws OperatingError ENOENT if there is no such receiver
  */
-export async function sendTest(folders: Folders, pool: PoolIdentity, id: number | undefined, health: string, signal: AbortSignal): Promise<AlertTest[]> {
+export async function sendTest(
+  folders: Folders,
+  pool: PoolIdentity,
+  id: number | undefined,
+  health: string,
+  signal: AbortSignal,
+): Promise<AlertTest[]> {
   const all = await readReceivers(folders, pool.name);
-  if (all.length === 0) throw new OperatingError('ENOENT', 'the pool has no alert receivers', { hint: 'Add one with "ostraka alert add".' });
+  if (all.length === 0)
+    throw new OperatingError('ENOENT', 'the pool has no alert receivers', { hint: 'Add one with "ostraka alert add".' });
   const message = `This is a test. The alerts of pool ${pool.name} reach you.`;
-  const event = { id: 0, time: systemClock.now().seconds, kind: 'test', severity: 'info', message, health, disk: null, resolves: null } as const;
+  const event = {
+    id: 0,
+    time: systemClock.now().seconds,
+    kind: 'test',
+    severity: 'info',
+    message,
+    health,
+    disk: null,
+    resolves: null,
+  } as const;
   // Node would warn of more than ten listeners.
   setMaxListeners(0, signal);
   return Promise.all(

@@ -36,7 +36,9 @@ const stateSchema = v.object({
   running: v.boolean(),
   health: word,
   scrubbedAt: v.nullable(time),
-  events: v.array(v.object({ id: count, time, kind: word, ...about, health: word, resolves: v.nullable(v.object({ id: count, severity })) })),
+  events: v.array(
+    v.object({ id: count, time, kind: word, ...about, health: word, resolves: v.nullable(v.object({ id: count, severity })) }),
+  ),
   /** The troubles that were reported and are not over. `kinds` lists the forms that each has taken. */
   troubles: v.record(v.string(), v.object({ id: count, kinds: v.array(word), ...about })),
   /** The latest start and end that were seen of each kind of job. */

@@ -32,7 +32,8 @@ export class HardwareWatch {
   refresh(): void {
     const { state, diskSet } = this.#options;
     const members = diskSet.members();
-    for (const id of Object.keys(state.hardware)) if (!members.some(({ member }) => member.id === id)) Reflect.deleteProperty(state.hardware, id);
+    for (const id of Object.keys(state.hardware))
+      if (!members.some(({ member }) => member.id === id)) Reflect.deleteProperty(state.hardware, id);
     const nowMs = systemClock.monotonicMs();
     const due = members.flatMap(({ member, disk }) => (disk && (this.#dueMs.get(disk) ?? 0) <= nowMs ? [{ id: member.id, disk }] : []));
     if (this.#busy || due.length === 0) return;

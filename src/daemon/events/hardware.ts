@@ -88,7 +88,10 @@ export async function withSmart(known: Known, signal: AbortSignal): Promise<Know
 }
 
 export function withHardware(disk: DiskReport, known: Known | undefined): DiskReport {
-  return { ...disk, hardware: known === undefined ? null : { device: known.device, model: known.model, serial: known.serial, smart: known.smart } };
+  return {
+    ...disk,
+    hardware: known === undefined ? null : { device: known.device, model: known.model, serial: known.serial, smart: known.smart },
+  };
 }
 
 /** Names a device so that a person can find it, as in "/dev/sda (WDC WD40EFRX, serial number WD-1234)". */

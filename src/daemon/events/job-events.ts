@@ -37,7 +37,8 @@ function recordEnd(state: EventState, now: number, status: StatusReport, job: Jo
     const message = `The scrub found and repaired ${plural(repaired, 'damaged piece')} of metadata.`;
     addEvent(state, now, { kind: 'damage-repaired', severity: 'warning', message });
   }
-  if (job.state === 'cancelled') addEvent(state, now, { kind: 'job-cancelled', severity: 'info', message: `${titleOf(job)} was cancelled.` });
+  if (job.state === 'cancelled')
+    addEvent(state, now, { kind: 'job-cancelled', severity: 'info', message: `${titleOf(job)} was cancelled.` });
   else if (job.state === 'failed') {
     // Heal cannot finish without the disk, whose absence has its own alert.
     const expected = job.kind === 'heal' && (hasOutage(status) || Object.keys(state.troubles).some((each) => each.startsWith('disk:')));

@@ -36,7 +36,13 @@ async function stateLayout(folders: Folders, pool: PoolIdentity): Promise<Layout
     ...((await isUnique(/^(.+)-begun$/.exec(pool.name)?.[1])) ? [`recover-${name}\\.ostraka${temporary}`] : []),
     ...((await isUnique(`${pool.name}-begun`)) ? [`recover-${name}-begun\\.ostraka${temporary}`] : []),
   );
-  return { files, directories: [[oneOf(literal(basename(poolPaths(folders, pool.name).audit))), { files: AUDIT_FILE_NAME }], [oneOf(literal(basename(eventFolder(folders, pool)))), { files: EVENT_FILE_NAME }]] };
+  return {
+    files,
+    directories: [
+      [oneOf(literal(basename(poolPaths(folders, pool.name).audit))), { files: AUDIT_FILE_NAME }],
+      [oneOf(literal(basename(eventFolder(folders, pool)))), { files: EVENT_FILE_NAME }],
+    ],
+  };
 }
 
 /** @param root may be a symbolic link, because it is a directory that the operator chose */

@@ -92,7 +92,10 @@ function killGroup({ pid, exitCode, signalCode }: ChildProcess): void {
  * Runs a program without a shell, and resolves when it has exited, whatever its status.
  * @throws OperatingError ETIMEDOUT or ECANCELED, after killing it; or the error that kept it from starting
  */
-export async function runHelper(words: readonly string[], { input = '', environment, timeoutMs, signal }: HelperOptions): Promise<HelperEnd> {
+export async function runHelper(
+  words: readonly string[],
+  { input = '', environment, timeoutMs, signal }: HelperOptions,
+): Promise<HelperEnd> {
   const env = environmentFor(environment);
   // `spawn` blocks the event loop until its program is loaded, which would be a deadlock if that program were on the pool. nice(1) loads it
   // instead, and also undoes the daemon's raised priority.
@@ -115,7 +118,14 @@ export async function runHelper(words: readonly string[], { input = '', environm
       child.on('exit', (code, killer) => cancels.push(systemClock.after(DRAIN_MS, () => resolve(code ?? killer ?? 0))));
       child.on('close', (code, killer) => resolve(code ?? killer ?? 0));
     });
-    return { status, output, errors: errors.replace(/^nice: /, '').replace(/\s+/g, ' ').trim() };
+    return {
+      status,
+      output,
+      errors: errors
+        .replace(/^nice: /, '')
+        .replace(/\s+/g, ' ')
+        .trim(),
+    };
   } finally {
     for (const cancel of cancels) cancel();
     killGroup(child);
