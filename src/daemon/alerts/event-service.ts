@@ -119,8 +119,6 @@ export class EventService {
   async #observe(parts: Parts, last: boolean): Promise<void> {
     this.#signs = this.#signsNow(parts);
     const status = await this.#options.status().catch(ignoreFailure);
-    // A status that was finished while the pool was closing is not true.
-    if (this.#stopping.signal.aborted) return;
     this.#statusAtMs = systemClock.monotonicMs() + STATUS_INTERVAL_MS;
     if (status !== undefined) parts.tracker.observe(status, this.#damage, last);
     await parts.dispatcher.dispatch();
@@ -149,7 +147,7 @@ export class EventService {
     return { items: after === undefined ? events.slice(-limit) : events.filter(({ id }) => id > after).slice(0, limit) };
   }
 
-  /** Must be called while the pool is still open. What is not delivered within STOP_GRACE_MS is left to the next daemon. */
+  /** The pool must stay open until this resolves. What is not delivered within STOP_GRACE_MS is left to the next daemon. */
   stop(): Promise<void> {
     return (this.#stopped ??= this.#stop());
   }
@@ -157,12 +155,10 @@ export class EventService {
   async #stop(): Promise<void> {
     for (const cancel of this.#loops) cancel();
     await this.#opening;
+    // A status must not run on while the index closes.
+    await this.#observing;
     const parts = this.#parts;
-    if (parts !== undefined) {
-      let cancel: Cancel | undefined;
-      await Promise.race([this.#finish(parts), new Promise<void>((resolve) => (cancel = systemClock.after(STOP_GRACE_MS, resolve)))]);
-      cancel?.();
-    }
+    if (parts !== undefined) await this.#finish(parts);
     this.#stopping.abort();
     if (parts === undefined) return;
     await parts.dispatcher.stop();
@@ -170,11 +166,13 @@ export class EventService {
     await parts.store.close();
   }
 
-  /** A command may close the pool as soon as its job has ended, so the outcome is recorded here. */
+  /** A command may close the pool as soon as its job has ended, so the outcome is recorded here, unless a slow disk would delay that. */
   async #finish(parts: Parts): Promise<void> {
-    await this.#observing;
-    if (this.#stopping.signal.aborted) return;
-    if (this.#signsNow(parts) !== this.#signs || parts.tracker.dueMs < Infinity) await this.#observe(parts, true);
-    await parts.dispatcher.idle();
+    const isSlow = this.#options.pool.diskSet.members().some(({ state }) => state === 'suspect');
+    if (!isSlow && (this.#signsNow(parts) !== this.#signs || parts.tracker.dueMs < Infinity)) await this.#observe(parts, true);
+    await new Promise<void>((resolve) => {
+      const cancel = systemClock.after(STOP_GRACE_MS, resolve);
+      void parts.dispatcher.idle().then(cancel).then(resolve);
+    });
   }
 }

@@ -57,6 +57,7 @@ t.test('units', async (t) => {
   const command = '/usr/bin/node "/opt/100%%/$$x \\"y\\"/main.js"';
   t.same(values(service, 'ExecStart'), [`${command} mount photos "/srv/my photos" --foreground -o ro,noatime`]);
   t.same(values(service, 'ExecStop'), [`-${command} unmount photos`]);
+  t.same(values(service, 'ExecStopPost'), [`-${command} alert service-ended photos`]);
   t.same(values(service, 'Environment'), ['"OSTRAKA_RUN_DIR=/run/a b"']);
   t.same(values(service, 'RequiresMountsFor'), ['/etc/ostraka /var/lib/ostraka /srv'], 'no disk: it starts without');
   t.same(values(service, 'Wants'), ['mnt-a.mount', 'mnt-b\\x2dc.mount']);
