@@ -13,6 +13,8 @@ import { toast } from '../ui/toast.js';
 interface Props {
   readonly disk: DiskReport;
   readonly onClose: () => void;
+  /** Is called once the daemon has accepted the request. */
+  readonly onDone: () => void;
 }
 
 export async function changeDisks(request: ControlRequest): Promise<DiskAnswer> {
@@ -94,7 +96,7 @@ export function AddDialog({ onClose }: Pick<Props, 'onClose'>) {
   );
 }
 
-export function ReplaceDialog({ disk, onClose }: Props) {
+export function ReplaceDialog({ disk, onClose, onDone }: Props) {
   const [directory, setDirectory] = useState('');
   const [refused, setRefused] = useState(false);
   const [force, setForce] = useState(false);
@@ -102,8 +104,9 @@ export function ReplaceDialog({ disk, onClose }: Props) {
     try {
       const answer = await changeDisks({ verb: 'disk-replace', disk: disk.id, directory: absolutePath(directory), force });
       toast(`Disk ${answer.disk.number} replaces disk ${disk.number}.`);
+      onDone();
     } catch (error) {
-      if (error instanceof ApiError && `${error.message} ${error.hint ?? ''}`.includes('--force')) setRefused(true);
+      if (error instanceof ApiError && error.message.includes('cannot be read without disk')) setRefused(true);
       throw error;
     }
   };
@@ -127,10 +130,11 @@ export function ReplaceDialog({ disk, onClose }: Props) {
   );
 }
 
-export function RemoveDialog({ disk, onClose }: Props) {
+export function RemoveDialog({ disk, onClose, onDone }: Props) {
   const [force, setForce] = useState(false);
   const remove = async () => {
     const { gone } = await changeDisks({ verb: 'disk-remove', disk: disk.id, force });
+    onDone();
     toast(
       gone
         ? `Disk ${disk.number} has left the pool and can be unplugged.`
@@ -144,7 +148,7 @@ export function RemoveDialog({ disk, onClose }: Props) {
       {disk.state === 'offline' && (
         <Checkbox
           label="Force the removal"
-          hint="The disk is declared failed, and its data is rebuilt from the other disks. Files that cannot be rebuilt are lost."
+          hint="The disk is declared failed, and its data is rebuilt from the other disks. The pool refuses if that would lose files."
           value={force}
           onChange={setForce}
         />

@@ -1,6 +1,7 @@
 /** The page of the disks and the jobs. `#/disks/ID` also shows the details of one disk. */
-import { useState } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import type { DiskReport, StatusReport } from '../../daemon/control/status-report.js';
+import { control } from '../api/client.js';
 import { Message } from '../overview/message.js';
 import { Button } from '../ui/button.js';
 import { plural } from '../ui/format.js';
@@ -23,6 +24,22 @@ function summaryOf({ disks, disks_may_fail: mayFail = 0 }: StatusReport): string
   return `${present} of ${plural(disks.length, 'disk')} ${present === 1 ? 'is' : 'are'} working. ${margin}`;
 }
 
+/**
+ * Removes a failed disk as soon as heal has rebuilt its shards, as the commands do. The returned function names the disk. If this request
+ * is refused or the page is closed, the daemon removes the disk at its next periodic attempt.
+ */
+function useRemovalAfterHeal(status: StatusReport | undefined): (id: string) => void {
+  const [id, setId] = useState<string | undefined>(undefined);
+  const heal = status?.jobs.find(({ kind }) => kind === 'heal');
+  const rebuilt = heal?.state === 'done' ? status?.disks.find((disk) => disk.id === id && disk.state === 'failed')?.id : undefined;
+  useEffect(() => {
+    if (rebuilt === undefined) return;
+    setId(undefined);
+    control({ verb: 'disk-remove', disk: rebuilt, force: false }).catch(() => undefined);
+  }, [rebuilt]);
+  return setId;
+}
+
 export function DisksPage({ route }: PageProps) {
   const load = usePoolStatus();
   const [open, setOpen] = useState<Open | undefined>(undefined);
@@ -31,6 +48,7 @@ export function DisksPage({ route }: PageProps) {
     load.reload();
   };
   const { data: status } = load;
+  const removeAfterHeal = useRemovalAfterHeal(status);
   const readOnly = status === undefined || status.state === 'read-only';
   const detailed = status?.disks.find(({ id }) => id === route.segments[0]);
   return (
@@ -79,9 +97,9 @@ export function DisksPage({ route }: PageProps) {
       </Loaded>
       {open?.kind === 'add' && <AddDialog onClose={close} />}
       {open?.kind === 'replace' && (
-        <ReplaceDialog disk={status?.disks.find(({ id }) => id === open.disk.id) ?? open.disk} onClose={close} />
+        <ReplaceDialog disk={status?.disks.find(({ id }) => id === open.disk.id) ?? open.disk} onClose={close} onDone={() => { removeAfterHeal(open.disk.id); }} />
       )}
-      {open?.kind === 'remove' && <RemoveDialog disk={open.disk} onClose={close} />}
+      {open?.kind === 'remove' && <RemoveDialog disk={open.disk} onClose={close} onDone={() => { removeAfterHeal(open.disk.id); }} />}
       {status !== undefined && detailed !== undefined && (
         <DetailsDialog
           disk={detailed}
