@@ -9,7 +9,11 @@ function Bay({ disk }: { readonly disk: DiskReport }) {
     disk.state === 'online' && disk.hardware?.smart === 'failing' ? { label: 'SMART failing', tone: 'warning' } : diskLook(disk);
   const percent = Math.round(usedShare(disk) * 100);
   return (
-    <a class={`bay tone-${tone}`} href={href(['disks', disk.id])} title={disk.path}>
+    <a
+      class={`bay tone-${tone}`}
+      href={href(['disks', disk.id])}
+      title={disk.present ? `${disk.path}, ${formatBytes(disk.size_bytes)}` : disk.path}
+    >
       <span class={disk.present ? 'bay-gauge' : 'bay-gauge absent'}>{disk.present && <span style={{ height: `${percent}%` }} />}</span>
       <span class="grow">
         <strong>
@@ -18,13 +22,7 @@ function Bay({ disk }: { readonly disk: DiskReport }) {
         <span class="bay-path muted small">
           <bdi>{disk.path}</bdi>
         </span>
-        {tone === 'good' ? (
-          <span class="muted small">
-            {percent}% of {formatBytes(disk.size_bytes)}
-          </span>
-        ) : (
-          <span class="bay-state small">{label}</span>
-        )}
+        {tone === 'good' ? <span class="muted small">{percent}% full</span> : <span class="bay-state small">{label}</span>}
       </span>
     </a>
   );

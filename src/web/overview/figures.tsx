@@ -37,12 +37,12 @@ function Tolerance({ status }: Props) {
 }
 
 function Space({ status }: Props) {
-  const share = status.usable_bytes === 0 ? 0 : status.used_bytes / status.usable_bytes;
+  const share = status.usable_bytes === 0 ? 0 : 1 - status.free_bytes / status.usable_bytes;
   return (
     <Figure name="Free space" value={formatBytes(status.free_bytes)}>
       <Progress label="Used space" value={share} tone={spaceTone(share)} />
       <p class="muted small">
-        {formatBytes(status.used_bytes)} of {formatBytes(status.usable_bytes)} used
+        {formatBytes(status.used_bytes)} stored, {formatBytes(status.usable_bytes)} in all
       </p>
     </Figure>
   );

@@ -16,6 +16,7 @@ interface Advice {
 }
 
 const DISK_PROBLEM = /^disk|^too-few-disks$|^pool-full$|^blobs-|^scrub-damage$/;
+const REPEATS_REMEDY = /Reconnect or replace (it|them)\.$/;
 
 function offlineAdvice({ disks }: StatusReport): Advice {
   const offline = disks.filter(({ state }) => state === 'offline');
@@ -92,7 +93,7 @@ export function Verdict({ status }: { readonly status: StatusReport }) {
   const { headline, remedy, onDisksPage } = adviceOf(status);
   const tone = status.health === 'good' && onDisksPage ? 'warning' : HEALTH[status.health].tone;
   const problems = status.problems.map(({ message }) => message);
-  const details = problems.filter((message) => message !== remedy);
+  const details = problems.filter((message) => message !== remedy && !REPEATS_REMEDY.test(message));
   const notes = [...new Set([...status.warnings, ...status.messages])].filter((message) => !problems.includes(message));
   return (
     <section class={`verdict tone-${tone}`} aria-label="Health">
