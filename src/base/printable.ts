@@ -39,10 +39,10 @@ export function decodeName(bytes: Buffer): string {
   return text;
 }
 
-/** Reverses `decodeName`. */
-export function encodeName(text: string): Buffer {
-  const parts = text.split(/([\udc80-\udcff])/u);
-  return Buffer.concat(parts.map((part, at) => (at % 2 === 0 ? Buffer.from(part) : Buffer.of(part.charCodeAt(0) - RAW_BYTE_BASE))));
+/** Returns the bytes of a name in which any byte may be written as %XX, with one character for each byte. */
+export function unescapeName(escaped: string): string {
+  const bytes = Buffer.from(escaped).toString('latin1');
+  return bytes.replace(/%([\da-f]{2})/gi, (_, digits: string) => String.fromCharCode(parseInt(digits, 16)));
 }
 
 /** Quotes a word for the shell if it needs it, so that a command in a message can be copied as it is shown. */

@@ -186,7 +186,14 @@ export const requestSchema = v.variant('verb', [
   /** Compares a snapshot with a later one, or with the live tree. → the first TaskPage of DifferenceReport */
   v.strictObject({ verb: v.literal('snapshot-diff'), from: v.string(), to: v.optional(v.string()) }),
   /** The paths are names from the pool's root. → the first TaskPage of RestoreFailure, with RestoreProgress */
-  v.strictObject({ verb: v.literal('snapshot-restore'), name: v.string(), path: v.array(v.string()), to: v.array(v.string()) }),
+  v.strictObject({
+    verb: v.literal('snapshot-restore'),
+    name: v.string(),
+    path: v.array(v.string()),
+    to: v.array(v.string()),
+    /** Any byte of a name may be written as %XX, which a name that is not UTF-8 needs. */
+    escaped: v.optional(v.boolean()),
+  }),
   /** → the first TaskPage, with DeletionState */
   v.strictObject({ verb: v.literal('snapshot-delete'), name: v.string() }),
   /** → the next TaskPage of this connection's last task */

@@ -6,7 +6,7 @@ import { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
 import { ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
-import { decodeName, encodeName } from '../../base/printable.js';
+import { decodeName, unescapeName } from '../../base/printable.js';
 import { formatMoment } from '../../base/values/moment.js';
 import { S_IFDIR, S_IFLNK, S_IFREG } from '../../namespace/api/modes.js';
 import type { Difference, RestoreProgress, Snapshot, SnapshotStore } from '../../namespace/api/snapshots.js';
@@ -42,7 +42,8 @@ const TYPES: Readonly<Partial<Record<number, DifferenceReport['type']>>> = {
 };
 
 const shownPath = (names: readonly string[]): string => `/${decodeName(Buffer.from(names.join('/'), 'latin1'))}`;
-const storedPath = (names: readonly string[]): string[] => names.map((name) => encodeName(name).toString('latin1'));
+const storedPath = (names: readonly string[], escaped: boolean): string[] =>
+  names.map((name) => (escaped ? unescapeName(name) : Buffer.from(name).toString('latin1')));
 
 function differenceReport({ change, type, path, from }: Difference): DifferenceReport {
   return { change, type: TYPES[type] ?? 'special', path: shownPath(path), from: from === undefined ? null : shownPath(from) };
@@ -113,7 +114,7 @@ export class SnapshotRequests {
       case 'snapshot-diff':
         return this.#begin(connection, this.#diff(this.#find(request.from), request.to === undefined ? undefined : this.#find(request.to)));
       case 'snapshot-restore':
-        return this.#begin(connection, this.#restore(this.#find(request.name), request.path, request.to));
+        return this.#begin(connection, this.#restore(this.#find(request.name), request));
       case 'snapshot-delete':
         return this.#begin(connection, this.#delete(this.#find(request.name)));
       case 'snapshot-more': {
@@ -181,13 +182,17 @@ export class SnapshotRequests {
     });
   }
 
-  #restore(snapshot: Snapshot, path: readonly string[], to: readonly string[]): PagedTask<RestoreFailure, RestoreProgress> {
+  #restore(
+    snapshot: Snapshot,
+    request: Extract<SnapshotRequest, { verb: 'snapshot-restore' }>,
+  ): PagedTask<RestoreFailure, RestoreProgress> {
+    const { path, to, escaped = false } = request;
     const { clock, log, checkRestore } = this.#options;
     checkRestore();
     return new PagedTask<RestoreFailure, RestoreProgress>(clock, { files: 0, bytes: 0, unchanged: 0, failed: 0 }, async (task) => {
       this.#restores++;
       try {
-        task.state = await this.#store.restore(snapshot, storedPath(path), storedPath(to), {
+        task.state = await this.#store.restore(snapshot, storedPath(path, escaped), storedPath(to, escaped), {
           onProgress: (progress) => {
             task.state = progress;
             return task.pace();

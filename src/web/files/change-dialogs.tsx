@@ -9,7 +9,7 @@ import { Select, TextField } from '../ui/field.js';
 import { plural, sentence } from '../ui/format.js';
 import { toast } from '../ui/toast.js';
 import type { DialogProps } from './file-dialog.js';
-import { shownName } from './names.js';
+import { escapeName, shownName } from './names.js';
 import { pathOf } from './source.js';
 
 /** The failures of a restore that its error names. */
@@ -49,7 +49,7 @@ export function DeleteDialog({ source, item, onClose, onChanged }: DialogProps) 
       <p>
         {isFolder && 'This deletes the folder and everything in it. '}
         {item.folder.bucket?.versioned === true
-          ? 'While the bucket has versioning enabled, a deleted file can be restored from its versions.'
+          ? 'If the bucket has versioning enabled, a deleted file can be restored from its versions.'
           : 'Only a snapshot that was taken earlier can bring it back.'}
       </p>
       {isFolder && removed > 0 && <p class="muted">Deleted so far: {plural(removed, 'item')}.</p>}
@@ -73,7 +73,10 @@ export function RestoreDialog({ item, onClose }: DialogProps) {
     withConnection(async (control) => {
       type Page = TaskPage<RestoreFailure, RestoreProgress>;
       const to = [...folder, target === 'place' ? item.entry.name : checkName(copy)];
-      let page = await control<Page>({ verb: 'snapshot-restore', name: snapshot, path: [...pathOf(item)], to });
+      const path = [...pathOf(item)];
+      // Only names that are not UTF-8 are escaped, so that the audit log shows the others as they are.
+      const paths = /\p{Cs}/u.test(path.join('/')) ? { path: path.map(escapeName), to: to.map(escapeName), escaped: true } : { path, to };
+      let page = await control<Page>({ verb: 'snapshot-restore', name: snapshot, ...paths });
       const failures: RestoreFailure[] = [];
       for (; ; page = await control<Page>({ verb: 'snapshot-more' })) {
         failures.push(...page.items.slice(0, FAILURES_SHOWN_MAX - failures.length));
@@ -81,7 +84,7 @@ export function RestoreDialog({ item, onClose }: DialogProps) {
         if (page.done) break;
         if (closing.aborted) return;
       }
-      const reasons = failures.map(({ path, reason }) => sentence(`${shownName(path)}: ${reason}`)).join(' ');
+      const reasons = failures.map((failure) => sentence(`${shownName(failure.path)}: ${failure.reason}`)).join(' ');
       if (page.state.failed > 0) throw new Error(`${plural(page.state.failed, 'item')} could not be restored. ${reasons}`);
       toast(page.state.files === 0 ? `"${name}" is already as in the snapshot.` : `"${name}" was restored.`);
     });

@@ -1,7 +1,7 @@
 /** Reads the query parameters of the file routes. `messages.ts` describes how names are written. */
 import { Buffer } from 'node:buffer';
 import { refuse } from '../../../base/errors.js';
-import { decodeName, printable } from '../../../base/printable.js';
+import { decodeName, printable, unescapeName } from '../../../base/printable.js';
 import type { Path } from '../../../namespace/api/path-store.js';
 import type { Call } from '../api/route.js';
 
@@ -17,8 +17,7 @@ export function count(call: Call, name: string): number {
 /** Returns a string with one character for each byte. */
 export function bytesOf(escaped = ''): string {
   if (/%(?![\da-f]{2})/i.test(escaped)) refuse('EINVAL', 'a percent sign in a name must be written as %25');
-  const bytes = Buffer.from(escaped).toString('latin1');
-  return bytes.replace(/%([\da-f]{2})/gi, (_, digits: string) => String.fromCharCode(parseInt(digits, 16)));
+  return unescapeName(escaped);
 }
 
 export function escapedOf(bytes: string): string {
