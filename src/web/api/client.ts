@@ -52,7 +52,9 @@ async function errorOf(response: Response): Promise<ApiError> {
     const { code, message, hint } = (JSON.parse(text) as ErrorAnswer).error;
     return new ApiError(code, message, status, hint);
   }
-  const field = (name: string): string | undefined => parseXml(text).querySelector(name)?.textContent ?? undefined;
+  // The answer to a HEAD has no body. The parser's report of that has inline styles, which the content security policy refuses.
+  const answer = text.startsWith('<') ? parseXml(text) : undefined;
+  const field = (name: string): string | undefined => answer?.querySelector(name)?.textContent ?? undefined;
   return new ApiError(field('Code') ?? 'EIO', field('Message') ?? `The request failed with the status ${status}.`, status);
 }
 

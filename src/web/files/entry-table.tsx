@@ -91,7 +91,11 @@ export function EntryTable({ source, view, pages, onAction }: EntryTableProps) {
   };
   const rows = entriesOf(pages).map((entry) => ({ view, folder: pages[0], entry }));
   const rowKey = ({ entry }: Item) => `${entry.type}/${entry.name}`;
-  return <Table label="Files" columns={columns} rows={rows} rowKey={rowKey} actions={areBuckets ? undefined : actions} />;
+  return (
+    <div class="entries">
+      <Table label="Files" columns={columns} rows={rows} rowKey={rowKey} actions={areBuckets ? undefined : actions} />
+    </div>
+  );
 }
 
 function timeOf({ modified_at: modified }: Entry): string | null {

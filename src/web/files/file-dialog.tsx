@@ -57,7 +57,12 @@ export function FileDialog(props: DialogProps & { readonly first: Tab; readonly 
     onClose();
   };
   return (
-    <Dialog wide title={shownName(item.entry.name)} onClose={onClose} footer={footer}>
+    <Dialog
+      wide
+      title={shownName(item.entry.name)}
+      onClose={onClose}
+      footer={canDownload(item) || item.view.snapshot !== undefined ? footer : undefined}
+    >
       {tabs.length > 1 && <Tabs label="About the file" tabs={tabs} current={tab} onSelect={setTab} />}
       {tab === 'preview' && <Preview source={source} item={item} />}
       {tab === 'details' && <Details source={source} item={item} />}

@@ -2,7 +2,7 @@
 import { Button } from '../ui/button.js';
 import { errorText, formatBytes, formatCount } from '../ui/format.js';
 import { Icon } from '../ui/icons.js';
-import { Progress } from '../ui/indicators.js';
+import { Notice, Progress } from '../ui/indicators.js';
 import { useStore } from '../ui/load.js';
 import { Card } from '../ui/page.js';
 import { shownName } from './names.js';
@@ -80,6 +80,15 @@ export function UploadList() {
     </>
   );
   const summary = `${formatCount(inState('done').length)} of ${formatCount(all.length)} uploaded`;
+  if (all.every(({ state }) => state === 'done'))
+    return (
+      <Notice tone="good">
+        <div class="upload-summary">
+          <span role="status">{summary}</span>
+          {actions}
+        </div>
+      </Notice>
+    );
   const shown = ORDER.flatMap(inState).slice(0, ROWS_MAX);
   return (
     <Card title="Uploads" description={<span role="status">{summary}</span>} actions={actions}>
