@@ -90,3 +90,8 @@ void t.test('a file is judged while a copy into it is under way', async (test) =
   );
   test.equal((await run({ ...history, shape: { ...history.shape, encoded: false }, steps })).error?.message, undefined);
 });
+
+// This was a bug in the model. Entries that are not durable reached the replica of a voter that the next leader could not see.
+void t.test('a leader that was succeeded rebuilds a replica from its working one', async (test) => {
+  test.equal((await run(historyOf(4202465611))).error?.message, undefined);
+});

@@ -33,6 +33,8 @@ export interface ReplicaState {
   readonly rows: Rows;
   /** A row is damaged that no batch touches. Only a verification finds that, and a copy fails. */
   readonly rotten?: boolean;
+  /** A voter without a usable replica got a copy of the working one. It may need that to make the copy's last entries durable. */
+  readonly fromWorking?: boolean;
 }
 
 /** Are there rows in a table? */
@@ -175,12 +177,12 @@ class SimulatedReplica implements DurableReplica {
         applyTo(rows, entry);
         point = entry.point;
       }
-      return { ...this.state, point, rows };
+      return { ...this.state, point, rows, fromWorking: false };
     });
   }
 
   async rebuildFrom(source: ReplicaSource): Promise<void> {
-    await this.#replace(stateOf(source));
+    await this.#replace({ ...stateOf(source), ...(!(source instanceof SimulatedReplica) && { fromWorking: true }) });
   }
 
   reset(): Promise<void> {

@@ -491,7 +491,7 @@ export class World {
     const log = this.process?.log;
     for (const { number, id } of this.membership.members) {
       const state = this.replicas.states.get(id);
-      if (state === undefined || state === 'damaged') continue;
+      if (state === undefined || state === 'damaged' || state.fromWorking === true) continue;
       const { position } = state.point;
       const durable = log?.writable === true ? log.durablePosition : this.trace.position;
       if (position > durable) throw new Violation('I4 durable', `the replica of voter ${number} is at ${position}, durable is ${durable}`);
