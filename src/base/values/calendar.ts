@@ -2,12 +2,12 @@
  * Checks calendar events, as systemd.time(7) defines them. systemd ignores a timer with an invalid event and only logs that, and units may
  * be written on a machine without systemd-analyze. test/base/values/calendar.test.ts compares this file with that program.
  */
+import { DAY_MS } from '../limits.js';
 
 const SHORTHANDS = /^(minutely|hourly|daily|weekly|monthly|quarterly|yearly|ann?ually|(bi|semi)-?annually)$/i;
 const WEEKDAYS = ['monday', 'tuesday', 'wednesday', 'thursday', 'friday', 'saturday', 'sunday'];
 const YEAR_MAX = 2199;
 const ITEMS_MAX = 240;
-const DAY_MS = 86_400_000;
 
 /** Tests one part of a date. */
 type Field = (value: number) => boolean;

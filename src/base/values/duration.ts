@@ -1,9 +1,8 @@
 /** Durations, as people read and type them. */
+import { DAY_MS } from '../limits.js';
 import { ambiguous, NUMBER, plainText, readNumber } from './number.js';
 
 export { formatDuration } from './readable.js';
-
-const DAY_MS = 86_400_000;
 
 /** The units from the largest to the smallest, each with its usual name first. `plainText` turns the micro sign into the Greek letter. */
 const UNITS: readonly { readonly ms: number; readonly names: readonly string[] }[] = [

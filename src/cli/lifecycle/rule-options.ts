@@ -1,11 +1,11 @@
 /** Converts between a lifecycle rule and the options and words of `ostraka lifecycle`. */
 import type { Command } from 'commander';
+import { DAY_MS } from '../../base/limits.js';
 import { OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { parseDuration } from '../../base/values/duration.js';
 import { formatBytes, parseSize } from '../../base/values/size.js';
 import { filterOf, type Moment, type Noncurrent, type Rule } from '../../frontend/s3/lifecycle/configuration.js';
-import { DAY_MS } from '../../frontend/s3/lifecycle/limits.js';
 import { append } from '../shared/pool-arguments.js';
 
 export interface RuleArguments {

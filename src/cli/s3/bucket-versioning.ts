@@ -1,5 +1,6 @@
 /** The options of `ostraka bucket` for versioning and Object Lock, and the words for their state. */
 import { Option, type Command } from 'commander';
+import { DAY_MS } from '../../base/limits.js';
 import { OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { parseDuration } from '../../base/values/duration.js';
@@ -8,8 +9,6 @@ import type { BucketReport } from '../../daemon/control/s3-report.js';
 import { BYPASS_CHOICES, type Bypass } from '../../frontend/s3/api/object-lock.js';
 import { DEFAULT_RETENTION_MAX } from '../../namespace/limits.js';
 import type { Output } from '../shared/output.js';
-
-const DAY_MS = 86_400_000;
 
 export interface VersioningArguments {
   readonly versioning?: boolean;

@@ -2,13 +2,13 @@
  * Applies each bucket's lifecycle rules once for each day in UTC, and again when they change. It also answers `ostraka lifecycle`. The
  * buckets take their steps in rotation, so that a large one delays no other. Progress is kept only in memory: a new daemon starts again.
  */
+import { DAY_MS } from '../../base/limits.js';
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { repeatEvery } from '../../base/async/repeater.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { LIFECYCLE_SETTING } from '../../frontend/s3/api/lifecycle.js';
-import { DAY_MS } from '../../frontend/s3/lifecycle/limits.js';
 import type { Activity } from '../../namespace/api/activity.js';
 import { toMs } from '../../namespace/api/locks.js';
 import type { Bucket, ObjectStore } from '../../namespace/api/object-store.js';

@@ -193,8 +193,7 @@ export class LockedFiles {
 
   /** Returns true if the inode may have changes that are not committed, so that only `whileLocking` may lock it. */
   needsFlush(ino: Ino): boolean {
-    const active = this.#options.activeInodes.get(ino);
-    return active !== undefined && (active.openForWriting || active.top !== undefined);
+    return this.#options.activeInodes.mayBeDirty(ino);
   }
 
   /**

@@ -52,6 +52,12 @@ export class ActiveInodes {
     return this.#activeInodes.get(ino);
   }
 
+  /** Returns true if the inode is open for writing, or has changes that are not committed. */
+  mayBeDirty(ino: Ino): boolean {
+    const active = this.get(ino);
+    return active !== undefined && (active.openForWriting || active.top !== undefined);
+  }
+
   all(): ActiveInode[] {
     return [...this.#activeInodes.values()];
   }

@@ -181,17 +181,13 @@ export class KeyTree {
     if (options.onlyIdleMarker === true && !(await this.#isIdleMarker(at, version))) return { existed: false, marker: undefined };
     if (version !== undefined && (versioning !== undefined || version !== 0)) return this.#deleteVersion(at, version, options);
     const found = (await this.#find(at, options.precondition)).filter((each) => each !== undefined);
-    if (options.sparesWriters === true && found.some(({ row }) => this.#isBeingWritten(row))) return { existed: false, marker: undefined };
+    if (options.sparesWriters === true && found.some(({ row }) => this.activeInodes.mayBeDirty(row.ino)))
+      return { existed: false, marker: undefined };
     for (const each of found) {
       if (options.bypassGovernance === true) allowDespiteLock(at.change, each.row.ino, 'governance');
       await this.#remove(at, each);
     }
     return { existed: found.length > 0, marker: versioning && (await this.history.addMarker(at)) };
-  }
-
-  #isBeingWritten({ ino }: InodeRow): boolean {
-    const active = this.activeInodes.get(ino);
-    return active !== undefined && (active.openForWriting || active.top !== undefined);
   }
 
   async #isIdleMarker({ change, bucket: { directory: bucket }, key }: KeyChange, version = NaN): Promise<boolean> {

@@ -1,12 +1,11 @@
 /** The rules for a bucket's versioning state, and for the locks that its new versions get. */
+import { DAY_MS } from '../../base/limits.js';
 import type { Time } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
 import { changedInode, INODE_COMPLIANCE, INODE_SOFT_RETENTION, type InodeRow } from '../../index/schema/inode-row.js';
 import { toMs, type Retention } from '../api/locks.js';
 import { ObjectError, type Bucket, type ObjectLock, type VersioningChange } from '../api/object-store.js';
 import { DEFAULT_RETENTION_MAX } from '../limits.js';
-
-const DAY_MS = 86_400_000;
 
 /** Returns the bucket after the change. @throws ObjectError InvalidBucketState; OperatingError EINVAL */
 export function withVersioning(bucket: Bucket, change: VersioningChange): Bucket {

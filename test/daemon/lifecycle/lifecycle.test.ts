@@ -1,12 +1,13 @@
 /** Applies lifecycle rules to an in-memory pool, with a clock that the test moves. */
 import t, { type Test } from 'tap';
+import { DAY_MS } from '../../../src/base/limits.js';
 import { must } from '../../../src/base/assert.js';
 import { systemClock, type Clock } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import { ruleOf, type RuleArguments } from '../../../src/cli/lifecycle/rule-options.js';
 import type { LifecycleAction, LifecycleStep } from '../../../src/daemon/control/lifecycle-protocol.js';
 import { LifecycleService, RETRY_MS } from '../../../src/daemon/lifecycle/lifecycle-service.js';
-import { DAY_MS, STEP_ITEMS } from '../../../src/frontend/s3/lifecycle/limits.js';
+import { STEP_ITEMS } from '../../../src/frontend/s3/lifecycle/limits.js';
 import type { Bucket, ObjectStore } from '../../../src/namespace/api/object-store.js';
 import { ARCHIVE } from '../../namespace/classes/fixture.js';
 import { O_WRONLY, root, writeFile } from '../../namespace/fixture.js';

@@ -1,5 +1,6 @@
 /** Presents a request to the policy evaluator. It computes the value of a condition key only when a statement asks for it. */
 import { Buffer } from 'node:buffer';
+import { DAY_MS } from '../../../base/limits.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { isoTime } from '../../../base/values/moment.js';
 import { toMs } from '../../../namespace/api/locks.js';
@@ -22,8 +23,6 @@ export interface Environment {
 
 type Value = ReturnType<Question['value']>;
 type Reader = (asked: AskedRequest, tag: string) => Value;
-
-const DAY_MS = 86_400_000;
 
 const LISTINGS = new Set<Action>(['s3:ListBucket', 's3:ListBucketVersions', 's3:ListBucketMultipartUploads']);
 /** A client can add any header to any request, so a header counts only for the actions that give it an effect. */

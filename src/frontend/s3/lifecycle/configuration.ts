@@ -2,13 +2,13 @@
 import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import { crashOnBug } from '../../../base/errors.js';
-import { KEY_BYTES_MAX } from '../../../base/limits.js';
+import { DAY_MS, KEY_BYTES_MAX } from '../../../base/limits.js';
 import type { Bucket } from '../../../namespace/api/object-store.js';
 import { LIFECYCLE_SETTING } from '../api/lifecycle.js';
 import { S3Error } from '../protocol/errors.js';
 import { OBJECT_TAGS_MAX } from '../protocol/limits.js';
 import { parseTimestamp } from '../protocol/timestamp.js';
-import { DAY_MS, DAYS_MAX, KEPT_VERSIONS_MAX, RULE_ID_CHARS_MAX, RULES_MAX } from './limits.js';
+import { DAYS_MAX, KEPT_VERSIONS_MAX, RULE_ID_CHARS_MAX, RULES_MAX } from './limits.js';
 
 const text = v.pipe(
   v.string(),

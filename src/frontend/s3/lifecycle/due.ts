@@ -1,4 +1,5 @@
 /** Computes when lifecycle rules act on a version, a delete marker or an upload. Times are milliseconds since 1970. */
+import { DAY_MS } from '../../../base/limits.js';
 import type { ObjectSummary } from '../../../namespace/api/object-store.js';
 import type { Tag } from '../protocol/tags.js';
 import {
@@ -11,7 +12,7 @@ import {
   type Noncurrent,
   type Rule,
 } from './configuration.js';
-import { DAY_MS, TRANSITION_BYTES_MIN } from './limits.js';
+import { TRANSITION_BYTES_MIN } from './limits.js';
 
 export interface Due {
   readonly atMs: number;

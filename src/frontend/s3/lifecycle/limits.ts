@@ -1,8 +1,6 @@
 /** The limits of lifecycle rules. */
 import { KiB } from '../../../base/limits.js';
 
-export const DAY_MS = 86_400_000;
-
 /** These are the limits of Amazon S3. */
 export const RULES_MAX = 1000;
 export const RULE_ID_CHARS_MAX = 255;
