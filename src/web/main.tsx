@@ -13,9 +13,9 @@ const PAGES: readonly PageEntry[] = [
 
   { id: 'files', label: 'Files', icon: 'folder', forUsers: true, load: async () => (await import('./files/page.js')).FilesPage },
 
-  // { id: 'buckets', label: 'Buckets', icon: 'bucket', forUsers: true, load: async () => (await import('./buckets/page.js')).BucketsPage },
+  { id: 'buckets', label: 'Buckets', icon: 'bucket', forUsers: true, load: async () => (await import('./buckets/page.js')).BucketsPage },
 
-  // { id: 'access', label: 'Access', icon: 'key', load: async () => (await import('./access/page.js')).AccessPage },
+  { id: 'access', label: 'Access', icon: 'key', load: async () => (await import('./access/page.js')).AccessPage },
 ];
 
 restoreTheme();

@@ -1,0 +1,154 @@
+/** The audit trail: S3 requests and administrative actions, the newest first. */
+import { useState } from 'preact/hooks';
+import type { AuditPage, AuditSearchRequest } from '../../daemon/control/access-protocol.js';
+import { control } from '../api/client.js';
+import { Button } from '../ui/button.js';
+import { nowMs } from '../ui/clock.js';
+import { Dialog } from '../ui/dialog.js';
+import { Select, TextField } from '../ui/field.js';
+import { Badge, Notice } from '../ui/indicators.js';
+import { useLoad } from '../ui/load.js';
+import { Card } from '../ui/page.js';
+import { Empty, Loaded } from '../ui/states.js';
+import { Table, type Column } from '../ui/table.js';
+
+type Filter = AuditSearchRequest['filter'];
+type Cursor = AuditSearchRequest['from'];
+type Line = AuditPage['items'][number];
+
+/** A search without matches continues by itself for this many requests, and then waits for the operator. */
+const EMPTY_PAGES_MAX = 8;
+const KINDS = [
+  { value: '', label: 'Everything' },
+  { value: 'admin', label: 'Administration' },
+  { value: 'denied', label: 'Denied requests' },
+  { value: 'failed', label: 'All failures' },
+];
+const PERIODS = [
+  { value: '', label: 'Any time' },
+  { value: '1', label: 'The last hour' },
+  { value: '24', label: 'The last day' },
+  { value: '168', label: 'The last week' },
+];
+
+const times = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'medium' });
+const textOf = (value: unknown): string => (typeof value === 'string' ? value : '');
+
+function timeOf({ time }: Line): string {
+  const ms = Date.parse(time);
+  return Number.isNaN(ms) ? time : times.format(ms);
+}
+
+function subjectOf({ bucket, key, details }: Line): string {
+  if (typeof bucket === 'string') return key === undefined ? bucket : `${bucket}/${textOf(key)}`;
+  const named = Object.entries(details ?? {}).filter(([, value]) => typeof value === 'string' && !value.trimStart().startsWith('{'));
+  return named.map(([name, value]) => `${name}: ${textOf(value)}`).join(', ');
+}
+
+function resultOf({ result, error, unauthenticated }: Line) {
+  const tone = result === 'ok' ? 'good' : result === 'started' ? 'neutral' : result === 'denied' ? 'danger' : 'warning';
+  return (
+    <span class="row">
+      <Badge tone={tone}>{textOf(result)}</Badge>
+      {result !== 'denied' && error !== undefined && <span class="muted small">{textOf(error)}</span>}
+      {unauthenticated === true && <Badge tone="warning">not authenticated</Badge>}
+    </span>
+  );
+}
+
+const COLUMNS: readonly Column<Line>[] = [
+  { header: 'Operation', cell: ({ operation, method }) => <span class="nowrap">{textOf(operation ?? method)}</span> },
+  { header: 'Time', cell: (line) => <span class="nowrap">{timeOf(line)}</span> },
+  { header: 'User', cell: (line) => textOf(line.sudo_user ?? line.user) || <span class="muted">None</span> },
+  { header: 'Subject', cell: (line) => <span class="break">{subjectOf(line)}</span> },
+  { header: 'Address', wideOnly: true, cell: ({ address }) => textOf(address) },
+  { header: 'Result', cell: resultOf },
+];
+
+async function search(filter: Filter, start: Cursor, signal: AbortSignal): Promise<AuditPage> {
+  let [from, hasGaps] = [start, false];
+  for (let pages = 1; ; pages++) {
+    const page = await control<AuditPage>({ verb: 'audit-search', filter, from });
+    hasGaps ||= page.has_gaps;
+    if (page.items.length > 0 || page.next === null || pages === EMPTY_PAGES_MAX || signal.aborted) return { ...page, has_gaps: hasGaps };
+    from = page.next;
+  }
+}
+
+function Filters({ user, onSearch }: { readonly user: string | null; readonly onSearch: (filter: Filter) => void }) {
+  const [form, setForm] = useState({ user: user ?? '', bucket: '', prefix: '', operation: '', kind: '', hours: '' });
+  const field = (name: keyof typeof form) => ({
+    value: form[name],
+    onChange: (value: string) => setForm((last) => ({ ...last, [name]: value })),
+  });
+  const submit = (event: Event) => {
+    event.preventDefault();
+    const { kind, hours, ...texts } = form;
+    const given = Object.fromEntries(Object.entries(texts).filter(([, text]) => text !== ''));
+    onSearch({ ...given, ...(kind !== '' && { [kind]: true }), sinceMs: hours === '' ? undefined : nowMs() - Number(hours) * 3_600_000 });
+  };
+  return (
+    <form class="audit-filters" role="search" onSubmit={submit}>
+      <TextField label="User" {...field('user')} />
+      <TextField label="Bucket" {...field('bucket')} />
+      <TextField label="Key prefix" {...field('prefix')} />
+      <TextField label="Operation" placeholder="PutObject" {...field('operation')} />
+      <Select label="Show" options={KINDS} {...field('kind')} />
+      <Select label="Period" options={PERIODS} {...field('hours')} />
+      <Button type="submit" variant="primary" icon="search">
+        Search
+      </Button>
+    </form>
+  );
+}
+
+export function Audit({ user }: { readonly user: string | null }) {
+  // The last cursor is that of the page that is shown.
+  const [view, setView] = useState<{ filter: Filter; cursors: readonly Cursor[] }>({ filter: { user: user ?? undefined }, cursors: [] });
+  const [shown, setShown] = useState<Line | undefined>(undefined);
+  const { filter, cursors } = view;
+  const page = useLoad((signal) => search(filter, cursors.at(-1), signal), [view]);
+  const button = (line: Line) => <Button variant="ghost" small icon="eye" label="Show the entry" onClick={() => setShown(line)} />;
+  const results = ({ items, next, has_gaps: hasGaps }: AuditPage) => {
+    const empty = (
+      <Empty icon="search" title={next !== null ? 'No matches so far' : cursors.length > 0 ? 'No older entries' : 'No entries match'}>
+        {next === null ? 'The search has reached the start of the audit log.' : 'Choose Older to search further back.'}
+      </Empty>
+    );
+    return (
+      <>
+        {hasGaps && (
+          <div class="listing-bar">
+            <Notice tone="warning">Some lines in this part of the log are damaged or were dropped, so entries may be missing.</Notice>
+          </div>
+        )}
+        <Table label="Audit trail" columns={COLUMNS} rows={items} rowKey={(line) => items.indexOf(line)} actions={button} empty={empty} />
+        {(next !== null || cursors.length > 0) && (
+          <div class="listing-bar row">
+            <Button icon="left" disabled={cursors.length === 0} onClick={() => setView({ filter, cursors: cursors.slice(0, -1) })}>
+              Newer
+            </Button>
+            <Button icon="right" disabled={next === null} onClick={() => setView({ filter, cursors: [...cursors, next ?? undefined] })}>
+              Older
+            </Button>
+          </div>
+        )}
+      </>
+    );
+  };
+  return (
+    <>
+      <Card>
+        <Filters user={user} onSearch={(wanted) => setView({ filter: wanted, cursors: [] })} />
+      </Card>
+      <Card flush>
+        <Loaded load={page}>{results}</Loaded>
+      </Card>
+      {shown !== undefined && (
+        <Dialog title="Audit entry" wide onClose={() => setShown(undefined)}>
+          <pre tabIndex={0}>{JSON.stringify(shown, null, 2)}</pre>
+        </Dialog>
+      )}
+    </>
+  );
+}

@@ -1,0 +1,160 @@
+/** Access keys: their table, and the dialogs that create and rotate one. A secret stays only in the dialog that shows it. */
+import { useState } from 'preact/hooks';
+import type { KeyReport, NewKeyReport } from '../../daemon/control/account-report.js';
+import { control } from '../api/client.js';
+import { listAll, Listing } from '../buckets/listing.js';
+import { Button } from '../ui/button.js';
+import { nowMs } from '../ui/clock.js';
+import { Copyable } from '../ui/copy.js';
+import { confirm, Dialog, FormDialog } from '../ui/dialog.js';
+import { Select } from '../ui/field.js';
+import { formatTime } from '../ui/format.js';
+import { Badge, Notice } from '../ui/indicators.js';
+import { useLoad } from '../ui/load.js';
+import { Menu } from '../ui/menu.js';
+import { Card } from '../ui/page.js';
+import { Empty, Loaded } from '../ui/states.js';
+import type { Column } from '../ui/table.js';
+import { attempt } from '../ui/toast.js';
+import { Links, namesOf } from './parts.js';
+
+const STATES = { active: 'Active', disabled: 'Disabled', expired: 'Expired', 'user-disabled': 'User disabled' };
+const DAY_SECONDS = 86_400;
+const LIFETIMES = [{ value: '', label: 'Never' }, ...[7, 30, 90, 365].map((days) => ({ value: String(days), label: `In ${days} days` }))];
+const GRACE_PERIODS = [
+  { value: '0', label: 'At once' },
+  { value: '3600', label: 'In an hour' },
+  { value: String(DAY_SECONDS), label: 'In a day' },
+  { value: String(7 * DAY_SECONDS), label: 'In a week' },
+];
+
+const COLUMNS: readonly Column<KeyReport>[] = [
+  { header: 'Access key', cell: (key) => <code>{key.access_key}</code> },
+  { header: 'User', cell: ({ user }) => <Links kind="user" names={[user]} /> },
+  { header: 'State', cell: ({ state }) => <Badge tone={state === 'active' ? 'good' : 'neutral'}>{STATES[state]}</Badge> },
+  { header: 'Created', wideOnly: true, cell: (key) => formatTime(key.created_at) },
+  { header: 'Expires', cell: (key) => (key.expires_at === null ? 'Never' : formatTime(key.expires_at)) },
+];
+
+interface KeyDialogProps {
+  /** The key to rotate. Without it, the dialog creates a key. */
+  readonly old: KeyReport | undefined;
+  readonly user: string | undefined;
+  readonly onCreated: (key: NewKeyReport) => void;
+  readonly onClose: () => void;
+}
+
+function KeyDialog({ old, user: given, onCreated, onClose }: KeyDialogProps) {
+  const asksForUser = given === undefined && old === undefined;
+  const users = useLoad(async () => (asksForUser ? namesOf('user') : []), []);
+  const [user, setUser] = useState(given ?? '');
+  const [days, setDays] = useState('');
+  const [grace, setGrace] = useState(String(DAY_SECONDS));
+  const create = async () => {
+    const expires = days === '' ? undefined : Math.floor(nowMs() / 1000) + Number(days) * DAY_SECONDS;
+    if (old === undefined) onCreated(await control({ verb: 'key-create', user, expires }));
+    else onCreated(await control({ verb: 'key-rotate', id: old.access_key, graceSeconds: Number(grace), expires }));
+  };
+  const userField = (names: readonly string[]) => {
+    const options = [{ value: '', label: 'Choose a user' }, ...names.map((name) => ({ value: name, label: name }))];
+    const hint = names.length === 0 ? 'Create a user first.' : 'The key has the permissions of its user.';
+    return <Select label="User" required hint={hint} options={options} value={user} onChange={setUser} />;
+  };
+  return (
+    <FormDialog title={old ? 'Rotate the key' : 'Create a key'} submitLabel={old ? 'Rotate' : 'Create'} onSubmit={create} onClose={onClose}>
+      {asksForUser && <Loaded load={users}>{userField}</Loaded>}
+      {old !== undefined && (
+        <>
+          <p>
+            The user {old.user} gets a new key in place of <code>{old.access_key}</code>.
+          </p>
+          <Select label="The old key stops working" options={GRACE_PERIODS} value={grace} onChange={setGrace} />
+        </>
+      )}
+      <Select label="The new key expires" options={LIFETIMES} value={days} onChange={setDays} />
+    </FormDialog>
+  );
+}
+
+function SecretDialog({ created, onClose }: { readonly created: NewKeyReport; readonly onClose: () => void }) {
+  const done = (
+    <Button variant="primary" onClick={onClose}>
+      I have saved the secret
+    </Button>
+  );
+  return (
+    <Dialog title={`The new key of ${created.user}`} onClose={onClose} footer={done}>
+      <Notice tone="warning">Save the secret key now. It cannot be shown again.</Notice>
+      <div class="field">
+        <strong class="small">Access key</strong>
+        <Copyable text={created.access_key} label="Copy the access key" />
+      </div>
+      <div class="field">
+        <strong class="small">Secret key</strong>
+        <Copyable text={created.secret_key} label="Copy the secret key" />
+      </div>
+    </Dialog>
+  );
+}
+
+/** Shows the keys of `user`, or else all keys. It loads them again when `version` changes. */
+export function Keys({ user, version }: { readonly user?: string; readonly version?: unknown }) {
+  const keys = useLoad(async () => {
+    if (user === undefined) return listAll<KeyReport>('key');
+    return (await control<{ keys: KeyReport[] }>({ verb: 'user-show', name: user })).keys;
+  }, [user, version]);
+  const [dialog, setDialog] = useState<{ old?: KeyReport } | undefined>(undefined);
+  const [created, setCreated] = useState<NewKeyReport | undefined>(undefined);
+  const change = async ({ access_key: id }: KeyReport, verb: 'Enable' | 'Disable' | 'Delete') => {
+    const message = `Programs and shared links that use it stop working${verb === 'Delete' ? '. This cannot be undone' : ' until it is enabled'}.`;
+    if (verb !== 'Enable' && !(await confirm({ title: `${verb} the key ${id}?`, message, confirmLabel: verb }))) return;
+    const send = () => control(verb === 'Delete' ? { verb: 'key-delete', id } : { verb: 'key-set', id, disabled: verb === 'Disable' });
+    await attempt(send, `The key is ${verb.toLowerCase()}d.`);
+    keys.reload();
+  };
+  const menu = (key: KeyReport) => (
+    <Menu
+      label={`Actions for ${key.access_key}`}
+      items={[
+        { label: 'Rotate', icon: 'swap', onSelect: () => setDialog({ old: key }) },
+        key.state === 'disabled'
+          ? { label: 'Enable', icon: 'play', onSelect: () => void change(key, 'Enable') }
+          : { label: 'Disable', icon: 'pause', onSelect: () => void change(key, 'Disable') },
+        { label: 'Delete', icon: 'trash', danger: true, onSelect: () => void change(key, 'Delete') },
+      ]}
+    />
+  );
+  const button = (
+    <Button variant={user === undefined ? 'primary' : 'secondary'} icon="plus" onClick={() => setDialog({})}>
+      Create a key
+    </Button>
+  );
+  const empty = (
+    <Empty icon="key" title="No keys">
+      A user needs a key to use the S3 API, and to sign in to this console.
+    </Empty>
+  );
+  const columns = COLUMNS.filter(({ header }) => user === undefined || header !== 'User');
+  const show = (key: NewKeyReport) => {
+    setCreated(key);
+    keys.reload();
+  };
+  return (
+    <Card title="Access keys" flush actions={button}>
+      <Loaded load={keys}>
+        {(rows) => (
+          <Listing
+            label="Access keys"
+            columns={columns}
+            rows={rows}
+            rowKey={(key) => `${key.access_key} ${key.user}`}
+            actions={menu}
+            empty={empty}
+          />
+        )}
+      </Loaded>
+      {dialog !== undefined && <KeyDialog old={dialog.old} user={user} onCreated={show} onClose={() => setDialog(undefined)} />}
+      {created !== undefined && dialog === undefined && <SecretDialog created={created} onClose={() => setCreated(undefined)} />}
+    </Card>
+  );
+}

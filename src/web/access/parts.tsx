@@ -1,0 +1,174 @@
+/** The parts that the views of users, groups and policies share. */
+import { Fragment, type ComponentChildren } from 'preact';
+import { useState } from 'preact/hooks';
+import type { MissingReport } from '../../daemon/control/account-report.js';
+import type { ControlRequest } from '../../daemon/control/control-protocol.js';
+import { control } from '../api/client.js';
+import { listAll } from '../buckets/listing.js';
+import { Button } from '../ui/button.js';
+import { confirm, FormDialog } from '../ui/dialog.js';
+import { Checkbox, TextField } from '../ui/field.js';
+import { Notice } from '../ui/indicators.js';
+import { useLoad } from '../ui/load.js';
+import { Card } from '../ui/page.js';
+import { href, navigate } from '../ui/router.js';
+import { Loaded } from '../ui/states.js';
+import { attempt } from '../ui/toast.js';
+
+type Kind = 'user' | 'group' | 'policy';
+
+const PLURALS = { user: 'users', group: 'groups', policy: 'policies' } as const;
+/** A longer list of choices gets a filter, which finds those that are not shown. */
+const CHOICES_MAX = 50;
+
+const BUILT_IN: ReadonlyMap<string, string> = new Map([
+  ['admin', 'Everything, in every bucket.'],
+  ['read-write', 'Read and write in every bucket.'],
+  ['read-only', 'List and read in every bucket.'],
+  ['write-only', 'Upload to every bucket.'],
+  ['own-buckets', 'Create buckets, and use those.'],
+]);
+
+export const builtInSummary = (policy: string): string | undefined => BUILT_IN.get(policy);
+export const linkTo = (kind: Kind, ...name: readonly string[]): string => href(['access', PLURALS[kind], ...name]);
+
+export async function namesOf(kind: Kind | 'role'): Promise<string[]> {
+  return (await listAll<Record<typeof kind, string>>(kind)).map((each) => each[kind]);
+}
+
+export function Links({ kind, names }: { readonly kind: Kind; readonly names: readonly string[] }) {
+  if (names.length === 0) return <span class="muted">None</span>;
+  return (
+    <span class="break">
+      {names.map((name, index) => (
+        <Fragment key={name}>
+          {index > 0 && ', '}
+          <a href={linkTo(kind, name)}>{name}</a>
+        </Fragment>
+      ))}
+    </span>
+  );
+}
+
+export function Missing({ report }: { readonly report: MissingReport }) {
+  const names = [...report.missing_groups, ...report.missing_policies];
+  if (names.length === 0) return null;
+  return <Notice tone="danger">All requests are refused, because these groups or policies do not exist: {names.join(', ')}.</Notice>;
+}
+
+interface ChooserProps {
+  readonly kind: Kind;
+  readonly label: string;
+  readonly except?: readonly string[];
+  readonly value: readonly string[];
+  readonly onChange: (names: string[]) => void;
+}
+
+export function Chooser({ kind, label, except = [], value, onChange }: ChooserProps) {
+  const names = useLoad(() => namesOf(kind), [kind]);
+  const [filter, setFilter] = useState('');
+  const choices = (all: readonly string[]) => {
+    const found = all.filter((name) => !except.includes(name) && (value.includes(name) || name.includes(filter)));
+    if (found.length === 0) return <p class="muted small">There are no {PLURALS[kind]} to choose from.</p>;
+    return found
+      .filter((name, index) => index < CHOICES_MAX || value.includes(name))
+      .map((name) => (
+        <Checkbox
+          key={name}
+          label={name}
+          hint={kind === 'policy' ? builtInSummary(name) : undefined}
+          value={value.includes(name)}
+          onChange={(on) => onChange(on ? [...value, name] : value.filter((each) => each !== name))}
+        />
+      ));
+  };
+  return (
+    <fieldset class="chooser">
+      <legend>{label}</legend>
+      {(names.data?.length ?? 0) > CHOICES_MAX && <TextField type="search" label="Filter by name" value={filter} onChange={setFilter} />}
+      <Loaded load={names}>{choices}</Loaded>
+    </fieldset>
+  );
+}
+
+interface RelationProps {
+  readonly title: string;
+  readonly kind: Kind;
+  readonly names: readonly string[];
+  readonly empty: string;
+  readonly add: (names: string[]) => ControlRequest;
+  readonly remove: (name: string) => ControlRequest;
+  readonly onChange: () => void;
+}
+
+/** The users, groups or policies that belong to something, with buttons that add and remove them. */
+export function Relation({ title, kind, names, empty, add, remove, onChange }: RelationProps) {
+  const [chosen, setChosen] = useState<string[] | undefined>(undefined);
+  const [addVerb, removeVerb] = kind === 'policy' ? ['Attach', 'Detach'] : ['Add', 'Remove'];
+  const removeOne = async (name: string) => {
+    const message = 'The permissions of the users concerned change at once.';
+    if (!(await confirm({ title: `${removeVerb} the ${kind} ${name}?`, message, confirmLabel: removeVerb }))) return;
+    await attempt(() => control(remove(name)));
+    onChange();
+  };
+  const addChosen = () => control(add(chosen ?? []));
+  const close = () => {
+    setChosen(undefined);
+    onChange();
+  };
+  const button = (
+    <Button small icon="plus" label={`${addVerb} ${PLURALS[kind]}`} onClick={() => setChosen([])}>
+      {addVerb}
+    </Button>
+  );
+  return (
+    <Card title={title} actions={button}>
+      {names.length === 0 ? (
+        <p class="muted">{empty}</p>
+      ) : (
+        <ul class="relation">
+          {names.map((name) => (
+            <li key={name}>
+              <a class="grow break" href={linkTo(kind, name)}>
+                {name}
+              </a>
+              <Button variant="ghost" small icon="close" label={`${removeVerb} ${name}`} onClick={() => void removeOne(name)} />
+            </li>
+          ))}
+        </ul>
+      )}
+      {chosen !== undefined && (
+        <FormDialog
+          title={`${addVerb} ${PLURALS[kind]}`}
+          submitLabel={addVerb}
+          disabled={chosen.length === 0}
+          onSubmit={addChosen}
+          onClose={close}
+        >
+          <Chooser kind={kind} label={title} except={names} value={chosen} onChange={setChosen} />
+        </FormDialog>
+      )}
+    </Card>
+  );
+}
+
+export function DeleteButton({
+  kind,
+  name,
+  children,
+}: {
+  readonly kind: Kind;
+  readonly name: string;
+  readonly children: ComponentChildren;
+}) {
+  const remove = async () => {
+    if (!(await confirm({ title: `Delete the ${kind} ${name}?`, message: children, confirmLabel: 'Delete', typed: name }))) return;
+    if (await attempt(() => control({ verb: `${kind}-delete`, name }), `The ${kind} ${name} is deleted.`))
+      navigate(linkTo(kind), { replace: true });
+  };
+  return (
+    <Button icon="trash" onClick={() => void remove()}>
+      Delete the {kind}
+    </Button>
+  );
+}

@@ -1,0 +1,117 @@
+/** The list of identity policies, and the page of one policy. */
+import { useState } from 'preact/hooks';
+import type { PolicyDetails, PolicyReport } from '../../daemon/control/account-report.js';
+import { control } from '../api/client.js';
+import { listAll, Listing } from '../buckets/listing.js';
+import { indented, policyText } from '../buckets/policy.js';
+import { Button } from '../ui/button.js';
+import { FormDialog } from '../ui/dialog.js';
+import { TextArea, TextField } from '../ui/field.js';
+import { formatCount } from '../ui/format.js';
+import { Badge, Notice } from '../ui/indicators.js';
+import { useLoad } from '../ui/load.js';
+import { Card, Page } from '../ui/page.js';
+import { navigate } from '../ui/router.js';
+import { Loaded } from '../ui/states.js';
+import type { Column } from '../ui/table.js';
+import { toast } from '../ui/toast.js';
+import { builtInSummary, DeleteButton, Links, linkTo, Relation } from './parts.js';
+
+const EXAMPLE = policyText({
+  Effect: 'Allow',
+  Action: ['s3:ListBucket', 's3:GetObject'],
+  Resource: ['arn:aws:s3:::my-bucket', 'arn:aws:s3:::my-bucket/*'],
+});
+
+const COLUMNS: readonly Column<PolicyReport>[] = [
+  { header: 'Policy', cell: ({ policy }) => <Links kind="policy" names={[policy]} /> },
+  { header: 'Kind', cell: (policy) => (policy.built_in ? <Badge>Built in</Badge> : <Badge tone="info">Custom</Badge>) },
+  { header: 'Allows', wideOnly: true, cell: ({ policy }) => <span class="muted">{builtInSummary(policy)}</span> },
+  { header: 'Attachments', align: 'right', cell: (policy) => formatCount(policy.attachment_count) },
+];
+
+/** Without `edited`, it creates a policy. */
+function PolicyDialog({ edited, onClose }: { readonly edited?: PolicyDetails; readonly onClose: () => void }) {
+  const [name, setName] = useState(edited?.policy ?? '');
+  const [document, setDocument] = useState(indented(edited?.document ?? EXAMPLE));
+  const save = async () => {
+    await control({ verb: 'policy-create', name, document, replace: edited !== undefined });
+    toast('The policy is saved.');
+    navigate(linkTo('policy', name));
+  };
+  return (
+    <FormDialog title={edited ? `Edit ${name}` : 'Create a policy'} submitLabel="Save the policy" wide onSubmit={save} onClose={onClose}>
+      {edited === undefined && <TextField label="Name" required value={name} onChange={setName} />}
+      <TextArea label="Policy document (JSON)" mono required rows={17} value={document} onChange={setDocument} />
+      {(edited?.attachment_count ?? 0) > 0 && <Notice>The policy is in use, and a change applies at once.</Notice>}
+    </FormDialog>
+  );
+}
+
+export function Policies() {
+  const policies = useLoad(() => listAll<PolicyReport>('policy'), []);
+  const [creating, setCreating] = useState(false);
+  const button = (
+    <Button variant="primary" icon="plus" onClick={() => setCreating(true)}>
+      Create a policy
+    </Button>
+  );
+  return (
+    <Card title="Policies" flush actions={button}>
+      <Loaded load={policies}>
+        {(rows) => <Listing label="Policies" columns={COLUMNS} rows={rows} rowKey={({ policy }) => policy} empty={null} />}
+      </Loaded>
+      {creating && <PolicyDialog onClose={() => setCreating(false)} />}
+    </Card>
+  );
+}
+
+export function PolicyPage({ name }: { readonly name: string }) {
+  const policy = useLoad(() => control<PolicyDetails>({ verb: 'policy-show', name }), [name]);
+  const [editing, setEditing] = useState(false);
+  const close = () => {
+    setEditing(false);
+    policy.reload();
+  };
+  const actions = policy.data?.built_in === false && (
+    <>
+      <Button icon="edit" onClick={() => setEditing(true)}>
+        Edit the policy
+      </Button>
+      <DeleteButton kind="policy" name={name}>
+        The policy is deleted, which cannot be undone. It must not be attached to anything.
+      </DeleteButton>
+    </>
+  );
+  const description = policy.data?.built_in === true ? 'This policy is built in, and cannot be changed.' : undefined;
+  const holders = (details: PolicyDetails, kind: 'user' | 'group') => (
+    <Relation
+      title={kind === 'user' ? 'Users' : 'Groups'}
+      kind={kind}
+      names={details[`${kind}s`]}
+      empty={`The policy is attached to no ${kind}.`}
+      add={(names) => ({ verb: 'policy-attach', policies: [name], [`${kind}s`]: names })}
+      remove={(holder) => ({ verb: 'policy-detach', policies: [name], [`${kind}s`]: [holder] })}
+      onChange={policy.reload}
+    />
+  );
+  return (
+    <Page title={name} description={description} back={{ label: 'Policies', href: linkTo('policy') }} actions={actions}>
+      <Loaded load={policy}>
+        {(details) => (
+          <>
+            <div class="columns">
+              {holders(details, 'user')}
+              {holders(details, 'group')}
+            </div>
+            {details.roles.length > 0 && <Notice>The policy is also attached to these roles: {details.roles.join(', ')}.</Notice>}
+            <Card title="Document">
+              <pre>{indented(details.document)}</pre>
+            </Card>
+            {editing && <PolicyDialog edited={details} onClose={close} />}
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}

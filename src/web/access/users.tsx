@@ -1,0 +1,137 @@
+/** The list of S3 users, and the page of one user. */
+import { useState } from 'preact/hooks';
+import type { UserDetails, UserReport } from '../../daemon/control/account-report.js';
+import { control } from '../api/client.js';
+import { listAll, Listing } from '../buckets/listing.js';
+import { Button } from '../ui/button.js';
+import { confirm, FormDialog } from '../ui/dialog.js';
+import { TextField } from '../ui/field.js';
+import { Badge } from '../ui/indicators.js';
+import { useLoad } from '../ui/load.js';
+import { Card, Facts, Page } from '../ui/page.js';
+import { href, navigate } from '../ui/router.js';
+import { Empty, Loaded } from '../ui/states.js';
+import type { Column } from '../ui/table.js';
+import { attempt } from '../ui/toast.js';
+import { Keys } from './keys.js';
+import { Chooser, DeleteButton, Links, linkTo, Missing, Relation } from './parts.js';
+
+const stateOf = ({ disabled }: UserReport) => (disabled ? <Badge>Disabled</Badge> : <Badge tone="good">Active</Badge>);
+
+const COLUMNS: readonly Column<UserReport>[] = [
+  { header: 'User', cell: ({ user }) => <Links kind="user" names={[user]} /> },
+  { header: 'State', cell: stateOf },
+  { header: 'Policies', cell: ({ policies }) => <Links kind="policy" names={policies} /> },
+  { header: 'Groups', cell: ({ groups }) => <Links kind="group" names={groups} /> },
+];
+
+function CreateDialog({ onClose }: { readonly onClose: () => void }) {
+  const [name, setName] = useState('');
+  const [policies, setPolicies] = useState<string[]>([]);
+  const [groups, setGroups] = useState<string[]>([]);
+  const create = async () => {
+    await control({ verb: 'user-create', name, policies, groups });
+    navigate(linkTo('user', name));
+  };
+  return (
+    <FormDialog title="Create a user" submitLabel="Create" onSubmit={create} onClose={onClose}>
+      <TextField label="Name" required value={name} onChange={setName} />
+      <Chooser kind="policy" label="Policies" value={policies} onChange={setPolicies} />
+      <Chooser kind="group" label="Groups" value={groups} onChange={setGroups} />
+    </FormDialog>
+  );
+}
+
+export function Users() {
+  const users = useLoad(() => listAll<UserReport>('user'), []);
+  const [creating, setCreating] = useState(false);
+  const button = (
+    <Button variant="primary" icon="plus" onClick={() => setCreating(true)}>
+      Create a user
+    </Button>
+  );
+  const empty = (
+    <Empty icon="user" title="No users">
+      Create a user for each person or program that uses the S3 API.
+    </Empty>
+  );
+  return (
+    <Card title="Users" flush actions={button}>
+      <Loaded load={users}>
+        {(rows) => <Listing label="Users" columns={COLUMNS} rows={rows} rowKey={({ user }) => user} empty={empty} />}
+      </Loaded>
+      {creating && <CreateDialog onClose={() => setCreating(false)} />}
+    </Card>
+  );
+}
+
+function Details({ user, onChange }: { readonly user: UserDetails; readonly onChange: () => void }) {
+  const users = [user.user];
+  return (
+    <>
+      <Missing report={user} />
+      <Card>
+        <Facts
+          items={[
+            ['State', stateOf(user)],
+            ['ARN', <code>{user.arn}</code>],
+            ['Owner of new files', `uid ${user.uid}, gid ${user.gid}`],
+            ['Own buckets', user.buckets.join(', ') || 'None'],
+            ['May assume roles', user.roles.join(', ') || null],
+          ]}
+        />
+      </Card>
+      <Keys user={user.user} version={user.disabled} />
+      <div class="columns">
+        <Relation
+          title="Policies"
+          kind="policy"
+          names={user.policies}
+          empty="No policy is attached to the user directly."
+          add={(policies) => ({ verb: 'policy-attach', policies, users })}
+          remove={(policy) => ({ verb: 'policy-detach', policies: [policy], users })}
+          onChange={onChange}
+        />
+        <Relation
+          title="Groups"
+          kind="group"
+          names={user.groups}
+          empty="The user is in no group."
+          add={(groups) => ({ verb: 'user-set', name: user.user, groups })}
+          remove={(name) => ({ verb: 'group-remove', name, users })}
+          onChange={onChange}
+        />
+      </div>
+    </>
+  );
+}
+
+export function UserPage({ name }: { readonly name: string }) {
+  const user = useLoad(() => control<UserDetails>({ verb: 'user-show', name }), [name]);
+  const toggle = async () => {
+    const disabled = user.data?.disabled !== true;
+    const message = 'None of the user’s keys works until the user is enabled again.';
+    if (disabled && !(await confirm({ title: `Disable ${name}?`, message, confirmLabel: 'Disable' }))) return;
+    await attempt(() => control({ verb: 'user-set', name, disabled }), `The user is ${disabled ? 'disabled' : 'enabled'}.`);
+    user.reload();
+  };
+  const actions = user.data !== undefined && (
+    <>
+      <Button icon="shield" href={href(['access', 'tester'], { user: name })}>
+        Test access
+      </Button>
+      <Button icon="history" href={href(['access', 'audit'], { user: name })}>
+        Activity
+      </Button>
+      <Button onClick={() => void toggle()}>{user.data.disabled ? 'Enable the user' : 'Disable the user'}</Button>
+      <DeleteButton kind="user" name={name}>
+        The user and all of the user’s keys are deleted, which cannot be undone. The user’s files stay.
+      </DeleteButton>
+    </>
+  );
+  return (
+    <Page title={name} back={{ label: 'Users', href: linkTo('user') }} actions={actions}>
+      <Loaded load={user}>{(details) => <Details user={details} onChange={user.reload} />}</Loaded>
+    </Page>
+  );
+}

@@ -1,0 +1,90 @@
+/** The dialogs that create, open and delete a bucket. */
+import { useState } from 'preact/hooks';
+import type { UserReport } from '../../daemon/control/account-report.js';
+import { FormDialog } from '../ui/dialog.js';
+import { Checkbox, Select, TextField } from '../ui/field.js';
+import { useLoad } from '../ui/load.js';
+import { href, navigate } from '../ui/router.js';
+import { toast } from '../ui/toast.js';
+import { listAll } from './listing.js';
+import type { BucketProps, BucketSource } from './source.js';
+
+interface Closable {
+  readonly onClose: () => void;
+}
+
+export function CreateDialog({ source, onClose }: Closable & { readonly source: BucketSource }) {
+  const [name, setName] = useState('');
+  const [owner, setOwner] = useState('');
+  const [directory, setDirectory] = useState('');
+  const [versioning, setVersioning] = useState(false);
+  const [objectLock, setObjectLock] = useState(false);
+  const users = useLoad(async () => (source.isOperator ? listAll<UserReport>('user') : []), []).data ?? [];
+  const owners = [{ value: '', label: 'No owner' }, ...users.map(({ user }) => ({ value: user, label: user }))];
+  const create = async () => {
+    await source.create({ name, versioning, objectLock, owner: owner || undefined, directory: directory || undefined });
+    toast(`The bucket ${name} is created.`);
+    navigate(href(['buckets', name]));
+  };
+  return (
+    <FormDialog title="Create a bucket" submitLabel="Create" onSubmit={create} onClose={onClose}>
+      <TextField label="Name" required hint="Use 3 to 63 lower-case letters, digits, dots and hyphens." value={name} onChange={setName} />
+      {source.isOperator && (
+        <>
+          <Select label="Owner" hint="The owner may do everything in the bucket." options={owners} value={owner} onChange={setOwner} />
+          <TextField
+            label="Existing directory (optional)"
+            hint="Give a path from the root of the pool to publish its files as this bucket."
+            mono
+            value={directory}
+            onChange={setDirectory}
+          />
+        </>
+      )}
+      <Checkbox
+        label="Versioning"
+        hint="The bucket keeps the earlier versions of replaced and deleted objects."
+        disabled={objectLock}
+        value={versioning || objectLock}
+        onChange={setVersioning}
+      />
+      <Checkbox
+        label="Object Lock"
+        hint="Versions can be locked against deletion. This cannot be turned off again."
+        value={objectLock}
+        onChange={setObjectLock}
+      />
+    </FormDialog>
+  );
+}
+
+/** A user may have access to a bucket without the permission to list it. */
+export function OpenDialog({ onClose }: Closable) {
+  const [name, setName] = useState('');
+  return (
+    <FormDialog title="Open a bucket" submitLabel="Open" onSubmit={() => navigate(href(['buckets', name.trim()]))} onClose={onClose}>
+      <TextField label="Name" required hint="A bucket that was shared with you may not be in your list." value={name} onChange={setName} />
+    </FormDialog>
+  );
+}
+
+/** The files of a `published` directory always stay. */
+export function DeleteDialog({ source, name, published, onClose }: BucketProps & Closable & { readonly published: boolean }) {
+  const [keepFiles, setKeepFiles] = useState(false);
+  const [typed, setTyped] = useState('');
+  const remove = async () => {
+    await source.remove(name, keepFiles);
+    toast(`The bucket ${name} is deleted.`);
+    navigate(href(['buckets']), { replace: true });
+  };
+  return (
+    <FormDialog title={`Delete ${name}?`} submitLabel="Delete" danger disabled={typed !== name} onSubmit={remove} onClose={onClose}>
+      <p>
+        The bucket and its settings are deleted, which cannot be undone.{' '}
+        {published || keepFiles ? 'Its directory and files stay in the pool.' : 'It must be empty.'}
+      </p>
+      {source.isOperator && !published && <Checkbox label="Keep the objects as files" value={keepFiles} onChange={setKeepFiles} />}
+      <TextField label={`Type ${name} to confirm`} value={typed} onChange={setTyped} />
+    </FormDialog>
+  );
+}

@@ -1,0 +1,126 @@
+/** The lifecycle rules of a bucket, with a form for the common ones. */
+import { useState } from 'preact/hooks';
+import type { Rule } from '../../frontend/s3/lifecycle/configuration.js';
+import { Button } from '../ui/button.js';
+import { confirm, FormDialog } from '../ui/dialog.js';
+import { Checkbox, TextField } from '../ui/field.js';
+import { Badge, Notice } from '../ui/indicators.js';
+import { useLoad } from '../ui/load.js';
+import { Menu } from '../ui/menu.js';
+import { Card } from '../ui/page.js';
+import { Empty } from '../ui/states.js';
+import { Table, type Column } from '../ui/table.js';
+import { attempt, toast } from '../ui/toast.js';
+import { Permitted } from './permitted.js';
+import { actionsOf, fitsForm, formOf, ruleOf, scopeOf, type RuleForm } from './rules.js';
+import type { BucketProps } from './source.js';
+
+const NEW_RULE: Rule = { ID: '', Status: 'Enabled' };
+
+const COLUMNS: readonly Column<Rule>[] = [
+  { header: 'Rule', cell: ({ ID }) => <span class="break">{ID}</span> },
+  { header: 'Applies to', cell: (rule) => <span class="break">{scopeOf(rule)}</span> },
+  { header: 'What it does', cell: (rule) => actionsOf(rule).map((action) => <div key={action}>{action}</div>) },
+  { header: 'State', cell: ({ Status }) => <Badge tone={Status === 'Enabled' ? 'good' : 'neutral'}>{Status}</Badge> },
+];
+
+const summaryOf = (rule: Rule): string => `${scopeOf(rule)}: ${actionsOf(rule).join('. ')}.`;
+
+interface RuleDialogProps extends BucketProps {
+  readonly rule: Rule;
+  readonly others: readonly Rule[];
+  readonly onClose: () => void;
+}
+
+function RuleDialog({ source, name, rule, others, onClose }: RuleDialogProps) {
+  const [form, setForm] = useState(formOf(rule));
+  const field = <Name extends keyof RuleForm>(key: Name) => ({
+    value: form[key],
+    onChange: (value: RuleForm[Name]) => setForm((last) => ({ ...last, [key]: value })),
+  });
+  const isNew = rule === NEW_RULE;
+  const taken = isNew && others.some(({ ID }) => ID === form.id);
+  const wanted = ruleOf(form, rule.Status);
+  const deletes = form.expireDays + form.noncurrentDays + form.keptVersions !== '';
+  const save = async () => {
+    await source.saveRule(name, wanted);
+    toast('The rule is saved.');
+  };
+  return (
+    <FormDialog
+      title={isNew ? 'Add a lifecycle rule' : 'Edit the rule'}
+      submitLabel="Save the rule"
+      wide
+      danger={deletes}
+      disabled={taken || actionsOf(wanted).length === 0}
+      onSubmit={save}
+      onClose={onClose}
+    >
+      <div class="field-grid">
+        <TextField label="Name" required disabled={!isNew} error={taken ? 'Another rule has this name.' : undefined} {...field('id')} />
+        <TextField label="Prefix" mono hint="An empty prefix selects all objects." {...field('prefix')} />
+      </div>
+      <p class="muted">Fill in at least one of these actions.</p>
+      <div class="field-grid">
+        <TextField label="Delete objects after (days)" type="number" min={1} {...field('expireDays')} />
+        <TextField label="Abort unfinished uploads after (days)" type="number" min={1} {...field('abortDays')} />
+        <TextField label="Delete old versions after (days)" type="number" min={1} {...field('noncurrentDays')} />
+        <TextField label="Number of old versions to keep" type="number" min={1} {...field('keptVersions')} />
+        <TextField label="Move objects after (days)" type="number" min={0} required={form.moveClass !== ''} {...field('moveDays')} />
+        <TextField label="Storage class to move them to" required={form.moveDays !== ''} {...field('moveClass')} />
+      </div>
+      {form.expireDays === '' && <Checkbox label="Remove delete markers without versions" {...field('removeMarkers')} />}
+      {deletes && <Notice tone="warning">{summaryOf(wanted)} This also applies to the objects that are in the bucket now.</Notice>}
+    </FormDialog>
+  );
+}
+
+export function Lifecycle({ source, name }: BucketProps) {
+  const rules = useLoad(() => source.rules(name), [name]);
+  const [edited, setEdited] = useState<Rule | undefined>(undefined);
+  const toggle = async (rule: Rule) => {
+    const Status = rule.Status === 'Enabled' ? 'Disabled' : 'Enabled';
+    if (Status === 'Enabled' && !(await confirm({ title: `Enable ${rule.ID}?`, message: summaryOf(rule), confirmLabel: 'Enable' }))) return;
+    await attempt(() => source.saveRule(name, { ...rule, Status }), `The rule is ${Status.toLowerCase()}.`);
+    rules.reload();
+  };
+  const remove = async ({ ID }: Rule) => {
+    if (!(await confirm({ title: `Delete the rule ${ID}?`, message: 'The objects stay as they are.', confirmLabel: 'Delete' }))) return;
+    await attempt(() => source.removeRule(name, ID), 'The rule is deleted.');
+    rules.reload();
+  };
+  const menu = (rule: Rule) => (
+    <Menu
+      label={`Actions for ${rule.ID}`}
+      items={[
+        fitsForm(rule) && { label: 'Edit', icon: 'edit', onSelect: () => setEdited(rule) },
+        rule.Status === 'Enabled'
+          ? { label: 'Disable', icon: 'pause', onSelect: () => void toggle(rule) }
+          : { label: 'Enable', icon: 'play', onSelect: () => void toggle(rule) },
+        { label: 'Delete', icon: 'trash', danger: true, onSelect: () => void remove(rule) },
+      ]}
+    />
+  );
+  const add = (
+    <Button icon="plus" onClick={() => setEdited(NEW_RULE)}>
+      Add a rule
+    </Button>
+  );
+  const empty = (
+    <Empty icon="clock" title="No rules">
+      A rule deletes objects or old versions after some days, or moves them to another storage class.
+    </Empty>
+  );
+  const closeDialog = () => {
+    setEdited(undefined);
+    rules.reload();
+  };
+  return (
+    <Card title="Lifecycle rules" flush actions={rules.data !== undefined && add}>
+      <Permitted load={rules} action="s3:GetLifecycleConfiguration">
+        {(all) => <Table label="Lifecycle rules" columns={COLUMNS} rows={all} rowKey={({ ID }) => ID} actions={menu} empty={empty} />}
+      </Permitted>
+      {edited !== undefined && <RuleDialog source={source} name={name} rule={edited} others={rules.data ?? []} onClose={closeDialog} />}
+    </Card>
+  );
+}

@@ -1,0 +1,144 @@
+/** The Buckets page: the list at `#/buckets`, and the settings of one bucket at `#/buckets/NAME`. */
+import { useState } from 'preact/hooks';
+import type { BucketReport } from '../../daemon/control/s3-report.js';
+import { Button } from '../ui/button.js';
+import { formatTime } from '../ui/format.js';
+import { Badge, Notice } from '../ui/indicators.js';
+import { useLoad } from '../ui/load.js';
+import { Card, Facts, Page, type PageProps } from '../ui/page.js';
+import { usePoolStatus } from '../ui/pool-status.js';
+import { href } from '../ui/router.js';
+import { Empty, Loaded } from '../ui/states.js';
+import type { Column } from '../ui/table.js';
+import './buckets.css';
+import { CreateDialog, DeleteDialog, OpenDialog } from './dialogs.js';
+import { Lifecycle } from './lifecycle.js';
+import { Listing } from './listing.js';
+import { Permitted } from './permitted.js';
+import { BucketPolicy } from './policy.js';
+import { poolSource } from './pool-source.js';
+import { Protection, VersioningBadge } from './protection.js';
+import { s3Source } from './s3-source.js';
+import type { BucketProps, BucketSource, ListedBucket } from './source.js';
+
+function Exposure({ bucket }: { readonly bucket: ListedBucket }) {
+  if (bucket.public === 'no') return <Badge>Private</Badge>;
+  return <Badge tone="warning">{bucket.public === 'yes' ? 'Public' : 'Objects may be public'}</Badge>;
+}
+
+const NAME: Column<ListedBucket> = { header: 'Bucket', cell: ({ bucket }) => <a href={href(['buckets', bucket])}>{bucket}</a> };
+const CREATED: Column<ListedBucket> = { header: 'Created', cell: (bucket) => formatTime(bucket.created_at) };
+const OPERATOR_COLUMNS: readonly Column<ListedBucket>[] = [
+  NAME,
+  { header: 'Owner', cell: ({ owner }) => owner ?? <span class="muted">None</span> },
+  { header: 'Access', cell: (bucket) => <Exposure bucket={bucket} /> },
+  { header: 'Versioning', cell: ({ versioning = null }) => <VersioningBadge state={versioning} /> },
+  { header: 'Object Lock', cell: (bucket) => <VersioningBadge state={bucket.object_lock ? 'enabled' : null} /> },
+  { ...CREATED, wideOnly: true },
+];
+
+/** Only the operator has the pool's status. */
+function S3Notice() {
+  const status = usePoolStatus().data;
+  if (status === undefined || typeof status.s3?.endpoint === 'string') return null;
+  return (
+    <Notice>
+      The S3 server is not running, so S3 clients cannot reach these buckets.{' '}
+      {status.s3?.error ?? (
+        <>
+          Start it with <code>ostraka s3 enable {status.pool}</code>.
+        </>
+      )}
+    </Notice>
+  );
+}
+
+function BucketList({ source }: { readonly source: BucketSource }) {
+  const buckets = useLoad(() => source.list(), []);
+  const [dialog, setDialog] = useState<'create' | 'open' | undefined>(undefined);
+  const close = () => {
+    setDialog(undefined);
+    buckets.reload();
+  };
+  const actions = (
+    <>
+      {!source.isOperator && <Button onClick={() => setDialog('open')}>Open by name</Button>}
+      <Button variant="primary" icon="plus" onClick={() => setDialog('create')}>
+        Create a bucket
+      </Button>
+    </>
+  );
+  const empty = (
+    <Empty icon="bucket" title="No buckets">
+      {source.isOperator ? 'Create one, or publish a directory of the pool as a bucket.' : 'You own no bucket, and may list no others.'}
+    </Empty>
+  );
+  const columns = source.isOperator ? OPERATOR_COLUMNS : [NAME, CREATED];
+  return (
+    <Page title="Buckets" description="A bucket is a directory of the pool that S3 clients can use." actions={actions}>
+      {source.isOperator && <S3Notice />}
+      <Card flush>
+        <Permitted load={buckets} action="s3:ListAllMyBuckets">
+          {(rows) => <Listing label="Buckets" columns={columns} rows={rows} rowKey={({ bucket }) => bucket} empty={empty} />}
+        </Permitted>
+      </Card>
+      {dialog === 'create' && <CreateDialog source={source} onClose={close} />}
+      {dialog === 'open' && <OpenDialog onClose={close} />}
+    </Page>
+  );
+}
+
+function Summary({ report }: { readonly report: BucketReport }) {
+  const { path, owner } = report;
+  return (
+    <Card>
+      <Facts
+        items={[
+          ['Directory', path === null ? null : <code>{path}</code>],
+          ['Owner', owner === null ? 'None' : <a href={href(['access', 'users', owner])}>{owner}</a>],
+          ['Access', <Exposure bucket={report} />],
+          ['Created', formatTime(report.created_at)],
+        ]}
+      />
+    </Card>
+  );
+}
+
+function BucketDetails({ source, name }: BucketProps) {
+  const bucket = useLoad(() => source.describe(name), [name]);
+  const [deleting, setDeleting] = useState(false);
+  const folder = bucket.data?.path?.split('/').slice(1) ?? [name];
+  const actions = bucket.data !== undefined && (
+    <>
+      <Button icon="folder" href={href(['files', ...folder])}>
+        Browse
+      </Button>
+      <Button icon="trash" onClick={() => setDeleting(true)}>
+        Delete the bucket
+      </Button>
+    </>
+  );
+  return (
+    <Page title={name} back={{ label: 'Buckets', href: href(['buckets']) }} actions={actions}>
+      <Loaded load={bucket}>
+        {(report) => (
+          <>
+            {report !== null && <Summary report={report} />}
+            <Protection source={source} name={name} />
+            <Lifecycle source={source} name={name} />
+            <BucketPolicy source={source} name={name} onChange={bucket.reload} />
+          </>
+        )}
+      </Loaded>
+      {deleting && (
+        <DeleteDialog source={source} name={name} published={bucket.data?.published === true} onClose={() => setDeleting(false)} />
+      )}
+    </Page>
+  );
+}
+
+export function BucketsPage({ session, route }: PageProps) {
+  const source = session.role === 'operator' ? poolSource : s3Source;
+  const [name = ''] = route.segments;
+  return name === '' ? <BucketList source={source} /> : <BucketDetails key={name} source={source} name={name} />;
+}

@@ -1,0 +1,97 @@
+/** Shows and edits the policy of a bucket. */
+import { useState } from 'preact/hooks';
+import { Button } from '../ui/button.js';
+import { confirm, FormDialog } from '../ui/dialog.js';
+import { TextArea } from '../ui/field.js';
+import { Notice } from '../ui/indicators.js';
+import { useLoad } from '../ui/load.js';
+import { Card } from '../ui/page.js';
+import { attempt, toast } from '../ui/toast.js';
+import { Permitted } from './permitted.js';
+import type { BucketProps } from './source.js';
+
+export const policyText = (...statements: readonly object[]): string =>
+  JSON.stringify({ Version: '2012-10-17', Statement: statements }, null, 2);
+
+/** Indents a document that is on one line. Any other keeps its author's layout. */
+export function indented(document: string): string {
+  try {
+    return document.trim().includes('\n') ? document : JSON.stringify(JSON.parse(document), null, 2);
+  } catch (error) {
+    if (error instanceof SyntaxError) return document;
+    throw error;
+  }
+}
+
+function PolicyDialog({ source, name, stored, onClose }: BucketProps & { readonly stored: string | null; readonly onClose: () => void }) {
+  const [text, setText] = useState(indented(stored ?? ''));
+  const objects = `arn:aws:s3:::${name}/*`;
+  const publicReading = policyText({ Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: objects });
+  const oneReader = policyText({
+    Effect: 'Allow',
+    Principal: { AWS: 'arn:aws:iam::000000000000:user/NAME' },
+    Action: ['s3:ListBucket', 's3:GetObject'],
+    Resource: [`arn:aws:s3:::${name}`, objects],
+  });
+  const save = async () => {
+    await source.setPolicy(name, text);
+    toast('The policy is saved.');
+  };
+  return (
+    <FormDialog title="Bucket policy" submitLabel="Save the policy" wide onSubmit={save} onClose={onClose}>
+      <TextArea label="Policy document (JSON)" mono required rows={14} value={text} onChange={setText} />
+      {['', publicReading, oneReader].includes(text) && (
+        <div class="row">
+          <span class="muted small">Start from an example:</span>
+          <Button small onClick={() => setText(oneReader)}>
+            One user may read
+          </Button>
+          <Button small onClick={() => setText(publicReading)}>
+            Everyone may download
+          </Button>
+        </div>
+      )}
+      {/"(Principal|AWS)"\s*:\s*(\[\s*)?"\*"/.test(text) && (
+        <Notice tone="warning">The principal * stands for everyone who can reach the S3 server, even without a key.</Notice>
+      )}
+    </FormDialog>
+  );
+}
+
+export function BucketPolicy({ source, name, onChange }: BucketProps & { readonly onChange: () => void }) {
+  const policy = useLoad(() => source.policy(name), [name]);
+  const [editing, setEditing] = useState(false);
+  const refresh = () => {
+    setEditing(false);
+    policy.reload();
+    onChange();
+  };
+  const remove = async () => {
+    const message = 'What it allows and what it denies both end at once.';
+    if (!(await confirm({ title: 'Remove the bucket policy?', message, confirmLabel: 'Remove' }))) return;
+    await attempt(() => source.setPolicy(name, null), 'The policy is removed.');
+    refresh();
+  };
+  const actions = policy.data !== undefined && (
+    <>
+      {policy.data !== null && <Button onClick={() => void remove()}>Remove the policy</Button>}
+      <Button icon={policy.data === null ? 'plus' : 'edit'} onClick={() => setEditing(true)}>
+        {policy.data === null ? 'Add a policy' : 'Edit the policy'}
+      </Button>
+    </>
+  );
+  return (
+    <Card title="Bucket policy" actions={actions}>
+      <Permitted load={policy} action="s3:GetBucketPolicy">
+        {(text) =>
+          text === null ? (
+            <p class="muted">The bucket has no policy. Its owner, its ACLs and the users’ own policies decide who has access.</p>
+          ) : (
+            <pre>{indented(text)}</pre>
+          )
+        }
+      </Permitted>
+      {editing && <PolicyDialog source={source} name={name} stored={policy.data ?? null} onClose={refresh} />}
+    </Card>
+  );
+}

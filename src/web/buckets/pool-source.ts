@@ -1,0 +1,35 @@
+/** The operator's buckets, through the requests of `ostraka bucket` and `ostraka lifecycle`. */
+import type { LifecycleReport } from '../../daemon/control/lifecycle-protocol.js';
+import type { BucketAccessReport, BucketReport } from '../../daemon/control/s3-report.js';
+import { control } from '../api/client.js';
+import { listAll } from './listing.js';
+import type { BucketSource } from './source.js';
+
+const show = (name: string) => control<BucketReport & BucketAccessReport>({ verb: 'bucket-show', name });
+
+export const poolSource: BucketSource = {
+  isOperator: true,
+  list: () => listAll<BucketReport>('bucket'),
+  create({ name, owner, directory, objectLock, versioning: enabled }) {
+    const versioning = objectLock ? { objectLock } : enabled ? { state: 'enabled' as const } : undefined;
+    return control({ verb: 'bucket-create', name, owner, directory, versioning });
+  },
+  remove: (name, keepFiles) => control({ verb: 'bucket-delete', name, keepFiles }),
+  describe: show,
+  versioning: async (name) => (await show(name)).versioning,
+  setVersioning: (name, state) => control({ verb: 'bucket-set', name, versioning: { state } }),
+  async objectLock(name) {
+    const lock = (await show(name)).object_lock;
+    const rule = lock?.default_retention ?? null;
+    return {
+      enabled: lock !== null,
+      retention: rule && { mode: rule.mode, count: rule.days ?? rule.years ?? 0, unit: rule.days === null ? 'years' : 'days' },
+    };
+  },
+  setRetention: (name, defaultRetention) => control({ verb: 'bucket-set', name, versioning: { objectLock: true, defaultRetention } }),
+  rules: async (bucket) => (await control<LifecycleReport>({ verb: 'lifecycle-show', bucket })).rules,
+  saveRule: (bucket, rule) => control({ verb: 'lifecycle-set', bucket, merge: true, document: JSON.stringify({ Rules: [rule] }) }),
+  removeRule: (bucket, remove) => control({ verb: 'lifecycle-set', bucket, remove }),
+  policy: async (name) => (await show(name)).policy,
+  setPolicy: (name, policy) => control({ verb: 'bucket-set', name, policy }),
+};

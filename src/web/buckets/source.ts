@@ -1,0 +1,56 @@
+/** What the Buckets page needs from a pool. The operator gets it through the control protocol, and a user through the S3 API. */
+import type { BucketReport } from '../../daemon/control/s3-report.js';
+import type { Rule } from '../../frontend/s3/lifecycle/configuration.js';
+
+/** The S3 API lists only a bucket's name and time. */
+export type ListedBucket = Pick<BucketReport, 'bucket' | 'created_at'> & Partial<BucketReport>;
+
+export type Versioning = BucketReport['versioning'];
+
+export interface DefaultRetention {
+  readonly mode: 'governance' | 'compliance';
+  readonly count: number;
+  readonly unit: 'days' | 'years';
+}
+
+export interface ObjectLock {
+  readonly enabled: boolean;
+  readonly retention: DefaultRetention | null;
+}
+
+export interface NewBucket {
+  readonly name: string;
+  readonly versioning: boolean;
+  readonly objectLock: boolean;
+  /** Only the operator can choose these two. */
+  readonly owner: string | undefined;
+  readonly directory: string | undefined;
+}
+
+/** Every method throws an ApiError. Each setting is read by itself, because a user may be allowed to read only some. */
+export interface BucketSource {
+  readonly isOperator: boolean;
+  list(): Promise<ListedBucket[]>;
+  create(bucket: NewBucket): Promise<unknown>;
+  /** Only the operator can keep the files. */
+  remove(name: string, keepFiles: boolean): Promise<unknown>;
+  /** Returns null to a user. @throws ApiError if the bucket does not exist */
+  describe(name: string): Promise<BucketReport | null>;
+  versioning(name: string): Promise<Versioning>;
+  setVersioning(name: string, state: NonNullable<Versioning>): Promise<unknown>;
+  objectLock(name: string): Promise<ObjectLock>;
+  /** It also enables Object Lock. */
+  setRetention(name: string, retention: DefaultRetention | null): Promise<unknown>;
+  rules(name: string): Promise<readonly Rule[]>;
+  /** Adds the rule, or replaces the one with its ID. */
+  saveRule(name: string, rule: Rule): Promise<unknown>;
+  removeRule(name: string, id: string): Promise<unknown>;
+  policy(name: string): Promise<string | null>;
+  setPolicy(name: string, document: string | null): Promise<unknown>;
+}
+
+/** What each part of a bucket's page receives. */
+export interface BucketProps {
+  readonly source: BucketSource;
+  readonly name: string;
+}
