@@ -15,20 +15,25 @@ import type { Context } from '../shared/context.js';
 export function addServiceEnded(alert: Command, { folders, output }: Context): void {
   const log: Log = (_level, message) => output.warning(message);
   alert
-    .command('service-ended', { hidden: true })
+    .command('service-ended')
     .description("report the failure of a pool's service; its systemd unit runs this")
     .argument('<NAME>', 'the pool')
     .option('--deliver', 'deliver the pending alerts, unless a daemon does')
+    .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  SERVICE_RESULT=watchdog ostraka alert service-ended photos\n')
-    .action(async (name: string, { deliver }: { deliver?: boolean }) => {
-      if (deliver !== true && (process.env.SERVICE_RESULT ?? 'success') === 'success') return;
-      const pool = await readDefinition(folders, name);
-      if (deliver === true) return deliverWithoutDaemon(folders, pool, log);
-      if (!(await recordServiceFailure(folders, pool, process.env, log)) || (await readReceivers(folders, name)).length === 0) return;
-      const child = spawn(process.execPath, [...process.argv.slice(1), '--deliver'], { detached: true, stdio: 'ignore' });
-      child.unref();
-      await once(child, 'spawn').catch((error: unknown) => {
-        throw asOperatingError(error);
-      });
+    .action(async (name: string, { deliver = false }: { deliver?: boolean }) => {
+      const failed = !deliver && (process.env.SERVICE_RESULT ?? 'success') !== 'success';
+      const recorded = failed && (await recordServiceFailure(folders, await readDefinition(folders, name), process.env, log));
+      if (recorded && (await readReceivers(folders, name)).length > 0) await startDelivery();
+      if (deliver) await deliverWithoutDaemon(folders, await readDefinition(folders, name), log);
+      output.result({ recorded });
     });
+}
+
+async function startDelivery(): Promise<void> {
+  const child = spawn(process.execPath, [...process.argv.slice(1), '--deliver'], { detached: true, stdio: 'ignore' });
+  child.unref();
+  await once(child, 'spawn').catch((error: unknown) => {
+    throw asOperatingError(error);
+  });
 }
