@@ -2,7 +2,7 @@
 import type { FunctionComponent } from 'preact';
 import { useEffect, useErrorBoundary, useRef } from 'preact/hooks';
 import type { StatusReport } from '../daemon/control/status-report.js';
-import { ApiError, control, currentSession, signOut, type Session } from './api/client.js';
+import { api, ApiError, currentSession, signOut, type Session } from './api/client.js';
 import { Button } from './ui/button.js';
 import { Confirmations } from './ui/dialog.js';
 import { errorText } from './ui/format.js';
@@ -30,12 +30,19 @@ export interface PageEntry {
 const STATUS_EVERY_MS = 2000;
 /** A user's page asks only to learn whether the daemon and the session are still there. */
 const SESSION_EVERY_MS = 10_000;
+/** A daemon that hangs must not leave the last health on the screen. It waits only a few seconds for a slow disk. */
+const STATUS_LIMIT_MS = 30_000;
 
 const THEMES = {
   system: { icon: 'screen', next: 'light' },
   light: { icon: 'sun', next: 'dark' },
   dark: { icon: 'moon', next: 'system' },
 } as const;
+
+async function fetchStatus(): Promise<StatusReport> {
+  const response = await api('POST', '/api/control', { json: { verb: 'status' }, signal: AbortSignal.timeout(STATUS_LIMIT_MS) });
+  return (await response.json()) as StatusReport;
+}
 
 function Account({ session }: { readonly session: Session }) {
   const chosen = useStore(theme);
@@ -108,7 +115,7 @@ function Shell({ session, pages }: { readonly session: Session; readonly pages: 
   const route = useRoute();
   const main = useRef<HTMLElement>(null);
   const poll = useLoad(
-    () => (operator ? control<StatusReport>({ verb: 'status' }) : currentSession().then(() => undefined)),
+    () => (operator ? fetchStatus() : currentSession().then(() => undefined)),
     [operator],
     operator ? STATUS_EVERY_MS : SESSION_EVERY_MS,
   );

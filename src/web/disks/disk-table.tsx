@@ -40,7 +40,9 @@ function State(disk: DiskReport) {
 
 function Device({ hardware }: DiskReport) {
   if (hardware === undefined || hardware === null) return <span class="muted">Unknown</span>;
-  const details = [hardware.model === null ? null : hardware.device, hardware.serial].filter((text) => text !== null);
+  const details = [hardware.model === null ? null : hardware.device, hardware.serial && `S/N ${hardware.serial}`].filter(
+    (text) => text !== null,
+  );
   return (
     <>
       {hardware.model ?? hardware.device}

@@ -26,7 +26,7 @@ function Tolerance({ status }: Props) {
   const parity = Math.max(left, Number(status.code.split('+')[1] ?? 0));
   return (
     <Figure name="Redundancy" value={left === 0 ? 'None left' : plural(left, 'more disk')}>
-      <div class={`pips tone-${left === parity ? 'good' : 'warning'}`}>
+      <div class={`pips tone-${left === 0 ? 'danger none' : left === parity ? 'good' : 'warning'}`}>
         {Array.from({ length: parity }, (_, i) => (
           <span key={i} class={i < left ? 'left' : undefined} />
         ))}
@@ -57,7 +57,10 @@ function Scrub({ status }: Props) {
   return (
     <Figure name="Last scrub" value={active ? (job.state === 'paused' ? 'Paused' : 'In progress') : ended}>
       <p class="muted small">
-        {outcome ?? 'A scrub finds and repairs silent damage.'} <a href={href(['disks'])}>See the jobs</a>
+        {outcome ?? 'A scrub finds and repairs silent damage.'}{' '}
+        <a class="nowrap" href={href(['disks'])}>
+          See the jobs
+        </a>
       </p>
     </Figure>
   );
