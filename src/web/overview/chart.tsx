@@ -1,5 +1,5 @@
 /** A live chart of reads and writes over time. Its legend shows the newest values, or those under the pointer. */
-import { useEffect, useRef, useState } from 'preact/hooks';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import uPlot from 'uplot';
 import 'uplot/dist/uPlot.min.css';
 import { useStore } from '../ui/load.js';
@@ -94,7 +94,7 @@ export function Chart(props: ChartProps) {
   const [hovered, setHovered] = useState<number | null>(null);
   const chosenTheme = useStore(theme);
 
-  useEffect(() => {
+  useLayoutEffect(() => {
     const element = frame.current;
     if (element === null) return undefined;
     const chart = (plot.current = new uPlot(optionsFor(element, props, setHovered), data, element));
@@ -112,7 +112,7 @@ export function Chart(props: ChartProps) {
       chart.destroy();
     };
   }, [chosenTheme]);
-  useEffect(() => {
+  useLayoutEffect(() => {
     plot.current?.setData(data);
   }, [data]);
 
