@@ -160,7 +160,8 @@ export class PoolPaths implements PathStore {
     await this.options.writeBack.room();
     await this.options.changes.run(async (change, now) => {
       const found = await walkTo(change, path);
-      if (found.entry !== undefined) refuse('EEXIST', `a ${found.entry.type === S_IFDIR ? 'directory' : 'file'} has this name`);
+      if (found.entry?.type === S_IFDIR) refuse('EEXIST', 'a directory has this name');
+      if (found.entry !== undefined) refuse('ENOTDIR', 'a file has this name');
       const { parent, owner } = await this.#makeParents(change, found, now);
       await makeDirectory(change, { parent, name: lastOf(path) }, owner, now);
     });

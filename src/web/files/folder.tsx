@@ -65,7 +65,7 @@ function Failure({
 }: Pick<FolderProps, 'view' | 'onGoTo'> & { readonly error: unknown; readonly retry: () => void }) {
   if (hasCode(error, 'AccessDenied'))
     return (
-      <Empty icon="lock" title="You may not list this" action={<Button onClick={onGoTo}>Type a path</Button>}>
+      <Empty icon="lock" title="You may not list this folder" action={<Button onClick={onGoTo}>Type a path</Button>}>
         {errorText(error)} If your policies allow only one folder, type its path.
       </Empty>
     );

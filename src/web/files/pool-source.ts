@@ -57,10 +57,10 @@ export const poolSource: FileSource = {
     await control({ verb: 'version-restore', ...objectOf(item), id });
   },
 
-  async share(item, seconds, user) {
+  async share(item, seconds, options) {
     const { folder, file } = await inodesOf(item);
     const object = await control<ObjectPlace>({ verb: 'share-locate', ino: folder, name: item.entry.name, file });
-    return control({ verb: 'share', ...object, seconds, user });
+    return control({ verb: 'share', ...object, seconds, ...options });
   },
 
   async makeFolder(path) {

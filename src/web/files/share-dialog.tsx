@@ -20,6 +20,7 @@ const LIFETIMES = [
 export function ShareDialog({ source, item, onClose }: DialogProps) {
   const [seconds, setSeconds] = useState('86400');
   const [user, setUser] = useState('');
+  const [endpoint, setEndpoint] = useState('');
   const [link, setLink] = useState<ShareReport | undefined>(undefined);
   const title = `Share "${shownName(item.entry.name)}"`;
   if (link !== undefined)
@@ -39,13 +40,24 @@ export function ShareDialog({ source, item, onClose }: DialogProps) {
     );
   // The form closes itself after a success, which here only makes way for the link.
   let created: ShareReport | undefined;
-  const create = async () => (created = await source.share(item, Number(seconds), user.trim() || undefined));
+  const options = { user: user.trim() || undefined, endpoint: endpoint.trim() || undefined };
+  const create = async () => (created = await source.share(item, Number(seconds), options));
   return (
     <FormDialog title={title} submitLabel="Create the link" onSubmit={create} onClose={() => (created ? setLink(created) : onClose())}>
       <p class="muted">The link leads to the pool's S3 server, and needs no sign-in.</p>
       <Select label="Valid for" options={LIFETIMES} value={seconds} onChange={setSeconds} />
       {source.isWholePool && (
-        <TextField label="Sign as user" hint="By default, a key of the bucket's owner signs the link." value={user} onChange={setUser} />
+        <>
+          {' '}
+          <TextField label="Sign as user" hint="By default, a key of the bucket's owner signs the link." value={user} onChange={setUser} />
+          <TextField
+            label="Endpoint"
+            hint="The address of a proxy, if others reach the S3 server through one."
+            placeholder="https://s3.example.com"
+            value={endpoint}
+            onChange={setEndpoint}
+          />
+        </>
       )}
     </FormDialog>
   );

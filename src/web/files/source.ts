@@ -43,7 +43,8 @@ export interface FileSource {
   /** Returns at most VERSIONS_PAGE versions, newest first. */
   versions(item: Item, after?: string): Promise<readonly Version[]>;
   restoreVersion(item: Item, id: string): Promise<void>;
-  share(item: Item, seconds: number, user?: string): Promise<ShareReport>;
+  /** Only the operator can choose the signer and the address. */
+  share(item: Item, seconds: number, options: { readonly user?: string; readonly endpoint?: string }): Promise<ShareReport>;
   makeFolder(path: Path): Promise<void>;
   /** Removes a file, or a folder with its contents. It yields the number of entries that each step has removed. */
   remove(item: Item): AsyncGenerator<number, void, undefined>;

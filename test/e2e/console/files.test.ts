@@ -2,12 +2,13 @@
 import { randomBytes } from 'node:crypto';
 import { mkdir, readFile, rm, symlink, writeFile } from 'node:fs/promises';
 import { CreateBucketCommand, DeleteObjectCommand, PutBucketVersioningCommand, PutObjectCommand } from '@aws-sdk/client-s3';
-import type { Locator, Page } from 'playwright-core';
+import type { Page } from 'playwright-core';
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
 import { exists } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';
+import { button, choose, dialog, download, drop, entry } from './files-page.js';
 import { checkAccessibility, ConsoleRig, needsChromium, screenshots, visit } from './rig.js';
 
 const SCRIPT = 'localStorage.ran=1';
@@ -15,28 +16,6 @@ const HOSTILE_NAME = `<img src=x onerror=${SCRIPT}>.html`;
 const HTML = `<h1>Hello</h1><script>${SCRIPT}</script>`;
 const SVG = `<svg xmlns="http://www.w3.org/2000/svg" width="200" height="120" onload="${SCRIPT}">
 <circle cx="100" cy="60" r="50" fill="teal"/><script>${SCRIPT}</script></svg>`;
-
-const button = (parent: Page | Locator, name: string): Locator => parent.getByRole('button', { name, exact: true });
-const dialog = (page: Page): Locator => page.getByRole('dialog').last();
-const entry = (page: Page, name: string): Locator => page.getByRole('table', { name: 'Files' }).getByText(name, { exact: true });
-
-/** Drags files and folders from the machine onto the page, as the desktop does. */
-async function drop(page: Page, files: string[]): Promise<void> {
-  await button(page, 'Upload').waitFor();
-  const devTools = await page.context().newCDPSession(page);
-  const drag = { x: 600, y: 400, data: { items: [], files, dragOperationsMask: 1 } };
-  for (const type of ['dragEnter', 'dragOver', 'drop'] as const) await devTools.send('Input.dispatchDragEvent', { type, ...drag });
-}
-
-async function download(page: Page, link: Locator): Promise<Buffer> {
-  const [saved] = await Promise.all([page.waitForEvent('download'), link.click()]);
-  return readFile(await saved.path());
-}
-
-async function choose(page: Page, name: string, action: string): Promise<void> {
-  await button(page, `Actions for ${name}`).click();
-  await button(page, action).click();
-}
 
 async function replace(page: Page, name: string, buffer: Buffer, meanwhile: () => Promise<void>): Promise<void> {
   await page.locator('input[type=file]').setInputFiles({ name, mimeType: 'text/plain', buffer });
