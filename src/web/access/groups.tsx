@@ -64,7 +64,7 @@ export function GroupPage({ name }: { readonly name: string }) {
   const group = useLoad(() => control<GroupDetails>({ verb: 'group-show', name }), [name]);
   const actions = group.data !== undefined && (
     <DeleteButton kind="group" name={name}>
-      The group is deleted, which cannot be undone. No user or policy is deleted.
+      The group is deleted, which cannot be undone. It must have no members.
     </DeleteButton>
   );
   return (

@@ -1,11 +1,11 @@
 /** The list of S3 users, and the page of one user. */
 import { useState } from 'preact/hooks';
 import type { UserDetails, UserReport } from '../../daemon/control/account-report.js';
-import { control } from '../api/client.js';
+import { ApiError, control } from '../api/client.js';
 import { listAll, Listing } from '../buckets/listing.js';
 import { Button } from '../ui/button.js';
 import { confirm, FormDialog } from '../ui/dialog.js';
-import { TextField } from '../ui/field.js';
+import { Checkbox, TextField } from '../ui/field.js';
 import { Badge } from '../ui/indicators.js';
 import { useLoad } from '../ui/load.js';
 import { Card, Facts, Page } from '../ui/page.js';
@@ -29,8 +29,14 @@ function CreateDialog({ onClose }: { readonly onClose: () => void }) {
   const [name, setName] = useState('');
   const [policies, setPolicies] = useState<string[]>([]);
   const [groups, setGroups] = useState<string[]>([]);
+  // Undefined until the daemon has refused the name of a deleted user.
+  const [reuseName, setReuseName] = useState<boolean | undefined>(undefined);
   const create = async () => {
-    await control({ verb: 'user-create', name, policies, groups });
+    await control({ verb: 'user-create', name, policies, groups, reuseName }).catch((error: unknown) => {
+      if (!(error instanceof ApiError) || error.hint?.includes('--reuse-name') !== true) throw error;
+      setReuseName(false);
+      throw new ApiError(error.code, error.message, error.status);
+    });
     navigate(linkTo('user', name));
   };
   return (
@@ -38,6 +44,9 @@ function CreateDialog({ onClose }: { readonly onClose: () => void }) {
       <TextField label="Name" required value={name} onChange={setName} />
       <Chooser kind="policy" label="Policies" value={policies} onChange={setPolicies} />
       <Chooser kind="group" label="Groups" value={groups} onChange={setGroups} />
+      {reuseName !== undefined && (
+        <Checkbox label="Reuse the name" hint="The user gets whatever ACLs and policies still grant to this name." value={reuseName} onChange={setReuseName} />
+      )}
     </FormDialog>
   );
 }
@@ -125,7 +134,7 @@ export function UserPage({ name }: { readonly name: string }) {
       </Button>
       <Button onClick={() => void toggle()}>{user.data.disabled ? 'Enable the user' : 'Disable the user'}</Button>
       <DeleteButton kind="user" name={name}>
-        The user and all of the user’s keys are deleted, which cannot be undone. The user’s files stay.
+        The user and all of the user’s keys are deleted, which cannot be undone. The user must own no bucket. Files stay.
       </DeleteButton>
     </>
   );

@@ -1,7 +1,7 @@
 /** The operator's buckets, through the requests of `ostraka bucket` and `ostraka lifecycle`. */
 import type { LifecycleReport } from '../../daemon/control/lifecycle-protocol.js';
 import type { BucketAccessReport, BucketReport } from '../../daemon/control/s3-report.js';
-import { control } from '../api/client.js';
+import { ApiError, control } from '../api/client.js';
 import { listAll } from './listing.js';
 import type { BucketSource } from './source.js';
 
@@ -14,7 +14,12 @@ export const poolSource: BucketSource = {
     const versioning = objectLock ? { objectLock } : enabled ? { state: 'enabled' as const } : undefined;
     return control({ verb: 'bucket-create', name, owner, directory, versioning });
   },
-  remove: (name, keepFiles) => control({ verb: 'bucket-delete', name, keepFiles }),
+  remove: (name, keepFiles) =>
+    control({ verb: 'bucket-delete', name, keepFiles }).catch((error: unknown) => {
+      // The hint names an option of the command, which is a checkbox here.
+      if (error instanceof ApiError) throw new ApiError(error.code, error.message, error.status, error.hint?.replace(' with --keep-files', ''));
+      throw error;
+    }),
   describe: show,
   versioning: async (name) => (await show(name)).versioning,
   setVersioning: (name, state) => control({ verb: 'bucket-set', name, versioning: { state } }),

@@ -30,7 +30,7 @@ await t.test('a healthy pool has valid metrics that count what its front ends di
   await s3.client.send(new PutObjectCommand({ ...object, Body: randomBytes(OBJECT_BYTES) }));
   await (await s3.client.send(new GetObjectCommand(object))).Body?.transformToByteArray();
   await (await fetch(`${s3.endpoint}/private-bucket?private-parameter`)).text();
-  await pool.ostraka(['scrub', pool.name]);
+  await pool.ostraka(['scrub', pool.name, '--watch']);
   const text = await scrape();
   t.same(await promtool(['check', 'metrics'], text), { code: 0, output: '' });
   t.notMatch(text, /private-|admin/, 'no label names a file, bucket or user');
@@ -64,7 +64,7 @@ await t.test('Prometheus sees a pulled disk, and the rules name it', async (t) =
   const raised = async (): Promise<boolean> =>
     (await alerts('OstrakaDiskOffline')).length * (await alerts('OstrakaPoolDegraded')).length > 0;
   await until('the alerts are raised', raised, 90_000);
-  t.match(await alerts('OstrakaDiskOffline'), [{ annotations: { description: `Reconnect or replace ${disk}.` } }]);
+  t.match(await alerts('OstrakaDiskOffline'), [{ annotations: { description: `Reconnect or replace ${disk}` } }]);
   t.same(await alerts('OstrakaNoRedundancyLeft'), []);
   t.same(await prometheus.query('last_over_time(ostraka_disks_may_fail[1m])'), [1]);
   t.same(await promtool(['check', 'metrics'], await scrape()), { code: 0, output: '' });
