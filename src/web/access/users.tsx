@@ -45,7 +45,12 @@ function CreateDialog({ onClose }: { readonly onClose: () => void }) {
       <Chooser kind="policy" label="Policies" value={policies} onChange={setPolicies} />
       <Chooser kind="group" label="Groups" value={groups} onChange={setGroups} />
       {reuseName !== undefined && (
-        <Checkbox label="Reuse the name" hint="The user gets whatever ACLs and policies still grant to this name." value={reuseName} onChange={setReuseName} />
+        <Checkbox
+          label="Reuse the name"
+          hint="The user gets whatever ACLs and policies still grant to this name."
+          value={reuseName}
+          onChange={setReuseName}
+        />
       )}
     </FormDialog>
   );

@@ -17,7 +17,8 @@ export const poolSource: BucketSource = {
   remove: (name, keepFiles) =>
     control({ verb: 'bucket-delete', name, keepFiles }).catch((error: unknown) => {
       // The hint names an option of the command, which is a checkbox here.
-      if (error instanceof ApiError) throw new ApiError(error.code, error.message, error.status, error.hint?.replace(' with --keep-files', ''));
+      if (error instanceof ApiError)
+        throw new ApiError(error.code, error.message, error.status, error.hint?.replace(' with --keep-files', ''));
       throw error;
     }),
   describe: show,
