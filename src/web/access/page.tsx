@@ -26,7 +26,7 @@ export function AccessPage({ route }: PageProps) {
   if (name !== '' && tab === 'groups') return <GroupPage key={name} name={name} />;
   if (name !== '' && tab === 'policies') return <PolicyPage key={name} name={name} />;
   return (
-    <Page title="Access" description="Who may use the S3 API, and what they have done.">
+    <Page title="Access" description="Who may use S3, and what they did.">
       <Tabs label="Access" tabs={TABS} current={tab} />
       {tab === 'users' && <Users />}
       {tab === 'groups' && <Groups />}

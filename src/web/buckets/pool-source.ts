@@ -11,7 +11,7 @@ export const poolSource: BucketSource = {
   isOperator: true,
   list: () => listAll<BucketReport>('bucket'),
   create({ name, owner, directory, objectLock, versioning: enabled }) {
-    const versioning = objectLock ? { objectLock } : enabled ? { state: 'enabled' as const } : undefined;
+    const versioning = objectLock || enabled ? { state: 'enabled' as const, objectLock: objectLock || undefined } : undefined;
     return control({ verb: 'bucket-create', name, owner, directory, versioning });
   },
   remove: (name, keepFiles) =>
@@ -32,7 +32,8 @@ export const poolSource: BucketSource = {
       retention: rule && { mode: rule.mode, count: rule.days ?? rule.years ?? 0, unit: rule.days === null ? 'years' : 'days' },
     };
   },
-  setRetention: (name, defaultRetention) => control({ verb: 'bucket-set', name, versioning: { objectLock: true, defaultRetention } }),
+  setRetention: (name, defaultRetention) =>
+    control({ verb: 'bucket-set', name, versioning: { state: 'enabled', objectLock: true, defaultRetention } }),
   rules: async (bucket) => (await control<LifecycleReport>({ verb: 'lifecycle-show', bucket })).rules,
   saveRule: (bucket, rule) => control({ verb: 'lifecycle-set', bucket, merge: true, document: JSON.stringify({ Rules: [rule] }) }),
   removeRule: (bucket, remove) => control({ verb: 'lifecycle-set', bucket, remove }),

@@ -56,7 +56,7 @@ function LockDialog({ source, name, lock, onClose }: BucketProps & { readonly lo
       onSubmit={save}
       onClose={onClose}
     >
-      {!lock.enabled && <Notice tone="warning">Object Lock cannot be turned off again, and keeps versioning enabled.</Notice>}
+      {!lock.enabled && <Notice tone="warning">This also enables versioning. Neither can be turned off again.</Notice>}
       <Select label="Default retention of new versions" options={MODES} hint={MODE_HINTS[mode]} value={mode} onChange={setMode} />
       {mode !== 'none' && (
         <div class="field-grid">

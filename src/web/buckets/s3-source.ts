@@ -104,13 +104,16 @@ export const s3Source: BucketSource = {
     const period = { count: Number(days ?? years), unit: days === undefined ? 'years' : 'days' } as const;
     return { enabled: true, retention: { mode: mode === 'COMPLIANCE' ? 'compliance' : 'governance', ...period } };
   },
-  setRetention(name, retention) {
+  async setRetention(name, retention) {
     const period = retention && { Mode: retention.mode.toUpperCase(), [retention.unit === 'days' ? 'Days' : 'Years']: retention.count };
     const body = xmlOf('ObjectLockConfiguration', {
       ObjectLockEnabled: 'Enabled',
       Rule: period ? { DefaultRetention: period } : undefined,
     });
-    return s3('PUT', name, '', { query: { 'object-lock': '' }, body });
+    const put = () => s3('PUT', name, '', { query: { 'object-lock': '' }, body });
+    if ((await unless('InvalidBucketState', put())) !== undefined) return;
+    await this.setVersioning(name, 'enabled');
+    await put();
   },
   rules: async (name) => (await lifecycle(name)).rules,
   saveRule: (name, rule) => changeRule(name, rule.ID, rule),

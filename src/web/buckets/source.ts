@@ -39,7 +39,7 @@ export interface BucketSource {
   versioning(name: string): Promise<Versioning>;
   setVersioning(name: string, state: NonNullable<Versioning>): Promise<unknown>;
   objectLock(name: string): Promise<ObjectLock>;
-  /** It also enables Object Lock. */
+  /** It also enables Object Lock, and the versioning that this needs. */
   setRetention(name: string, retention: DefaultRetention | null): Promise<unknown>;
   rules(name: string): Promise<readonly Rule[]>;
   /** Adds the rule, or replaces the one with its ID. */
