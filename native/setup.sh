@@ -32,6 +32,11 @@ case "${1:-}" in
     ;;
 esac
 case "${1:-}" in
+  test | long)
+    command -v chromium >/dev/null 2>&1 || need 'chromium fonts-liberation' 'the browser in which the console is tested'
+    ;;
+esac
+case "${1:-}" in
   long | service)
     command -v debootstrap >/dev/null 2>&1 || need debootstrap 'installs a Debian container for the systemd test'
     command -v systemd-nspawn >/dev/null 2>&1 || need systemd-container 'boots the container of the systemd test'
@@ -97,6 +102,21 @@ case "${1:-}" in
   s3) install_s3_programs minio-server seaweedfs ;;
 esac
 
+# Installing Debian's package would start a server on all addresses, so it is only unpacked. See test/daemon/metrics/prometheus.ts.
+unpack_prometheus() {
+  prefix=${XDG_CACHE_HOME:-$HOME/.cache}/ostraka/prometheus
+  if command -v promtool >/dev/null 2>&1 || [ -x "$prefix/usr/bin/promtool" ]; then return; fi
+  command -v apt-get >/dev/null 2>&1 || fail 'the tests need prometheus and promtool on the PATH.'
+  say "unpacking Debian's package prometheus into $prefix; it scrapes a pool in the tests"
+  mkdir -p "$prefix"
+  (
+    cd "$prefix"
+    { apt-get download -q prometheus || { apt-get update -q && apt-get download -q prometheus; }; } &&
+      dpkg-deb -x prometheus_*.deb . && rm prometheus_*.deb
+  ) >&2 || fail 'the package could not be fetched. Run "apt-get update" as root, then start again.'
+}
+case "${1:-}" in test | long) unpack_prometheus ;; esac
+
 . native/node-headers.sh
 if ! [ node_modules/.package-lock.json -nt package-lock.json ] ||
   ! node -e 'for (const name of ["better-sqlite3", "better-sqlite3-multiple-ciphers"]) new (require(name))(":memory:").close()' \
@@ -110,7 +130,7 @@ fi
 sh native/build.sh
 
 # The stamp file holds a checksum of the list of sources, so that the output of a deleted source is removed too.
-sources=$(find src test -name '*.ts' | LC_ALL=C sort | cksum)
+sources=$(find src test -name '*.ts' -o -name '*.tsx' -o -name '*.css' | LC_ALL=C sort | cksum)
 if [ "$(cat dist/.built 2>/dev/null || true)" != "$sources" ]; then
   rm -rf dist
 fi

@@ -402,7 +402,8 @@ export class Daemon {
       case 'traffic':
         return sampleTraffic(pool, this.#session.mount);
       case 's3':
-        return this.#s3?.configure(request.settings);
+        await this.#s3?.configure(request.settings);
+        return this.#s3?.report;
       case 'writers':
         if (this.#served) return { mountpoint: null, paths: [] };
         return { mountpoint: await this.#needPlace(), paths: await pathsOf(pool.index, systemClock, this.#writers()) };

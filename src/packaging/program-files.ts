@@ -13,6 +13,9 @@ export const FILES = `${DEBIAN_FOLDER}/files`;
 /** better-sqlite3 uses this package only while npm installs it. */
 const INSTALLER = 'prebuild-install';
 
+/** The console's bundle contains these packages. */
+const BUNDLED = ['preact', 'uplot'];
+
 /** The files of an npm package that Node may load, and the folders that it never does. */
 const LOADED = /\.(js|cjs|mjs|json)$/;
 const NOT_LOADED =
@@ -76,6 +79,10 @@ async function addPackage(tree: Tree, folder: string): Promise<Licence> {
   const files = await filesBelow(source);
   for (const file of files.filter((each) => LOADED.test(each) && !NOT_LOADED.test(each)))
     await tree.copy(join(source, file), join(FILES, folder, file));
+  return licenceOf(source, files);
+}
+
+async function licenceOf(source: string, files: readonly string[]): Promise<Licence> {
   const { name, version, license = 'not stated' } = await readManifest(source);
   const licenceFile = files.find((file) => /^licen[cs]e[^/]*$/i.test(file));
   const text = licenceFile === undefined ? `Licence: ${license}` : await readFile(join(source, licenceFile), 'utf8');
@@ -124,6 +131,10 @@ export async function addProgramFiles(tree: Tree): Promise<{ binaries: string[];
     },
   ];
   for (const folder of await packagesOf(code)) licences.push(await addPackage(tree, folder));
+  for (const file of await filesBelow(join(packageRoot, 'dist/web')))
+    await tree.copy(join(packageRoot, 'dist/web', file), join(FILES, 'dist/web', file));
+  for (const source of BUNDLED.map((each) => join(packageRoot, findPackage(each, '.'))))
+    licences.push(await licenceOf(source, await readdir(source)));
   const native = await nativeFiles();
   for (const file of native) await tree.copy(join(packageRoot, file), join(FILES, file), file.endsWith('.node') ? 0o644 : 0o755);
   // better-sqlite3 works only with the major version of Node that it was built for, and Debian 12's Node is too old.

@@ -10,6 +10,5 @@ bundle() { # ARGUMENT..
 }
 
 rm -rf dist/web
-mkdir -p dist/web
-[ ! -f src/web/main.tsx ] || bundle app=src/web/main.tsx --splitting '--chunk-names=[name]-[hash]'
-[ ! -f src/web/sign-in/main.tsx ] || bundle sign-in=src/web/sign-in/main.tsx
+bundle app=src/web/main.tsx --splitting '--chunk-names=[name]-[hash]'
+bundle sign-in=src/web/sign-in/main.tsx

@@ -36,7 +36,8 @@ t.test('npm start, twice', async (t) => {
   const taken = createServer().listen(0, '127.0.0.1');
   await once(taken, 'listening');
   t.teardown(() => void taken.close());
-  const args = ['start', '--', mountpoint, '--port', String((taken.address() as AddressInfo).port)];
+  const port = String((taken.address() as AddressInfo).port);
+  const args = ['start', '--', mountpoint, '--port', port, '--console-port', port];
 
   const session = async (work: () => Promise<void>): Promise<string> => {
     // A group of its own, so that Ctrl-C reaches npm and what it started, as a terminal does it.
@@ -60,6 +61,9 @@ t.test('npm start, twice', async (t) => {
       await client.send(new PutObjectCommand({ Bucket: 'demo', Key: 'key', Body: accessKeyId }));
       client.destroy();
       t.equal(await readFile(join(mountpoint, 'demo', 'key'), 'utf8'), accessKeyId, 'the printed key works, on another port');
+      const [, origin = '', link] = /(http:\/\/127\.0\.0\.1:\d+)\/#login=(\S+)/.exec(output) ?? [];
+      const signIn = { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify({ link }) };
+      t.match(await (await fetch(`${origin}/api/session`, signIn)).json(), { role: 'operator' }, 'so does the link to the console');
       await work();
       process.kill(group, 'SIGINT');
       await ended;

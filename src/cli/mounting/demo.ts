@@ -12,7 +12,8 @@ import { importPool } from '../../daemon/offline/import-pool.js';
 import { findDefinition } from '../../daemon/config/pool-definition.js';
 import { parseListen } from '../../daemon/config/s3-settings.js';
 import type { Context } from '../shared/context.js';
-import { forgetDemoPort, startDemoS3, type DemoS3 } from './demo-s3.js';
+import { forgetConsolePort, startDemoConsole } from './demo-console.js';
+import { forgetDemoPort, startDemoS3 } from './demo-s3.js';
 import { mountPool, waitInForeground } from './mount.js';
 
 const POOL = 'demo';
@@ -24,13 +25,16 @@ export function addDemo(program: Command, context: Context): void {
     .description('mount a demo pool of six directories until Ctrl-C; the first run creates it')
     .argument('[MOUNTPOINT]', 'the mount point (default: ~/ostraka)')
     .option('--port <PORT>', 'the port for S3; another is used if it is taken', '9000')
+    .option('--console-port <PORT>', 'the same for the console', '9001')
     .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  ostraka demo /tmp/ostraka\n')
-    .action(async (given: string | undefined, options: { port: string }) => {
+    .action(async (given: string | undefined, options: { port: string; consolePort: string }) => {
       const { folders, output } = context;
       const { port } = parseListen(options.port);
+      const consolePort = parseListen(options.consolePort).port;
       const disks = await preparePool(context);
       await forgetDemoPort(folders, POOL, port);
+      await forgetConsolePort(folders, POOL, consolePort);
       const mountpoint = given === undefined ? join(homedir(), 'ostraka') : resolve(given);
       await mkdir(mountpoint, { recursive: true }).catch((error: NodeJS.ErrnoException) => {
         // This is the mount of a killed daemon, which mounting cleans up. Mounting also reports anything else that is in the way.
@@ -40,7 +44,9 @@ export function addDemo(program: Command, context: Context): void {
       // The handlers for Ctrl-C are needed from now on.
       const ended = waitInForeground(launched);
       ended.catch(ignoreFailure);
-      const s3 = await prepareS3(context, port);
+      const s3 = await prepare(context, 'S3', (client) => startDemoS3(client, port));
+      const link = await prepare(context, 'the console', (client) => startDemoConsole(client, consolePort));
+      const ostraka = `${process.env.npm_lifecycle_event === 'start' ? 'npx ' : ''}ostraka`;
       const { bold, cyan } = output.colours;
       const [drive, disk, away] = [mountpoint, disks[1] ?? '', `${disks[1] ?? ''}.gone`].map(shellWord) as [string, string, string];
       const command = (text: string): string => `    ${cyan(text)}`;
@@ -50,9 +56,14 @@ export function addDemo(program: Command, context: Context): void {
         'This demo does not protect your data: its six directories share one disk. In a real pool, put each on its own disk.',
       );
       output.line();
+      if (link !== undefined) {
+        output.line(`Open the console with this link. It works once; "${ostraka} console login ${POOL}" prints another.`);
+        output.line(command(link));
+        output.line();
+      }
       output.line('Try this in another terminal:');
       output.line(command(`cp -a /usr/include ${drive}/`));
-      output.line(command(`${process.env.npm_lifecycle_event === 'start' ? 'npx ' : ''}ostraka status ${POOL}`));
+      output.line(command(`${ostraka} status ${POOL}`));
       output.line(`  Then take a disk away (any two may fail), and read everything back:`);
       output.line(command(`mv ${disk} ${away}`));
       output.line(command(`diff -r /usr/include ${drive}/include && echo identical`));
@@ -75,12 +86,16 @@ export function addDemo(program: Command, context: Context): void {
 }
 
 /** The mount is still of use if this fails, as it does on a read-only pool. */
-async function prepareS3({ folders, output }: Context, port: number): Promise<DemoS3 | undefined> {
+async function prepare<T>(
+  { folders, output }: Context,
+  what: string,
+  start: (client: ControlClient) => Promise<T>,
+): Promise<T | undefined> {
   const client = await ControlClient.connect(poolPaths(folders, POOL).socket);
   try {
-    return client && (await startDemoS3(client, port));
+    return client && (await start(client));
   } catch (error) {
-    output.warning(`S3 could not be set up: ${asOperatingError(error).message}`);
+    output.warning(`${what} could not be set up: ${asOperatingError(error).message}`);
     return undefined;
   } finally {
     client?.close();

@@ -13,7 +13,7 @@ const TOKEN_ERRORS: ReadonlySet<string | undefined> = new Set(['ExpiredToken', '
 
 function resultOf({ status, error, complete }: EndedRequest): Result {
   if (error === 'SlowDown') return 'throttled';
-  if ((status === 403 && error !== 'QuotaExceeded') || TOKEN_ERRORS.has(error)) return 'denied';
+  if (((status === 401 || status === 403) && error !== 'QuotaExceeded') || TOKEN_ERRORS.has(error)) return 'denied';
   if (!complete) return 'aborted';
   return error === undefined && status < 400 ? 'ok' : 'failed';
 }

@@ -157,7 +157,9 @@ export class ConsoleSite implements Site {
     await request.admit(undefined);
     const session = this.sessions.signIn(credentials);
     const isLink = 'link' in credentials;
-    request.record({ operation: 'ConsoleSignIn', identity: session && this.sessions.identityOf(session), failed: session === undefined });
+    // The operator's sign-in is an administrative action, and is recorded below.
+    if (!isLink || session === undefined)
+      request.record({ operation: 'ConsoleSignIn', identity: session && this.sessions.identityOf(session), failed: session === undefined });
     if (session === undefined)
       return isLink
         ? refuse(request, 401, 'this link was used before, or has expired', 'Get a new one with "ostraka console login".')

@@ -2,15 +2,20 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdir, writeFile } from 'node:fs/promises';
+import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { until, type Teardown } from '../../support/pool.js';
+
+/** native/setup.sh unpacks the programs here. */
+const unpacked = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'ostraka/prometheus/usr/bin');
+const env = { ...process.env, PATH: `${process.env.PATH ?? ''}:${unpacked}` };
 
 export const shipped = (name: string): string => fileURLToPath(new URL(`../../../../docs/monitoring/${name}`, import.meta.url));
 export const RULES = shipped('prometheus-rules.yml');
 
 export async function promtool(args: readonly string[], input = ''): Promise<{ code: unknown; output: string }> {
-  const child = spawn('promtool', args);
+  const child = spawn('promtool', args, { env });
   let output = '';
   for (const stream of [child.stdout, child.stderr]) stream.on('data', (data: Buffer) => (output += data.toString()));
   child.stdin.end(input);
@@ -45,7 +50,7 @@ export class Prometheus {
     };
     await writeFile(join(folder, 'prometheus.yml'), JSON.stringify(config));
     const args = ['--config.file=prometheus.yml', '--storage.tsdb.path=data', '--web.listen-address=127.0.0.1:0'];
-    const child = spawn('prometheus', args, { cwd: folder, stdio: ['ignore', 'ignore', 'pipe'] });
+    const child = spawn('prometheus', args, { cwd: folder, env, stdio: ['ignore', 'ignore', 'pipe'] });
     await once(child, 'spawn');
     const exited = once(child, 'exit');
     t.teardown(async () => {
