@@ -74,5 +74,8 @@ export const CONVERT_CANCELLED_SECONDS = 24 * 3600;
 export const CONVERT_BACKUP_BYTES_MIN = 2 ** 30;
 /** The status counts at most this much of the queue of conversions, which takes a fraction of a second. */
 export const AWAITING_FILES_COUNTED = 50_000;
-/** The endangered blobs whose class the status looks up in any case. After those, it skips those that can be neither lost nor the worst. */
+/**
+ * The endangered blobs whose class and disks the status looks up in any case. After those, it skips those that can be neither lost nor the
+ * worst, and no longer adds a blob's shards on offline disks to its bad ones.
+ */
 export const ENDANGERED_LOOKUPS_MAX = 10_000;

@@ -41,16 +41,20 @@ function timeOf({ time }: Line): string {
 
 function subjectOf({ bucket, key, details }: Line): string {
   if (typeof bucket === 'string') return key === undefined ? bucket : `${bucket}/${textOf(key)}`;
-  const named = Object.entries(details ?? {}).filter(([, value]) => typeof value === 'string' && !value.trimStart().startsWith('{'));
-  return named.map(([name, value]) => `${name}: ${textOf(value)}`).join(', ');
+  const texts = Object.entries(details ?? {}).map(([name, value]: [string, unknown]) => ({
+    name,
+    text: [value].flat().map(textOf).join(' ').trim(),
+  }));
+  // A policy is too long for the table.
+  const named = texts.filter(({ text }) => text !== '' && !text.startsWith('{'));
+  return named.map(({ name, text }) => `${name}: ${text}`).join(', ');
 }
 
-function resultOf({ result, error, unauthenticated }: Line) {
+function resultOf({ result, unauthenticated }: Line) {
   const tone = result === 'ok' ? 'good' : result === 'started' ? 'neutral' : result === 'denied' ? 'danger' : 'warning';
   return (
     <span class="row">
       <Badge tone={tone}>{textOf(result)}</Badge>
-      {result !== 'denied' && error !== undefined && <span class="muted small">{textOf(error)}</span>}
       {unauthenticated === true && <Badge tone="warning">not authenticated</Badge>}
     </span>
   );

@@ -74,7 +74,11 @@ export function BucketPolicy({ source, name, onChange }: BucketProps & { readonl
   };
   const actions = policy.data !== undefined && (
     <>
-      {policy.data !== null && <Button onClick={() => void remove()}>Remove the policy</Button>}
+      {policy.data !== null && (
+        <Button icon="trash" label="Remove the policy" onClick={() => void remove()}>
+          Remove
+        </Button>
+      )}
       <Button icon={policy.data === null ? 'plus' : 'edit'} onClick={() => setEditing(true)}>
         {policy.data === null ? 'Add a policy' : 'Edit the policy'}
       </Button>

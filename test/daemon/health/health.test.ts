@@ -1,5 +1,5 @@
 /** Every fact that stops writes or lowers redundancy reaches the pool's health. */
-import { mkdir, mkdtemp, rm, symlink, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, rename, rm, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import t from 'tap';
@@ -12,9 +12,10 @@ import type { Pool } from '../../../src/daemon/pool/pool.js';
 import { reportPool } from '../../../src/daemon/requests/pool-report.js';
 import type { StatusReport } from '../../../src/daemon/control/status-report.js';
 import type { JobRun } from '../../../src/durability/jobs/progress.js';
+import { locationIn } from '../../../src/durability/survey/rows.js';
 import { recordEndangered, surveyBlobs } from '../../../src/durability/survey/survey.js';
 import { decodeInode, encodeInode } from '../../../src/index/schema/inode-row.js';
-import { inodeKey } from '../../../src/index/schema/tables.js';
+import { blobKey, inodeKey } from '../../../src/index/schema/tables.js';
 import { systemClock } from '../../../src/base/async/clock.js';
 import { until } from '../../support/pool.js';
 import { PoolRig, writeFile as writePoolFile } from '../pool-rig.js';
@@ -155,6 +156,24 @@ t.test('a blob that lacks more shards than the code has parity', async (t) => {
   for await (const { last } of surveyBlobs(pool.index, systemClock))
     await recordEndangered(pool.index, new Map([[must(last, 'a blob'), [0, 1]]]));
   t.match(await report(pool), { health: 'failing', problems: [{ code: 'blobs-lost' }, { code: 'blobs-endangered' }] });
+});
+
+t.test('a damaged shard and an offline disk add up in the number of disks that may fail', async (t) => {
+  const rig = await PoolRig.create(t);
+  const writer = await rig.open();
+  await writePoolFile(writer, 'file', Buffer.alloc(1 << 20, 7));
+  await rig.close(writer);
+  const pool = await rig.open(true);
+  t.equal((await report(pool)).disks_may_fail, 2);
+  let blob = 0;
+  for await (const { last } of surveyBlobs(pool.index, systemClock)) blob = last ?? blob;
+  await recordEndangered(pool.index, new Map([[blob, [0]]]));
+  t.equal((await report(pool)).disks_may_fail, 1);
+  const { shards } = must(locationIn(must(await pool.index.get(blobKey(blob)), 'a row')), 'a location');
+  const { directory } = must(pool.diskSet.disk(must(shards[1], 'a shard').disk), 'its disk');
+  await rename(directory, `${directory}.pulled`);
+  await until('the disk is offline', async () => (await report(pool)).disks.some(({ present }) => !present));
+  t.equal((await report(pool)).disks_may_fail, 0);
 });
 
 t.test('a disk that hangs gets one probe, and does not hold up the report', async (t) => {

@@ -1,11 +1,10 @@
-/** The pages Buckets and Access, in a browser. An S3 client checks what they did. The long tier also checks their accessibility. */
+/** The pages Buckets and Access, in a browser. An S3 client checks what they did, and axe-core checks their accessibility. */
 import * as sdk from '@aws-sdk/client-s3';
 import type { Page } from 'playwright-core';
 import t, { type Test } from 'tap';
 import { until } from '../../support/pool.js';
 import { S3Pool, type Credentials } from '../../support/s3-pool.js';
-import { longOnly } from '../../support/tier.js';
-import { checkAccessibility, ConsoleRig, needsChromium, screenshots, visit } from './rig.js';
+import { checkAccessibility, ConsoleRig, needsChromium, screenshots, visit } from '../../e2e/console/rig.js';
 
 const MARKUP = '<img src=x onerror=alert(1)>&amp;';
 /** The form cannot express this rule, so the page must keep it as it is. */
@@ -28,7 +27,7 @@ async function submit(page: Page, name: string): Promise<void> {
 }
 
 async function inspect(t: Test, page: Page, name: string): Promise<void> {
-  if (longOnly === false) await checkAccessibility(t, page, name);
+  await checkAccessibility(t, page, name);
   await screenshots(page, name);
 }
 
