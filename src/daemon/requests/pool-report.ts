@@ -75,10 +75,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
   ]);
   const { log, jobs } = pool;
   const { membership } = pool.diskSet;
-  const unavailable = probed
-    .filter(({ disk, member }) => disk === undefined || member.state === 'failed')
-    .map(({ member }) => member.number);
-  const damaged = await countDamagedBlobs(pool.namespace.metadataStore, systemClock, new Set(unavailable));
+  const damaged = await countDamagedBlobs(pool.namespace.metadataStore, systemClock, unavailableDisks(probed));
   const { endangered, lost } = damaged;
   const status = pool.namespace.status();
   const emptied = emptiedDisks(pool, counted);
@@ -187,6 +184,10 @@ async function probeMembers({ diskSet }: Pool): Promise<ProbedMember[]> {
       return { ...now, state: probe?.outcome === 'late' ? 'suspect' : state, probe };
     }),
   );
+}
+
+function unavailableDisks(members: readonly SetMember[]): ReadonlySet<DiskNumber> {
+  return new Set(members.filter(({ disk, member }) => disk === undefined || member.state === 'failed').map(({ member }) => member.number));
 }
 
 function examine(
