@@ -1,6 +1,6 @@
 /** Shows one folder: its path, the ways to look at it, its entries, and the dialogs that these open. */
 import type { ComponentChildren } from 'preact';
-import { useEffect, useRef, useState } from 'preact/hooks';
+import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { Button } from '../ui/button.js';
 import { Checkbox, TextField } from '../ui/field.js';
 import { errorText, formatCount } from '../ui/format.js';
@@ -116,6 +116,11 @@ export function Folder({ source, view, top, round, snapshotSelector, onGoTo }: F
   const isVersioned = useRef(false);
   if (load.data !== undefined) isVersioned.current = load.data[0].bucket?.versioned === true;
   const count = load.data?.reduce((sum, { entries }) => sum + entries.length, 0) ?? 0;
+  // Each poll of the pool's status renders the page, which must not include thousands of rows.
+  const table = useMemo(
+    () => load.data && <EntryTable source={source} view={view} pages={load.data} onAction={(action, item) => setOpen({ action, item })} />,
+    [load.data],
+  );
   const dialog = open && { source, item: open.item, onClose: () => setOpen(undefined), onChanged: load.reload };
   return (
     <Card flush>
@@ -144,9 +149,7 @@ export function Folder({ source, view, top, round, snapshotSelector, onGoTo }: F
       {load.error !== undefined && <Failure error={load.error} retry={load.reload} view={view} onGoTo={onGoTo} />}
       {load.error === undefined && load.data === undefined && <Loading />}
       {load.data !== undefined && count === 0 && more === undefined && <Nothing source={source} view={view} prefix={prefix} />}
-      {load.data !== undefined && count > 0 && (
-        <EntryTable source={source} view={view} pages={load.data} onAction={(action, item) => setOpen({ action, item })} />
-      )}
+      {count > 0 && table}
       {load.data !== undefined && more !== undefined && (
         <div class="folder-more">
           <span class="muted small">These are the first {formatCount(count)}.</span>

@@ -1,5 +1,5 @@
 /** A hook that loads a list page by page, on demand. */
-import { useState } from 'preact/hooks';
+import { useMemo, useState } from 'preact/hooks';
 import { useLoad, type Load } from '../ui/load.js';
 import { attempt } from '../ui/toast.js';
 
@@ -28,6 +28,9 @@ export function usePages<Page extends object>(
     setBusy(false);
   };
   // An outdated list must not hide that its reload has failed.
-  const data = first === undefined || error !== undefined ? undefined : ([first, ...pages] as const);
+  const data = useMemo(
+    () => (first === undefined || error !== undefined ? undefined : ([first, ...pages] as const)),
+    [first, later, error],
+  );
   return { load: { data, error, reload }, more: next === undefined ? undefined : () => void more(), isBusy };
 }

@@ -4,7 +4,7 @@ import type { Path } from './names.js';
 import { hasCode, objectOf, VERSIONS_PAGE, type Entry, type FileSource, type Listing, type Transfer, type Version } from './source.js';
 
 /** The entries of a page fill several screens. */
-const PAGE_ENTRIES = 200;
+const PAGE_ENTRIES = 100;
 /** A larger file is sent in parts of at least this size. */
 const PART_BYTES = 8 * 1024 * 1024;
 /** The limit of S3. */

@@ -74,7 +74,8 @@ await t.test('listings have pages and a filter, also in a snapshot, and a tree i
   const check = async (more: Record<string, string>): Promise<void> => {
     const first = await files.list('many', more);
     const second = await files.list('many', { ...more, after: first.next ?? '' });
-    t.same([[...first.entries, ...second.entries].map(({ name }) => name), second.next], [[...names, 'sub'], undefined]);
+    const third = await files.list('many', { ...more, after: second.next ?? '' });
+    t.same([[...first.entries, ...second.entries, ...third.entries].map(({ name }) => name), third.next], [[...names, 'sub'], undefined]);
     t.same(
       (await files.list('many', { ...more, prefix: 'f25', after: 'f257' })).entries.map(({ name }) => name),
       ['f258', 'f259'],

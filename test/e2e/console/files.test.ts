@@ -121,7 +121,7 @@ await t.test('the Files page', needsChromium, async (t) => {
       writeFile(inFolder('a.svg'), SVG),
       symlink(HOSTILE_NAME, inFolder('link')),
     ]);
-    await client.send(new PutObjectCommand({ Bucket, Key: 'tagged', Body: '', Tagging: `link=javascript:${encodeURIComponent(SCRIPT)}` }));
+    await client.send(new PutObjectCommand({ Bucket, Key: 'tagged', Body: 'x', Tagging: `link=javascript:${encodeURIComponent(SCRIPT)}` }));
     await run('setfattr', ['-n', 'user.s3.tags', '-v', `ok=yes&bad=${encodeURIComponent(HOSTILE_NAME)}`, pool.at('docs/plan.txt')]);
     await button(page, 'Refresh').click();
     for (const [name, tags] of Object.entries({ tagged: `link = javascript:${SCRIPT}`, 'plan.txt': 'ok = yes' })) {

@@ -9,8 +9,8 @@ import { toBytes, toText } from '../../../namespace/objects/keys.js';
 import type { BucketPlace, EntryReport, ListingReport } from './messages.js';
 import { escapedOf, textOf } from './parameters.js';
 
-/** The entries of a page. They fill several screens, and take a few milliseconds to read. */
-const PAGE_ENTRIES = 200;
+/** The entries of a page. They fill several screens, and a slow browser draws them without delay. */
+const PAGE_ENTRIES = 100;
 
 const TYPES: Readonly<Partial<Record<number, EntryReport['type']>>> = { [S_IFREG]: 'file', [S_IFDIR]: 'directory', [S_IFLNK]: 'symlink' };
 
