@@ -10,7 +10,7 @@ import t from 'tap';
 import { until } from '../support/pool.js';
 import { run, type RunResult } from '../support/run.js';
 import { longOnly } from '../support/tier.js';
-import { leftovers, noRoot, place } from './leftovers.js';
+import { leftovers, noRoot, place } from './subjects/leftovers.js';
 import { picture } from './reports/picture.js';
 import { figuresTable, medianOf, processorTable, ratioOf, REPORT_FORMAT, type Report } from './reports/report.js';
 import { groups } from './workloads/workloads.js';

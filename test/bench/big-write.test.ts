@@ -6,7 +6,7 @@ import t from 'tap';
 import { run } from '../support/run.js';
 import { longOnly } from '../support/tier.js';
 import { flameGraph } from './reports/flame-graph.js';
-import { leftovers, noRoot, place } from './leftovers.js';
+import { leftovers, noRoot, place } from './subjects/leftovers.js';
 
 t.test('processor time of 16 MiB', { skip: longOnly || noRoot }, async (t) => {
   const folder = await place(t);

@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { run } from '../support/run.js';
 import { longOnly } from '../support/tier.js';
-import { leftovers, place } from './leftovers.js';
+import { leftovers, place } from './subjects/leftovers.js';
 
 t.test('every part measures, and cleans up', { skip: longOnly }, async (t) => {
   const folder = await place(t);

@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { run } from '../support/run.js';
 import { longOnly } from '../support/tier.js';
-import { leftovers, noRoot, place } from './leftovers.js';
+import { leftovers, noRoot, place } from './subjects/leftovers.js';
 import type { ScaleReport } from './scale.js';
 
 t.test('many files', { skip: longOnly || noRoot }, async (t) => {

@@ -11,6 +11,8 @@ import { applyRule } from './lifecycle-pass.js';
 import { Session } from './session.js';
 
 const KEYS = ['a', 'a/b', 'a/c/d', 'e', 'e//f'];
+/** This key is always a file of that name, so the console's operator can replace and delete it too. */
+const PATH_KEY = 'e';
 const owner = { uid: 0, gid: 0 };
 /** Stands for a key or part that does not exist. */
 const NONE = '';
@@ -29,6 +31,8 @@ interface OpenUpload {
 export class ObjectClient extends Session {
   /** The MD5s that each key may have. After an acknowledged change there is only one. */
   readonly #possible = new Map(KEYS.map((key) => [key, new Set([NONE])]));
+  /** The MD5s of the operator's uploads, whose ETags are no digests. */
+  readonly #uploadedByPath = new Set<string>();
   #upload: OpenUpload | undefined;
 
   get #store(): ObjectStore {
@@ -49,8 +53,8 @@ export class ObjectClient extends Session {
     const data = this.world.content(random.bytes(random.below(random.below(2) === 0 ? 3000 : 200_000)));
     const operations = [
       () => this.#put(key, data),
-      () => this.#put(key, data),
-      () => this.#change(key, NONE, 'delete', (store, bucket) => store.delete(bucket, key)),
+      () => (key === PATH_KEY ? this.#putByPath(data) : this.#put(key, data)),
+      () => (key === PATH_KEY && data.length % 2 === 0 ? this.#removeByPath() : this.#delete(key)),
       () => this.#copy(must(this.pick(random, KEYS), 'there are keys'), key),
       () => this.#verify(key),
       () => (random.below(2) === 0 ? this.#expire(key) : this.#transition(key, random)),
@@ -82,6 +86,34 @@ export class ObjectClient extends Session {
         await store.put(bucket, key, draft, options);
       }),
     );
+  }
+
+  #delete(key: string): Promise<void> {
+    return this.#change(key, NONE, 'delete', (store, bucket) => store.delete(bucket, key));
+  }
+
+  #putByPath(data: Buffer): Promise<void> {
+    const path = [this.name, PATH_KEY];
+    this.#uploadedByPath.add(md5(data));
+    return this.#change(PATH_KEY, md5(data), 'put by path', async () => {
+      const { paths } = this.namespace;
+      const draft = await paths.draft(path, data.length, true);
+      await draft
+        .write(data)
+        .then(() => paths.put(path, draft, true))
+        .finally(() => draft.close());
+    });
+  }
+
+  #removeByPath(): Promise<void> {
+    return this.#change(PATH_KEY, NONE, 'remove by path', async () => {
+      const { namespace } = this;
+      const caller = { ...owner, pid: 0 };
+      const found = await namespace.lookup(this.#bucket.directory, PATH_KEY, caller);
+      if (found === undefined) return namespace.syncAll();
+      namespace.forget(found.ino, 1);
+      await namespace.paths.remove([this.name, PATH_KEY], found.ino, 1);
+    });
   }
 
   async #copy(from: string, key: string): Promise<void> {
@@ -159,7 +191,11 @@ export class ObjectClient extends Session {
         await reader.close();
       }
       const found = hash.digest('hex');
-      expect(reader.info.etag.startsWith(found), 'I3 one swap', `${this.name}: the content of "${key}" does not match its ETag`);
+      expect(
+        reader.info.etag.startsWith(found) || this.#uploadedByPath.has(found),
+        'I3 one swap',
+        `${this.name}: the content of "${key}" does not match its ETag`,
+      );
       return found;
     });
     expect(this.#possible.get(key)?.has(digest) === true, 'I4 prefix', `${this.name}: "${key}" is not as it was acknowledged`);

@@ -1,9 +1,9 @@
 /** Gives the tests of the benchmarks a directory for a run, and finds what the run left behind. */
 import { mkdir, mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { Teardown } from '../support/pool.js';
-import { run } from '../support/run.js';
-import { pidsOf } from '../support/janitor.js';
+import type { Teardown } from '../../support/pool.js';
+import { run } from '../../support/run.js';
+import { pidsOf } from '../../support/janitor.js';
 
 /** Why no benchmark runs here; false: it does. */
 export const noRoot = process.platform === 'linux' && process.geteuid?.() === 0 ? false : 'mounting loop devices needs root on Linux';
