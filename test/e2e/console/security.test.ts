@@ -209,12 +209,12 @@ t.test('a page on another port of this host can neither act nor read, and the po
 t.test('/metrics is open on loopback, and needs the token elsewhere', async (t) => {
   const proxied = { 'x-forwarded-for': '192.0.2.7' };
   t.equal(await statusOf('GET', '/metrics'), 200);
-  for (const headers of [proxied, { host: 'rebound.example' }, { ...proxied, authorization: 'Bearer undefined' }])
+  for (const headers of [proxied, { host: 'rebound.example' }, { ...proxied, authorization: 'Bearer undefined' }] as Headers[])
     t.equal(await statusOf('GET', '/metrics', headers), 401);
   const [first, second] = [await consoleCommand('token'), await consoleCommand('token')];
   t.equal(await statusOf('GET', '/metrics', { ...proxied, authorization: `Bearer ${first.token}` }), 401);
   t.equal(await statusOf('GET', '/metrics', { ...proxied, host: 'nas.example', authorization: `Bearer ${second.token}` }), 200);
-  t.notMatch(await readFile(join(pool.root, 'config', `${pool.name}.json`), 'utf8'), second.token);
+  t.notMatch(await readFile(join(pool.root, 'config', `${pool.name}.json`), 'utf8'), second.token ?? '');
   t.equal(await statusOf('GET', '/api/session', operator.headers), 200, 'a new token ends no session');
 });
 
