@@ -56,11 +56,13 @@ interface TextFieldProps extends TextProps {
 export function TextField(props: TextFieldProps) {
   const { attributes, wrap } = useField(props);
   const { value, placeholder, min, max, autocomplete = 'off' } = props;
+  // Preact types each kind of input separately, and accepts no union of them.
+  const type = (props.type ?? 'text') as 'text';
   return wrap(
     <input
       {...attributes}
       {...{ value, placeholder, min, max, autocomplete }}
-      type={(props.type ?? 'text') as 'text'}
+      type={type}
       class={props.mono === true ? 'input mono' : 'input'}
       spellcheck={false}
       autocapitalize="off"
