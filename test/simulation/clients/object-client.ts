@@ -108,8 +108,7 @@ export class ObjectClient extends Session {
   #removeByPath(): Promise<void> {
     return this.#change(PATH_KEY, NONE, 'remove by path', async () => {
       const { namespace } = this;
-      const caller = { ...owner, pid: 0 };
-      const found = await namespace.lookup(this.#bucket.directory, PATH_KEY, caller);
+      const found = await namespace.lookup(this.#bucket.directory, PATH_KEY);
       if (found === undefined) return namespace.syncAll();
       namespace.forget(found.ino, 1);
       await namespace.paths.remove([this.name, PATH_KEY], found.ino, 1);
