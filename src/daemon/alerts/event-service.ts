@@ -4,7 +4,7 @@
  */
 import { systemClock, type Cancel } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeater.js';
-import { ignoreFailure } from '../../base/errors.js';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { Folders, PoolIdentity } from '../config/folders.js';
 import { EVENT_PAGE_MAX, type AlertTest, type EventPage, type EventRequest } from '../control/event-protocol.js';
@@ -103,6 +103,8 @@ export class EventService {
   }
 
   async #watch(): Promise<void> {
+    // On a slow system disk the first attempt may still be running.
+    await this.#opening;
     if (this.#parts === undefined) await (this.#opening = this.#open());
     const parts = this.#parts;
     if (parts === undefined || this.#stopped !== undefined) return;
@@ -118,9 +120,10 @@ export class EventService {
 
   async #observe(parts: Parts, last: boolean): Promise<void> {
     this.#signs = this.#signsNow(parts);
-    const status = await this.#options.status().catch(ignoreFailure);
+    const status = await this.#options.status().catch((thrown: unknown) => asOperatingError(thrown));
     this.#statusAtMs = systemClock.monotonicMs() + STATUS_INTERVAL_MS;
-    if (status !== undefined) parts.tracker.observe(status, this.#damage, last);
+    if (status instanceof OperatingError) parts.tracker.observeFailure(status.code);
+    else parts.tracker.observe(status, this.#damage, last);
     await parts.dispatcher.dispatch();
     await parts.store.save();
   }

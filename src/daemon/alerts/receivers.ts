@@ -49,7 +49,7 @@ function isWebUrl(text: string): boolean {
   if (!/^https?:\/\/\S+$/i.test(text) || !URL.canParse(text)) return false;
   // Node decodes the user and password, and throws if they are not UTF-8.
   const { username, password } = new URL(text);
-  const credentials = new URLSearchParams(`x=${username}:${password}`.replaceAll('&', '')).get('x') ?? '';
+  const credentials = new URLSearchParams(`x=${username}:${password}`.replaceAll('&', '%26')).get('x') ?? '';
   return !/%(?![\da-f]{2})/i.test(`${username}:${password}`) && !credentials.includes('\uFFFD');
 }
 

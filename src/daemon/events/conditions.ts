@@ -87,6 +87,8 @@ function addPool(found: Conditions, status: StatusReport): void {
   }
   // A daemon that was started for one command runs neither S3 nor the schedules.
   if (status.work !== null) for (const key of ['s3', 'service', 'audit']) found.set(key, 'unknown');
+  // Only the count of shards finds damaged rows, and the first one can take long.
+  if (!found.has('index-damaged') && status.disks.every((disk) => disk.counted_at === null)) found.set('index-damaged', 'unknown');
 }
 
 function spaceText({ free_bytes: free, usable_bytes: usable }: StatusReport): string {

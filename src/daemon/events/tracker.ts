@@ -16,6 +16,7 @@ import { CLEAR_MS, CLEAR_MS_MAX, SETTLE_MS } from './limits.js';
 
 /** The key of the trouble that the service manager reports. */
 export const DAEMON_TROUBLE = 'daemon';
+const STATUS_TROUBLE = 'status';
 
 /** How many bad shards were found since the daemon started, by disk number. Scrub does not name the disk. */
 export type DamageCounts = ReadonlyMap<number | undefined, number>;
@@ -79,6 +80,19 @@ export class EventTracker {
     }
   }
 
+  /** Notes that the status has failed, which would hide every other trouble. Only the code is given, because a message may name a file. */
+  observeFailure(code: string): void {
+    const nowMs = this.#clock.monotonicMs();
+    const atMs = this.#due.get(STATUS_TROUBLE) ?? nowMs + SETTLE_MS;
+    this.#due.clear();
+    if (atMs > nowMs) this.#due.set(STATUS_TROUBLE, atMs);
+    else {
+      const message = `The daemon cannot examine the pool (${code}), so other troubles go unreported. "ostraka status" shows the error.`;
+      this.#state.health = 'unknown';
+      openTrouble(this.#state, this.#clock.now().seconds, STATUS_TROUBLE, { kind: 'status-failed', severity: 'critical', message });
+    }
+  }
+
   /** Heal may repair a shard before any status shows it, so damage is taken from the counts. */
   #addDamage(conditions: Conditions, status: StatusReport, counts: DamageCounts, last: boolean): void {
     const unreported = this.#unreported;
@@ -93,7 +107,8 @@ export class EventTracker {
       const message = `${finder} found damaged or missing shards.${places.join('')} Heal rebuilds them from the other disks.`;
       conditions.set('damage', { kind: 'damage-found', severity: 'warning', message, settleMs: last ? 0 : SETTLE_MS });
     } else if (status.endangered_blobs > 0) conditions.set('damage', isOpen ? 'unknown' : this.#endangered(status));
-    else if (isOpen && isScrubbing(status)) conditions.set('damage', 'unknown');
+    // A read-only pool can neither record nor repair the damage.
+    else if (isOpen && (isScrubbing(status) || status.state === 'read-only')) conditions.set('damage', 'unknown');
   }
 
   /** Data that is written during an outage lacks shards, which needs no second alert. */

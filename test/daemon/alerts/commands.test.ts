@@ -18,7 +18,15 @@ const alert = (verb: string, ...words: string[]): Promise<RunResult> =>
 t.test('bad receivers are refused', async (t) => {
   const bad = {
     mail: ['a@b\nBcc: c@d', '-oQ/tmp', 'a@b, c@d', '|sh', '/etc/passwd', ''],
-    webhook: ['ftp://host/x', 'host/x', 'http://', 'http://a:%zz@host/', 'http://a:%ff@host/', 'http://host/a\nb'],
+    webhook: [
+      'ftp://host/x',
+      'host/x',
+      'http://',
+      'http://a:%zz@host/',
+      'http://a:%ff@host/',
+      'http://a:%c3&%a9@host/',
+      'http://host/a\nb',
+    ],
     command: ['relative', '/bin/a\0b'],
   };
   for (const type of ['mail', 'webhook', 'command'] as const)

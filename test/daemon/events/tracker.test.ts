@@ -37,6 +37,12 @@ class Watched {
     return fresh.map(({ kind }) => kind);
   }
 
+  /** Lets the status fail once a second, and returns the kinds of the new alerts. */
+  fail(seconds: number): string[] {
+    for (let i = 0; i < seconds; i++, this.seconds++) this.#tracker.observeFailure('EIO');
+    return this.show({}, 0);
+  }
+
   job(kind: string, state: JobReport['state'], more: Partial<JobReport> = {}): JobReport[] {
     return [{ kind, state, started_at: this.seconds, finished_at: this.seconds, result: null, done_bytes: 0, ...more } as JobReport];
   }
@@ -67,6 +73,19 @@ t.test('damage is reported even if heal is faster than the status', async (t) =>
   pool.damage.set(1, 1);
   t.same(pool.show({}, 20), ['damage-found', 'damage-repaired']);
   t.match(pool.state.events[0]?.message, 'Disk 1 (/mnt/a)');
+});
+
+t.test('a trouble is not over while the status cannot tell', async (t) => {
+  const pool = new Watched();
+  t.same(pool.show({ problems: [problem('index-damaged', '1 row of the index is damaged.')] }), ['index-damaged']);
+  t.same([pool.show({ disks: [{ ...disk, counted_at: null }] }), pool.show({})], [[], ['resolved']]);
+  pool.damage.set(1, 1);
+  t.same([pool.show({ state: 'read-only' }, 20), pool.show({})], [['damage-found'], ['damage-repaired']]);
+});
+
+t.test('a status that keeps failing is reported once', async (t) => {
+  const pool = new Watched();
+  t.same([pool.fail(2), pool.show({}), pool.fail(60), pool.show({})], [[], [], ['status-failed'], ['resolved']]);
 });
 
 t.test('low space has hysteresis', async (t) => {
