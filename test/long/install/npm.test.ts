@@ -59,6 +59,8 @@ for (const [name, make] of Object.entries(sources))
        ostraka init "$pool" --disk "$@" >&2
        ostraka mount "$pool" "$mount" >&2
        cp "$(command -v node)" "$mount/copy"
+       # This fails unless the console's bundle and its libraries are installed.
+       ostraka console enable "$pool" --listen 0 >&2
        ostraka scrub "$pool" --watch >&2
        ostraka unmount "$pool" >&2
        ostraka mount "$pool" "$mount" >&2

@@ -161,6 +161,7 @@ t.test('the Debian package', { skip }, async (t) => {
     t.match(notices, /pool "readonly" was not switched/);
     t.ok(await machine.runsNextVersion('served'), 'a pool without a mount');
     t.match(await machine.sh('ostraka status served'), /s3 +http:/);
+    t.match(await machine.sh('ostraka console enable served --listen 0'), /console at http:/, 'the package has its files');
     await machine.sh('ostraka stop served');
     await machine.sh('cmp /usr/bin/perl /srv/readonly/perl; ostraka unmount readonly');
     for (const pool of POOLS) t.equal(await machine.runsNextVersion(pool), pool !== 'alice', pool);
