@@ -20,7 +20,8 @@ const base64 = (text: string): string => btoa(String.fromCharCode(...new TextEnc
 export async function inodesOf({ view, folder, entry }: Item): Promise<{ readonly folder: number; readonly file: number }> {
   if (folder.ino !== undefined && entry.ino !== undefined) return { folder: folder.ino, file: entry.ino };
   const { ino, entries } = await call<Listing>('GET', 'list', { path: escapePath(view.path), prefix: escapeName(entry.name) });
-  const file = entries.find(({ name }) => name === entry.name)?.ino;
+  // A bucket can have a key and a prefix of one name. Deleting the one must not remove the other.
+  const file = entries.find(({ name, type }) => name === entry.name && type === entry.type)?.ino;
   if (ino === undefined || file === undefined) throw new ApiError('ENOENT', 'There is no such file or folder any more.', 404);
   return { folder: ino, file };
 }

@@ -112,6 +112,18 @@ await t.test('the Files page', needsChromium, async (t) => {
     await page.keyboard.press('Escape');
   });
 
+  await t.test('deleting a key spares the folder of the same name', async (t) => {
+    for (const Key of ['pair/inner', 'pair']) await client.send(new PutObjectCommand({ Bucket, Key, Body: 'x' }));
+    await button(page, 'Refresh').click();
+    const row = page.getByRole('row').filter({ has: page.getByRole('link', { name: 'Download pair' }) });
+    await button(row, 'Actions for pair').click();
+    await button(page, 'Delete').click();
+    await button(dialog(page), 'Delete').click();
+    await dialog(page).getByRole('alert').or(page.getByText('"pair" was deleted.')).waitFor();
+    t.ok(await exists(pool.at('docs/pair/inner')));
+    await page.keyboard.press('Escape');
+  });
+
   await t.test('names, tags, HTML and SVG run no script, also when their URL is opened', async (t) => {
     const folder = Buffer.concat([Buffer.from(pool.at('odd%41 ü')), Buffer.of(0xff)]);
     const inFolder = (name: string): Buffer => Buffer.concat([folder, Buffer.from(`/${name}`)]);
