@@ -47,7 +47,11 @@ async function unless<Answer>(code: string, request: Promise<Answer>): Promise<A
 async function lifecycle(name: string): Promise<{ rules: Rule[]; headers: Record<string, string> }> {
   const response = await unless('NoSuchLifecycleConfiguration', s3('GET', name, '', { query: { lifecycle: '' } }));
   if (response === undefined) return { rules: [], headers: {} };
-  const rules = new DOMParser().parseFromString(await response.text(), 'application/xml').querySelectorAll('Rule');
+  const answer = new DOMParser().parseFromString(await response.text(), 'application/xml');
+  // The parser stops at a control character. Saving what it has read would drop rules, or the prefix of one.
+  if (answer.querySelector('parsererror') !== null)
+    throw new ApiError('EINVAL', 'A rule contains a character that the browser cannot read.', 400, 'Use an S3 client for these rules.');
+  const rules = answer.querySelectorAll('Rule');
   const minimumSize = response.headers.get(MINIMUM_SIZE);
   return { rules: Array.from(rules, jsonOf) as Rule[], headers: minimumSize === null ? {} : { [MINIMUM_SIZE]: minimumSize } };
 }
