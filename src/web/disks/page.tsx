@@ -97,9 +97,23 @@ export function DisksPage({ route }: PageProps) {
       </Loaded>
       {open?.kind === 'add' && <AddDialog onClose={close} />}
       {open?.kind === 'replace' && (
-        <ReplaceDialog disk={status?.disks.find(({ id }) => id === open.disk.id) ?? open.disk} onClose={close} onDone={() => { removeAfterHeal(open.disk.id); }} />
+        <ReplaceDialog
+          disk={status?.disks.find(({ id }) => id === open.disk.id) ?? open.disk}
+          onClose={close}
+          onDone={() => {
+            removeAfterHeal(open.disk.id);
+          }}
+        />
       )}
-      {open?.kind === 'remove' && <RemoveDialog disk={open.disk} onClose={close} onDone={() => { removeAfterHeal(open.disk.id); }} />}
+      {open?.kind === 'remove' && (
+        <RemoveDialog
+          disk={open.disk}
+          onClose={close}
+          onDone={() => {
+            removeAfterHeal(open.disk.id);
+          }}
+        />
+      )}
       {status !== undefined && detailed !== undefined && (
         <DetailsDialog
           disk={detailed}
