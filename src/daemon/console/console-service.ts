@@ -1,7 +1,7 @@
 /** Runs the console that a pool's definition asks for, and does what it asks of the daemon. Its code is loaded only when it is enabled. */
 import { hostname } from 'node:os';
 import { systemClock, systemRandom } from '../../base/async/clock.js';
-import { OperatingError } from '../../base/errors.js';
+import { isErrno, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { Actor } from '../../frontend/console/api/route.js';
 import type { ConsoleBackend, ConsoleServer } from '../../frontend/console/api/server.js';
@@ -101,7 +101,7 @@ export class ConsoleService extends ServerRunner<ConsoleSettings, ConsoleServer>
     const { pool, s3, audit, control, metrics } = this.#options;
     return {
       control: async (message, connection, actor) => control(parseOperatorRequest(message), connection, callerOf(actor)),
-      share: (accessKey, wanted) => handleAccessRequest(pool, s3.report, { verb: 'share', ...wanted, accessKey }),
+      share: (accessKey, wanted) => handleAccessRequest(pool, s3.report, { verb: 'share', ...wanted, accessKey }).catch(concealExistence),
       record: (actor, { operation, details, failure }) => audit.recordAction(callerOf(actor), operation, details, failure ?? 'ok'),
       metrics,
       isServing: () => this.#readiness.isServing(),
@@ -109,6 +109,12 @@ export class ConsoleService extends ServerRunner<ConsoleSettings, ConsoleServer>
       s3Settings: () => ({ region: s3.report?.region ?? DEFAULT_REGION, blockPublicAccess: s3.report?.block_public_access }),
     };
   }
+}
+
+/** A user must not learn which objects exist in a bucket that the user may not read. */
+function concealExistence(thrown: unknown): never {
+  if (!isErrno(thrown, 'ENOENT') && !isErrno(thrown, 'EACCES')) throw thrown;
+  throw new OperatingError('EACCES', 'the object does not exist, or you may not read it');
 }
 
 function listensEverywhere({ host }: ConsoleSettings): boolean {

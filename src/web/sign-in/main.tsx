@@ -25,6 +25,14 @@ async function resume(): Promise<boolean> {
   return true;
 }
 
+/** After a link from another site, Firefox withholds the cookie from every reload, so this starts a navigation of its own. */
+function loadApplication(): void {
+  const { hash } = location;
+  // A browser loads nothing if only the fragment changes.
+  history.replaceState(null, '', '/?signed-in');
+  location.replace(`/${hash}`);
+}
+
 function SignIn() {
   const [step, setStep] = useState<'resuming' | 'asking' | 'sending'>('resuming');
   const [error, setError] = useState<string | undefined>(undefined);
@@ -35,7 +43,7 @@ function SignIn() {
     setError(undefined);
     try {
       if (await attempt) {
-        location.reload();
+        loadApplication();
         return;
       }
     } catch (thrown) {

@@ -13,7 +13,7 @@ import { ownRoutes } from '../../../src/frontend/console/own-routes.js';
 import { until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';
-import { ConsoleRig, needsChromium } from './rig.js';
+import { ConsoleRig, needsChromium, signedIn } from './rig.js';
 
 type Headers = Record<string, string>;
 
@@ -159,6 +159,13 @@ t.test("a user's requests follow the policies, and are audited", async (t) => {
   t.notOk([alice.secretAccessKey, user.ticket, operator.token].some((secret) => logs.includes(secret)));
 });
 
+t.test('a refused share does not reveal whether the object exists', async (t) => {
+  await s3.client.send(new PutObjectCommand({ Bucket: 'other', Key: 'present', Body: 'x' }));
+  const share = (key: string) => send('POST', '/api/share', user.headers, JSON.stringify({ bucket: 'other', key, seconds: 60 }));
+  const [present, absent] = [await share('present'), await share('absent')];
+  t.same([present.status, absent.status, absent.text], [403, 403, present.text]);
+});
+
 t.test('the pages have a strict policy, and an object cannot choose its headers', async (t) => {
   for (const headers of [{}, operator.headers]) {
     const policy = (await send('GET', '/', headers)).headers['content-security-policy'];
@@ -196,6 +203,11 @@ t.test('a page on another port of this host can neither act nor read, and the po
   t.match(cookies[0], /^ostraka-/, 'the other server has received the cookie');
   t.equal(await statusOf('POST', '/api/control', { cookie: cookies[0] ?? '', ...JSON_TYPE }, body), 401, 'but cannot use it');
   t.notMatch((await pool.ostraka(['user', 'list', pool.name])).stdout, /intruder/);
+
+  await tab.goto(`http://localhost:${(other.address() as AddressInfo).port}/`);
+  await tab.evaluate(`location.href = '${origin}/#/buckets'`);
+  await signedIn(tab);
+  t.equal(tab.url(), `${origin}/#/buckets`, 'a link from another site leads to its page');
 
   page.context().removeAllListeners('console');
   const injected = `new Promise((resolve) => {
