@@ -44,7 +44,7 @@ t.test('every verb that takes a pool or a disk resolves it', async (t) => {
   for (const verb of verbs) {
     const [poolArgument, next] = verb.registeredArguments;
     if (poolArgument?.description.startsWith('the pool') !== true || verb.name() === 'init') continue;
-    const takesDisk = next?.description.includes('number') === true && next.name() !== 'SLOT';
+    const takesDisk = next?.description.includes('number') === true && !['SLOT', 'ID'].includes(next.name());
     t.same(await resolved(verb, 'link', 'disk-link'), [pool.name, takesDisk ? second : 'disk-link'], verb.name());
   }
   t.same(await resolved('init', 'link'), ['link'], 'a new pool may have the name of a mount point');

@@ -73,9 +73,11 @@ async function send(method: string, path: string, { query, headers, json, body, 
 
 /** Returns a successful response. If the session has ended, it also loads the sign-in page. @throws ApiError */
 export async function api(method: string, path: string, options?: RequestOptions): Promise<Response> {
+  const token = localStorage.getItem(TOKEN_ITEM);
   const response = await send(method, path, options);
   if (response.ok) return response;
-  if (response.status === 401) await signOut();
+  // If another tab has signed in meanwhile, its session must not be ended.
+  if (response.status === 401 && token === localStorage.getItem(TOKEN_ITEM)) await signOut();
   throw await errorOf(response);
 }
 
@@ -103,6 +105,10 @@ export async function currentSession(): Promise<Session> {
   }
   const session = (await (await api('GET', '/api/session')).json()) as Session;
   ticket = session.ticket;
+  // All tabs share one session, so this page is outdated when another signs in or out.
+  addEventListener('storage', ({ key }) => {
+    if (key === TOKEN_ITEM) location.reload();
+  });
   return session;
 }
 

@@ -184,7 +184,8 @@ t.test('the pages have a strict policy, and an object cannot choose its headers'
 });
 
 t.test('a page on another port of this host can neither act nor read, and the policy stops injected script', needsChromium, async (t) => {
-  const page = await (await ConsoleRig.create(t, pool)).operator(t);
+  const rig = await ConsoleRig.create(t, pool);
+  const page = await rig.operator(t);
   const cookies: string[] = [];
   const other = createServer((request, response) => {
     cookies.push(request.headers.cookie ?? '');
@@ -216,6 +217,9 @@ t.test('a page on another port of this host can neither act nor read, and the po
     document.body.insertAdjacentHTML('beforeend', '<img src="data:," onerror="ran()">');
   })`;
   t.equal(await page.evaluate(injected), 'blocked');
+
+  await Promise.all([page.waitForEvent('load'), tab.goto(await rig.link())]);
+  t.pass('a tab loads again when another one signs in');
 });
 
 t.test('/metrics is open on loopback, and needs the token elsewhere', async (t) => {
