@@ -9,7 +9,6 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { exists, sleep, TestPool, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
-import { byTier, longOnly } from '../../support/tier.js';
 import { differences, digests, smallTree } from '../../support/tree.js';
 
 const MiB = 1024 ** 2;
@@ -26,7 +25,7 @@ t.test('read-only disks', async (t) => {
   const want = await digests(pool.at('tree'));
   await pool.unmount();
 
-  for (const disks of byTier([all], [all, [0, 2, 4]])) {
+  for (const disks of [all, [0, 2, 4]]) {
     await remount('ro', disks);
     const { stdout } = await pool.mount();
     t.match(stdout, /read-only/);
@@ -58,7 +57,7 @@ async function failWrites(pool: TestPool, disks: readonly number[]): Promise<voi
   }
 }
 
-t.test('disks that turn read-only while the pool is in use', { skip: longOnly }, async (t) => {
+t.test('disks that turn read-only while the pool is in use', async (t) => {
   const pool = await TestPool.create(t, { loopBytes: 256 * MiB });
   const offline = async (): Promise<string[]> =>
     (await pool.status()).disks.filter(({ state }) => state === 'offline').map(({ path }) => path);
@@ -99,7 +98,7 @@ t.test('disks that turn read-only while the pool is in use', { skip: longOnly },
   );
 });
 
-t.test('a configuration folder that cannot be written', { skip: longOnly }, async (t) => {
+t.test('a configuration folder that cannot be written', async (t) => {
   const pool = await TestPool.create(t);
   const folder = join(pool.root, 'config');
   await run('mount', ['--bind', folder, folder]);

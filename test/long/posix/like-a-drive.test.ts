@@ -8,10 +8,10 @@ import { mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
-import type { FrontEndReport } from '../../src/daemon/control/front-end-report.js';
-import { packageRoot } from '../../src/base/package-root.js';
-import { TestPool } from '../support/pool.js';
-import { run } from '../support/run.js';
+import type { FrontEndReport } from '../../../src/daemon/control/front-end-report.js';
+import { packageRoot } from '../../../src/base/package-root.js';
+import { TestPool } from '../../support/pool.js';
+import { run } from '../../support/run.js';
 
 const program = (name: string): string => join(packageRoot, 'test/e2e/programs', name);
 const python = async (name: string, ...args: string[]): Promise<string[]> =>

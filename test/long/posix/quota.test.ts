@@ -4,10 +4,9 @@
 import { randomBytes } from 'node:crypto';
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import t from 'tap';
-import type { QuotaReport } from '../../src/daemon/requests/quota-requests.js';
-import { TestPool } from '../support/pool.js';
-import { run, type RunResult } from '../support/run.js';
-import { longOnly } from '../support/tier.js';
+import type { QuotaReport } from '../../../src/daemon/requests/quota-requests.js';
+import { TestPool } from '../../support/pool.js';
+import { run, type RunResult } from '../../support/run.js';
 
 const MiB = 1 << 20;
 const DENIED = /Disk quota exceeded/;
@@ -166,7 +165,7 @@ t.test('the command: nested, listed, changed, cleared, refused', async (t) => {
   await refused(['show', '/proc'], 2, /not on an Ostraka pool/);
 });
 
-t.test("another user's pool of the same name is not taken for one's own", { skip: longOnly }, async (t) => {
+t.test("another user's pool of the same name is not taken for one's own", async (t) => {
   const other = await TestPool.create(t, { disks: 1, name: pool.name });
   await other.mount();
   const before = await list('list', pool.name);
