@@ -1,12 +1,12 @@
 /** Sets up the console for the demo pool, on the loopback address. */
 import { isDeepStrictEqual } from 'node:util';
-import { isErrno } from '../../base/errors.js';
 import type { ControlClient } from '../../daemon/client/control-client.js';
 import { requestStatus } from '../../daemon/client/pool-status.js';
 import type { ConsoleSettings } from '../../daemon/config/console-settings.js';
 import type { Folders } from '../../daemon/config/folders.js';
 import { readDefinition, storeConsoleSettings } from '../../daemon/config/pool-definition.js';
 import type { LoginReport } from '../../daemon/control/console-protocol.js';
+import { onFreePort } from './demo-s3.js';
 
 const demoSettings = (port: number): ConsoleSettings => ({ host: '127.0.0.1', port });
 
@@ -19,10 +19,6 @@ export async function forgetConsolePort(folders: Folders, pool: string, port: nu
 /** Returns a sign-in link. @param port is replaced by a free port if it is taken */
 export async function startDemoConsole(client: ControlClient, port: number): Promise<string> {
   const enable = (at: number): Promise<unknown> => client.request({ verb: 'console', settings: demoSettings(at) });
-  if ((await requestStatus(client)).console === null)
-    await enable(port).catch((error: unknown) => {
-      if (!isErrno(error, 'EADDRINUSE')) throw error;
-      return enable(0);
-    });
+  if ((await requestStatus(client)).console === null) await onFreePort(port, enable);
   return ((await client.request({ verb: 'console-login' })) as LoginReport).url;
 }

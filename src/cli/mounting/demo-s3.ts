@@ -28,15 +28,18 @@ export async function forgetDemoPort(folders: Folders, pool: string, port: numbe
   if ([port, 0].some((each) => isDeepStrictEqual(definition.s3, demoSettings(each)))) await storeS3Settings(folders, pool, undefined);
 }
 
+/** Starts a server on `port` or, if that is taken, on a port that the kernel chooses. */
+export function onFreePort<T>(port: number, enable: (port: number) => Promise<T>): Promise<T> {
+  return enable(port).catch((error: unknown) => {
+    if (!isErrno(error, 'EADDRINUSE')) throw error;
+    return enable(0);
+  });
+}
+
 /** @param port is replaced by a free port if it is taken */
 export async function startDemoS3(client: ControlClient, port: number): Promise<DemoS3> {
   const enable = async (at: number): Promise<S3Report> => (await client.request({ verb: 's3', settings: demoSettings(at) })) as S3Report;
-  const server =
-    (await requestStatus(client)).s3 ??
-    (await enable(port).catch((error: unknown) => {
-      if (!isErrno(error, 'EADDRINUSE')) throw error;
-      return enable(0);
-    }));
+  const server = (await requestStatus(client)).s3 ?? (await onFreePort(port, enable));
   // The secret of an earlier key cannot be shown again.
   for (const { user, access_key: id } of await allPages<KeyReport>(client, 'key-list'))
     if (user === USER) await client.request({ verb: 'key-delete', id });

@@ -1,4 +1,4 @@
-/** Runs the console that a pool's definition asks for, and does what it asks of the daemon. Its code is loaded only when it is enabled. */
+/** Runs the console that a pool's definition asks for, and answers its requests to the daemon. The server is loaded only if it is enabled. */
 import { hostname } from 'node:os';
 import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { isErrno, OperatingError } from '../../base/errors.js';

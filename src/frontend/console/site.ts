@@ -94,7 +94,7 @@ export class ConsoleSite implements Site {
     await request.admit(this.#sender(session));
     if (path === SESSION_PATH && method === 'GET') return jsonResponse(this.#report(session));
     if (route === undefined) return errorResponse(404, { code: 'ENOENT', message: 'the console has no such route' });
-    if (route.access !== 'any' && route.access !== session.role)
+    if (route.access !== session.role)
       return refuse(request, 403, `only ${route.access === 'user' ? 'an S3 user' : 'the operator'} may do this`);
     const answer = await this.#run(route, request, session, query);
     if ('json' in answer) return jsonResponse(answer.json);

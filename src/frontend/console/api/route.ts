@@ -56,7 +56,7 @@ export interface Route {
   readonly method: 'GET' | 'POST' | 'PUT' | 'DELETE';
   /** The exact path, such as /api/files/list. Arguments are in the query or the body. */
   readonly path: string;
-  readonly access: Role | 'any';
+  readonly access: Role;
   /** The route only reads content, so a ticket in the URL may replace the token. */
   readonly content?: true;
   /** @throws OperatingError, whose code, message and hint the browser receives */
