@@ -1,0 +1,19 @@
+/** What a node knows of the other nodes and the leaders. It follows etcd, so it may be slightly out of date. */
+
+export interface NodeAddress {
+  readonly name: string;
+  /** Where the node accepts connections from its peers. */
+  readonly host: string;
+  readonly port: number;
+}
+
+export interface ClusterView {
+  /** The number of partitions, which are numbered from 0. */
+  readonly partitions: number;
+  /** Returns the node that holds the partition's lease and serves it, if there is one. */
+  leaderOf(partition: number): NodeAddress | undefined;
+  /** Resolves at the next change of a node or a leader, or when `signal` aborts. */
+  changed(signal: AbortSignal): Promise<void>;
+  /** Why etcd could not be reached at the last attempt. Undefined if it could. */
+  readonly failure: string | undefined;
+}

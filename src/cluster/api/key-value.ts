@@ -1,0 +1,76 @@
+/** What a cluster needs of etcd. `../etcd/` implements it, and the simulation has a model of it. Keys are relative to the cluster's prefix. */
+
+export interface StoredValue {
+  readonly key: string;
+  readonly value: Buffer;
+  readonly createRevision: number;
+  readonly modRevision: number;
+}
+
+/** Holds if the key has this revision. An absent key has revision 0. */
+export type Condition = { readonly key: string; readonly createRevision: number } | { readonly key: string; readonly modRevision: number };
+
+/** With `end`, an operation applies to the keys from its own up to `end`, exclusive. */
+export type Operation =
+  | { readonly put: string; readonly value: Uint8Array; readonly lease?: Lease }
+  | { readonly delete: string; readonly end?: string }
+  | { readonly get: string; readonly end?: string; readonly limit?: number };
+
+export interface Outcome {
+  /** False if a condition did not hold, in which case nothing was done. */
+  readonly succeeded: boolean;
+  /** The revision of the store after the transaction. */
+  readonly revision: number;
+  /** For each operation, the values that it read, in the order of their keys. */
+  readonly values: readonly (readonly StoredValue[])[];
+}
+
+/** A change of one key. A deleted key has an empty value. */
+export interface KeyChange extends StoredValue {
+  readonly deleted: boolean;
+}
+
+export interface Lease {
+  readonly id: string;
+  /** The time to live that etcd granted, which may exceed the one that was asked for. */
+  readonly ttlSeconds: number;
+  /** Renews the lease once. Resolves with false if it has ended. */
+  renew(): Promise<boolean>;
+  /** Ends the lease, and deletes its keys. */
+  revoke(): Promise<void>;
+}
+
+export interface EndpointStatus {
+  readonly url: string;
+  /** Why the endpoint gave no answer. The other fields are then null. */
+  readonly error: string | null;
+  readonly version: string | null;
+  readonly leader: boolean | null;
+  readonly databaseBytes: number | null;
+}
+
+/**
+ * Every call has a time limit, moves to another endpoint if one fails or hangs, and rejects with an OperatingError: EACCES for refused
+ * credentials or certificates, ENOSPC if etcd's quota is used up, and ENOTCONN if no member answers or the members lack a majority. After
+ * ENOTCONN a transaction may or may not have taken effect.
+ */
+export interface KeyValueStore {
+  /** Runs the operations atomically if all conditions hold. It is linearizable, also if it only reads. */
+  transact(conditions: readonly Condition[], operations: readonly Operation[]): Promise<Outcome>;
+  /**
+   * Yields the changes of a range, starting with `fromRevision`, and reconnects when necessary. It ends when `signal` aborts.
+   * @throws OperatingError ESTALE if that history was compacted, in which case the caller must read the range again
+   */
+  watch(start: string, end: string, fromRevision: number, signal: AbortSignal): AsyncIterable<readonly KeyChange[]>;
+  grantLease(ttlSeconds: number): Promise<Lease>;
+  /** Discards the history before a revision. It is no error if that was done already. */
+  compact(revision: number): Promise<void>;
+  /** Asks each endpoint for its state. It never rejects. */
+  endpoints(): Promise<EndpointStatus[]>;
+  close(): void;
+}
+
+/** Returns the end of the range of all keys that begin with `prefix`, which must end with a slash. */
+export function prefixEnd(prefix: string): string {
+  return `${prefix.slice(0, -1)}0`;
+}

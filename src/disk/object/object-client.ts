@@ -1,0 +1,48 @@
+/** The interface of a flat store of objects, on which `object-disk.ts` builds a disk. An S3 bucket and a range of etcd keys implement it. */
+
+export interface ListedObject {
+  /** Relative to the store's prefix, like every key here. */
+  readonly key: string;
+  readonly bytes: number;
+}
+
+export interface ListOptions {
+  readonly prefix: string;
+  /** Keys that have a slash after `prefix` are reported once, in `prefixes`, up to and including that slash. */
+  readonly delimited?: boolean;
+  /** Lists only what sorts after this key. */
+  readonly after?: string | undefined;
+  /** The `next` of the previous page. */
+  readonly token?: string | undefined;
+  /** The most objects and prefixes on a page. The default is 1000. */
+  readonly limit?: number;
+}
+
+export interface ListedPage {
+  /** In the order of their keys. */
+  readonly objects: readonly ListedObject[];
+  readonly prefixes: readonly string[];
+  /** Undefined on the last page. An earlier page may be empty. */
+  readonly next: string | undefined;
+}
+
+/**
+ * Every call has a time limit, retries what may be retried, and rejects with an OperatingError: ENOENT for a missing object, ENXIO for a
+ * missing bucket, EACCES for refused credentials, ENOSPC for a full store, ETIMEDOUT or ENOTCONN for an unreachable one, and otherwise EIO.
+ */
+export interface ObjectClient {
+  /** The address of the store, without credentials. */
+  readonly address: string;
+  /**
+   * Creates an object, which is durable when this resolves. An attempt that timed out may still arrive later, so a caller must never write
+   * two different contents under one key.
+   * @throws OperatingError EEXIST if the key has other content. A store that ignores conditional writes cannot detect this.
+   */
+  create(key: string, content: readonly Uint8Array[]): Promise<void>;
+  /** Reads a range, or the whole object. The result is shorter than the range only at the end of the object. */
+  read(key: string, range?: { readonly offset: number; readonly bytes: number }, signal?: AbortSignal): Promise<Buffer>;
+  /** Deletes objects. A missing one is no error. */
+  delete(keys: readonly string[]): Promise<void>;
+  list(options: ListOptions): Promise<ListedPage>;
+  close(): void;
+}
