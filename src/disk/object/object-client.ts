@@ -33,6 +33,8 @@ export interface ListedPage {
 export interface ObjectClient {
   /** The address of the store, without credentials. */
   readonly address: string;
+  /** The most bytes that the pool may keep in the store. Without it, the store never counts as full. */
+  readonly capacityBytes?: number | undefined;
   /**
    * Creates an object, which is durable when this resolves. An attempt that timed out may still arrive later, so a caller must never write
    * two different contents under one key.
