@@ -2,11 +2,15 @@
 
 export const clusterPrefix = (name: string): string => `/ostraka/${name}/`;
 
-export const CONFIG_KEY = 'config';
-export const NODES_PREFIX = 'nodes/';
-export const ALIVE_PREFIX = 'alive/';
-export const LEADERS_PREFIX = 'leaders/';
-export const MOVES_PREFIX = 'moves/';
+/** Every node watches this range, which stays small. */
+export const REGISTRY_PREFIX = 'registry/';
+export const CONFIG_KEY = `${REGISTRY_PREFIX}config`;
+export const NODES_PREFIX = `${REGISTRY_PREFIX}nodes/`;
+export const ALIVE_PREFIX = `${REGISTRY_PREFIX}alive/`;
+export const LEADERS_PREFIX = `${REGISTRY_PREFIX}leaders/`;
+export const PREFERRED_PREFIX = `${REGISTRY_PREFIX}preferred/`;
+export const SETTINGS_PREFIX = `${REGISTRY_PREFIX}settings/`;
+
 export const BUCKETS_PREFIX = 'buckets/';
 
 /** The key exists while a node holds the partition's lease. */

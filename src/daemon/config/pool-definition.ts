@@ -13,6 +13,7 @@ import { POOL_DISKS_MAX } from '../../base/limits.js';
 import { integer, uuid } from '../../base/data/schemas.js';
 import type { Membership } from '../../disk/identity/membership.js';
 import { openNativeDirectory, type NativeDirectory } from '../../disk/device/native-disk.js';
+import { clusterSettingsSchema } from './cluster-settings.js';
 import { consoleSettingsSchema, type ConsoleSettings } from './console-settings.js';
 import { ensureFolder, renameDurably, syncFolder, type Folders } from './folders.js';
 import { readJsonFile, type JsonFile } from './json-file.js';
@@ -43,6 +44,8 @@ const definitionSchema = v.strictObject({
   s3: v.optional(s3SettingsSchema),
   /** Present while the console is enabled. */
   console: v.optional(consoleSettingsSchema),
+  /** Present if the pool is a partition of a cluster. */
+  cluster: v.optional(clusterSettingsSchema),
   /** Present if the pool is encrypted. Commands use `keyFile` if they are given no other key. */
   encryption: v.optional(v.strictObject({ keyFile: v.optional(path) })),
 });

@@ -1,0 +1,47 @@
+/** The state of a cluster, as `ostraka cluster status --json` prints it. */
+
+export interface EtcdReport {
+  readonly url: string;
+  readonly online: boolean;
+  readonly error: string | null;
+  readonly version: string | null;
+  readonly leader: boolean | null;
+  readonly database_bytes: number | null;
+}
+
+export interface NodeReport {
+  readonly name: string;
+  readonly zone: string | null;
+  readonly address: string;
+  readonly online: boolean;
+  /** This field and the next two are null while the node is offline. */
+  readonly pid: number | null;
+  readonly version: string | null;
+  /** The URL of the node's S3 server. */
+  readonly endpoint: string | null;
+  readonly leads: readonly number[];
+  /** The partitions that the node leads or could take over at once. */
+  readonly up_to_date: readonly number[];
+}
+
+export interface PartitionReport {
+  readonly number: number;
+  /** The name under which other commands address the partition. */
+  readonly pool: string;
+  readonly leader: string | null;
+  /** False while the leader is starting. */
+  readonly ready: boolean;
+  /** The process id of the partition's daemon, on the leader's machine. */
+  readonly pid: number | null;
+  /** The node that `ostraka cluster move` chose. */
+  readonly preferred: string | null;
+}
+
+export interface ClusterReport {
+  readonly name: string;
+  readonly encrypted: boolean;
+  readonly lease_seconds: number;
+  readonly etcd: readonly EtcdReport[];
+  readonly nodes: readonly NodeReport[];
+  readonly partitions: readonly PartitionReport[];
+}

@@ -1,0 +1,63 @@
+/** The changes of the registry that an operator asks for. */
+import { Buffer } from 'node:buffer';
+import type { Random } from '../../base/async/clock.js';
+import { OperatingError } from '../../base/errors.js';
+import type { KeyValueStore, Operation } from '../api/key-value.js';
+import { ALIVE_PREFIX, CONFIG_KEY, NODES_PREFIX, PREFERRED_PREFIX } from '../api/keys.js';
+import { CONFIG_VERSION, encodeRecord, NODES_MAX, type ClusterConfig, type NodeRecord } from './records.js';
+import { readRegistry, type Registry } from './registry.js';
+
+const SECRET_BYTES = 32;
+
+export function clusterExists(name: string): OperatingError {
+  return new OperatingError('EEXIST', `etcd already holds a cluster named "${name}"`, {
+    hint: `Add this machine to it with "ostraka cluster join ${name}", or choose another name.`,
+  });
+}
+
+/** Publishes a cluster whose partitions exist. Nodes can join from then on. @throws OperatingError EEXIST */
+export async function createConfig(kv: KeyValueStore, wanted: Omit<ClusterConfig, 'version' | 'secret'>, random: Random): Promise<void> {
+  const config: ClusterConfig = { version: CONFIG_VERSION, ...wanted, secret: Buffer.from(random.bytes(SECRET_BYTES)).toString('hex') };
+  const { succeeded } = await kv.transact([{ key: CONFIG_KEY, createRevision: 0 }], [{ put: CONFIG_KEY, value: encodeRecord(config) }]);
+  if (!succeeded) throw clusterExists(wanted.name);
+}
+
+/**
+ * Adds a node, or updates it. A machine may take the name of one that is not running, which then can no longer start.
+ * @throws OperatingError EEXIST if a running node has the name, or another node the address; ENOSPC if the cluster is full
+ */
+export async function registerNode(kv: KeyValueStore, name: string, record: NodeRecord): Promise<void> {
+  const { nodes, config } = await readRegistry(kv);
+  const [other] = [...nodes].find(([each, { host, port }]) => each !== name && host === record.host && port === record.port) ?? [];
+  if (other !== undefined)
+    throw new OperatingError('EEXIST', `node "${other}" already advertises this address`, {
+      hint: `If that machine is gone, take its place with --node ${other}. Otherwise give another address.`,
+    });
+  if (!nodes.has(name) && nodes.size >= NODES_MAX)
+    throw new OperatingError('ENOSPC', `cluster "${config.name}" already has ${NODES_MAX} nodes, which is the limit`);
+  const isFree = nodes.get(name)?.id === record.id ? [] : [{ key: ALIVE_PREFIX + name, createRevision: 0 }];
+  const { succeeded } = await kv.transact(isFree, [{ put: NODES_PREFIX + name, value: encodeRecord(record) }]);
+  if (!succeeded)
+    throw new OperatingError('EEXIST', `a node named "${name}" is already running`, { hint: 'Choose another name with --node.' });
+}
+
+/** @throws OperatingError ENOENT unless the cluster has this node */
+export function checkNode({ nodes, config }: Registry, name: string): void {
+  if (!nodes.has(name))
+    throw new OperatingError('ENOENT', `cluster "${config.name}" has no node "${name}"`, {
+      hint: `"ostraka cluster status ${config.name}" lists the nodes.`,
+    });
+}
+
+/** Removes a node. If it is running, it hands its partitions over and stops. */
+export async function removeNode(kv: KeyValueStore, { preferred }: Registry, name: string): Promise<void> {
+  await kv.transact([], [{ delete: NODES_PREFIX + name }]);
+  for (const [partition, node] of preferred) if (node === name) await preferNode(kv, partition, undefined);
+}
+
+/** Makes a node the leader of a partition whenever it is able to lead. Undefined leaves the choice to the cluster. */
+export async function preferNode(kv: KeyValueStore, partition: number, node: string | undefined): Promise<void> {
+  const key = `${PREFERRED_PREFIX}${partition}`;
+  const operation: Operation = node === undefined ? { delete: key } : { put: key, value: encodeRecord({ node }) };
+  await kv.transact([], [operation]);
+}

@@ -1,0 +1,60 @@
+/**
+ * The values of the registry: a cluster's configuration, its nodes and its leaders. They are JSON. A reader ignores fields that it does not
+ * know, so that nodes can be upgraded one at a time.
+ */
+import { Buffer } from 'node:buffer';
+import * as v from 'valibot';
+import { integer, uuid } from '../../base/data/schemas.js';
+import { crashOnBug, OperatingError } from '../../base/errors.js';
+import type { StoredValue } from '../api/key-value.js';
+
+export const CONFIG_VERSION = 1;
+export const PARTITIONS_MAX = 256;
+export const NODES_MAX = 256;
+export const LEASE_SECONDS = { min: 2, usual: 6, max: 300 } as const;
+
+export const configSchema = v.object({
+  version: integer(1),
+  name: v.string(),
+  partitions: integer(1, PARTITIONS_MAX),
+  leaseSeconds: integer(LEASE_SECONDS.min, LEASE_SECONDS.max),
+  encrypted: v.boolean(),
+  /** The key with which nodes authenticate each other. */
+  secret: v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/)),
+});
+
+/** A machine that has joined. */
+export const nodeSchema = v.object({ id: uuid, zone: v.optional(v.string()), host: v.string(), port: integer(1, 65_535) });
+
+/** A running node. Its lease holds the key. */
+export const aliveSchema = v.object({
+  pid: integer(1),
+  version: v.string(),
+  endpoint: v.nullable(v.string()),
+  /** The partitions that the node is willing to lead, and of which it has a current replica. */
+  upToDate: v.array(integer(0)),
+});
+
+/** The leader's lease holds the key. `pid` is null until the partition's daemon serves. */
+export const leaderSchema = v.object({ node: v.string(), pid: v.nullable(integer(1)) });
+
+export const preferredSchema = v.object({ node: v.string() });
+
+export type ClusterConfig = v.InferOutput<typeof configSchema>;
+export type NodeRecord = v.InferOutput<typeof nodeSchema>;
+export type AliveRecord = v.InferOutput<typeof aliveSchema>;
+export type LeaderRecord = v.InferOutput<typeof leaderSchema>;
+
+export function encodeRecord(record: object): Buffer {
+  return Buffer.from(JSON.stringify(record));
+}
+
+/** The message never quotes the value, which may hold the secret. @throws OperatingError EBADMSG */
+export function decodeRecord<Output>(schema: v.GenericSchema<unknown, Output>, { key, value }: StoredValue): Output {
+  try {
+    return v.parse(schema, JSON.parse(value.toString()));
+  } catch (thrown) {
+    crashOnBug(thrown);
+    throw new OperatingError('EBADMSG', `the key ${key} in etcd is damaged, or a newer version of Ostraka wrote it`);
+  }
+}

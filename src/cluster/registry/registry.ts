@@ -1,0 +1,72 @@
+/** Reads the whole registry of a cluster at one revision. */
+import { OperatingError } from '../../base/errors.js';
+import { prefixEnd, type KeyValueStore, type StoredValue } from '../api/key-value.js';
+import { ALIVE_PREFIX, CONFIG_KEY, LEADERS_PREFIX, NODES_PREFIX, PREFERRED_PREFIX, REGISTRY_PREFIX, SETTINGS_PREFIX } from '../api/keys.js';
+import {
+  aliveSchema,
+  CONFIG_VERSION,
+  configSchema,
+  decodeRecord,
+  leaderSchema,
+  nodeSchema,
+  preferredSchema,
+  type AliveRecord,
+  type ClusterConfig,
+  type LeaderRecord,
+  type NodeRecord,
+} from './records.js';
+
+export interface Leader extends LeaderRecord {
+  /** The revision that created the leader's key. It identifies the leadership. */
+  readonly revision: number;
+}
+
+export interface Registry {
+  readonly revision: number;
+  readonly config: ClusterConfig;
+  /** By name, in the order of the names. */
+  readonly nodes: ReadonlyMap<string, NodeRecord>;
+  readonly alive: ReadonlyMap<string, AliveRecord>;
+  readonly leaders: ReadonlyMap<number, Leader>;
+  /** The node that the operator chose for a partition. */
+  readonly preferred: ReadonlyMap<number, string>;
+  /** Settings that all nodes share, by name. The registry does not interpret them. */
+  readonly settings: ReadonlyMap<string, StoredValue>;
+}
+
+/** Returns undefined if etcd holds no such cluster. @throws OperatingError EBADMSG, and the errors of `KeyValueStore` */
+export async function findRegistry(kv: KeyValueStore): Promise<Registry | undefined> {
+  const { revision, values } = await kv.transact([], [{ get: REGISTRY_PREFIX, end: prefixEnd(REGISTRY_PREFIX) }]);
+  const [all = []] = values;
+  const stored = all.find(({ key }) => key === CONFIG_KEY);
+  if (stored === undefined) return undefined;
+  const config = decodeRecord(configSchema, stored);
+  if (config.version > CONFIG_VERSION)
+    throw new OperatingError('ENOTSUP', `cluster "${config.name}" needs a newer version of Ostraka`, { hint: 'Upgrade this machine.' });
+  const below = (prefix: string): [string, StoredValue][] =>
+    all.filter(({ key }) => key.startsWith(prefix)).map((value) => [value.key.slice(prefix.length), value]);
+  const leader = (value: StoredValue): Leader => ({ ...decodeRecord(leaderSchema, value), revision: value.createRevision });
+  return {
+    revision,
+    config,
+    nodes: new Map(below(NODES_PREFIX).map(([name, value]) => [name, decodeRecord(nodeSchema, value)])),
+    alive: new Map(below(ALIVE_PREFIX).map(([name, value]) => [name, decodeRecord(aliveSchema, value)])),
+    leaders: new Map(below(LEADERS_PREFIX).map(([number, value]) => [Number(number), leader(value)])),
+    preferred: new Map(below(PREFERRED_PREFIX).map(([number, value]) => [Number(number), decodeRecord(preferredSchema, value).node])),
+    settings: new Map(below(SETTINGS_PREFIX)),
+  };
+}
+
+/** @throws OperatingError ENOENT if etcd holds no such cluster; otherwise as `findRegistry` */
+export async function readRegistry(kv: KeyValueStore): Promise<Registry> {
+  const registry = await findRegistry(kv);
+  if (registry !== undefined) return registry;
+  throw new OperatingError('ENOENT', 'etcd holds no cluster of this name', {
+    hint: 'Check the name and the endpoints. "ostraka cluster init" creates a cluster, and "ostraka recover" restores one after the loss of etcd.',
+  });
+}
+
+/** Returns the numbers of all partitions. */
+export function partitionsOf({ partitions }: Pick<ClusterConfig, 'partitions'>): number[] {
+  return Array.from({ length: partitions }, (_, number) => number);
+}

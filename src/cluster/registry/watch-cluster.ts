@@ -1,0 +1,111 @@
+/** Keeps a copy of the registry current. */
+import type { Cancel, Clock } from '../../base/async/clock.js';
+import { repeatEvery } from '../../base/async/repeater.js';
+import { asOperatingError, crashOnBug } from '../../base/errors.js';
+import type { ClusterView, NodeAddress } from '../api/cluster-view.js';
+import { prefixEnd, type KeyValueStore } from '../api/key-value.js';
+import { REGISTRY_PREFIX } from '../api/keys.js';
+import { readRegistry, type Registry } from './registry.js';
+
+/** A watch cannot tell a quiet cluster from an etcd member that is cut off, so the registry is also read this often. */
+const READ_INTERVAL_MS = 2000;
+const WATCH_RETRY_MS = 500;
+
+export class WatchedCluster implements ClusterView {
+  readonly #kv: KeyValueStore;
+  readonly #closed = new AbortController();
+  readonly #waiting = new Set<() => void>();
+  readonly #stopReading: Cancel;
+  #registry: Registry;
+  #failure: string | undefined;
+  #reading: Promise<void> | undefined;
+  #outdated = false;
+
+  constructor(kv: KeyValueStore, clock: Clock, registry: Registry) {
+    this.#kv = kv;
+    this.#registry = registry;
+    this.#stopReading = repeatEvery(clock, READ_INTERVAL_MS, () => this.refresh());
+    void this.#watch(clock);
+  }
+
+  get registry(): Registry {
+    return this.#registry;
+  }
+
+  get partitions(): number {
+    return this.#registry.config.partitions;
+  }
+
+  get failure(): string | undefined {
+    return this.#failure;
+  }
+
+  leaderOf(partition: number): NodeAddress | undefined {
+    const leader = this.#registry.leaders.get(partition);
+    const node = leader === undefined || leader.pid === null ? undefined : this.#registry.nodes.get(leader.node);
+    return leader && node && { name: leader.node, host: node.host, port: node.port };
+  }
+
+  changed(signal: AbortSignal): Promise<void> {
+    if (signal.aborted) return Promise.resolve();
+    return new Promise((resolve) => {
+      const done = (): void => {
+        this.#waiting.delete(done);
+        signal.removeEventListener('abort', done);
+        resolve();
+      };
+      this.#waiting.add(done);
+      signal.addEventListener('abort', done);
+    });
+  }
+
+  /** Reads the registry again. It never rejects: a failure shows in `failure`. */
+  refresh(): Promise<void> {
+    this.#outdated = true;
+    return (this.#reading ??= this.#read().finally(() => (this.#reading = undefined)));
+  }
+
+  close(): void {
+    this.#closed.abort();
+    this.#stopReading();
+  }
+
+  async #read(): Promise<void> {
+    while (this.#outdated && !this.#closed.signal.aborted) {
+      this.#outdated = false;
+      const before = this.#summary();
+      try {
+        this.#registry = await readRegistry(this.#kv);
+        this.#failure = undefined;
+      } catch (thrown) {
+        this.#failure = asOperatingError(thrown).message;
+      }
+      if (this.#summary() !== before) for (const done of [...this.#waiting]) done();
+    }
+  }
+
+  /** The revision cannot serve for comparisons, because every entry of a log increases it. */
+  #summary(): string {
+    const { nodes, alive, leaders, preferred, settings } = this.#registry;
+    const revisions = [...settings.values()].map(({ modRevision }) => modRevision);
+    return JSON.stringify([this.#failure, [...nodes], [...alive], [...leaders], [...preferred], revisions]);
+  }
+
+  async #watch(clock: Clock): Promise<void> {
+    const { signal } = this.#closed;
+    while (!signal.aborted)
+      try {
+        for await (const changes of this.#kv.watch(REGISTRY_PREFIX, prefixEnd(REGISTRY_PREFIX), this.#registry.revision + 1, signal))
+          if (changes.length > 0) void this.refresh();
+      } catch (thrown) {
+        crashOnBug(thrown);
+        await clock.sleep(WATCH_RETRY_MS);
+        await this.refresh();
+      }
+  }
+}
+
+/** @throws OperatingError as `readRegistry` */
+export async function watchCluster(kv: KeyValueStore, clock: Clock): Promise<WatchedCluster> {
+  return new WatchedCluster(kv, clock, await readRegistry(kv));
+}

@@ -1,0 +1,33 @@
+/** The part of a pool's definition that makes the pool a partition of a cluster, and the paths that belong to it on a node. */
+import { join } from 'node:path';
+import * as v from 'valibot';
+import { integer, uuid } from '../../base/data/schemas.js';
+import { etcdSettingsSchema } from '../../cluster/api/etcd-settings.js';
+import type { Folders } from './folders.js';
+
+const nodeSettingsSchema = v.strictObject({
+  name: v.string(),
+  /** Tells this machine from another that has joined under the same name. */
+  id: uuid,
+  /** The local address on which the node accepts its peers. */
+  listen: v.strictObject({ host: v.string(), port: integer(1, 65_535) }),
+});
+
+export const clusterSettingsSchema = v.strictObject({
+  name: v.string(),
+  partition: integer(0),
+  etcd: etcdSettingsSchema,
+  node: nodeSettingsSchema,
+});
+
+export type ClusterSettings = v.InferOutput<typeof clusterSettingsSchema>;
+
+/** Returns the directories of a partition's daemon. Only its sockets are elsewhere, because the node answers on the pool's usual one. */
+export function partitionFolders(folders: Folders): Folders {
+  return { ...folders, run: join(folders.run, 'led') };
+}
+
+/** Returns the socket on which a partition's daemon offers a service to the node. @param folders from `partitionFolders` */
+export function serviceSocket({ run }: Folders, pool: string, service: string): string {
+  return join(run, service === 'control' ? `${pool}.sock` : `${pool}.${service}`);
+}
