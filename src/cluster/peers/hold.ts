@@ -1,0 +1,52 @@
+/** Paces the attempts of one request to reach a leader, and decides when to give up. */
+import type { Clock } from '../../base/async/clock.js';
+import { OperatingError } from '../../base/errors.js';
+import type { ClusterView } from '../api/cluster-view.js';
+import { HOLD_MS, NO_ETCD_MS, NO_LEADER_MS, RETRY_MS_MAX, RETRY_MS_MIN } from './limits.js';
+
+/** Its message names no address, so an S3 client may see it. Its cause has the details. */
+export class Unreachable extends OperatingError {
+  constructor(message: string, cause: string) {
+    super('ENOTCONN', message, { cause, hint: 'Run "ostraka cluster status" to see the nodes and the members of etcd.' });
+  }
+}
+
+export const NO_ETCD_MAJORITY = 'this node cannot reach a majority of the members of etcd';
+
+export class Hold {
+  #heldMs = 0;
+  #noLeaderMs = 0;
+  #noEtcdMs = 0;
+  #pauseMs = RETRY_MS_MIN;
+  #countedMs: number | undefined;
+
+  constructor(
+    private readonly view: ClusterView,
+    private readonly clock: Clock,
+  ) {}
+
+  /**
+   * Waits until another attempt is worth making.
+   * @param reason why the last one failed
+   * @throws Unreachable once the request has waited long enough
+   */
+  async pause(partition: number, reason: string): Promise<void> {
+    const { view, clock } = this;
+    const nowMs = clock.monotonicMs();
+    const passedMs = nowMs - (this.#countedMs ?? nowMs);
+    const hasLeader = view.leaderOf(partition) !== undefined;
+    this.#countedMs = nowMs;
+    this.#heldMs += passedMs;
+    this.#noLeaderMs = hasLeader ? 0 : this.#noLeaderMs + passedMs;
+    this.#noEtcdMs = view.failure === undefined ? 0 : this.#noEtcdMs + passedMs;
+    if (this.#noEtcdMs >= NO_ETCD_MS || this.#noLeaderMs >= NO_LEADER_MS || this.#heldMs >= HOLD_MS) {
+      if (view.failure !== undefined) throw new Unreachable(NO_ETCD_MAJORITY, view.failure);
+      throw new Unreachable(hasLeader ? `the leader of partition ${partition} does not answer` : `partition ${partition} has no leader`, reason);
+    }
+    const ended = new AbortController();
+    // Unlike a timer of `after`, a sleep keeps the process alive.
+    await Promise.race([view.changed(ended.signal), clock.sleep(this.#pauseMs)]);
+    ended.abort();
+    this.#pauseMs = Math.min(2 * this.#pauseMs, RETRY_MS_MAX);
+  }
+}

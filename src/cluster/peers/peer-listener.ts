@@ -1,0 +1,122 @@
+/** Accepts the connections of other nodes, and joins each with the Unix socket of the service that it asks for. */
+import { Buffer } from 'node:buffer';
+import { once } from 'node:events';
+import type { AddressInfo, Socket } from 'node:net';
+import { createServer, type Server, type TLSSocket } from 'node:tls';
+import type { Clock } from '../../base/async/clock.js';
+import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
+import type { Log } from '../../base/log.js';
+import { FIRST_LINE_BYTES_MAX, HANDSHAKE_MS, HANDSHAKES_MAX, KEEP_ALIVE_MS, PEER_CONNECTIONS_MAX, STRANGER_LOG_MS } from './limits.js';
+import { ACCEPTED, connectLocally, NOT_SERVED, PSK_IDENTITY, readLine, TLS_OPTIONS, type SocketOf } from './wire.js';
+
+export interface PeerListenerOptions {
+  readonly host: string;
+  /** 0 lets the kernel choose. */
+  readonly port: number;
+  /** The cluster's secret, of 32 to 256 bytes. */
+  readonly secret: Uint8Array;
+  readonly socketOf: SocketOf;
+  readonly log: Log;
+  readonly clock: Clock;
+}
+
+export interface PeerListener {
+  readonly port: number;
+  /** Stops listening, and ends all connections. */
+  close(): Promise<void>;
+}
+
+/** A TLS socket has the same ends as its TCP socket. Node offers no other link between them. */
+const endsOf = (socket: Socket): string => `${socket.remoteAddress} ${socket.remotePort} ${socket.localAddress}`;
+
+class Listener implements PeerListener {
+  port = 0;
+  readonly #server: Server;
+  readonly #open = new Set<Socket>();
+  /** The connections that have not named a service yet, oldest first. */
+  readonly #pending = new Map<string, Socket>();
+  #loggedMs = -Infinity;
+
+  constructor(private readonly options: PeerListenerOptions) {
+    const psk = Buffer.from(options.secret);
+    // Without a certificate, a handshake can succeed only with the key.
+    const pskCallback = (_: TLSSocket, identity: string): Buffer | null => (identity === PSK_IDENTITY ? psk : null);
+    this.#server = createServer({ ...TLS_OPTIONS, pskCallback, allowHalfOpen: true });
+    this.#server.maxConnections = PEER_CONNECTIONS_MAX;
+    this.#server.on('connection', (socket: Socket) => this.#accept(socket));
+    this.#server.on('secureConnection', (socket) => void this.#serve(socket).catch(ignoreFailure));
+    this.#server.on('tlsClientError', (error, socket) => this.#refuse(error, socket));
+  }
+
+  async listen(): Promise<void> {
+    const { host, port, log } = this.options;
+    try {
+      await once(this.#server.listen({ host, port, backlog: HANDSHAKES_MAX }), 'listening');
+    } catch (error) {
+      const { code, message } = asOperatingError(error);
+      const reason = code === 'EADDRINUSE' ? 'the address is already in use' : message;
+      throw new OperatingError(code, `cannot listen for other nodes on ${host}, port ${port}: ${reason}`, { cause: error });
+    }
+    this.#server.on('error', (error: Error) => log('warn', `a connection of another node could not be accepted: ${error.message}`));
+    this.port = (this.#server.address() as AddressInfo).port;
+  }
+
+  close(): Promise<void> {
+    for (const socket of this.#open) socket.destroy();
+    return new Promise((resolve) => this.#server.close(() => resolve()));
+  }
+
+  #accept(socket: Socket): void {
+    for (const [ends, oldest] of this.#pending) {
+      if (this.#pending.size < HANDSHAKES_MAX) break;
+      this.#pending.delete(ends);
+      oldest.destroy();
+    }
+    const ends = endsOf(socket);
+    this.#pending.set(ends, socket.setNoDelay().setKeepAlive(true, KEEP_ALIVE_MS));
+    this.#open.add(socket);
+    const cancel = this.options.clock.after(HANDSHAKE_MS, () => {
+      if (this.#pending.get(ends) === socket) socket.destroy();
+    });
+    socket.on('close', () => {
+      cancel();
+      this.#open.delete(socket);
+      if (this.#pending.get(ends) === socket) this.#pending.delete(ends);
+    });
+  }
+
+  #refuse({ code }: NodeJS.ErrnoException, socket: TLSSocket): void {
+    const { clock, log } = this.options;
+    const address = socket.remoteAddress;
+    socket.destroy();
+    if (code?.startsWith('ERR_SSL') !== true || clock.monotonicMs() - this.#loggedMs < STRANGER_LOG_MS) return;
+    this.#loggedMs = clock.monotonicMs();
+    log('warn', "a connection without the cluster's secret was refused", { address, code });
+  }
+
+  async #serve(peer: TLSSocket): Promise<void> {
+    const ends = endsOf(peer);
+    peer.on('error', () => peer.destroy());
+    const [, partition, service] = /^(\d{1,5}) ([a-z][a-z-]*)$/.exec(await readLine(peer, FIRST_LINE_BYTES_MAX)) ?? [];
+    const path = service === undefined ? undefined : this.options.socketOf(Number(partition), service);
+    const local = path === undefined ? undefined : await connectLocally(path, true).catch(ignoreFailure);
+    if (local === undefined || peer.destroyed) {
+      local?.destroy();
+      peer.resume().end(`${NOT_SERVED}\n`);
+      return;
+    }
+    this.#pending.delete(ends);
+    peer.write(`${ACCEPTED}\n`);
+    peer.pipe(local).pipe(peer);
+    // Each side still gets what the other has sent before it closed.
+    peer.on('close', () => local.unpipe().resume().destroySoon());
+    local.on('close', () => peer.unpipe().resume().end());
+  }
+}
+
+/** @throws OperatingError if the address cannot be used */
+export async function listenForPeers(options: PeerListenerOptions): Promise<PeerListener> {
+  const listener = new Listener(options);
+  await listener.listen();
+  return listener;
+}
