@@ -1,0 +1,20 @@
+/** Reads the certificates of the authorities that a TLS client is to trust. */
+import { readFile, stat } from 'node:fs/promises';
+import { asOperatingError, OperatingError } from '../errors.js';
+import { MiB } from '../limits.js';
+
+/** Debian's bundle of all public authorities has about 200 KiB. */
+const AUTHORITIES_BYTES_MAX = 4 * MiB;
+
+/** Returns the file's PEM text. @throws OperatingError EINVAL if it holds no certificate, or the error of reading it */
+export async function readAuthorities(path: string): Promise<string> {
+  const hint = 'Give a file with the PEM certificate of the authority.';
+  try {
+    const found = await stat(path);
+    const text = found.isFile() && found.size <= AUTHORITIES_BYTES_MAX ? await readFile(path, 'utf8') : '';
+    if (text.includes('-----BEGIN CERTIFICATE-----')) return text;
+  } catch (thrown) {
+    throw new OperatingError('EINVAL', `the certificate authority cannot be read: ${asOperatingError(thrown).message}`, { path, hint });
+  }
+  throw new OperatingError('EINVAL', 'this file holds no certificate', { path, hint });
+}

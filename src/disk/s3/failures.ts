@@ -1,0 +1,75 @@
+/** Sorts what the AWS SDK throws into operating errors, and says which of them are worth another attempt. */
+import { OperatingError, type ErrnoName } from '../../base/errors.js';
+
+/** Why another attempt may succeed. */
+export type Transience = 'throttled' | 'failed' | 'unreachable' | 'stalled';
+
+export class StoreError extends OperatingError {
+  /** Undefined if another attempt would fail in the same way. */
+  readonly transience: Transience | undefined;
+  /** The HTTP status, if the store answered. */
+  readonly status: number | undefined;
+
+  constructor(code: ErrnoName, message: string, detail: { disk: string; hint?: string; transience?: Transience; status?: number }) {
+    super(code, message, detail);
+    this.transience = detail.transience;
+    this.status = detail.status;
+  }
+}
+
+interface SdkError {
+  readonly name?: unknown;
+  readonly code?: unknown;
+  readonly message?: unknown;
+  readonly $metadata?: { readonly httpStatusCode?: number };
+}
+
+const FULL = /^(?:XMinioStorageFull|XMinioAdminBucketQuotaExceeded|QuotaExceeded|InsufficientStorage|StorageFull)$/;
+const THROTTLED = /^(?:SlowDown|Throttling|TooManyRequests|RequestLimitExceeded)/;
+/** The request was damaged or delayed on its way, or met another one for the same key. */
+const REPEATABLE = /^(?:RequestTimeout|BadDigest|IncompleteBody|ConditionalRequestConflict|OperationAborted|RequestTimeTooSkewed)$/;
+const WRONG_REGION = /^(?:PermanentRedirect|AuthorizationHeaderMalformed|IllegalLocationConstraintException)$/;
+const UNREACHABLE = /^(?:ECONN|EHOST|ENET|EPIPE|ETIMEDOUT|ENOTFOUND|EAI_AGAIN|EADDRNOTAVAIL|ERR_STREAM_PREMATURE_CLOSE)/;
+/** A store's own words are cut to this length. */
+const MESSAGE_CHARACTERS_MAX = 200;
+
+/**
+ * Describes the failure of a request. Even a TypeError counts as an operating error here, because the SDK throws those for a store's
+ * malformed answer and for odd characters in a credentials file.
+ */
+export function storeFailure(thrown: unknown, disk: string): OperatingError {
+  if (thrown instanceof OperatingError) return thrown;
+  const error = (thrown ?? {}) as SdkError;
+  const text = (value: unknown): string => (typeof value === 'string' ? value.split('\n', 1).join('').slice(0, MESSAGE_CHARACTERS_MAX) : '');
+  const [name, code, message] = [text(error.name), text(error.code), text(error.message)];
+  const status = error.$metadata?.httpStatusCode;
+  if (status !== undefined) return refusal(status, name, message, disk);
+  if (code === 'EMFILE' || code === 'ENFILE') return new StoreError(code, 'too many files are open to connect to the store', { disk });
+  if (UNREACHABLE.test(code)) {
+    const hint = 'Check the endpoint, the network, and that the store is running.';
+    return new StoreError('ENOTCONN', `the store cannot be reached: ${message || code}`, { disk, hint, transience: 'unreachable' });
+  }
+  if (/CERT|SELF_SIGNED|UNABLE_TO_|^ERR_TLS|^ERR_SSL|^EPROTO$/.test(code)) {
+    const hint = 'Check that the endpoint uses TLS under this name. For a private certificate authority, add "&ca=FILE" to the address.';
+    return new StoreError('ENOTCONN', `the TLS connection to the store failed: ${message}`, { disk, hint });
+  }
+  return new StoreError('EIO', `a request to the store failed: ${message || name}`, { disk, transience: 'failed' });
+}
+
+function refusal(status: number, name: string, message: string, disk: string): StoreError {
+  const answer = /^(?:Unknown|Error$|\w*(?:Syntax|Type)Error|\d*$)/.test(name) ? `HTTP status ${status}` : `${name}: ${message}`;
+  const fail = (code: ErrnoName, what: string, more: { hint?: string; transience?: Transience } = {}): StoreError =>
+    new StoreError(code, `${what} (${answer})`, { disk, status, ...more });
+  if (name === 'NoSuchKey') return fail('ENOENT', 'the store has no such object');
+  if (name === 'NoSuchBucket') return fail('ENXIO', 'the bucket does not exist', { hint: 'Create it in the store, or correct the address.' });
+  if (status === 507 || FULL.test(name)) return fail('ENOSPC', 'the store is full');
+  if (status === 503 || status === 429 || THROTTLED.test(name))
+    return fail('ETIMEDOUT', 'the store is overloaded or unavailable', { transience: 'throttled' });
+  if (status === 408 || REPEATABLE.test(name) || (status >= 500 && status !== 501) || status < 300)
+    return fail('EIO', 'the store failed', { transience: 'failed' });
+  if (WRONG_REGION.test(name) || status < 400)
+    return fail('ENXIO', 'the bucket is not at this endpoint or in this region', { hint: 'Correct "endpoint" or "region" in the address.' });
+  if (status === 401 || status === 403 || /Token/.test(name))
+    return fail('EACCES', 'the store refused access', { hint: 'Check the credentials. They must allow listing, reading, writing and deleting.' });
+  return fail('EIO', 'the store refused a request', { hint: 'Check that the endpoint is the S3 API of the store.' });
+}
