@@ -26,7 +26,7 @@ import { parseMountOptions } from './config/mount-options.js';
 import { readDefinition } from './config/pool-definition.js';
 import { reopenWhenWritable } from './reopen.js';
 import { serviceManagerOf, type ServiceManager } from './process/service-manager.js';
-import { summaryOf } from './control/status-report.js';
+import { summaryOf, type StatusReport } from './control/status-report.js';
 import { concealedLog } from './process/concealed-log.js';
 import { inheritedKeys } from './process/key-descriptor.js';
 import { execNextDaemon, CONNECTION_NAME, takeoverOf, type Takeover } from './process/takeover.js';
@@ -54,7 +54,8 @@ function notifyLauncher(message: LaunchMessage): Promise<void> {
 /** Exits at once. systemd or the keeper starts the next daemon, which takes over the mount if the kernel can resend unanswered requests. */
 function die(log: Log, why: string, detail?: Readonly<Record<string, unknown>>): never {
   log('error', `${why}: the daemon exits, and the next one recovers the pool`, detail);
-  process.exit(EXIT_BUG);
+  // An ordinary exit waits for the other threads, and one of them may hang on a disk.
+  return nativeIo().exitAtOnce(EXIT_BUG);
 }
 
 /**
@@ -110,9 +111,9 @@ class StopRequests {
 }
 
 /** Reports readiness and health to the service manager until the daemon stops. */
-async function serve(daemon: Daemon, manager: ServiceManager): Promise<void> {
+async function serve(daemon: Daemon, manager: ServiceManager, first: StatusReport): Promise<void> {
   const summary = async (): Promise<string> => summaryOf(await daemon.status());
-  await manager.ready(systemClock, await summary());
+  await manager.ready(systemClock, summaryOf(first));
   // The service manager keeps the connection, so that the mount and its open files survive if this process is killed.
   if (daemon.connection !== undefined) await manager.keep(systemClock, CONNECTION_NAME, daemon.connection);
   const end = startWatchdog({ probe: () => daemon.probe(), summary }, manager, systemClock);
@@ -129,8 +130,7 @@ async function serve(daemon: Daemon, manager: ServiceManager): Promise<void> {
 }
 
 /** Tells the command that started the daemon that it is ready, and what the user should know. */
-async function reportReady(daemon: Daemon): Promise<void> {
-  const { disks, problems, s3 } = await daemon.status();
+async function reportReady(daemon: Daemon, { disks, problems, s3 }: StatusReport): Promise<void> {
   const offline = disks.filter(({ present }) => !present);
   await notifyLauncher({
     ready: {
@@ -203,10 +203,12 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
     return EXIT_NOT_DURABLE;
   }
   stops.serves(daemon);
-  await reportReady(daemon);
+  const status = await daemon.status();
+  // The keeper restarts only a daemon that was ready, so it must learn that before the command returns.
+  if (manager !== undefined) await serve(daemon, manager, status);
+  await reportReady(daemon, status);
   // The command may have exited before the `disconnect` listener was added.
   if (!process.connected) daemon.release();
-  if (manager !== undefined) await serve(daemon, manager);
   if (lasting) void reopenWhenWritable(daemon, daemonCommand(), systemClock, log);
   try {
     await daemon.stopped;
