@@ -1,0 +1,119 @@
+/**
+ * Chooses the member of etcd that receives the requests. A slow answer is no reason to leave a member, since all members may be slow. A
+ * member is left when it fails, or when another one answers a probe and it does not.
+ */
+import { assert } from '../../base/assert.js';
+import { limitWait, type Clock } from '../../base/async/clock.js';
+import { repeatEvery } from '../../base/async/repeater.js';
+import { OperatingError, orElse } from '../../base/errors.js';
+import type { Log } from '../../base/log.js';
+import { ETCD_CALL_MS, ETCD_GRACE_MS, ETCD_RETRY_PAUSE_MS, ETCD_SUSPECT_MS, ETCD_UNREACHABLE_MS } from '../limits.js';
+import type { Endpoint } from './endpoint.js';
+import { etcdFailure, type EtcdFailure } from './etcd-errors.js';
+
+export class Endpoints {
+  readonly all: readonly Endpoint[];
+  readonly #clock: Clock;
+  readonly #log: Log | undefined;
+  #current: Endpoint;
+  #checking: Promise<void> | undefined;
+  #closed = false;
+
+  constructor(all: readonly Endpoint[], clock: Clock, log: Log | undefined) {
+    const [first] = all;
+    assert(first !== undefined, 'etcd has an endpoint');
+    this.all = all;
+    this.#current = first;
+    this.#clock = clock;
+    this.#log = log;
+  }
+
+  get closed(): boolean {
+    return this.#closed;
+  }
+
+  /**
+   * Runs a request, on other members if necessary.
+   * @param repeatable whether the request may be sent again although it may have taken effect
+   * @param attempt gets the number of earlier attempts that timed out or failed ambiguously
+   */
+  async run<T>(repeatable: boolean, attempt: (endpoint: Endpoint, earlier: number) => Promise<T>): Promise<T> {
+    const failures = new Map<Endpoint, EtcdFailure>();
+    const startMs = this.#clock.monotonicMs();
+    const stopChecking = this.monitor(ETCD_SUSPECT_MS);
+    try {
+      for (let earlier = 0, round = 1; ; round++) {
+        const endpoint = this.#current;
+        try {
+          return await attempt(endpoint, earlier);
+        } catch (thrown) {
+          const failure = etcdFailure(endpoint.url, thrown);
+          const handshake = failure.message.startsWith('the TLS handshake');
+          if (failure.code !== 'ENOTCONN' && !handshake) throw failure;
+          failures.set(endpoint, failure);
+          if (endpoint === this.#current) this.#current = this.all[(this.all.indexOf(endpoint) + 1) % this.all.length] ?? endpoint;
+          if (!failure.unsent) earlier++;
+          const elapsedMs = this.#clock.monotonicMs() - startMs;
+          const triedAll = failures.size === this.all.length;
+          const refused = triedAll && [...failures.values()].every(({ code }) => code === 'EACCES');
+          const late = round > 1 && elapsedMs > (triedAll ? ETCD_UNREACHABLE_MS : ETCD_CALL_MS);
+          if (this.#closed || refused || late || !(repeatable || failure.unsent)) throw unreachable([...failures.values()]);
+        }
+        if (round % this.all.length === 0) await this.#clock.sleep(ETCD_RETRY_PAUSE_MS);
+      }
+    } finally {
+      stopChecking();
+    }
+  }
+
+  /** Probes the current member at this interval until the returned function is called. */
+  monitor(intervalMs: number): () => void {
+    return repeatEvery(this.#clock, intervalMs, () => {
+      if (this.#closed) return undefined;
+      return (this.#checking ??= this.#check().finally(() => (this.#checking = undefined)));
+    });
+  }
+
+  close(): void {
+    this.#closed = true;
+    for (const endpoint of this.all) endpoint.close();
+  }
+
+  async #check(): Promise<void> {
+    const suspect = this.#current;
+    const answered = suspect.probe().then(
+      () => true,
+      (thrown: unknown) => etcdFailure(suspect.url, thrown).code !== 'ENOTCONN',
+    );
+    if (await this.#within(ETCD_GRACE_MS, answered)) return;
+    const others = this.all.filter((endpoint) => endpoint !== suspect);
+    const other = await Promise.any(others.map((endpoint) => endpoint.probe().then(() => endpoint))).catch(orElse(undefined));
+    if (await (other === undefined ? answered : this.#within(ETCD_GRACE_MS, answered))) return;
+    if (other !== undefined && this.#current === suspect) {
+      this.#current = other;
+      this.#log?.('info', `etcd at ${suspect.url} does not answer; using ${other.url}`);
+    }
+    suspect.reset('no answer in time');
+  }
+
+  #within(limitMs: number, answered: Promise<boolean>): Promise<boolean> {
+    return new Promise((resolve) => {
+      const cancel = limitWait(this.#clock, limitMs, () => {
+        // An answer may have arrived while the event loop was busy.
+        void this.#clock.yield().then(() => {
+          resolve(false);
+        });
+      });
+      void answered.then(resolve).finally(cancel);
+    });
+  }
+}
+
+function unreachable(failures: readonly EtcdFailure[]): OperatingError {
+  const refusal = failures.find(({ code }) => code === 'EACCES');
+  if (refusal !== undefined && failures.every(({ unsent }) => unsent)) return refusal;
+  const reasons = failures.map(({ message }) => message).join('; ');
+  return new OperatingError('ENOTCONN', `etcd is unreachable or has no majority (${reasons})`, {
+    hint: "Check that more than half of etcd's members are running and can reach each other.",
+  });
+}

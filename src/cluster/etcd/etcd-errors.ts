@@ -1,0 +1,63 @@
+/** Turns the errors of gRPC and etcd into operating errors, and tells which of them prove that a request had no effect. */
+import { crashOnBug, OperatingError } from '../../base/errors.js';
+import { printable } from '../../base/printable.js';
+
+/** A failed request to one endpoint. */
+export class EtcdFailure extends OperatingError {
+  /** etcd's or gRPC's own words. */
+  reason = '';
+  /** True if the request certainly had no effect, so that even a write may be sent again. */
+  unsent = false;
+}
+
+const EXPIRED_TOKEN = /invalid auth token|revision of auth store is old|revision in header is old/;
+const REFUSED_USER = /authentication failed|permission denied|user name is empty/;
+const REFUSED_CERTIFICATE = /certificate|unknown ca\b|altnames/i;
+const REFUSED_EARLY = /etcdserver: (no leader|too many requests)/;
+
+export function isExpiredToken(failure: EtcdFailure): boolean {
+  return EXPIRED_TOKEN.test(failure.reason);
+}
+
+function describe(url: string, reason: string): EtcdFailure {
+  if (REFUSED_USER.test(reason) || EXPIRED_TOKEN.test(reason))
+    return new EtcdFailure('EACCES', `etcd at ${url} refused access: ${reason}`, {
+      hint: 'Check --etcd-user and --etcd-password-file. The user needs to read and write the keys with the prefix /ostraka/.',
+    });
+  if (REFUSED_CERTIFICATE.test(reason))
+    return new EtcdFailure('EACCES', `the TLS handshake with etcd at ${url} failed: ${reason}`, {
+      hint: 'Check --etcd-ca, --etcd-cert and --etcd-key.',
+    });
+  if (reason.includes('database space exceeded'))
+    return new EtcdFailure('ENOSPC', `etcd at ${url} has used up its quota`, {
+      hint: 'Run "etcdctl compact", "etcdctl defrag" and "etcdctl alarm disarm", or raise --quota-backend-bytes.',
+    });
+  if (reason.includes('has been compacted')) return new EtcdFailure('ESTALE', `etcd at ${url} has discarded that part of its history`);
+  if (reason.includes('lease not found')) return new EtcdFailure('ESTALE', 'the lease in etcd has ended');
+  if (/request is too large|too many operations|larger than max/.test(reason))
+    return new EtcdFailure('EMSGSIZE', `etcd at ${url} refused a request: ${reason}`, {
+      hint: "Do not set etcd's --max-request-bytes or --max-txn-ops below their defaults.",
+    });
+  if (/duplicate key|future revision|TTL is too large|key is not provided/i.test(reason))
+    return new EtcdFailure('EINVAL', `etcd at ${url} refused a request: ${reason}`);
+  return new EtcdFailure('ENOTCONN', `${url}: ${reason}`);
+}
+
+/** @param thrown an error of gRPC, or the reason as text */
+export function etcdFailure(url: string, thrown: unknown): EtcdFailure {
+  if (thrown instanceof EtcdFailure) return thrown;
+  crashOnBug(thrown);
+  const details = (thrown as { details?: unknown } | null)?.details;
+  const text = typeof details === 'string' && details !== '' ? details : thrown instanceof Error ? thrown.message : String(thrown);
+  const reason = printable(
+    text
+      .replace(/^No connection established\. Last error: (Error: )?/, '')
+      .replace(/\.? Resolution note:.*$/s, '')
+      .replace(/^Deadline exceeded.*/s, 'no answer in time')
+      .trim(),
+  );
+  const failure = describe(url, reason);
+  failure.reason = reason;
+  failure.unsent = failure.code !== 'ENOTCONN' || REFUSED_EARLY.test(reason);
+  return failure;
+}

@@ -1,0 +1,192 @@
+/** Implements `KeyValueStore` with etcd's v3 API. */
+import type * as rpc from 'etcd3';
+import { limitWait, type Clock } from '../../base/async/clock.js';
+import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
+import type { Condition, EndpointStatus, KeyChange, KeyValueStore, Lease, Operation, Outcome, StoredValue } from '../api/key-value.js';
+import { ETCD_ATTEMPT_MS, ETCD_CALL_MS, ETCD_PROBE_MS, ETCD_RETRY_PAUSE_MS, ETCD_WATCH_PROBE_MS } from '../limits.js';
+import type { Endpoint } from './endpoint.js';
+import type { Endpoints } from './endpoints.js';
+import { etcdFailure } from './etcd-errors.js';
+
+/** etcd loses a request that it forwarded to a leader that then failed. Each further attempt waits longer, in case etcd is merely slow. */
+const attemptMs = (earlier: number): number => ETCD_ATTEMPT_MS * (earlier + 1);
+
+export class EtcdStore implements KeyValueStore {
+  readonly #endpoints: Endpoints;
+  readonly #prefix: string;
+  readonly #clock: Clock;
+
+  constructor(endpoints: Endpoints, prefix: string, clock: Clock) {
+    this.#endpoints = endpoints;
+    this.#prefix = prefix;
+    this.#clock = clock;
+  }
+
+  async transact(conditions: readonly Condition[], operations: readonly Operation[]): Promise<Outcome> {
+    const request: rpc.ITxnRequest = {
+      compare: conditions.map((condition) => this.#compare(condition)),
+      success: operations.map((operation) => this.#request(operation)),
+    };
+    // etcd answers a transaction without operations from the member's own state, which may be out of date.
+    if (operations.length === 0) request.success = [this.#request({ get: conditions[0]?.key ?? '' })];
+    const reads = operations.every((operation) => 'get' in operation);
+    const response = await this.#endpoints.run(reads, async (endpoint, earlier) => {
+      if (!reads) await endpoint.connect();
+      return endpoint.call<rpc.ITxnResponse>('KV', 'txn', request, reads ? attemptMs(earlier) : ETCD_CALL_MS);
+    });
+    const read = (index: number): rpc.IKeyValue[] => (response.succeeded ? (response.responses[index]?.response_range.kvs ?? []) : []);
+    return {
+      succeeded: response.succeeded,
+      revision: Number(response.header.revision),
+      values: operations.map((operation, index) => ('get' in operation ? read(index).map((value) => this.#stored(value)) : [])),
+    };
+  }
+
+  async *watch(start: string, end: string, fromRevision: number, signal: AbortSignal): AsyncGenerator<readonly KeyChange[]> {
+    const stopProbing = this.#endpoints.monitor(ETCD_WATCH_PROBE_MS);
+    const ended = (): boolean => signal.aborted || this.#endpoints.closed;
+    let next = fromRevision;
+    try {
+      while (!ended()) {
+        try {
+          // The probe also renews an expired token, which etcd would report to a watch as a lack of permission.
+          const probed = this.#endpoints.run(true, (endpoint) => endpoint.probe().then(() => endpoint));
+          const endpoint = await unlessAborted(probed, signal);
+          if (endpoint === undefined) return;
+          for await (const changes of this.#watchOnce(endpoint, start, end, next, signal)) {
+            next = (changes.at(-1)?.modRevision ?? 0) + 1;
+            yield changes;
+            if (ended()) return;
+          }
+        } catch (thrown) {
+          if (!isErrno(thrown, 'ENOTCONN')) throw thrown;
+          if (!ended()) await this.#clock.sleep(ETCD_RETRY_PAUSE_MS);
+        }
+      }
+    } finally {
+      stopProbing();
+    }
+  }
+
+  async grantLease(ttlSeconds: number): Promise<Lease> {
+    const { ID, TTL } = await this.#repeatable<rpc.ILeaseGrantResponse>('Lease', 'leaseGrant', { TTL: ttlSeconds });
+    return {
+      id: ID,
+      ttlSeconds: Number(TTL),
+      renew: () => this.#endpoints.run(true, (endpoint, earlier) => this.#renew(endpoint, ID, attemptMs(earlier))),
+      revoke: () => this.#repeatable('Lease', 'leaseRevoke', { ID }).then(() => undefined, ignoreStale),
+    };
+  }
+
+  async compact(revision: number): Promise<void> {
+    await this.#repeatable('KV', 'compact', { revision }).catch(ignoreStale);
+  }
+
+  endpoints(): Promise<EndpointStatus[]> {
+    return Promise.all(this.#endpoints.all.map(statusOf));
+  }
+
+  close(): void {
+    this.#endpoints.close();
+  }
+
+  #repeatable<Response>(service: 'KV' | 'Lease', method: string, request: object): Promise<Response> {
+    return this.#endpoints.run(true, (endpoint, earlier) => endpoint.call<Response>(service, method, request, attemptMs(earlier)));
+  }
+
+  async #renew(endpoint: Endpoint, ID: string, limitMs: number): Promise<boolean> {
+    const timeout = new AbortController();
+    const cancel = limitWait(this.#clock, limitMs, () => {
+      timeout.abort();
+    });
+    try {
+      for await (const { TTL } of endpoint.stream<rpc.ILeaseKeepAliveResponse>('Lease', 'leaseKeepAlive', { ID }, timeout.signal))
+        return Number(TTL) > 0;
+      return false;
+    } catch (thrown) {
+      if (!isErrno(thrown, 'EACCES')) throw thrown;
+      // Recent releases of etcd check the token here. The probe fails unless a new token helps.
+      endpoint.forgetToken();
+      await endpoint.probe();
+      throw etcdFailure(endpoint.url, 'the token has expired');
+    } finally {
+      cancel();
+    }
+  }
+
+  async *#watchOnce(endpoint: Endpoint, start: string, end: string, from: number, signal: AbortSignal): AsyncGenerator<KeyChange[]> {
+    // Some releases of etcd omit a deletion at exactly the compacted revision. Starting one revision earlier turns that into ESTALE.
+    const create_request = { key: this.#key(start), range_end: this.#key(end), start_revision: Math.max(1, from - 1) };
+    for await (const response of endpoint.stream<rpc.IWatchResponse>('Watch', 'watch', { create_request }, signal)) {
+      if (Number(response.compact_revision) > 0) throw new OperatingError('ESTALE', `etcd has discarded its history at revision ${from}`);
+      if (response.canceled) throw etcdFailure(endpoint.url, response.cancel_reason || 'the watch was cancelled');
+      const changes = response.events
+        .map(({ type, kv }) => ({ ...this.#stored(kv), deleted: type === 'Delete' }))
+        .filter(({ modRevision }) => modRevision >= from);
+      if (changes.length > 0) yield changes;
+    }
+  }
+
+  #key(key: string): Buffer {
+    return Buffer.from(this.#prefix + key);
+  }
+
+  #stored({ key, value, create_revision, mod_revision }: rpc.IKeyValue): StoredValue {
+    return {
+      key: key.toString().slice(this.#prefix.length),
+      value,
+      createRevision: Number(create_revision),
+      modRevision: Number(mod_revision),
+    };
+  }
+
+  #compare(condition: Condition): rpc.ICompare {
+    const key = this.#key(condition.key);
+    return 'createRevision' in condition
+      ? { key, result: 'Equal', target: 'Create', create_revision: condition.createRevision }
+      : { key, result: 'Equal', target: 'Mod', mod_revision: condition.modRevision };
+  }
+
+  #request(operation: Operation): rpc.IRequestOp {
+    if ('put' in operation) {
+      const { buffer, byteOffset, byteLength } = operation.value;
+      const value = Buffer.from(buffer, byteOffset, byteLength);
+      return { request_put: { key: this.#key(operation.put), value, lease: operation.lease?.id ?? 0 } };
+    }
+    const range = operation.end === undefined ? {} : { range_end: this.#key(operation.end) };
+    if ('delete' in operation) return { request_delete_range: { key: this.#key(operation.delete), ...range } };
+    return { request_range: { key: this.#key(operation.get), ...range, limit: operation.limit ?? 0 } };
+  }
+}
+
+function ignoreStale(thrown: unknown): void {
+  if (!isErrno(thrown, 'ESTALE')) throw thrown;
+}
+
+function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T | undefined> {
+  return new Promise((resolve, reject) => {
+    const abort = (): void => {
+      resolve(undefined);
+    };
+    signal.addEventListener('abort', abort);
+    void work.then(resolve, reject).finally(() => {
+      signal.removeEventListener('abort', abort);
+    });
+  });
+}
+
+async function statusOf(endpoint: Endpoint): Promise<EndpointStatus> {
+  const unknown = { url: endpoint.url, version: null, leader: null, databaseBytes: null };
+  try {
+    await endpoint.probe();
+  } catch (thrown) {
+    return { ...unknown, error: etcdFailure(endpoint.url, thrown).reason };
+  }
+  try {
+    const { version, leader, header, dbSize } = await endpoint.call<rpc.IStatusResponse>('Maintenance', 'status', {}, ETCD_PROBE_MS);
+    return { url: endpoint.url, error: null, version, leader: leader === header.member_id, databaseBytes: Number(dbSize) };
+  } catch (thrown) {
+    // Recent releases of etcd give these details only to the root user.
+    return { ...unknown, error: isErrno(thrown, 'EACCES') ? null : asOperatingError(thrown).message };
+  }
+}

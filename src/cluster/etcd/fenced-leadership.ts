@@ -1,0 +1,77 @@
+/** A leadership whose every transaction requires that the leader's key is still the one that its node created (I9). */
+import type { Clock } from '../../base/async/clock.js';
+import { repeatEvery } from '../../base/async/repeater.js';
+import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import type { Condition, KeyValueStore, Operation, Outcome } from '../api/key-value.js';
+import { leaderKey } from '../api/keys.js';
+import type { Leadership } from '../api/leadership.js';
+import { LEADERSHIP_CONFIRM_MS } from '../limits.js';
+
+export interface LeadershipOptions {
+  readonly kv: KeyValueStore;
+  readonly partition: number;
+  /** The create revision of the partition's leader key. */
+  readonly revision: number;
+  readonly clock: Clock;
+}
+
+class FencedLeadership implements Leadership {
+  readonly partition: number;
+  readonly lost: Promise<OperatingError>;
+  readonly #kv: KeyValueStore;
+  readonly #guard: Condition;
+  readonly #stopConfirming: () => void;
+  #announce: (reason: OperatingError) => void = () => undefined;
+  #ended: OperatingError | undefined;
+  #asking: Promise<void> | undefined;
+  #queued: Promise<void> | undefined;
+
+  constructor({ kv, partition, revision, clock }: LeadershipOptions) {
+    this.partition = partition;
+    this.#kv = kv;
+    this.#guard = { key: leaderKey(partition), createRevision: revision };
+    this.lost = new Promise((resolve) => (this.#announce = resolve));
+    this.#stopConfirming = repeatEvery(clock, LEADERSHIP_CONFIRM_MS, () => this.confirm().catch(ignoreFailure));
+  }
+
+  async transact(operations: readonly Operation[], conditions: readonly Condition[] = []): Promise<Outcome> {
+    if (this.#ended !== undefined) throw this.#ended;
+    const outcome = await this.#kv.transact([this.#guard, ...conditions], operations);
+    if (outcome.succeeded) return outcome;
+    if (conditions.length === 0) throw this.#end();
+    // etcd does not tell which condition failed.
+    await this.confirm();
+    return outcome;
+  }
+
+  confirm(): Promise<void> {
+    // A request that is under way may have been answered before this call began, so the caller waits for the next one.
+    if (this.#asking === undefined) return this.#ask();
+    const askAgain = (): Promise<void> => {
+      this.#queued = undefined;
+      return this.#asking ?? this.#ask();
+    };
+    return (this.#queued ??= this.#asking.then(askAgain, askAgain));
+  }
+
+  close(): void {
+    this.#stopConfirming();
+  }
+
+  #ask(): Promise<void> {
+    const asking = this.transact([]).then(() => undefined);
+    return (this.#asking = asking.finally(() => (this.#asking = undefined)));
+  }
+
+  #end(): OperatingError {
+    this.#ended ??= new OperatingError('ESTALE', `this node no longer leads partition ${this.partition}`);
+    this.#stopConfirming();
+    this.#announce(this.#ended);
+    return this.#ended;
+  }
+}
+
+/** The leadership confirms itself regularly until it is lost or closed. That alone does not keep the process alive. */
+export function fencedLeadership(options: LeadershipOptions): Leadership & { close(): void } {
+  return new FencedLeadership(options);
+}

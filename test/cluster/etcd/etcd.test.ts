@@ -1,0 +1,113 @@
+/** The client and the leadership against real etcd. */
+import t from 'tap';
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
+import { systemClock } from '../../../src/base/async/clock.js';
+import type { KeyChange, KeyValueStore } from '../../../src/cluster/api/key-value.js';
+import { leaderKey } from '../../../src/cluster/api/keys.js';
+import { connectEtcd } from '../../../src/cluster/etcd/connect.js';
+import { fencedLeadership } from '../../../src/cluster/etcd/fenced-leadership.js';
+import { longOnly } from '../../support/tier.js';
+import { lacksEtcd, TestEtcd } from '../support/etcd.js';
+
+const skip = lacksEtcd();
+const value = Buffer.from('value');
+
+async function firstChanges(kv: KeyValueStore, from: number, count: number): Promise<KeyChange[]> {
+  const seen: KeyChange[] = [];
+  for await (const changes of kv.watch('a/', 'a0', from, new AbortController().signal)) if (seen.push(...changes) >= count) break;
+  return seen;
+}
+
+t.test('bad settings are refused with their cause', async (t) => {
+  const cases = [
+    [{ endpoints: ['127.0.0.1:2379'] }, /not of the form/],
+    [{ endpoints: ['http://u:secret@127.0.0.1:1'] }, /^an etcd endpoint must not contain a user/],
+    [{ endpoints: ['http://127.0.0.1:1', 'https://127.0.0.1:2'] }, /must all use/],
+    [{ endpoints: ['http://127.0.0.1:1'], caFile: 'ca' }, /https/],
+    [{ endpoints: ['https://127.0.0.1:1'], certFile: 'cert' }, /together/],
+    [{ endpoints: ['https://127.0.0.1:1'], caFile: '/nonexistent' }, /cannot read etcd's CA file/],
+    [{ endpoints: ['http://127.0.0.1:1'], user: 'u' }, /together/],
+  ] as const;
+  for (const [settings, message] of cases) await t.rejects(connectEtcd({ ...settings, endpoints: [...settings.endpoints] }, 'c'), message);
+});
+
+t.test('transactions, watches, leases and leadership', { skip }, async (t) => {
+  const etcd = await TestEtcd.start(t);
+  const kv = await etcd.connect('c');
+  const { revision } = await kv.transact([{ key: 'a/1', createRevision: 0 }], [{ put: 'a/1', value }]);
+  t.match(await kv.transact([{ key: 'a/1', createRevision: 0 }], [{ put: 'a/1', value }]), { succeeded: false });
+  const both = await kv.transact([{ key: 'a/1', modRevision: revision }], [{ get: 'a/', end: 'a0' }, { delete: 'a/1' }]);
+  t.same(both.values, [[{ key: 'a/1', value, createRevision: revision, modRevision: revision }], []]);
+  t.match(await firstChanges(kv, revision, 2), [{ deleted: false }, { key: 'a/1', deleted: true }]);
+  await kv.compact(both.revision);
+  await kv.compact(both.revision);
+  await t.rejects(firstChanges(kv, revision, 1), { code: 'ESTALE' });
+  await t.rejects(kv.transact([], [{ put: 'big', value: Buffer.alloc(1_600_000) }]), { code: 'EMSGSIZE' });
+  t.match(await kv.endpoints(), [{ error: null, leader: true, version: /^3\./ }]);
+
+  const lease = await kv.grantLease(600);
+  const elected = await kv.transact([], [{ put: leaderKey(0), value, lease }]);
+  const leadership = fencedLeadership({ kv, partition: 0, revision: elected.revision, clock: systemClock });
+  await Promise.all([leadership.confirm(), leadership.confirm(), leadership.transact([{ put: 'a/2', value }])]);
+  t.match(await leadership.transact([], [{ key: 'a/2', createRevision: 0 }]), { succeeded: false });
+  t.equal(await lease.renew(), true);
+  await lease.revoke();
+  await lease.revoke();
+  t.equal(await lease.renew(), false);
+  await kv.transact([], [{ put: leaderKey(0), value }]);
+  await t.rejects(leadership.transact([{ delete: 'a/2' }]), { code: 'ESTALE' });
+  t.match(await leadership.lost, { code: 'ESTALE' });
+  t.equal((await kv.transact([], [{ get: 'a/2' }])).values[0]?.length, 1);
+});
+
+t.test('TLS, client certificates and expiring tokens', { skip: skip || longOnly }, async (t) => {
+  const etcd = await TestEtcd.start(t, { tls: true, auth: true, flags: ['--auth-token-ttl', '1'] });
+  const kv = await etcd.connect('c');
+  const lease = await kv.grantLease(600);
+  await setTimeout(3000);
+  const { revision } = await kv.transact([], [{ put: 'a/1', value, lease }]);
+  await setTimeout(3000);
+  t.equal(await lease.renew(), true);
+  t.equal((await firstChanges(kv, revision, 1)).length, 1);
+  await kv.compact(revision);
+  t.match(await kv.endpoints(), [{ error: null }]);
+  const passwordFile = join(etcd.folder, 'wrong');
+  await writeFile(passwordFile, 'wrong');
+  for (const wrong of [
+    { passwordFile },
+    { user: undefined, passwordFile: undefined },
+    { caFile: undefined },
+    { certFile: undefined, keyFile: undefined },
+  ])
+    await t.rejects((await etcd.connect('c', wrong)).transact([], [{ put: 'a/1', value }]), { code: 'EACCES' }, Object.keys(wrong).join());
+});
+
+t.test('a member that hangs is left, and a minority refuses', { skip: skip || longOnly }, async (t) => {
+  const etcd = await TestEtcd.start(t, { members: 3 });
+  const [writer, watcher, renewer] = [await etcd.connect('c'), await etcd.connect('c'), await etcd.connect('c')];
+  const lease = await renewer.grantLease(600);
+  const { revision } = await writer.transact([], [{ put: 'a/1', value }]);
+  const watched = firstChanges(watcher, revision, 2);
+  await setTimeout(300);
+  etcd.members[0]?.signal('SIGSTOP');
+  const startMs = performance.now();
+  const timed = async (what: string, work: () => Promise<unknown>): Promise<void> => {
+    for (let round = 0; round < 10; round++) if (await work().then(Boolean, () => false)) break;
+    t.comment(`${what} after ${Math.round(performance.now() - startMs)} ms`);
+  };
+  await Promise.all([
+    timed('renewed', () => lease.renew()),
+    timed('written', () => writer.transact([], [{ put: 'a/2', value }])),
+    timed('watched', () => watched),
+    timed('connected', async () => (await etcd.connect('c')).transact([], [{ put: 'b', value }])),
+  ]);
+  t.match(await watched, [{ key: 'a/1' }, { key: 'a/2' }]);
+  t.equal(await lease.renew(), true);
+  await etcd.members[1]?.kill();
+  await t.rejects(writer.transact([], []), { code: 'ENOTCONN', message: /no majority/ });
+  etcd.members[0]?.signal('SIGCONT');
+  await etcd.ready();
+  t.match(await writer.transact([], [{ get: 'a/1' }]), { succeeded: true });
+});
