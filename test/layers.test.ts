@@ -60,7 +60,7 @@ const owners: Readonly<Record<string, readonly string[]>> = {
   // index/ keeps the working replica, frontend/ reads the mount table, and daemon/ and cli/ keep the local configuration.
   // packaging/ runs only at build time.
   'node:fs': ['base', 'index', 'daemon', 'cli', 'packaging'],
-  'node:fs/promises': ['base', 'index', 'frontend', 'daemon', 'cli', 'packaging'],
+  'node:fs/promises': ['base', 'index', 'frontend', 'cluster', 'daemon', 'cli', 'packaging'],
   'node:child_process': ['daemon', 'cli', 'packaging'],
   // frontend/ computes S3's digests and signatures. It gets its randomness from base/.
   'node:crypto': ['base', 'frontend'],

@@ -19,7 +19,8 @@ export interface EtcdOptions {
 
 /** Returns the URL with an explicit port. A message does not repeat a URL that may hold a password. */
 function checkedUrl(text: string): string {
-  if (text.includes('@')) refuse('EINVAL', 'an etcd endpoint must not contain a user or password; use --etcd-user and --etcd-password-file');
+  if (text.includes('@'))
+    refuse('EINVAL', 'an etcd endpoint must not contain a user or password; use --etcd-user and --etcd-password-file');
   const url = URL.canParse(text) ? new URL(text) : undefined;
   if (url === undefined || !['http:', 'https:'].includes(url.protocol) || url.pathname !== '/' || url.search !== '' || url.hash !== '')
     refuse('EINVAL', `the etcd endpoint "${printable(text)}" is not of the form http://HOST:PORT or https://HOST:PORT`);
@@ -66,6 +67,8 @@ export async function connectEtcd(settings: EtcdSettings, clusterName: string, o
   if (urls.length === 0) refuse('EINVAL', 'give at least one etcd endpoint');
   const secure = urls.filter((url) => url.startsWith('https:')).length;
   if (secure > 0 && secure < urls.length) refuse('EINVAL', 'the etcd endpoints must all use https:// or all use http://');
+  // gRPC sends an IP address as the TLS server name. Node verifies the certificate correctly, but would print a warning to the user.
+  if (secure > 0 && urls.some((url) => /\/\/(\[|[\d.]+:)/.test(url))) process.noDeprecation = true;
   const prefix = clusterPrefix(clusterName);
   const access = { tls: await readTls(settings, secure > 0), login: await readLogin(settings), probeKey: Buffer.from(prefix + CONFIG_KEY) };
   const endpoints = urls.map((url) => new Endpoint(url, access, clock));

@@ -81,14 +81,24 @@ export class Endpoints {
 
   async #check(): Promise<void> {
     const suspect = this.#current;
-    const answered = suspect.probe().then(
-      () => true,
-      (thrown: unknown) => etcdFailure(suspect.url, thrown).code !== 'ENOTCONN',
-    );
-    if (await this.#within(ETCD_GRACE_MS, answered)) return;
+    const probe = { ended: false };
+    const answered = suspect
+      .probe()
+      .then(
+        () => true,
+        (thrown: unknown) => etcdFailure(suspect.url, thrown).code !== 'ENOTCONN',
+      )
+      .finally(() => (probe.ended = true));
     const others = this.all.filter((endpoint) => endpoint !== suspect);
-    const other = await Promise.any(others.map((endpoint) => endpoint.probe().then(() => endpoint))).catch(orElse(undefined));
-    if (await (other === undefined ? answered : this.#within(ETCD_GRACE_MS, answered))) return;
+    let other: Endpoint | undefined;
+    // The others fail their probes during an election, so they are asked repeatedly.
+    for (;;) {
+      if (await this.#within(ETCD_GRACE_MS, answered)) return;
+      if (other !== undefined) break;
+      const last = probe.ended;
+      other = await Promise.any(others.map((endpoint) => endpoint.probe().then(() => endpoint))).catch(orElse(undefined));
+      if (last) break;
+    }
     if (other !== undefined && this.#current === suspect) {
       this.#current = other;
       this.#log?.('info', `etcd at ${suspect.url} does not answer; using ${other.url}`);

@@ -41,7 +41,10 @@ export class Hold {
     this.#noEtcdMs = view.failure === undefined ? 0 : this.#noEtcdMs + passedMs;
     if (this.#noEtcdMs >= NO_ETCD_MS || this.#noLeaderMs >= NO_LEADER_MS || this.#heldMs >= HOLD_MS) {
       if (view.failure !== undefined) throw new Unreachable(NO_ETCD_MAJORITY, view.failure);
-      throw new Unreachable(hasLeader ? `the leader of partition ${partition} does not answer` : `partition ${partition} has no leader`, reason);
+      throw new Unreachable(
+        hasLeader ? `the leader of partition ${partition} does not answer` : `partition ${partition} has no leader`,
+        reason,
+      );
     }
     const ended = new AbortController();
     // Unlike a timer of `after`, a sleep keeps the process alive.

@@ -24,13 +24,24 @@ function nodeReports({ nodes, alive, leaders }: Registry): NodeReport[] {
 function partitionReports({ config, leaders, preferred }: Registry): PartitionReport[] {
   return partitionsOf(config).map((number) => {
     const { node = null, pid = null } = leaders.get(number) ?? {};
-    return { number, pool: partitionName(config.name, number), leader: node, ready: pid !== null, pid, preferred: preferred.get(number) ?? null };
+    return {
+      number,
+      pool: partitionName(config.name, number),
+      leader: node,
+      ready: pid !== null,
+      pid,
+      preferred: preferred.get(number) ?? null,
+    };
   });
 }
 
 /** It never rejects. */
 export async function readEtcdReports(kv: KeyValueStore): Promise<EtcdReport[]> {
-  return (await kv.endpoints()).map(({ databaseBytes, ...rest }) => ({ ...rest, online: rest.error === null, database_bytes: databaseBytes }));
+  return (await kv.endpoints()).map(({ databaseBytes, ...rest }) => ({
+    ...rest,
+    online: rest.error === null,
+    database_bytes: databaseBytes,
+  }));
 }
 
 /** @throws OperatingError as `readRegistry` */

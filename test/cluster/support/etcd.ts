@@ -140,7 +140,14 @@ export class TestEtcd {
   /** The options of `ostraka cluster init` and `join` that lead to this etcd. */
   get arguments(): string[] {
     const { endpoints, caFile, certFile, keyFile, user, passwordFile } = this.settings;
-    const flags = { '': endpoints.join(','), '-ca': caFile, '-cert': certFile, '-key': keyFile, '-user': user, '-password-file': passwordFile };
+    const flags = {
+      '': endpoints.join(','),
+      '-ca': caFile,
+      '-cert': certFile,
+      '-key': keyFile,
+      '-user': user,
+      '-password-file': passwordFile,
+    };
     return Object.entries(flags).flatMap(([suffix, value]) => (value === undefined ? [] : [`--etcd${suffix}`, value]));
   }
 

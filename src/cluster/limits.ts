@@ -1,0 +1,20 @@
+/** The limits and intervals of a cluster, with the reasons for their values. */
+
+/** A request to etcd that has waited this long makes the client probe the members. Healthy members answer within milliseconds. */
+export const ETCD_SUSPECT_MS = 400;
+/** How long the current member may take for a probe before the others are asked, and again after one of them has answered. */
+export const ETCD_GRACE_MS = 300;
+/** A watch cannot tell a hung member from a quiet one, so the client probes the member at this interval. */
+export const ETCD_WATCH_PROBE_MS = 700;
+/** The time limit of a probe and of a login. It exceeds an election at etcd's default settings. */
+export const ETCD_PROBE_MS = 4000;
+/** The time limit of the first attempt at a request that may be repeated. Several attempts fit into a lease. */
+export const ETCD_ATTEMPT_MS = 1500;
+/** The time limit of a write, which equals etcd's own at its default settings. */
+export const ETCD_CALL_MS = 7000;
+/** A request fails after this time if every member has failed it. The time covers an election. */
+export const ETCD_UNREACHABLE_MS = 3000;
+/** The pause after all members have failed a request. */
+export const ETCD_RETRY_PAUSE_MS = 100;
+/** An idle leader learns within this time that it was replaced. */
+export const LEADERSHIP_CONFIRM_MS = 1000;
