@@ -28,6 +28,7 @@ import {
   DISK_SUSPICION_MS,
   LATE_RETRY_MS_MAX,
   LATE_STEADY_MS,
+  STORE_PROBE_INTERVAL_MS,
 } from './limits.js';
 
 /** A probe may wait behind queued calls, each of which may take DISK_STALL_MS before the disk itself gives up. */
@@ -80,6 +81,7 @@ export class DiskWatch implements SetMember {
   #onlineSinceMs = 0;
   /** When the probe under way began. */
   #probingSinceMs: number | undefined;
+  #probedMs = -Infinity;
   #suspectUntilMs = -Infinity;
   #failures = 0;
   #returned: boolean;
@@ -154,6 +156,7 @@ export class DiskWatch implements SetMember {
       }));
     if (this.#disk) this.#noteFailures(this.#disk);
     if (!this.#disk && !now && this.#host.clock.monotonicMs() < this.#retryAtMs) return Promise.resolve();
+    if (this.#disk?.remote && !now && this.#host.clock.monotonicMs() - this.#probedMs < STORE_PROBE_INTERVAL_MS) return Promise.resolve();
     this.#checking ??= (this.#disk ? this.#probe(this.#disk) : this.#bringOnline()).finally(() => {
       this.#checking = undefined;
     });
@@ -263,8 +266,8 @@ export class DiskWatch implements SetMember {
   }
 
   #keepReserve(disk: Disk): void {
-    // Witnesses lie on disks that are not ours to fill.
-    if (this.member.role !== 'data') return;
+    // Witnesses lie on disks that are not ours to fill. A store has no log that would need the room.
+    if (this.member.role !== 'data' || disk.remote) return;
     this.#reserve = new ReserveFile(disk, (held) => {
       this.#host.reserved(this, held);
     });
@@ -286,7 +289,7 @@ export class DiskWatch implements SetMember {
   }
 
   async #probe(disk: Disk): Promise<void> {
-    this.#probingSinceMs = this.#host.clock.monotonicMs();
+    this.#probingSinceMs = this.#probedMs = this.#host.clock.monotonicMs();
     try {
       await this.#limit(disk.probe(), 'a probe');
       if (this.#readOnly) await this.#tryAgain(disk);

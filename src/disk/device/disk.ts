@@ -83,6 +83,8 @@ export interface Disk {
   readonly directory: string;
   readonly id: Uuid;
   readonly health: DiskHealth;
+  /** Set for a store (../object/). Each call is a request over the network, and a write that has failed may still arrive later. */
+  readonly remote?: true;
   /** Called after a call fails with ENOSPC. It resolves when the reserve has been released, and never rejects. `ReserveFile` sets it. */
   onFull: (() => Promise<void>) | undefined;
   open(path: string, mode?: OpenMode): Promise<DiskFile>;
@@ -102,6 +104,8 @@ export interface Disk {
    * gone, ESTALE if something else is there, or EIO if it is unreadable.
    */
   probe(): Promise<void>;
+  /** Makes a trial write, on a disk that has a cheaper way than the file of trial.ts. */
+  tryWriting?(): Promise<void>;
   /** Returns a path for libraries that open files themselves (SQLite), after checking that it leads into the identified directory. */
   externalPath(path: string): Promise<string>;
   /** The I/O since the disk was opened, including stripe I/O but not that of `externalPath`. Simulated disks do not count it. */

@@ -146,11 +146,12 @@ function together(first: readonly ShardFailure[], second: readonly ShardFailure[
   return [...bad, ...second.filter(({ shard }) => !bad.some((failure) => failure.shard === shard))];
 }
 
-function tooFew({ k, m }: StripeGeometry, records: readonly ShardRecord[], failures: readonly ShardFailure[]): OperatingError {
+/** The error of a fetch that found fewer than k good shards among so many `records`. */
+export function tooFew({ k, m }: StripeGeometry, records: number, failures: readonly ShardFailure[]): OperatingError {
   const reasons = failures.map(({ shard, error }) => `shard ${shard}: ${error.message}`);
   return new OperatingError(
     'EIO',
-    `${plural(k, 'good shard is', 'good shards are')} needed, but only ${records.length - failures.length} of ${k + m} can be read; ${reasons.join('; ')}`,
+    `${plural(k, 'good shard is', 'good shards are')} needed, but only ${records - failures.length} of ${k + m} can be read; ${reasons.join('; ')}`,
     {
       hint: 'Bring the missing disks of the pool back ("ostraka status" names them).',
       cause: failures[0]?.error,
@@ -158,10 +159,23 @@ function tooFew({ k, m }: StripeGeometry, records: readonly ShardRecord[], failu
   );
 }
 
+/** Codes that passed the known-answer test. */
+const tested = new Set<number>();
+
+/** Tests a code before its first use. @throws OperatingError ENOTSUP: ISA-L computes wrong results on this machine */
+export function checkCode(k: number, m: number): void {
+  const code = k * BLOB_SHARDS_MAX + m;
+  if (tested.has(code)) return;
+  const failure = nativeIo().checkCodec(k, m);
+  if (failure !== '')
+    throw new OperatingError('ENOTSUP', `the ISA-L library failed the self-test of the ${k}+${m} erasure code: ${failure}`, {
+      hint: 'Ostraka would store or return wrong data with this library. Install another version of ISA-L (libisal2).',
+    });
+  tested.add(code);
+}
+
 export class NativeStripeIo implements StripeIo {
   readonly #io: NativeIo = nativeIo();
-  /** Codes that passed the known-answer test. */
-  readonly #tested = new Set<number>();
 
   /**
    * @param code the pool's code, such as "4+2", which is tested at once. Any other code is tested before its first use.
@@ -170,18 +184,7 @@ export class NativeStripeIo implements StripeIo {
   constructor(code = '4+2') {
     const [k = 0, m = 0] = code.split('+').map(Number);
     // A definition with an impossible code is harmless: the superblocks decide which code is used.
-    if (k >= 1 && k + m <= BLOB_SHARDS_MAX) this.#test(k, m);
-  }
-
-  #test(k: number, m: number): void {
-    const code = k * BLOB_SHARDS_MAX + m;
-    if (this.#tested.has(code)) return;
-    const failure = this.#io.checkCodec(k, m);
-    if (failure !== '')
-      throw new OperatingError('ENOTSUP', `the ISA-L library failed the self-test of the ${k}+${m} erasure code: ${failure}`, {
-        hint: 'Ostraka would store or return wrong data with this library. Install another version of ISA-L (libisal2).',
-      });
-    this.#tested.add(code);
+    if (k >= 1 && k + m <= BLOB_SHARDS_MAX) checkCode(k, m);
   }
 
   async store(
@@ -193,7 +196,7 @@ export class NativeStripeIo implements StripeIo {
     digests?: DigestRequest,
   ): Promise<ShardFailure[]> {
     const { k, m, shardBytes } = geometry;
-    this.#test(k, m);
+    checkCode(k, m);
     const packed = pack(records, true);
     if (packed.records.length === 0 && digests === undefined) return packed.failures;
     const token = ++lastToken;
@@ -230,7 +233,7 @@ export class NativeStripeIo implements StripeIo {
     direct: boolean,
   ): Promise<ShardFailure[]> {
     const { k, m, shardBytes } = geometry;
-    this.#test(k, m);
+    checkCode(k, m);
     const packed = pack(records, false);
     const token = ++lastToken;
     const fetching = this.#io.fetch(k, m, shardBytes, packed.table, packed.prefixes, offset, out, token, direct);
@@ -244,7 +247,7 @@ export class NativeStripeIo implements StripeIo {
       // The page cache may hold the last good copy, for example after a failed write. The first failures are still reported (I8), so that
       // heal copies the data from the cache.
       if (direct) return this.#fetch(geometry, records, offset, out, hedging, false).then((later) => together(failures, later));
-      throw tooFew(geometry, records, failures);
+      throw tooFew(geometry, records.length, failures);
     });
   }
 
@@ -252,7 +255,7 @@ export class NativeStripeIo implements StripeIo {
     const read = pack(sources, false);
     const written = pack(targets, true);
     const { k, m, shardBytes } = geometry;
-    this.#test(k, m);
+    checkCode(k, m);
     const statuses = await this.#io.remake(k, m, shardBytes, read.table, read.prefixes, written.table, written.prefixes);
     const targetsAt = read.records.length;
     return {
@@ -281,7 +284,7 @@ export class NativeStripeIo implements StripeIo {
 
   async compare(geometry: StripeGeometry, records: readonly ShardRecord[], seeds: readonly number[]): Promise<Comparison | undefined> {
     const { k, m, shardBytes } = geometry;
-    this.#test(k, m);
+    checkCode(k, m);
     const packed = pack(records, false);
     const results = await this.#io.compare(k, m, shardBytes, packed.table, packed.prefixes, packSeeds(seeds));
     const count = packed.records.length;

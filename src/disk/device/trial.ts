@@ -13,11 +13,13 @@ export const TRIAL_FILE = 'ostraka.trial';
 interface Tried {
   open(path: string, mode: OpenMode): Promise<DiskFile>;
   unlink(path: string): Promise<void>;
+  tryWriting?(): Promise<void>;
 }
 
 /** Writes, syncs and deletes a trial file. A full disk passes the test. */
 export async function tryWriting(disk: Tried): Promise<void> {
   try {
+    if (disk.tryWriting) return await disk.tryWriting();
     await remove(disk);
     const file = await disk.open(TRIAL_FILE, { create: true, write: true });
     try {

@@ -27,6 +27,11 @@ export interface DiskOpener {
   openDisk(path: string, identify: Identify, forReading: boolean): Promise<Disk>;
 }
 
+/** Whether a disk's `directory` is the address of a store, such as s3://BUCKET/PREFIX, and not a path. */
+export function isStoreAddress(directory: string): boolean {
+  return /^[a-z][a-z0-9]*:\/\//.test(directory);
+}
+
 /** Opens a directory, calls `use`, and closes the directory. */
 export async function withDirectory<T>(opener: DiskOpener, path: string, use: (directory: OpenDirectory) => Promise<T>): Promise<T> {
   const directory = await opener.openDirectory(path);

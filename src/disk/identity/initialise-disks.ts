@@ -5,7 +5,7 @@
 import { isAbsolute } from 'node:path';
 import type { KeySlotList } from '../../base/crypto/key-slot-format.js';
 import { crashOnBug, OperatingError } from '../../base/errors.js';
-import type { DiskOpener, OpenDirectory } from './disk-opener.js';
+import { isStoreAddress, type DiskOpener, type OpenDirectory } from './disk-opener.js';
 import { ENCRYPTION_FEATURE } from './features.js';
 import type { Membership } from './membership.js';
 import { UNFINISHED_FILE, UNFINISHED_MARK, checkUnused, createSuperblock, holdsOnlySuperblock, readSuperblock } from './superblock-file.js';
@@ -35,7 +35,7 @@ export async function initialiseDisks({ opener, membership, settings, created, k
   const written: OpenDirectory[] = [];
   try {
     for (const { directory } of membership.members) {
-      if (!isAbsolute(directory)) throw new OperatingError('EINVAL', `not an absolute path: ${directory}`, { path: directory });
+      checkAbsolute(directory);
       opened.push(await opener.openDirectory(directory));
     }
     for (const directory of opened) await checkUnused(directory);
@@ -63,7 +63,7 @@ export async function initialiseDisks({ opener, membership, settings, created, k
  * @throws OperatingError as `initialiseDisks` does.
  */
 export async function makeDisk(opener: DiskOpener, path: string, superblock: Superblock): Promise<OpenDirectory> {
-  if (!isAbsolute(path)) throw new OperatingError('EINVAL', `not an absolute path: ${path}`, { path });
+  checkAbsolute(path);
   const directory = await opener.openDirectory(path);
   try {
     const check = async (): Promise<boolean> => {
@@ -80,6 +80,10 @@ export async function makeDisk(opener: DiskOpener, path: string, superblock: Sup
     await directory.close();
     throw error;
   }
+}
+
+function checkAbsolute(path: string): void {
+  if (!isAbsolute(path) && !isStoreAddress(path)) throw new OperatingError('EINVAL', `not an absolute path: ${path}`, { path });
 }
 
 /** Whether the directory holds nothing but a superblock of this pool for a disk that is not a member. */

@@ -101,8 +101,8 @@ export class Compactor {
     const report = { segments: 0, records: 0, bytes: 0 };
     let failed: unknown;
     for (const { member, disk, readOnly } of this.#options.disks.members()) {
-      // A draining disk is emptied anyway, and a read-only disk cannot free space.
-      if (member.role !== 'data' || member.state !== 'active' || disk === undefined || readOnly) continue;
+      // A draining disk is emptied anyway, and a read-only disk cannot free space. On a store, only live records take any.
+      if (member.role !== 'data' || member.state !== 'active' || disk === undefined || readOnly || disk.remote) continue;
       try {
         await this.#compactDisk(member.number, report);
       } catch (thrown) {

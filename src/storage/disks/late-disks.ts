@@ -18,7 +18,14 @@ import type { DiskNumber } from '../../base/data/ids.js';
 import { STORES_IN_FLIGHT_MAX } from '../../base/limits.js';
 import type { Disk } from '../../disk/device/disk.js';
 import { UsualDuration } from '../../base/async/usual-duration.js';
-import { LATE_LEAK, LATE_TICK_MS, SYNC_TIMEOUT_FACTOR, SYNC_TIMEOUT_MS_MIN, WRITE_TIMEOUT_MS_MIN } from '../limits.js';
+import {
+  LATE_LEAK,
+  LATE_TICK_MS,
+  STORE_TIMEOUT_MS_MIN,
+  SYNC_TIMEOUT_FACTOR,
+  SYNC_TIMEOUT_MS_MIN,
+  WRITE_TIMEOUT_MS_MIN,
+} from '../limits.js';
 
 /** A disk with a request in flight. */
 export interface Asked {
@@ -152,6 +159,7 @@ export class LateDisks {
     if (pending.length > m && this.#streams.has(work)) this.#streams.set(work, ms);
     const afterMs = work.lateAfterMs();
     if (pending.length === 0 || pending.length > m || afterMs === undefined || ms < afterMs) return left.length > 0;
+    if (ms < STORE_TIMEOUT_MS_MIN && pending.some(({ object }) => object?.remote)) return left.length > 0;
     const late = pending.map(({ disk }) => disk);
     if (work.spare?.(late) === true) {
       for (const disk of late) bypassed(disk);

@@ -97,7 +97,9 @@ export class Freeing {
 
   /** See `Storage.leavesRecords`. */
   get leavesRecords(): boolean {
-    return this.#pool.leavesRecords || this.#discarded.size > 0;
+    // Any write to a store may arrive once more after its record has been freed.
+    const hasStore = this.#pool.space.dataMembers().some(({ disk }) => disk?.remote);
+    return this.#pool.leavesRecords || this.#discarded.size > 0 || hasStore;
   }
 
   async #freeAt(disk: DiskNumber, segment: SegmentId, offset: number, bytes: number): Promise<void> {
@@ -310,7 +312,7 @@ export class Freeing {
         sealed.scanned = true;
         sealed.scan = undefined;
         // Free the space that was preallocated for records that were never written. A failure does not end the scan.
-        if (walk.recordCount > 0 && walk.sizeBytes > walk.contentEnd)
+        if (walk.recordCount > 0 && walk.sizeBytes > walk.contentEnd && !disk.remote)
           await held.file.punch(walk.contentEnd, walk.sizeBytes - walk.contentEnd).catch((thrown: unknown) => {
             asOperatingError(thrown);
             this.#pool.leavesRecords = true;

@@ -38,7 +38,10 @@ export async function readSegmentHeader(
   file: DiskFile,
 ): Promise<'good' | 'foreign' | ErrnoName> {
   try {
-    const header = decodeSegmentHeader(await file.read(0, SEGMENT_HEADER_BYTES));
+    const block = await file.read(0, SEGMENT_HEADER_BYTES);
+    // On a store, a late write can bring back a record of a deleted segment. It is stranded, but nothing is damaged.
+    if (file.disk.remote && block.every((byte) => byte === 0)) return 'good';
+    const header = decodeSegmentHeader(block);
     if (header.pool === pool.options.poolId && header.disk === disk && header.segment === segment) return 'good';
     pool.options.log('warn', `${segmentPath(segment)} on disk ${disk} belongs to another pool, disk or segment and is ignored`);
     return 'foreign';

@@ -158,12 +158,13 @@ export class Syncer {
     const { lateDisks, options } = this.#pool;
     const startedMs = options.clock.monotonicMs();
     const failures: unknown[] = [];
-    let othersMs = 0;
+    // A store has nothing to sync, so its answer says nothing about how long a local disk should take.
+    let othersMs = this.#pool.space.dataMembers().some(({ disk }) => disk?.remote) ? Infinity : 0;
     const syncs = this.#pool.allDiskSegments().map((diskSegments) => {
       const object = diskSegments.disk;
       const sync = async (): Promise<void> => {
         const outcome = await diskSegments.sync();
-        othersMs = options.clock.monotonicMs() - startedMs;
+        if (!object?.remote) othersMs = options.clock.monotonicMs() - startedMs;
         for (const suspect of outcome.suspects) this.#suspects.add(suspect);
         if (outcome.error) this.#pool.ioFailed(diskSegments.number, object, 'sync', outcome.error);
       };

@@ -257,7 +257,8 @@ export class Segment {
    */
   async trim(file: DiskFile): Promise<void> {
     const allocatedEnd = this.#allocatedEnd;
-    if (this.tailBytes > 0) await file.punch(this.#end, this.tailBytes);
+    // A store allocates nothing in advance.
+    if (this.tailBytes > 0 && !this.disk.remote) await file.punch(this.#end, this.tailBytes);
     // More may have been allocated meanwhile.
     if (this.#allocatedEnd === allocatedEnd) this.#allocatedEnd = this.#end;
   }

@@ -139,9 +139,10 @@ async function space(t: Test, disk: Disk): Promise<void> {
   await file.close();
 }
 
-/** Adds the suite's tests to `t`, each on a disk of its own. */
-export function diskConformance(t: Test, make: () => Promise<ConformanceSubject>): void {
+/** Adds the suite's tests to `t`, each on a disk of its own. It leaves out those that `except` names. */
+export function diskConformance(t: Test, make: () => Promise<ConformanceSubject>, except: readonly string[] = []): void {
   const each = (name: string, run: (t: Test, subject: ConformanceSubject) => Promise<void>): void => {
+    if (except.includes(name)) return;
     void t.test(name, async (t) => {
       const subject = await make();
       try {
