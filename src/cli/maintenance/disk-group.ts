@@ -1,5 +1,4 @@
 /** `ostraka disk group`, and the option `--group` of `ostraka init`: they put disks into the groups that storage classes use. */
-import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { OperatingError } from '../../base/errors.js';
 import type { GroupChange } from '../../daemon/control/class-protocol.js';
@@ -7,6 +6,7 @@ import { parseGroup } from '../../daemon/members/class-disks.js';
 import type { Context } from '../shared/context.js';
 import { withPool } from '../shared/with-pool.js';
 import { followConversion } from './class-convert.js';
+import { resolvePlace } from '../../disk/places.js';
 
 const HELP = `
 A storage class can be confined to a group with "ostraka class define --disks".
@@ -52,8 +52,8 @@ export function parseGroupAssignments(given: readonly string[], disks: readonly 
   for (const text of given) {
     const at = text.lastIndexOf('=');
     if (at < 0) throw new OperatingError('EINVAL', `"${text}" is not a valid group assignment`, { hint: 'Give DIR=GROUP.' });
-    const [path, group] = [resolve(text.slice(0, at)), parseGroup(text.slice(at + 1))];
-    const number = disks.findIndex((disk) => resolve(disk) === path) + 1;
+    const [path, group] = [resolvePlace(text.slice(0, at)), parseGroup(text.slice(at + 1))];
+    const number = disks.findIndex((disk) => resolvePlace(disk) === path) + 1;
     if (number === 0)
       throw new OperatingError('EINVAL', 'a group is given for a directory that is not a disk of this pool', {
         path,

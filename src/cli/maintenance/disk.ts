@@ -1,5 +1,4 @@
 /** `ostraka disk`: lists, adds, drains, replaces and removes the disks of a pool, whether it is mounted or not. */
-import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { asOperatingError } from '../../base/errors.js';
 import { formatBytes } from '../../base/values/size.js';
@@ -16,6 +15,7 @@ import { withPool } from '../shared/with-pool.js';
 import { addGroupVerb } from './disk-group.js';
 import { addOutageVerbs } from './disk-outage.js';
 import { removeRebuiltDisks } from './rebuilt-disks.js';
+import { resolvePlace } from '../../disk/places.js';
 
 const DISK_ARGUMENT = "the disk's path, number, or a prefix of its id";
 
@@ -142,7 +142,7 @@ function addAdd(disk: Command, context: Context): void {
     .command('add')
     .description('add a disk of any size to a pool')
     .argument('<NAME>', 'the pool')
-    .argument('<DIR>', 'an empty directory on the new disk')
+    .argument('<DIR>', 'an empty directory on the new disk, or the address of an S3 store')
     .option('--zone <LABEL>', "the disk's zone; disks in a zone can fail together, so a zone gets at most M shards of a blob")
     .option('--group <GROUP>', "the disk's group, for storage classes")
     .option('--json', 'print JSON')
@@ -154,12 +154,13 @@ The disk receives new data at once. To move some of the existing data to it, run
 
 Example:
   ostraka disk add photos /mnt/g
+  ostraka disk add photos 's3://shards/photos?endpoint=https://s3.example.com'
 `,
     )
     .action(async (name: string, directory: string, options: { zone?: string; group?: string; json?: boolean }) => {
       const answer = await ask(context, name, 'disk add', {
         verb: 'disk-add',
-        directory: resolve(directory),
+        directory: resolvePlace(directory),
         zone: options.zone ?? null,
         group: options.group,
       });
@@ -234,7 +235,7 @@ function addReplace(disk: Command, context: Context): void {
     .description('replace a dead or old disk with a new one')
     .argument('<NAME>', 'the pool')
     .argument('<OLD>', DISK_ARGUMENT)
-    .argument('<NEWDIR>', 'where the new disk is mounted; it must be empty')
+    .argument('<NEWDIR>', 'where the new disk is mounted, or the address of an S3 store; it must be empty')
     .option('--group <GROUP>', "the new disk's group, for storage classes (default: that of the old disk)")
     .option('--force', 'declare the old disk failed even if that loses files')
     .option('--watch', 'show progress until all data is rebuilt or moved')
@@ -253,7 +254,7 @@ Example:
     )
     .action(async (name: string, old: string, directory: string, options: ReplaceOptions) => {
       const { answer, leaving, watched, removed } = await withPool(context, name, 'disk replace', async (client, { unmounted }) => {
-        const request = { verb: 'disk-replace', disk: old, directory: resolve(directory), force: options.force === true } as const;
+        const request = { verb: 'disk-replace', disk: old, directory: resolvePlace(directory), force: options.force === true } as const;
         const answer = await send(context, client, { ...request, group: options.group });
         const leaving = await drainingDisks(client);
         // Without a mount, the job runs only while this command keeps the pool open.

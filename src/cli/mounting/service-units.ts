@@ -28,11 +28,13 @@ export interface UnitOptions {
   readonly mountOptions: string;
   /** The mount points of the file systems that hold the disks. */
   readonly diskMounts: readonly string[];
+  /** Some disks are S3 stores, so the pool needs the network. */
+  readonly stores?: boolean;
   /** The configuration and state directories. */
   readonly folders: readonly string[];
   /** Program and first arguments of the `ostraka` command. */
   readonly command: readonly string[];
-  /** The environment variables that select Ostraka's directories. */
+  /** The environment variables that select Ostraka's directories and the credentials of stores. */
   readonly environment: Readonly<Record<string, string>>;
   /** When to scrub, as a calendar event of systemd.time(7). */
   readonly scrubCalendar: string;
@@ -105,8 +107,8 @@ function head({ pool, mountpoint }: UnitOptions, what: string): string[] {
 }
 
 /** Returns the [Unit] settings that order the unit after the mounts it needs. */
-function mounts({ diskMounts, folders, mountpoint }: UnitOptions): string[] {
-  const units = [...new Set(diskMounts.map(mountUnitName))];
+function mounts({ diskMounts, folders, mountpoint, stores }: UnitOptions): string[] {
+  const units = [...new Set(diskMounts.map(mountUnitName)), ...(stores === true ? ['network-online.target'] : [])];
   return [
     `RequiresMountsFor=${pathList(mountpoint === undefined ? folders : [...folders, dirname(mountpoint)])}`,
     // Unit names are already escaped, and need no quoting.
@@ -182,7 +184,9 @@ function serviceText(options: UnitOptions): string {
     '# The disks are wanted, not required. systemd mounts them first if it can, but the pool still starts when one is missing',
     '# and keeps running when one is unplugged. RequiresMountsFor= on a disk would prevent both.',
     mounts(options),
-    '# The pool does not wait for the network. If the address for S3 is not assigned yet, the daemon keeps trying.',
+    options.stores === true
+      ? []
+      : '# The pool does not wait for the network. If the address for S3 is not assigned yet, the daemon keeps trying.',
     '# After five starts in ten minutes systemd gives up. Then run "systemctl reset-failed" and "systemctl start".',
     'StartLimitIntervalSec=10min',
     'StartLimitBurst=5',
@@ -281,15 +285,20 @@ function timerText(options: UnitOptions): string {
 }
 
 /** Returns the fstab(5) line that mounts the pool at boot without a service. */
-export function fstabLine({ pool, mountpoint, mountOptions, diskMounts, key }: UnitOptions): string {
+export function fstabLine({ pool, mountpoint, mountOptions, diskMounts, key, stores }: UnitOptions): string {
   assert(mountpoint !== undefined, 'a line of fstab has a mount point');
   const field = (text: string): string =>
     text.replace(/[\\ \t\n]/g, (character) => `\\${character.charCodeAt(0).toString(8).padStart(3, '0')}`);
   // A comma would end the option.
   const after = [...new Set(diskMounts)].filter((path) => !path.includes(',')).map((path) => `x-systemd.after=${path}`);
   const keyFile = key?.file === undefined ? [] : [`key-file=${key.file.includes(',') ? `"${key.file}"` : key.file}`];
-  const options = [mountOptions === '' ? 'defaults' : mountOptions, ...keyFile, 'nofail', 'x-systemd.mount-timeout=10min', ...after].join(
-    ',',
-  );
+  const options = [
+    mountOptions === '' ? 'defaults' : mountOptions,
+    ...keyFile,
+    ...(stores === true ? ['_netdev'] : []),
+    'nofail',
+    'x-systemd.mount-timeout=10min',
+    ...after,
+  ].join(',');
   return [pool, mountpoint, 'ostraka', options, '0', '0'].map(field).join(' ');
 }

@@ -18,6 +18,8 @@ import { runProgram } from '../shared/run-program.js';
 import { checkScrubCalendar } from './scrub-calendar.js';
 import { unitKeyOf } from './service-key.js';
 import { fstabLine, unitNames, unitsOf, type UnitOptions } from './service-units.js';
+import { isStoreAddress } from '../../disk/identity/disk-opener.js';
+import { storeVariables } from './store-variables.js';
 
 interface InstallArguments {
   readonly options: string[];
@@ -105,7 +107,9 @@ async function unitOptions(
   const definition = await readDefinition(folders, pool);
   context.keyFile ??= parseMountOptions(optionLists).keyFile;
   const key = await unitKeyOf(context, definition, credential);
-  const disks = await Promise.all(definition.members.map(({ directory }) => physical(directory)));
+  const places = definition.members.map(({ directory }) => directory);
+  const stores = places.some(isStoreAddress);
+  const disks = await Promise.all(places.filter((place) => !isStoreAddress(place)).map(physical));
   const [mounted, listed] = [await mountpoints(), await fstab(physical)];
   // The file system of the key is wanted like those of the disks.
   const keyPath = key?.file ?? key?.credential ?? definition.encryption?.keyFile;
@@ -124,7 +128,8 @@ async function unitOptions(
     diskMounts: [...new Set([...mountsToWaitFor(disks, mounted, listed), ...keyMounts])],
     folders: [folders.config, folders.state, ...behindLinks],
     command: ownCommand(),
-    environment: folderVariables(),
+    environment: { ...folderVariables(), ...(stores && storeVariables(context)) },
+    stores,
     scrubCalendar: scrubCalendar.trim(),
     user: ownUid() !== 0,
     key,

@@ -1,6 +1,6 @@
 /** `ostraka destroy`: shows what it will remove, asks for the pool's name, and deletes the pool. */
 import { readFile } from 'node:fs/promises';
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import type { Command } from 'commander';
 import { systemClock } from '../../base/async/clock.js';
 import { OperatingError, orElse } from '../../base/errors.js';
@@ -14,6 +14,7 @@ import type { Context } from '../shared/context.js';
 import { refuseLockedPool } from '../shared/locked-pool.js';
 import type { Output } from '../shared/output.js';
 import { progressView } from '../shared/progress.js';
+import { resolvePlace } from '../../disk/places.js';
 
 /** The most files of the user's that are named. `--json` lists them all. */
 const KEPT_SHOWN_MAX = 10;
@@ -85,7 +86,7 @@ async function destroy(context: Context, name: string, { confirm, disk, ignoreLo
       view.show({ label: 'destroy', fraction: done / total, secondsLeft, details: [`${done} of ${plural(total, 'file')}`] });
     },
   };
-  const directories = disk?.map((path) => resolve(path));
+  const directories = disk?.map(resolvePlace);
   const result = await (directories === undefined ? destroyPool(options) : destroyLeftovers(options, directories)).finally(() => {
     view.end();
   });

@@ -16,7 +16,7 @@ export function addImport(program: Command, context: Context): void {
   program
     .command('import')
     .description('register an existing pool on this machine, such as one moved from another machine')
-    .requiredOption('--disk <DIR...>', "the pool's disks and witnesses")
+    .requiredOption('--disk <DIR...>', "the pool's disks, stores and witnesses")
     .option('--name <NAME>', "the pool's name on this machine (default: the name stored on its disks)")
     .option('--remember-key-file', REMEMBER_HELP)
     .option('--json', 'print JSON')

@@ -29,9 +29,16 @@ const HELP = `
 With --encrypt, the command asks for a passphrase unless --key-file is given,
 and prints a recovery key once. A pool cannot be encrypted later.
 
+A disk may be a prefix in an S3 store, with credentials from ~/.aws/credentials.
+Its address takes the options endpoint, region, profile, ca, style and size.
+With stores, --zone LABEL may be given once for each --disk, in the same order.
+A store holds no copy of the index; local disks and witnesses do.
+
 Example:
   ostraka init photos --code 4+2 --disk /mnt/{a,b,c,d,e,f}
   ostraka init private --encrypt --disk /mnt/{a,b,c,d,e,f}
+  ostraka init wide --disk 's3://shards/wide?endpoint=https://'{a,b,c}.example \\
+    --zone a b c --witness /mnt/{x,y,z}/wide
 `;
 
 /** Returns undefined for a pool without encryption. */
@@ -54,7 +61,7 @@ export function addInit(program: Command, context: Context): void {
     .command('init')
     .description('create a pool from empty directories, each on its own disk')
     .argument('<NAME>', "the pool's name: letters, digits, dots, dashes and underscores")
-    .requiredOption('--disk <DIR...>', "the directories that become the pool's disks")
+    .requiredOption('--disk <DIR...>', "the directories or S3 stores that become the pool's disks")
     .option(
       '--code <K+M>',
       'the number of data and parity shards; the pool survives the loss of M disks (default: by the number of disks, 4+2 for six)',

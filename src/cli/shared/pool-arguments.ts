@@ -20,6 +20,9 @@ import { mountTable, type MountEntry } from '../../frontend/fuse/mount-table.js'
 import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
 import type { Context } from './context.js';
 import { pathResolver } from './physical-path.js';
+import { isStoreAddress } from '../../disk/identity/disk-opener.js';
+import { resolvePlace } from '../../disk/places.js';
+import { isSamePlace } from '../../daemon/members/store-disks.js';
 
 /** `init` names a pool that does not exist yet, and mount(8) passes a source that its helper interprets. */
 const LITERAL_NAME = new Set(['init', 'mount-helper']);
@@ -93,6 +96,7 @@ async function hasMoved(folders: Folders, definition: PoolDefinition, mount: Mou
 
 /** A disk's number or a prefix of its id takes precedence over a relative path. */
 async function diskName({ output }: Context, { members }: PoolDefinition, text: string): Promise<string> {
+  if (isStoreAddress(text)) return storeName(members, text);
   const absolute = resolve(text);
   const named = members.filter(({ number, id }) => String(number) === text || (/^[0-9a-f]{4,}$/.test(text) && id.startsWith(text)));
   const here = members.find(({ directory }) => directory === absolute);
@@ -111,6 +115,18 @@ async function diskName({ output }: Context, { members }: PoolDefinition, text: 
     throw new OperatingError('EINVAL', `"${text}" matches several disks`, { hint: 'Give the number that "ostraka disk list" shows.' });
   // The daemon may know the disk by a directory that the definition lacks. It has another working directory.
   return only ?? (text.includes('/') || text.startsWith('.') ? absolute : text);
+}
+
+/** The options of a store may be omitted if its bucket and prefix identify it. */
+function storeName(members: PoolDefinition['members'], text: string): string {
+  const places = members.map(({ directory }) => directory);
+  const address = text.includes('?') ? resolvePlace(text) : undefined;
+  const [only, other] = new Set(
+    places.filter((place) => (address === undefined ? place.startsWith(`${text.replace(/\/+$/, '')}?`) : isSamePlace(place, address))),
+  );
+  if (other !== undefined)
+    throw new OperatingError('EINVAL', `"${text}" matches several disks`, { hint: 'Give the number that "ostraka disk list" shows.' });
+  return only ?? resolvePlace(text);
 }
 
 /** Collects the values of an option that may be repeated. */

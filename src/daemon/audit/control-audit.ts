@@ -7,6 +7,8 @@ import type { Caller } from '../control/caller.js';
 import type { ControlRequest } from '../control/control-protocol.js';
 import type { Action, AdminLog } from './admin-log.js';
 import { ruleOf, STEP, type Rule } from './control-rules.js';
+import { isStoreAddress } from '../../disk/identity/disk-opener.js';
+import { isValidStoreAddress } from '../../disk/s3/address.js';
 
 type Fields = Readonly<Record<string, unknown>>;
 
@@ -88,6 +90,9 @@ export class ControlAudit {
 
 /** A disk is named by its number, id or path. Numbers are never strings in JSON output. */
 function detailValue(field: string, value: unknown): unknown {
+  // An address that is refused may contain credentials.
+  if (field === 'directory' && typeof value === 'string' && isStoreAddress(value) && !isValidStoreAddress(value))
+    return 'an invalid address';
   return field === 'disk' && typeof value === 'string' && /^\d{1,9}$/.test(value) ? Number(value) : value;
 }
 

@@ -1,10 +1,9 @@
 /** Builds the status of a pool that no daemon has open, from the superblocks and the file systems of its disks. */
-import { systemClock } from '../../base/async/clock.js';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import { parseCode } from '../../base/values/code.js';
 import type { Member } from '../../disk/identity/membership.js';
 import { isEncrypted } from '../../disk/identity/superblock.js';
-import { nativeOpener } from '../../disk/open-disk-set.js';
+import { placeOpener } from '../../disk/places.js';
 import { votersOf } from '../../quorum/change-membership.js';
 import { isBeingDestroyed } from '../config/destroy-record.js';
 import type { Folders } from '../config/folders.js';
@@ -20,6 +19,7 @@ import { s3Report } from '../control/s3-report.js';
 import { findForeignDisks } from '../pool/pool-disks.js';
 import { reasonWithoutPath, shownState, type DiskReport, type StatusReport, type VoterReport } from '../control/status-report.js';
 import { PlannedOutages, takenOffline, withOutage } from '../members/planned-outages.js';
+import { indexRisks } from '../health/index-risks.js';
 
 type Inspections = Map<string, Inspected | OperatingError>;
 
@@ -67,7 +67,7 @@ export async function reportClosedPool(folders: Folders, known: PoolDefinition, 
     health,
     problems,
     warnings: await sharedDeviceWarnings(examined.filter(({ report }) => report.role === 'data')),
-    messages: problems.map(({ message }) => message),
+    messages: [...problems.map(({ message }) => message), ...(membership === undefined ? [] : indexRisks(membership))],
     code: definition.code,
     encrypted: definition.encryption !== undefined || found.some(({ superblock }) => isEncrypted(superblock)),
     mountpoint: deadMount ?? null,
@@ -114,8 +114,7 @@ async function inspectMembers({ members, poolId }: PoolDefinition, inspections: 
   for (const [index, result] of (await inspectDisks(directories)).entries()) inspections.set(directories[index] ?? '', result);
   const readable = [...inspections.values()].flatMap((result) => (result instanceof OperatingError ? [] : [result.directory]));
   if (directories.length > 0)
-    for (const [directory, refusal] of await findForeignDisks(nativeOpener(systemClock), poolId, readable))
-      inspections.set(directory, refusal);
+    for (const [directory, refusal] of await findForeignDisks(placeOpener(), poolId, readable)) inspections.set(directory, refusal);
   return [...inspections.values()].filter(
     (result): result is Inspected => !(result instanceof OperatingError) && result.superblock.membership.poolId === poolId,
   );

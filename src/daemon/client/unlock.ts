@@ -1,12 +1,11 @@
 /** Finds the master key of an encrypted pool, from a secret and the key slots on its disks. It runs in the command, and only reads. */
-import { systemClock } from '../../base/async/clock.js';
 import { compareSlotLists, KEY_SLOTS_MAX, slotText, type KeySlot, type KeySlotList } from '../../base/crypto/key-slot-format.js';
 import { newestAuthentic, openSlot } from '../../base/crypto/key-slots.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import type { Secret } from '../../base/crypto/secret.js';
 import { OperatingError } from '../../base/errors.js';
 import { isEncrypted, type Superblock } from '../../disk/identity/superblock.js';
-import { nativeOpener } from '../../disk/open-disk-set.js';
+import { placeOpener } from '../../disk/places.js';
 import { refuseDestroyed } from '../config/destroy-record.js';
 import type { Folders } from '../config/folders.js';
 import type { PoolDefinition } from '../config/pool-definition.js';
@@ -30,7 +29,7 @@ export interface Unlocked {
 export async function readEncryptedDisks(folders: Folders, definition: PoolDefinition): Promise<readonly Superblock[]> {
   await refuseDestroyed(folders, definition);
   const outages = await PlannedOutages.load(folders, definition);
-  const { superblocks } = await findOwnPool(outages.guard(nativeOpener(systemClock)), definition);
+  const { superblocks } = await findOwnPool(outages.guard(placeOpener()), definition);
   if (!superblocks.some(isEncrypted)) throw notEncrypted(definition);
   return superblocks;
 }

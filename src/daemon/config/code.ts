@@ -48,6 +48,23 @@ export function checkCode(code: Code, zones: readonly (string | undefined)[]): v
     );
 }
 
+/**
+ * Says in a sentence how many zones the data can lose. It assumes the worst placement, in which a zone holds as many shards as it may.
+ * @param zones the zone of each disk; undefined means a zone of its own
+ */
+export function describeZoneLoss({ m }: Code, zones: readonly (string | undefined)[]): string {
+  const sizes = new Map<string | number, number>();
+  for (const [index, zone = index] of zones.entries()) sizes.set(zone, (sizes.get(zone) ?? 0) + 1);
+  let [lost, shards] = [0, 0];
+  for (const size of [...sizes.values()].sort((a, b) => b - a)) {
+    shards += Math.min(size, Math.max(m, 1));
+    if (shards <= m) lost++;
+  }
+  const unnamed = zones.includes(undefined) ? ' A disk without a zone counts as a zone of its own.' : '';
+  if (lost === 0) return `No zone may be lost: the data has no redundancy.${unnamed}`;
+  return `Any ${lost} of the ${sizes.size} zones may be lost without losing data.${unnamed}`;
+}
+
 /** The voters of a new pool. */
 export interface VoterPlan {
   /** Indexes of the data disks that vote. */
@@ -62,15 +79,28 @@ export interface VoterPlan {
  * Chooses 2m+1 voters, so that a majority survives the loss of any m: the given witnesses first, then data disks. If there are too few and
  * their number is even, a witness in the state directory makes it odd.
  * @param zones the zone of each data disk; the voters are spread evenly over the zones
- * @throws OperatingError EINVAL if there are more than m witnesses
+ * @param stores the indexes of the disks that are stores, which cannot vote; witnesses may take their places
+ * @throws OperatingError EINVAL if there are too many witnesses
  */
-export function planVoters(code: Code, zones: readonly (string | undefined)[], witnesses: number): VoterPlan {
+export function planVoters(
+  code: Code,
+  zones: readonly (string | undefined)[],
+  witnesses: number,
+  stores: readonly number[] = [],
+): VoterPlan {
   const wanted = 2 * code.m + 1;
-  if (witnesses > code.m)
+  const local = [...zones.keys()].filter((index) => !stores.includes(index));
+  const allowed = stores.length === 0 ? code.m : Math.max(code.m, wanted - local.length);
+  if (witnesses > allowed)
     throw new OperatingError('EINVAL', `${plural(witnesses, 'witness is', 'witnesses are')} too many for code ${formatCode(code)}`, {
-      hint: `Of its ${wanted} voters at most ${code.m} may be witnesses, so that the disks alone are a majority.`,
+      hint:
+        allowed > code.m
+          ? `It has ${plural(wanted, 'voter')}, so give at most ${allowed}.`
+          : `Of its ${wanted} voters at most ${code.m} may be witnesses, so that the disks alone are a majority.`,
     });
-  const data = spread(zones).slice(0, wanted - witnesses);
+  const data = spread(local.map((index) => zones[index]))
+    .flatMap((rank) => local[rank] ?? [])
+    .slice(0, wanted - witnesses);
   const voters = data.length + witnesses;
   const ownWitness = voters < wanted && voters % 2 === 0;
   const total = voters + (ownWitness ? 1 : 0);

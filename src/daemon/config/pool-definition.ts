@@ -19,14 +19,18 @@ import { ensureFolder, renameDurably, syncFolder, type Folders } from './folders
 import { readJsonFile, type JsonFile } from './json-file.js';
 import { s3SettingsSchema, type S3Settings } from './s3-settings.js';
 import { settingsSchema } from './settings.js';
+import { isStoreAddress } from '../../disk/identity/disk-opener.js';
+import { isValidStoreAddress } from '../../disk/s3/address.js';
 
 const path = v.pipe(v.string(), v.check(isAbsolute, 'not an absolute path'));
+
+const isPlace = (text: string): boolean => (text.startsWith('s3:') ? isValidStoreAddress(text) : isAbsolute(text) || isStoreAddress(text));
 
 const memberSchema = v.strictObject({
   number: integer(1, 65_535),
   id: uuid,
   role: v.picklist(['data', 'witness']),
-  directory: path,
+  directory: v.pipe(v.string(), v.check(isPlace, 'neither an absolute path nor the address of a store')),
 });
 
 const definitionSchema = v.strictObject({

@@ -6,6 +6,7 @@ import { access, readdir, realpath } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { ignoreFailure, orElse } from '../../base/errors.js';
 import { sourceOfDevice } from '../../frontend/fuse/mount-table.js';
+import { parseStoreAddress } from '../../disk/s3/address.js';
 
 /** Encryption on LVM on RAID on partitions is four levels deep. The bound only guards against a cycle. */
 const STACK_DEPTH_MAX = 16;
@@ -19,7 +20,7 @@ export interface PlacedDisk {
 }
 
 /**
- * Returns one warning for each group of disks that share a file system or a physical device. Disks that the operator put
+ * Returns one warning for each group of disks that share a file system, a physical device or a server. Disks that the operator put
  * into one zone are known to fail together, and need no warning.
  * @param involving limits the warnings to groups that contain this directory
  */
@@ -28,7 +29,13 @@ export async function sharedDeviceWarnings(
   { involving, sysfs = '/sys' }: { readonly involving?: string; readonly sysfs?: string } = {},
 ): Promise<string[]> {
   const groups = new Map<string, PlacedDisk[]>();
-  for (const fileSystem of new Set(disks.flatMap((disk) => disk.fileSystem ?? []))) {
+  const isStore = ({ directory }: PlacedDisk): boolean => directory.startsWith('s3://');
+  // Amazon S3 spreads a bucket over several sites by itself.
+  for (const disk of disks.filter(isStore)) {
+    const { endpoint } = parseStoreAddress(disk.directory);
+    if (endpoint !== undefined) groups.set(endpoint, [...(groups.get(endpoint) ?? []), disk]);
+  }
+  for (const fileSystem of new Set(disks.flatMap((disk) => (isStore(disk) ? [] : (disk.fileSystem ?? []))))) {
     const sharers = disks.filter((disk) => disk.fileSystem === fileSystem);
     const devices = await physicalDevices(fileSystem, sysfs);
     for (const device of devices.length > 0 ? devices : [fileSystem]) groups.set(device, [...(groups.get(device) ?? []), ...sharers]);
@@ -43,7 +50,9 @@ export async function sharedDeviceWarnings(
     if (involving !== undefined && !directories.includes(involving)) continue;
     const place = others.every(({ fileSystem }) => fileSystem === first.fileSystem) ? 'one file system' : `one device (${device})`;
     const named = directories.join(', ');
-    if (!warnings.has(named))
+    if (isStore(first))
+      warnings.set(named, `these stores are on one server and fail together: ${named}. Use separate servers, or give them one zone.`);
+    else if (!warnings.has(named))
       warnings.set(named, `these disks are on ${place} and fail together: ${named}. Put each on a device of its own.`);
   }
   return [...warnings.values()];

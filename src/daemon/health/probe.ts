@@ -7,6 +7,7 @@ import type { DiskNumber } from '../../base/data/ids.js';
 import type { Capacity, Disk } from '../../disk/device/disk.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import { PROBE_WAIT_MS } from '../limits.js';
+import { isStoreAddress } from '../../disk/identity/disk-opener.js';
 
 /** The free space and writability of the file system that holds a directory. */
 export interface FileSystemState {
@@ -69,7 +70,7 @@ async function ask(disk: Disk): Promise<Probe> {
  * the caller first checks on the disk's own threads that the file system answers.
  */
 export async function fileSystemState(directory: string): Promise<FileSystemState | undefined> {
-  const found = await statfs(directory).catch(ignoreFailure);
+  const found = isStoreAddress(directory) ? undefined : await statfs(directory).catch(ignoreFailure);
   if (found === undefined) return undefined;
   const readOnly = await access(directory, constants.W_OK).then(
     () => false,

@@ -1,7 +1,6 @@
-/** Checks the directories that are to become disks or witnesses, before they are initialised. `init` and `disk add` use it. */
+/** Checks the directories and stores that are to become disks or witnesses, before they are initialised. `init` and `disk add` use it. */
 import { constants } from 'node:fs';
 import { access, stat, statfs } from 'node:fs/promises';
-import { resolve } from 'node:path';
 import { OperatingError, asOperatingError } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
 import { openNativeDirectory } from '../../disk/device/native-disk.js';
@@ -9,19 +8,22 @@ import { freesParts } from '../../disk/device/trial.js';
 import { sourceOfDevice } from '../../frontend/fuse/mount-table.js';
 import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
 import { TMPFS_MAGIC } from '../config/folders.js';
+import { isStoreAddress } from '../../disk/identity/disk-opener.js';
+import { resolvePlace } from '../../disk/places.js';
+import { refuseOverlap } from './store-disks.js';
 
 /** A disk with less free space could not even start a segment and a log. */
 const DISK_FREE_BYTES_MIN = 32 * MiB;
 const WITNESS_FREE_BYTES_MIN = 16 * MiB;
-const ZONE_LABEL = /^[\w.:-]{1,64}$/;
 
 /** A directory that passed its own checks. */
 export interface Candidate {
-  /** Absolute, as the operator named it. */
+  /** Absolute, as the operator named it, or the address of a store. */
   readonly directory: string;
   readonly role: 'data' | 'witness';
-  readonly device: number;
-  readonly inode: number;
+  /** A store has neither. */
+  readonly device: number | undefined;
+  readonly inode: number | undefined;
   /** As `Capacity.fileSystem` names it. */
   readonly fileSystem: string | undefined;
   /** Its file system can free part of a file. This is not tested on a witness, which deletes only whole files. */
@@ -30,17 +32,22 @@ export interface Candidate {
   readonly inMemory: boolean;
 }
 
-/** @throws OperatingError EINVAL unless `label` can name a zone. */
-export function checkZone(label: string): void {
-  if (ZONE_LABEL.test(label)) return;
-  throw new OperatingError('EINVAL', `"${label}" is not a valid zone name`, {
-    hint: 'Use letters, digits, dots, dashes, colons and underscores.',
-  });
+export { checkZone } from './store-disks.js';
+
+/** Whether the store can be reached and is empty shows when it is initialised. */
+function storeCandidate(address: string, role: 'data' | 'witness'): Candidate {
+  if (role === 'witness')
+    throw new OperatingError('EINVAL', 'a store cannot be a witness, because it holds no vote', {
+      disk: address,
+      hint: 'Give a small directory on a local device.',
+    });
+  return { directory: address, role, device: undefined, inode: undefined, fileSystem: undefined, freesParts: true, inMemory: false };
 }
 
 /** Checks that the path is a writable directory with enough free space, and is not inside a pool. */
 export async function checkCandidate(path: string, role: 'data' | 'witness'): Promise<Candidate> {
-  const directory = resolve(path);
+  const directory = resolvePlace(path);
+  if (isStoreAddress(directory)) return storeCandidate(directory, role);
   const word = role === 'data' ? 'disk' : 'witness';
   const where = { disk: directory };
   try {
@@ -136,7 +143,12 @@ export function fileSystemWarnings(candidates: readonly Pick<Candidate, 'directo
 export function refuseTwice(candidates: readonly Candidate[]): void {
   const seen = new Map<string, Candidate>();
   for (const each of candidates) {
-    const key = `${each.device}:${each.inode}`;
+    if (isStoreAddress(each.directory))
+      refuseOverlap(
+        each.directory,
+        [...seen.values()].map(({ directory }) => directory),
+      );
+    const key = each.device === undefined ? each.directory : `${each.device}:${each.inode ?? 0}`;
     const before = seen.get(key);
     if (before !== undefined) {
       const names = before.directory === each.directory ? each.directory : `${before.directory} and ${each.directory}`;

@@ -6,6 +6,8 @@ import { isNewer, type Membership } from '../../disk/identity/membership.js';
 import { LOCK_FILE, openNativeDirectory } from '../../disk/device/native-disk.js';
 import { readSuperblock } from '../../disk/identity/superblock-file.js';
 import type { Superblock } from '../../disk/identity/superblock.js';
+import { isStoreAddress } from '../../disk/identity/disk-opener.js';
+import { openPlace } from '../../disk/places.js';
 
 export interface Inspected {
   readonly directory: string;
@@ -15,7 +17,7 @@ export interface Inspected {
 
 /** @throws OperatingError ENOENT if the directory holds no disk; EBADMSG if its superblock is damaged; and any I/O error */
 export async function inspectDisk(directory: string): Promise<Inspected> {
-  const opened = await openNativeDirectory(directory);
+  const opened = await openPlace(directory);
   try {
     return { directory, superblock: await readSuperblock(opened), capacity: await opened.capacity() };
   } finally {
@@ -39,6 +41,7 @@ export function newestMembership(found: readonly Inspected[]): Membership | unde
 
 /** Returns the pid that holds the lock of a pool's disk, without trying to lock it. Undefined if the disk is unlocked or absent. */
 export async function lockOwner(directory: string, poolId: string): Promise<number | undefined> {
+  if (isStoreAddress(directory)) return undefined;
   const opened = await openNativeDirectory(directory).catch(ignoreFailure);
   try {
     if (opened === undefined || (await readSuperblock(opened)).membership.poolId !== poolId) return undefined;

@@ -47,7 +47,7 @@ export interface MembershipChangerOptions {
 }
 
 export interface NewDisk {
-  /** An absolute path. */
+  /** An absolute path, or the address of a store. */
   readonly directory: string;
   readonly zone: string | undefined;
   /** By default it has no group, or that of the disk that it replaces. */
@@ -304,7 +304,7 @@ export class MembershipChanger {
     if (directory === undefined) return false;
     const id = newUuid(this.#options.random);
     const witness: Member = { number: lastNumber + 1, id, role: 'witness', state: 'active', voter: false, zone: undefined, directory };
-    this.#options.log('info', `creating a witness at ${directory}, because the number of voters is even`);
+    this.#options.log('info', `creating a witness at ${directory}, because the disks are too few voters or an even number of them`);
     await this.#change([...members, witness]);
     return true;
   }
@@ -313,6 +313,8 @@ export class MembershipChanger {
     const member = this.membership.members.find((each) => each.number === number);
     if (member === undefined || member.state === 'active') return;
     if (member.role === 'data' && (await this.#options.namesDisk(number))) return;
+    if (member.voter && !this.membership.members.some((other) => other.voter && other !== member))
+      throw new OperatingError('EBUSY', `disk ${number} holds the only copy of the index, and no other member can take it over`);
     if (member.voter) await this.#setVoter(number, false);
     await this.#change(this.membership.members.filter((each) => each.number !== number));
     this.#options.log('info', `disk ${number} has left the pool`, { disk: number, directory: member.directory });

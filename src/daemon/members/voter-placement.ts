@@ -4,6 +4,12 @@
  */
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Member, Membership } from '../../disk/identity/membership.js';
+import { isStoreAddress } from '../../disk/identity/disk-opener.js';
+
+/** A store cannot hold the log and the index. */
+export function mayVote({ role, directory }: Pick<Member, 'role' | 'directory'>): boolean {
+  return role === 'witness' || !isStoreAddress(directory);
+}
 
 export type VoterStep = { readonly add: DiskNumber } | { readonly remove: DiskNumber } | { readonly witness: true };
 
@@ -27,6 +33,9 @@ export function nextVoterStep(membership: Membership, isIn: (number: DiskNumber)
   const dead = bad.find(({ state }) => state === 'failed');
   if (dead !== undefined && voters.length > 1) return { remove: dead.number };
   const witnesses = members.filter(({ role }) => role === 'witness').length;
+  // The last local disk is leaving a pool of stores, and only a new witness can take its vote.
+  const hasStores = !members.every(mayVote);
+  if (hasStores && good.length === 0 && !members.some((member) => member.state === 'active' && mayVote(member))) return { witness: true };
   const even = good.length % 2 === 0 && bad.length === 0;
   return even && good.length < wanted && witnesses < m ? { witness: true } : undefined;
 }
@@ -36,6 +45,7 @@ function bestSpare(members: readonly Member[], voters: readonly Member[], isIn: 
   const crowd = ({ zone }: Member): number => (zone === undefined ? 0 : voters.filter((voter) => voter.zone === zone).length);
   const rank = ({ role }: Member): number => (role === 'data' ? 0 : 1);
   return members
+    .filter(mayVote)
     .filter(({ voter, state, number }) => !voter && state === 'active' && isIn(number))
     .sort((a, b) => crowd(a) - crowd(b) || rank(a) - rank(b) || a.number - b.number)[0];
 }

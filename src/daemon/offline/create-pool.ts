@@ -3,7 +3,7 @@
  * created and nothing else.
  */
 import { lstat, mkdir, rm, rmdir, stat } from 'node:fs/promises';
-import { dirname, join, resolve } from 'node:path';
+import { dirname, join } from 'node:path';
 import { must } from '../../base/assert.js';
 import { systemRandom } from '../../base/async/clock.js';
 import type { KeySlot } from '../../base/crypto/key-slot-format.js';
@@ -16,20 +16,23 @@ import { plural } from '../../base/plural.js';
 import { formatCode, type Code } from '../../base/values/code.js';
 import type { Membership } from '../../disk/identity/membership.js';
 import { LOCK_FILE } from '../../disk/device/native-disk.js';
-import { withDirectory } from '../../disk/identity/disk-opener.js';
+import { isStoreAddress, withDirectory } from '../../disk/identity/disk-opener.js';
 import { UNFINISHED_MARK, checkUnused } from '../../disk/identity/superblock-file.js';
 import { RESERVE_FILE } from '../../disk/device/reserve-file.js';
 import { TRIAL_FILE } from '../../disk/device/trial.js';
 import { withUnfinished } from '../../disk/identity/unfinished.js';
 import { SUPERBLOCK_FILE } from '../../disk/identity/superblock.js';
 import { QUORUM_DIRECTORY } from '../../quorum/format/voter-format.js';
-import { checkCandidate, checkZone, fileSystemWarnings, refuseTwice, type Candidate } from '../members/candidates.js';
-import { checkCode, defaultCode, planVoters, type VoterPlan } from '../config/code.js';
+import { checkCandidate, fileSystemWarnings, refuseTwice, type Candidate } from '../members/candidates.js';
+import { checkCode, defaultCode, describeZoneLoss, planVoters, type VoterPlan } from '../config/code.js';
 import { creationEnvironment, type CreationEnvironment } from '../pool/environment.js';
 import { ensureFolder, poolPaths, type Folders } from '../config/folders.js';
 import { sharedDeviceWarnings } from '../health/devices.js';
 import { initialisePool } from './initialise-pool.js';
 import { addDefinition, checkPoolName, findDefinition, nameTaken, type PoolDefinition } from '../config/pool-definition.js';
+import { openPlace } from '../../disk/places.js';
+import { indexRisks } from '../health/index-risks.js';
+import { isSamePlace, splitZones } from '../members/store-disks.js';
 
 export interface CreateOptions {
   readonly folders: Folders;
@@ -38,7 +41,7 @@ export interface CreateOptions {
   /** If undefined, the code is chosen by the number of disks. */
   readonly code: Code | undefined;
   readonly witnesses: readonly string[];
-  /** DIR=LABEL */
+  /** As `splitZones` takes them. */
   readonly zones: readonly string[];
   /** Makes the pool encrypted. */
   readonly encryption?: NewEncryption | undefined;
@@ -78,7 +81,8 @@ export async function createPool(options: CreateOptions): Promise<Created> {
   const zoneOf = disks.map(({ directory }) => zones.get(directory));
   const code = options.code ?? defaultCode(disks.length);
   checkCode(code, zoneOf);
-  const plan = planVoters(code, zoneOf, options.witnesses.length);
+  const stores = disks.flatMap(({ directory }, index) => (isStoreAddress(directory) ? [index] : []));
+  const plan = planVoters(code, zoneOf, options.witnesses.length, stores);
   const keys = encryption && new PoolKeys(systemRandom.bytes(KEY_BYTES));
   const environment = creationEnvironment(() => undefined, keys);
   const removed = await removeUnfinished(environment, candidates);
@@ -103,6 +107,8 @@ export async function createPool(options: CreateOptions): Promise<Created> {
   await write(environment, membership, slots, definition, folders, plan.ownWitness ? own : undefined);
   const { warnings, notes } = remarks(code, plan, disks, options.witnesses.length, own);
   warnings.push(...(await sharedDeviceWarnings(disks.map((disk) => ({ ...disk, zone: zones.get(disk.directory) })))));
+  warnings.push(...indexRisks(membership));
+  if (stores.length > 0 || zones.size > 0) notes.push(describeZoneLoss(code, zoneOf));
   if (removed.length > 0) notes.unshift(`Removed the remains of an interrupted "ostraka init" from ${removed.join(', ')}.`);
   return { definition, membership, keys, warnings, notes };
 }
@@ -110,13 +116,31 @@ export async function createPool(options: CreateOptions): Promise<Created> {
 /** The files that creating a pool puts on a disk, in a safe order for removal. */
 const MADE_FILES = [QUORUM_DIRECTORY, RESERVE_FILE, TRIAL_FILE, SUPERBLOCK_FILE, LOCK_FILE, UNFINISHED_MARK];
 
+/** Removes what creating a pool has put on a disk. */
+async function removeMade(directory: string): Promise<void> {
+  if (!isStoreAddress(directory)) {
+    for (const name of MADE_FILES) await rm(join(directory, name), { recursive: true, force: true });
+    return;
+  }
+  const store = await openPlace(directory);
+  try {
+    await store.lock();
+    const names = await store.list('');
+    for (const name of MADE_FILES) if (names.includes(name)) await store.unlink(name);
+    await store.syncDirectory('');
+    if ('erase' in store) await store.erase();
+  } finally {
+    await store.close();
+  }
+}
+
 /** Removes the remains of an interrupted `init` from these directories and from the others that it was given. Returns all of them. */
 async function removeUnfinished({ opener }: CreationEnvironment, candidates: readonly Candidate[]): Promise<string[]> {
   const removed = new Set<string>();
   for (const { directory } of candidates)
     await withUnfinished(opener, directory, async (directories) => {
       for (const each of directories) {
-        for (const name of MADE_FILES) await rm(join(each, name), { recursive: true, force: true });
+        await removeMade(each);
         removed.add(each);
       }
     });
@@ -125,15 +149,12 @@ async function removeUnfinished({ opener }: CreationEnvironment, candidates: rea
 
 async function parseZones(given: readonly string[], disks: readonly Candidate[]): Promise<Map<string, string>> {
   const zones = new Map<string, string>();
-  for (const text of given) {
-    const at = text.lastIndexOf('=');
-    const directory = at < 0 ? undefined : resolve(text.slice(0, at));
-    const label = text.slice(at + 1);
-    if (directory === undefined)
-      throw new OperatingError('EINVAL', `"${text}" is not a valid zone assignment`, { hint: 'Give DIR=LABEL.' });
-    checkZone(label);
+  const places = disks.map(({ directory }) => directory);
+  for (const { place: directory, label } of splitZones(given, places)) {
     const found = await stat(directory).catch(ignoreFailure);
-    const disk = disks.find((each) => each.directory === directory || (each.device === found?.dev && each.inode === found.ino));
+    const disk = disks.find(
+      (each) => isSamePlace(each.directory, directory) || (found !== undefined && each.device === found.dev && each.inode === found.ino),
+    );
     if (disk === undefined)
       throw new OperatingError('EINVAL', `zone "${label}" is given for a directory that is not a disk of this pool`, {
         path: directory,
@@ -210,7 +231,8 @@ async function write(
     }
     const onOurs = (): void => {
       for (const { directory } of membership.members)
-        for (const name of [...MADE_FILES].reverse()) undo.push(() => rm(join(directory, name), { recursive: true, force: true }));
+        if (isStoreAddress(directory)) undo.push(() => removeMade(directory));
+        else for (const name of [...MADE_FILES].reverse()) undo.push(() => rm(join(directory, name), { recursive: true, force: true }));
     };
     await initialisePool(environment, membership, onOurs, slots);
     await addDefinition(folders, definition);
@@ -245,7 +267,7 @@ function remarks(
   if (plan.ownWitness)
     notes.push(`Created a witness at ${own}. It stores a copy of the index, because the disks alone are too few voters.`);
   const voters = plan.data.length + witnesses + (plan.ownWitness ? 1 : 0);
-  if (plan.tolerated < code.m)
+  if (plan.tolerated < code.m && !disks.some(({ directory }) => isStoreAddress(directory)))
     warnings.push(
       `with ${plural(voters, 'voter')}, losing ${plan.tolerated + 1} of them makes the pool read-only; ${plural(2 * code.m + 1 - voters, 'more witness', 'more witnesses')} (--witness) would avoid that.`,
     );

@@ -6,25 +6,25 @@
  * All disks are retired before any loses data. No release opens a retired disk, so a pool either has all its data or does not mount. The
  * renamed superblock still proves whose disk it is, and goes last.
  */
-import { join } from 'node:path';
 import { allSettled, asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
-import { LOCK_FILE, openNativeDirectory, type NativeDirectory } from '../../disk/device/native-disk.js';
+import { LOCK_FILE } from '../../disk/device/native-disk.js';
 import { readSuperblock, RETIRED_FILE } from '../../disk/identity/superblock-file.js';
 import { SUPERBLOCK_FILE, type Superblock } from '../../disk/identity/superblock.js';
 import { DISK_LAYOUT, listOwn, removeOwn, removeRegular, type Listing } from './own-files.js';
+import { openPlace, pathIn, type OpenPlace } from '../../disk/places.js';
 
 /** These are neither a user's files nor part of `DISK_LAYOUT`. */
 const NOT_REPORTED: ReadonlySet<string> = new Set([SUPERBLOCK_FILE, RETIRED_FILE, LOCK_FILE, 'lost+found']);
 
 /** A disk that has been identified and locked. */
 export interface DoomedDisk {
-  readonly opened: NativeDirectory;
+  readonly opened: OpenPlace;
   readonly superblock: Superblock;
   readonly retired: boolean;
   readonly listing: Listing;
 }
 
-async function identify(opened: NativeDirectory): Promise<Pick<DoomedDisk, 'superblock' | 'retired'>> {
+async function identify(opened: OpenPlace): Promise<Pick<DoomedDisk, 'superblock' | 'retired'>> {
   const names = await opened.list('');
   if (names.includes(SUPERBLOCK_FILE)) return { superblock: await readSuperblock(opened), retired: false };
   if (!names.includes(RETIRED_FILE)) throw new OperatingError('ENOENT', 'the directory holds no disk', { disk: opened.directory });
@@ -38,7 +38,7 @@ async function identify(opened: NativeDirectory): Promise<Pick<DoomedDisk, 'supe
  * @throws OperatingError EBUSY if a process has the disk open; ENOENT if there is no disk; and whatever `check` throws
  */
 export async function openDoomed(directory: string, check: (superblock: Superblock) => void): Promise<DoomedDisk> {
-  const opened = await openNativeDirectory(directory).catch((error: unknown) => {
+  const opened = await openPlace(directory).catch((error: unknown) => {
     if (!isErrno(error, 'ENOENT')) throw error;
     throw new OperatingError('ENOENT', 'the directory does not exist', { disk: directory });
   });
@@ -67,7 +67,7 @@ export function fileCount({ listing }: DoomedDisk): number {
  * @throws OperatingError the first failure, once the other disks have finished that step
  */
 export async function destroyDisks(disks: readonly DoomedDisk[], onFile: () => void): Promise<string[]> {
-  const kept = disks.flatMap(({ opened, listing }) => listing.others.map((path) => join(opened.directory, path)));
+  const kept = disks.flatMap(({ opened, listing }) => listing.others.map((path) => pathIn(opened.directory, path)));
   await onAll(disks, async ({ opened, retired }) => {
     if (!retired) await opened.rename(SUPERBLOCK_FILE, RETIRED_FILE);
     // An earlier run may have been killed between its rename and its sync.
@@ -75,7 +75,7 @@ export async function destroyDisks(disks: readonly DoomedDisk[], onFile: () => v
   });
   await onAll(disks, async ({ opened, listing }) => {
     await removeOwn(opened, listing, (path, removed) => {
-      if (!removed) kept.push(join(opened.directory, path));
+      if (!removed) kept.push(pathIn(opened.directory, path));
       onFile();
     });
     for (const name of [LOCK_FILE, RETIRED_FILE]) {
@@ -83,6 +83,7 @@ export async function destroyDisks(disks: readonly DoomedDisk[], onFile: () => v
       await opened.syncDirectory('');
       onFile();
     }
+    if ('erase' in opened) await opened.erase();
   });
   return kept.sort();
 }

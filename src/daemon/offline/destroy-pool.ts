@@ -4,12 +4,11 @@
  */
 import { readdir, realpath } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { systemClock } from '../../base/async/clock.js';
 import type { Uuid } from '../../base/data/ids.js';
 import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { findPools } from '../../disk/identity/find-pools.js';
 import type { Superblock } from '../../disk/identity/superblock.js';
-import { nativeOpener } from '../../disk/open-disk-set.js';
+import { placeOpener } from '../../disk/places.js';
 import { cleanDeadMount, refuseMountedPool } from '../client/pool-status.js';
 import { findDestroyRecord, writeDestroyRecord, type DestroyRecord } from '../config/destroy-record.js';
 import { poolPaths, type Folders } from '../config/folders.js';
@@ -118,7 +117,7 @@ export async function destroyLeftovers(options: DestroyOptions, directories: rea
             hint: 'Remove it with "ostraka disk remove", or destroy the entire pool without --disk.',
           });
       };
-      if (!(await Promise.all(disks.map(({ opened }) => realpath(opened.directory)))).includes(real))
+      if (!(await Promise.all(disks.map(({ opened }) => realpath(opened.directory).catch(orElse(opened.directory))))).includes(real))
         disks.push(await openDoomed(directory, check));
     }
     const resumed = disks.some(({ retired }) => retired);
@@ -154,7 +153,7 @@ function describe(disk: DoomedDisk): DestroyPlan['disks'][number] {
 /** Reads the pool's members and history from its disks. It changes nothing. */
 async function survey(folders: Folders, definition: PoolDefinition): Promise<DestroyRecord> {
   const { poolId, name } = definition;
-  const opener = (await PlannedOutages.load(folders, definition)).guard(nativeOpener(systemClock));
+  const opener = (await PlannedOutages.load(folders, definition)).guard(placeOpener());
   const directoriesOf = ({ members }: Pick<PoolDefinition, 'members'>): string[] => members.map(({ directory }) => directory);
   const foreign = await findForeignDisks(opener, poolId, directoriesOf(definition));
   const own = directoriesOf(definition).filter((directory) => !foreign.has(directory));

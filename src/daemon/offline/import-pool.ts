@@ -1,6 +1,4 @@
 /** Writes the definition of an existing pool from its superblocks, for `ostraka import`. The disks are not changed. */
-import { resolve } from 'node:path';
-import { systemClock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { formatCode } from '../../base/values/code.js';
@@ -8,7 +6,7 @@ import { withDirectory } from '../../disk/identity/disk-opener.js';
 import { findPools } from '../../disk/identity/find-pools.js';
 import type { Member, Membership } from '../../disk/identity/membership.js';
 import { isEncrypted, type Superblock } from '../../disk/identity/superblock.js';
-import { nativeOpener } from '../../disk/open-disk-set.js';
+import { placeOpener, resolvePlace } from '../../disk/places.js';
 import { isMarked } from '../../disk/identity/unfinished.js';
 import type { Folders } from '../config/folders.js';
 import { addDefinition, changeDefinition, findDefinition, type PoolDefinition } from '../config/pool-definition.js';
@@ -39,8 +37,8 @@ export interface Imported {
  */
 export async function importPool(options: ImportOptions): Promise<Imported> {
   const { folders, directories, name: chosen } = options;
-  const wanted = [...new Set(directories.map((directory) => resolve(directory)))];
-  const { pools, failures } = await findPools(nativeOpener(systemClock), wanted);
+  const wanted = [...new Set(directories.map(resolvePlace))];
+  const { pools, failures } = await findPools(placeOpener(), wanted);
   for (const { membership } of pools) await refuseForeignDisks(membership, wanted);
   for (const { error } of failures) throw error;
   const [pool, other] = pools;
@@ -92,13 +90,13 @@ export async function importPool(options: ImportOptions): Promise<Imported> {
 
 /** The definition must not be made from the membership of another history. */
 async function refuseForeignDisks({ poolId }: Membership, directories: readonly string[]): Promise<void> {
-  for (const [disk, { code, message }] of await findForeignDisks(nativeOpener(systemClock), poolId, directories))
+  for (const [disk, { code, message }] of await findForeignDisks(placeOpener(), poolId, directories))
     throw new OperatingError(code, message, { disk, hint: 'Import the pool without this disk.' });
 }
 
 /** Refuses a pool whose creation was interrupted. One disk without the unfinished mark proves that it was completed. */
 async function checkFinished({ poolName }: Membership, directories: readonly string[]): Promise<void> {
-  const marked = await Promise.all(directories.map((directory) => withDirectory(nativeOpener(systemClock), directory, isMarked)));
+  const marked = await Promise.all(directories.map((directory) => withDirectory(placeOpener(), directory, isMarked)));
   if (!marked.every(Boolean)) return;
   throw new OperatingError('EINVAL', `the creation of pool "${poolName}" was interrupted, and it holds no data`, {
     hint: 'Create it again with "ostraka init".',

@@ -6,7 +6,7 @@
  */
 import { posix } from 'node:path';
 import { asOperatingError, isErrno, type ErrnoName } from '../../base/errors.js';
-import type { NativeDirectory } from '../../disk/device/native-disk.js';
+import type { OpenPlace } from '../../disk/places.js';
 
 /** The names of our files in a directory, and of our directories in it. */
 export interface Layout {
@@ -42,7 +42,7 @@ export interface Listing {
 const OTHER_TYPE: ReadonlySet<ErrnoName> = new Set(['ELOOP', 'EISDIR', 'ENOTDIR', 'EINVAL']);
 
 /** Lists a directory and our directories below it. It changes nothing. */
-export async function listOwn(root: NativeDirectory, layout: Layout): Promise<Listing> {
+export async function listOwn(root: OpenPlace, layout: Layout): Promise<Listing> {
   const listing: Listing = { files: [], directories: [], others: [] };
   const visit = async (folder: string, { files, directories = [] }: Layout): Promise<void> => {
     for (const name of (await root.list(folder)).sort()) {
@@ -64,7 +64,7 @@ export async function listOwn(root: NativeDirectory, layout: Layout): Promise<Li
 }
 
 /** Removes a regular file. Resolves with false, and removes nothing, if the name belongs to something else. */
-export async function removeRegular(root: NativeDirectory, path: string): Promise<boolean> {
+export async function removeRegular(root: OpenPlace, path: string): Promise<boolean> {
   try {
     // Opening checks the type first, and refuses all but regular files.
     await (await root.open(path)).close();
@@ -80,7 +80,7 @@ export async function removeRegular(root: NativeDirectory, path: string): Promis
  * Durably removes the listed files, and the listed directories that are then empty.
  * @param done is called for each file, with whether it was removed
  */
-export async function removeOwn(root: NativeDirectory, listing: Listing, done?: (path: string, removed: boolean) => void): Promise<void> {
+export async function removeOwn(root: OpenPlace, listing: Listing, done?: (path: string, removed: boolean) => void): Promise<void> {
   for (const path of listing.files) {
     const removed = await removeRegular(root, path);
     done?.(path, removed);
@@ -96,7 +96,7 @@ export async function removeOwn(root: NativeDirectory, listing: Listing, done?: 
 }
 
 /** The state directory may be on a file system that cannot sync a directory, such as 9p. */
-async function syncIfPossible(root: NativeDirectory, path: string): Promise<void> {
+async function syncIfPossible(root: OpenPlace, path: string): Promise<void> {
   await root.syncDirectory(path).catch((error: unknown) => {
     if (!isErrno(error, 'EINVAL')) throw error;
   });

@@ -45,6 +45,7 @@ import { namedFilesOfBlobs } from '../jobs/blob-paths.js';
 import { openPool, type PoolOptions } from '../pool/open-pool.js';
 import { OptionalFeatures } from '../pool/optional-features.js';
 import { highestEpoch, RecoveryDisks } from './recovery-disks.js';
+import { isStoreAddress } from '../../disk/identity/disk-opener.js';
 
 /**
  * survivor: the most up-to-date index on a remaining voter; latest: the newest intact index backup on the disks; file: a backup or an
@@ -284,7 +285,9 @@ export class Recovery {
       if (!isErrno(error, 'ENOSPC')) throw error;
       throw new OperatingError('ENOSPC', `there is no room for a copy of the newest index backup: ${asOperatingError(error).message}`, {
         path: this.#path,
-        hint: `Free space there, or use the backup in place: --from-snapshot ${join(disk.directory, BACKUP_DIRECTORY, name)}`,
+        hint: isStoreAddress(disk.directory)
+          ? 'Free space there.'
+          : `Free space there, or use the backup in place: --from-snapshot ${join(disk.directory, BACKUP_DIRECTORY, name)}`,
       });
     }
   }

@@ -5,19 +5,20 @@
 import { join } from 'node:path';
 import { assert, must } from '../../base/assert.js';
 import { OperatingError } from '../../base/errors.js';
-import { EPOCH_MAX, segmentEpoch } from '../../base/data/ids.js';
+import { EPOCH_MAX, newUuid, segmentEpoch } from '../../base/data/ids.js';
 import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
 import { takesWrites, type DiskSet } from '../../disk/disk-set.js';
-import { compareMemberships, type Membership } from '../../disk/identity/membership.js';
+import { compareMemberships, type Member, type Membership } from '../../disk/identity/membership.js';
 import { readSuperblock } from '../../disk/identity/superblock-file.js';
 import { Lineage } from '../../quorum/lineage/lineage.js';
 import { highestEpochOn, initialiseVoters, setVoterAside } from '../../quorum/open.js';
 import { listSegments } from '../../storage/operations/segment-list.js';
 import type { PoolEnvironment } from '../pool/environment.js';
-import type { PoolDefinition } from '../config/pool-definition.js';
+import { following, type PoolDefinition } from '../config/pool-definition.js';
 import { findOwnPool, openPoolDisks } from '../pool/pool-disks.js';
-import { nextVoterStep } from '../members/voter-placement.js';
+import { mayVote, nextVoterStep } from '../members/voter-placement.js';
+import { makeDisk } from '../../disk/identity/initialise-disks.js';
 
 /** The number of epochs by which missing disks may be ahead of the available ones. A pool has 256 times as many epochs in all. */
 const EPOCHS_AWAY = 4096;
@@ -109,9 +110,14 @@ export class RecoveryDisks {
         throw new OperatingError('EROFS', 'no disk of the pool is writable', {
           hint: 'See the kernel log (dmesg), then mount the disks again.',
         });
-      const membership = withVoters({ ...before, epoch: epoch + 1, version: before.version + 1, recovering: true }, present);
+      const next: Membership = { ...before, epoch: epoch + 1, version: before.version + 1, recovering: true };
+      const needsWitness =
+        !next.members.some((member) => present.has(member.number) && member.state === 'active' && mayVote(member)) &&
+        !next.members.every(mayVote);
+      const membership = needsWitness ? await this.#withWitness(next, diskSet) : withVoters(next, present);
       await diskSet.close();
       diskSet = await this.#openWith(membership);
+      if (needsWitness) await this.#environment.changeDefinition?.((definition) => following(definition, membership));
       const voters = diskSet
         .members()
         .flatMap(({ member, disk }) => (member.voter && disk !== undefined ? [{ number: member.number, disk }] : []));
@@ -126,6 +132,20 @@ export class RecoveryDisks {
     } finally {
       await diskSet.close();
     }
+  }
+
+  /** Makes a new witness the only voter, because no member that may vote is left in a pool of stores. */
+  async #withWitness(before: Membership, diskSet: DiskSet): Promise<Membership> {
+    const { opener, random, makeWitness } = this.#environment;
+    const number = before.lastNumber + 1;
+    const directory = await makeWitness?.(number);
+    if (directory === undefined) throw new OperatingError('EROFS', 'no local disk or witness is left to hold the index');
+    const witness: Member = { number, id: newUuid(random), role: 'witness', state: 'active', voter: true, zone: undefined, directory };
+    const membership = { ...before, lastNumber: number, members: [...before.members.map((each) => ({ ...each, voter: false })), witness] };
+    const model = await readSuperblock(must(diskSet.members().find(takesWrites)?.disk, 'a disk is writable'));
+    const made = await makeDisk(opener, directory, { ...model, diskId: witness.id, diskNumber: number, membership });
+    await made.close();
+    return membership;
   }
 
   /** Clears the mark in the superblocks, once the new voters have their index. */

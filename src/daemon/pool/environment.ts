@@ -12,7 +12,8 @@ import { KiB } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
 import type { DiskOpener } from '../../disk/identity/disk-opener.js';
 import { NativeStripeIo } from '../../disk/device/native-stripe.js';
-import { nativeOpener } from '../../disk/open-disk-set.js';
+import { MixedStripeIo } from '../../disk/object/mixed-stripe.js';
+import { placeOpener } from '../../disk/places.js';
 import type { StripeIo } from '../../disk/device/stripe.js';
 import { createIndexStore } from '../../index/log-index.js';
 import type { ReadableReplica } from '../../index/kv/readable-replica.js';
@@ -98,7 +99,7 @@ export function creationEnvironment(log: Log, keys?: PoolKeys): CreationEnvironm
     clock: systemClock,
     random: systemRandom,
     keys,
-    opener: nativeOpener(systemClock),
+    opener: placeOpener(),
     replicas: new SqliteReplicaStore({ clock: systemClock, log, threads: new ReplicaThreads(systemClock, keys) }),
   };
 }
@@ -117,7 +118,7 @@ export function nativeEnvironment(folders: Folders, definition: PoolDefinition, 
   const journalPath = (): Promise<string> => adoptSharedPath(folders, { name, poolId }, 'journal');
   return {
     ...creationEnvironment(log, keys),
-    stripeIo: new NativeStripeIo(code),
+    stripeIo: new MixedStripeIo(new NativeStripeIo(code)),
     chunkCodec: threadedCodec,
     owner: { uid: process.geteuid?.() ?? 0, gid: process.getegid?.() ?? 0, pid: process.pid },
     changeDefinition: (change) => changeDefinition(folders, name, change),

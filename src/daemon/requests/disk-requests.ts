@@ -9,6 +9,9 @@ import { probeDisk } from '../health/probe.js';
 import { parseGroup } from '../members/class-disks.js';
 import { findMember, type MembershipChanger } from '../members/membership-changer.js';
 import type { Pool } from '../pool/pool.js';
+import { isStoreAddress } from '../../disk/identity/disk-opener.js';
+import { resolvePlace } from '../../disk/places.js';
+import { isSamePlace, notAStore, refuseOverlap } from '../members/store-disks.js';
 
 export type DiskRequest = Extract<ControlRequest, { verb: `disk-${string}` }>;
 
@@ -61,9 +64,10 @@ export async function handleDiskRequest(pool: Pool, request: DiskRequest, enviro
     }
     case 'disk-replace': {
       const group = request.group === undefined ? undefined : parseGroup(request.group);
-      const warnings = await environment.checkNew(pool, request.directory, { zone: found.zone, replaces: found.number });
-      const member = await joinAt(pool, request.directory, () =>
-        members.replace(found.number, { directory: request.directory, zone: undefined, group }, request.force),
+      const directory = normalised(request.directory);
+      const warnings = await environment.checkNew(pool, directory, { zone: found.zone, replaces: found.number });
+      const member = await joinAt(pool, directory, () =>
+        members.replace(found.number, { directory, zone: undefined, group }, request.force),
       );
       await startJob(pool, 'heal');
       if (diskSet.membership.members.some(({ state }) => state === 'draining')) await startDrain(pool, environment);
@@ -81,16 +85,21 @@ export async function handleDiskRequest(pool: Pool, request: DiskRequest, enviro
 async function add(
   pool: Pool,
   members: MembershipChanger,
-  { directory, zone, group: given = '' }: Extract<DiskRequest, { verb: 'disk-add' }>,
+  { directory: place, zone, group: given = '' }: Extract<DiskRequest, { verb: 'disk-add' }>,
   environment: DiskRequestEnvironment,
 ): Promise<DiskAnswer> {
   if (zone !== null) checkZone(zone);
-  const group = parseGroup(given);
+  const [directory, group] = [normalised(place), parseGroup(given)];
   const warnings = await environment.checkNew(pool, directory, { zone: zone ?? undefined });
   const member = await joinAt(pool, directory, () => members.add({ directory, zone: zone ?? undefined, group }));
   // Shards that had no disk to go to can now be rebuilt.
   await startJob(pool, 'heal');
   return answer(pool, member, warnings);
+}
+
+/** The console sends an address as it was typed. */
+function normalised(place: string): string {
+  return isStoreAddress(place) ? resolvePlace(place) : place;
 }
 
 /** A new disk may be mounted in the place of one that was taken offline. */
@@ -109,8 +118,18 @@ function answer(pool: Pool, { number, id, role, state, voter, directory }: Membe
 
 /** @throws OperatingError if the directory is unsuitable */
 async function checkNew(pool: Pool, path: string, { zone, replaces }: Joining): Promise<string[]> {
+  const members = pool.diskSet.members();
+  if (isStoreAddress(path)) {
+    // An emptied store may take the place of the disk that it was.
+    const places = members.map(({ member, disk }) => ({ place: disk?.directory ?? member.directory, online: disk !== undefined, member }));
+    const inUse = places.filter(({ place, online, member }) => online || member.number !== replaces || !isSamePlace(place, path));
+    refuseOverlap(
+      path,
+      inUse.map(({ place }) => place),
+    );
+  } else if (members.some(({ member }) => member.voter && isStoreAddress(member.directory))) throw notAStore(path);
   const candidate = await checkCandidate(path, 'data');
-  const staying = pool.diskSet.members().filter(({ member }) => member.role === 'data' && member.number !== replaces);
+  const staying = members.filter(({ member }) => member.role === 'data' && member.number !== replaces);
   const others = await Promise.all(
     staying.map(async ({ member, disk }): Promise<PlacedDisk> => {
       const probe = disk && (await probeDisk(disk));

@@ -36,6 +36,7 @@ import {
 } from '../control/status-report.js';
 import { withOutage } from '../members/planned-outages.js';
 import { reportClasses } from './class-report.js';
+import { indexRisks } from '../health/index-risks.js';
 
 export interface ReportOptions {
   readonly pool: Pool;
@@ -308,7 +309,7 @@ function notes(
   emptied: ReadonlySet<DiskNumber>,
   keptUnknown: boolean,
 ): string[] {
-  const found = [...pool.settingsStore.notices];
+  const found = [...pool.settingsStore.notices, ...indexRisks(pool.diskSet.membership)];
   if (pool.readOnlyReason === undefined && wanted && mountpoint !== undefined) found.push('The pool was mounted read-only.');
   if (pool.readOnlyReason === undefined && pool.log.epoch > EPOCH_WARNED)
     found.push(

@@ -14,7 +14,10 @@ export type OptionalFeature = (typeof OPTIONAL_FEATURES)[number];
 /** A pool has this feature from its creation, or never. */
 export const ENCRYPTION_FEATURE = 'encryption';
 
-const KNOWN_FEATURES: ReadonlySet<string> = new Set([...BASE_FEATURES, ...OPTIONAL_FEATURES, ENCRYPTION_FEATURE]);
+/** A superblock gains this as soon as its membership names a store. */
+export const STORES_FEATURE = 'stores';
+
+const KNOWN_FEATURES: ReadonlySet<string> = new Set([...BASE_FEATURES, ...OPTIONAL_FEATURES, ENCRYPTION_FEATURE, STORES_FEATURE]);
 
 /** @throws OperatingError ENOTSUP, naming the features that this program does not know. */
 export function checkFeatures(features: readonly string[], directory: string): void {

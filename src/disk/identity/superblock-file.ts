@@ -9,7 +9,7 @@ import { assert } from '../../base/assert.js';
 import type { KeySlotList } from '../../base/crypto/key-slot-format.js';
 import { allSettled, ignoreFailure, OperatingError } from '../../base/errors.js';
 import type { Disk, DiskFile } from '../device/disk.js';
-import { checkFeatures, ENCRYPTION_FEATURE } from './features.js';
+import { checkFeatures, ENCRYPTION_FEATURE, STORES_FEATURE } from './features.js';
 import { damageOf, withFile, type Inspection } from '../device/media.js';
 import { isNewer, type Membership } from './membership.js';
 import { RESERVE_FILE } from '../device/reserve-file.js';
@@ -149,7 +149,10 @@ export async function holdsOnlySuperblock(directory: SuperblockDirectory): Promi
 
 /** Writes a new file and renames it into place, durably. A crash leaves either the old file or the new one. */
 async function replaceFile(directory: SuperblockDirectory, superblock: Superblock, sequence: number): Promise<void> {
-  const content = encodeSlot(superblock, sequence);
+  const { membership, features = [] } = superblock;
+  // An older release would take a store for a missing directory, and might replace it or give it a vote.
+  const gains = !features.includes(STORES_FEATURE) && membership.members.some((member) => member.directory.startsWith('s3://'));
+  const content = encodeSlot(gains ? { ...superblock, features: [...features, STORES_FEATURE].sort() } : superblock, sequence);
   if ((await directory.list('')).includes(UNFINISHED_FILE)) await directory.unlink(UNFINISHED_FILE);
   const file = await directory.open(UNFINISHED_FILE, { create: true, write: true });
   try {

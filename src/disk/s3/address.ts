@@ -3,7 +3,7 @@
  * can be compared as text. An address never contains credentials. This file does not load the AWS SDK.
  */
 import { isAbsolute, normalize } from 'node:path';
-import { OperatingError } from '../../base/errors.js';
+import { crashOnBug, OperatingError } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
 import { parseSize } from '../../base/values/size.js';
 
@@ -32,11 +32,6 @@ const ADDRESS_CHARACTERS_MAX = 2048;
 const SIZE_BYTES_MIN = 64 * MiB;
 
 const FORM = "Write 's3://BUCKET/PREFIX?endpoint=URL', in quotes.";
-
-/** Whether the text is meant as the address of a store and not as a directory. It need not be valid. */
-export function isStoreAddress(text: string): boolean {
-  return /^s3:\/\//i.test(text);
-}
 
 /** The messages never repeat the address, because a wrong one may contain a secret. */
 function invalid(reason: string, hint = FORM): OperatingError {
@@ -99,7 +94,8 @@ function parseOptions(query: string): Map<string, string> {
 function parseEndpoint(text: string): string {
   if (text.includes('@')) throw containsCredentials();
   const url = /^https?:\/\/[^?#]+$/i.test(text) && URL.canParse(text) ? new URL(text) : undefined;
-  if (url === undefined) throw invalid('has an invalid endpoint', 'Give one such as "endpoint=https://s3.example.com:9000". Join options with "&".');
+  if (url === undefined)
+    throw invalid('has an invalid endpoint', 'Give one such as "endpoint=https://s3.example.com:9000". Join options with "&".');
   return url.origin + url.pathname.replace(/\/+$/, '');
 }
 
@@ -127,6 +123,16 @@ export function normaliseStoreAddress(text: string): string {
   return formatStoreAddress(parseStoreAddress(text));
 }
 
+export function isValidStoreAddress(text: string): boolean {
+  try {
+    parseStoreAddress(text);
+    return true;
+  } catch (thrown) {
+    crashOnBug(thrown);
+    return false;
+  }
+}
+
 /** Returns the address of the prefix `name` below `address`. @param shares how many such prefixes divide the address's size */
 export function subAddress(address: string, name: string, shares = 1): string {
   const { prefix, sizeBytes, ...rest } = parseStoreAddress(address);
@@ -135,12 +141,6 @@ export function subAddress(address: string, name: string, shares = 1): string {
     prefix: checkPrefix([...(prefix === '' ? [] : prefix.split('/')), ...name.split('/')]),
     sizeBytes: sizeBytes === undefined ? undefined : Math.max(SIZE_BYTES_MIN, Math.floor(sizeBytes / shares / MiB) * MiB),
   });
-}
-
-/** Names the server of a store. Stores on one server fail together. */
-export function serverOf(address: string): string {
-  const { endpoint, region = '' } = parseStoreAddress(address);
-  return endpoint ?? `Amazon S3 in ${region}`;
 }
 
 /** The text with which the place of every object of the store begins. Amazon's bucket names are global. */

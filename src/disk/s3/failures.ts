@@ -2,7 +2,7 @@
 import { OperatingError, type ErrnoName } from '../../base/errors.js';
 
 /** Why another attempt may succeed. */
-export type Transience = 'throttled' | 'failed' | 'unreachable' | 'stalled';
+export type Transience = 'throttled' | 'failed' | 'unreachable' | 'stalled' | 'silent';
 
 export class StoreError extends OperatingError {
   /** Undefined if another attempt would fail in the same way. */
@@ -40,7 +40,8 @@ const MESSAGE_CHARACTERS_MAX = 200;
 export function storeFailure(thrown: unknown, disk: string): OperatingError {
   if (thrown instanceof OperatingError) return thrown;
   const error = (thrown ?? {}) as SdkError;
-  const text = (value: unknown): string => (typeof value === 'string' ? value.split('\n', 1).join('').slice(0, MESSAGE_CHARACTERS_MAX) : '');
+  const text = (value: unknown): string =>
+    typeof value === 'string' ? value.split('\n', 1).join('').slice(0, MESSAGE_CHARACTERS_MAX) : '';
   const [name, code, message] = [text(error.name), text(error.code), text(error.message)];
   const status = error.$metadata?.httpStatusCode;
   if (status !== undefined) return refusal(status, name, message, disk);
@@ -49,6 +50,12 @@ export function storeFailure(thrown: unknown, disk: string): OperatingError {
     const hint = 'Check the endpoint, the network, and that the store is running.';
     return new StoreError('ENOTCONN', `the store cannot be reached: ${message || code}`, { disk, hint, transience: 'unreachable' });
   }
+  if (name === 'TimeoutError')
+    return new StoreError('ETIMEDOUT', "the store's host does not answer", {
+      disk,
+      hint: 'Check the endpoint and the network.',
+      transience: 'silent',
+    });
   if (/CERT|SELF_SIGNED|UNABLE_TO_|^ERR_TLS|^ERR_SSL|^EPROTO$/.test(code)) {
     const hint = 'Check that the endpoint uses TLS under this name. For a private certificate authority, add "&ca=FILE" to the address.';
     return new StoreError('ENOTCONN', `the TLS connection to the store failed: ${message}`, { disk, hint });
@@ -61,15 +68,20 @@ function refusal(status: number, name: string, message: string, disk: string): S
   const fail = (code: ErrnoName, what: string, more: { hint?: string; transience?: Transience } = {}): StoreError =>
     new StoreError(code, `${what} (${answer})`, { disk, status, ...more });
   if (name === 'NoSuchKey') return fail('ENOENT', 'the store has no such object');
-  if (name === 'NoSuchBucket') return fail('ENXIO', 'the bucket does not exist', { hint: 'Create it in the store, or correct the address.' });
+  if (name === 'NoSuchBucket')
+    return fail('ENXIO', 'the bucket does not exist', { hint: 'Create it in the store, or correct the address.' });
   if (status === 507 || FULL.test(name)) return fail('ENOSPC', 'the store is full');
   if (status === 503 || status === 429 || THROTTLED.test(name))
     return fail('ETIMEDOUT', 'the store is overloaded or unavailable', { transience: 'throttled' });
   if (status === 408 || REPEATABLE.test(name) || (status >= 500 && status !== 501) || status < 300)
     return fail('EIO', 'the store failed', { transience: 'failed' });
   if (WRONG_REGION.test(name) || status < 400)
-    return fail('ENXIO', 'the bucket is not at this endpoint or in this region', { hint: 'Correct "endpoint" or "region" in the address.' });
+    return fail('ENXIO', 'the bucket is not at this endpoint or in this region', {
+      hint: 'Correct "endpoint" or "region" in the address.',
+    });
   if (status === 401 || status === 403 || /Token/.test(name))
-    return fail('EACCES', 'the store refused access', { hint: 'Check the credentials. They must allow listing, reading, writing and deleting.' });
+    return fail('EACCES', 'the store refused access', {
+      hint: 'Check the credentials. They must allow listing, reading, writing and deleting.',
+    });
   return fail('EIO', 'the store refused a request', { hint: 'Check that the endpoint is the S3 API of the store.' });
 }

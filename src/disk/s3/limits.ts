@@ -3,21 +3,23 @@ import { KiB } from '../../base/limits.js';
 
 /** The requests to one store at a time. Amazon advises one connection for each 85 MB/s, and small objects need more to hide latency. */
 export const CONNECTIONS_MAX = 32;
-/** An idle connection is closed before the store does so, which Node's servers do after 5 s and Amazon after about 20 s. */
-export const IDLE_CONNECTION_MS = 4000;
+/** An idle connection is closed before the store closes it. It is also closed before a stalled request is retried, which needs a new one. */
+export const IDLE_CONNECTION_MS = 2500;
+/** The time for opening a connection. It allows for one lost packet. */
+export const CONNECT_MS = 2000;
 
 /** How long the attempts of one call may take. */
 export interface Timeouts {
   /** The first attempt is abandoned after this long without progress. The time doubles with each attempt that timed out. */
   readonly stalledMs: number;
-  /** No attempt begins later than this after the call. */
+  /** No retry begins later than this after the first attempt. */
   readonly retryMs: number;
   /** An attempt is abandoned after this long even if bytes still trickle. */
   readonly attemptMs: number;
 }
 
-/** A store that never answers gets two attempts in 15 s, which is well before a disk counts as stalled. */
-export const TIMEOUTS: Timeouts = { stalledMs: 5000, retryMs: 14_000, attemptMs: 120_000 };
+/** Writes wait for a silent store until a call fails. That takes 5 s if its host is cut off, and 9 s if it only accepts connections. */
+export const TIMEOUTS: Timeouts = { stalledMs: 3000, retryMs: 8000, attemptMs: 120_000 };
 
 /** The pause before a retry is random, up to a bound that doubles from the first value to the second. */
 export const BACKOFF_MS_MIN = 50;

@@ -2,7 +2,7 @@
  * Runs the requests to one store: a bounded number at a time, each with a time limit, and again after a transient failure, with
  * exponential backoff and full jitter. The SDK's own retries are off, because they cover neither a stalled body nor a stream.
  */
-import { limitWait, type Clock, type Random } from '../../base/async/clock.js';
+import { limitWait, type Cancel, type Clock, type Random } from '../../base/async/clock.js';
 import { Semaphore } from '../../base/async/semaphore.js';
 import { OperatingError } from '../../base/errors.js';
 import { StoreError, storeFailure, type Transience } from './failures.js';
@@ -18,6 +18,7 @@ export interface Attempt {
 const ATTEMPTS_MAX: Readonly<Record<Transience, number>> = {
   throttled: Infinity,
   stalled: Infinity,
+  silent: 2,
   failed: FAILED_ATTEMPTS_MAX,
   unreachable: UNREACHABLE_ATTEMPTS_MAX,
 };
@@ -30,6 +31,8 @@ export class Requests {
   readonly #connections = new Semaphore(CONNECTIONS_MAX);
   /** Abandons each running attempt. */
   readonly #running = new Set<(reason: OperatingError) => void>();
+  /** The number of calls that have failed for lack of an answer. */
+  #timedOut = 0;
   #closed = false;
 
   constructor(address: string, clock: Clock, random: Random, timeouts: Timeouts) {
@@ -41,24 +44,29 @@ export class Requests {
 
   /** @throws OperatingError the failure of the last attempt; ECANCELED if `signal` was aborted; EBADF after `close` */
   async run<T>(request: (attempt: Attempt) => Promise<T>, signal?: AbortSignal): Promise<T> {
-    const call = { late: false, last: undefined as OperatingError | undefined };
-    const cancel = limitWait(this.#clock, this.#timeouts.retryMs, () => (call.late = true));
-    const counts = { throttled: 0, stalled: 0, failed: 0, unreachable: 0 };
+    const call = { late: false, cancel: undefined as Cancel | undefined, timeouts: this.#timedOut };
+    const counts = { throttled: 0, stalled: 0, silent: 0, failed: 0, unreachable: 0 };
     try {
       for (let attempts = 0; ; attempts++) {
         const outcome = await this.#connections.run(async () => {
-          if (call.late) throw call.last ?? this.#stalled();
+          // Otherwise each call in a long queue would wait for the same silent store in turn.
+          if (this.#timedOut > call.timeouts) throw this.#stalled();
+          call.cancel ??= limitWait(this.#clock, this.#timeouts.retryMs, () => (call.late = true));
           return this.#attempt(request, this.#timeouts.stalledMs * 2 ** counts.stalled, signal);
         });
         if ('value' in outcome) return outcome.value;
         const { error } = outcome;
         const transience = error instanceof StoreError ? error.transience : undefined;
-        if (transience === undefined || ++counts[transience] >= ATTEMPTS_MAX[transience] || call.late) throw error;
-        call.last = error;
+        if (transience === undefined) throw error;
+        const cutOff = transience === 'silent' && counts.stalled > 0;
+        if (++counts[transience] >= ATTEMPTS_MAX[transience] || cutOff || call.late) {
+          if (transience === 'silent' || transience === 'stalled') this.#timedOut++;
+          throw error;
+        }
         await this.#clock.sleep(this.#random.below(Math.min(BACKOFF_MS_MAX, BACKOFF_MS_MIN * 2 ** attempts)));
       }
     } finally {
-      cancel();
+      call.cancel?.();
     }
   }
 

@@ -20,6 +20,7 @@ import type { StoreAddress } from './address.js';
 import { credentialsFor } from './credentials.js';
 import { StoreError } from './failures.js';
 import {
+  CONNECT_MS,
   CONNECTIONS_MAX,
   CONTINUE_BYTES_MIN,
   FAILED_ATTEMPTS_MAX,
@@ -32,7 +33,11 @@ import { Requests, type Attempt } from './requests.js';
 
 const ignore = (): void => undefined;
 
-function createSdkClient(address: string, { endpoint, region = 'us-east-1', profile, style }: StoreAddress, ca: string | undefined): S3Client {
+function createSdkClient(
+  address: string,
+  { endpoint, region = 'us-east-1', profile, style }: StoreAddress,
+  ca: string | undefined,
+): S3Client {
   // The SDK's version is fixed, so its notice about the Node releases of later versions does not concern the user.
   process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED = 'true';
   const agent = { keepAlive: true, timeout: IDLE_CONNECTION_MS };
@@ -56,7 +61,12 @@ function createSdkClient(address: string, { endpoint, region = 'us-east-1', prof
     expectContinueHeader: CONTINUE_BYTES_MIN,
     cacheMiddleware: true,
     logger,
-    requestHandler: { httpAgent: new HttpAgent(agent), httpsAgent: new HttpsAgent({ ...agent, ca }), logger },
+    requestHandler: {
+      connectionTimeout: CONNECT_MS,
+      httpAgent: new HttpAgent(agent),
+      httpsAgent: new HttpsAgent({ ...agent, ca }),
+      logger,
+    },
   });
 }
 
@@ -82,6 +92,7 @@ function statusOf(error: OperatingError): number | undefined {
 
 export class S3ObjectClient implements ObjectClient {
   readonly address: string;
+  readonly capacityBytes: number | undefined;
   readonly #sdk: S3Client;
   readonly #requests: Requests;
   readonly #bucket: string;
@@ -93,6 +104,7 @@ export class S3ObjectClient implements ObjectClient {
   /** @param ca the certificates of `parsed.ca` */
   constructor(address: string, parsed: StoreAddress, ca: string | undefined, timeouts: Timeouts) {
     this.address = address;
+    this.capacityBytes = parsed.sizeBytes;
     this.#sdk = createSdkClient(address, parsed, ca);
     this.#requests = new Requests(address, systemClock, systemRandom, timeouts);
     this.#bucket = parsed.bucket;
@@ -178,7 +190,9 @@ export class S3ObjectClient implements ObjectClient {
   async #deleteBatch(keys: readonly string[]): Promise<readonly string[]> {
     const input = { Bucket: this.#bucket, Delete: { Objects: keys.map((Key) => ({ Key })), Quiet: true } };
     try {
-      const { Errors = [] } = await this.#requests.run(({ signal }) => this.#sdk.send(new DeleteObjectsCommand(input), { abortSignal: signal }));
+      const { Errors = [] } = await this.#requests.run(({ signal }) =>
+        this.#sdk.send(new DeleteObjectsCommand(input), { abortSignal: signal }),
+      );
       const failed = new Set(Errors.map(({ Key }) => Key));
       return keys.filter((key) => failed.has(key) || failed.has(undefined));
     } catch (thrown) {

@@ -25,6 +25,8 @@ export async function changeDisks(request: ControlRequest): Promise<DiskAnswer> 
 
 /** Normalises a path as the command does. The browser has no working directory, so the path must be absolute. */
 function absolutePath(typed: string): string {
+  // The daemon checks the address of a store.
+  if (/^s3:\/\//i.test(typed.trim())) return typed.trim();
   if (!typed.trim().startsWith('/')) throw new ApiError('EINVAL', 'The directory must be an absolute path, such as /srv/disk7.', 400);
   const names: string[] = [];
   for (const name of typed.trim().split('/')) {
@@ -41,7 +43,7 @@ function DirectoryField(props: { readonly value: string; readonly onChange: (val
     <TextField
       {...props}
       label="Directory of the new disk"
-      hint="An empty directory on the pool's machine, where the new disk is mounted."
+      hint="An empty directory on the pool's machine, where the new disk is mounted, or s3://BUCKET/PREFIX?endpoint=URL."
       placeholder="/srv/disk7"
       mono
       required

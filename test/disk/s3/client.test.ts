@@ -1,0 +1,119 @@
+/** Tests the S3 client against an Ostraka pool, directly and through a proxy that throttles, hangs and delivers late. */
+import t from 'tap';
+import { randomBytes } from 'node:crypto';
+import type { ObjectClient } from '../../../src/disk/object/object-client.js';
+import { connectS3 } from '../../../src/disk/s3/connect.js';
+import { CONNECTIONS_MAX, TIMEOUTS, type Timeouts } from '../../../src/disk/s3/limits.js';
+import { until } from '../../support/pool.js';
+import { checkClient } from './client-suite.js';
+import { FaultyProxy, s3Error, type Exchange, type Fault } from './faulty-proxy.js';
+import { TestStore } from './test-store.js';
+
+const store = await TestStore.create(t);
+const proxy = await FaultyProxy.start(t, store.endpoint);
+const PATIENT: Timeouts = { ...TIMEOUTS, stalledMs: 100_000, retryMs: 100_000 };
+const data = randomBytes(300_000);
+const hang: Fault = () => undefined;
+const slowDown: Fault = () => s3Error(503, 'SlowDown');
+
+async function connect(timeouts: Partial<Timeouts> = {}): Promise<ObjectClient> {
+  const client = await connectS3(store.address('faults', proxy.endpoint), { ...PATIENT, ...timeouts });
+  t.teardown(() => {
+    client.close();
+  });
+  return client;
+}
+
+const client = await connect();
+const hasty = await connect({ stalledMs: 150 });
+
+await t.test('the interface', (t) => checkClient(t, store));
+
+await t.test('transient failures are retried, and others are not', async (t) => {
+  const reset: Fault = ({ response }) => void response.destroy();
+  proxy.next(slowDown, () => s3Error(500, 'InternalError'), reset, () => s3Error(409, 'ConditionalRequestConflict')); // prettier-ignore
+  await client.create('a', [data]);
+  t.equal(proxy.seen.length, 5);
+  for (const [status, name, code] of [
+    [403, 'AccessDenied', 'EACCES'],
+    [507, 'XMinioStorageFull', 'ENOSPC'],
+    [404, '', 'EIO'],
+  ] as const) {
+    // prettier-ignore
+    proxy.next(() => s3Error(status, name));
+    await t.rejects(client.read('a'), { code });
+    t.equal(proxy.seen.length, 1);
+  }
+  proxy.next(() => ({ status: 200, body: '<html><body>Welcome</body></html>' }));
+  await t.rejects(client.list({ prefix: '' }), { code: 'EIO' }, 'a web page is no empty listing');
+});
+
+await t.test('a body that was damaged on its way is sent again', async (t) => {
+  proxy.next(({ forward }) => forward((sent) => Buffer.concat([sent.subarray(1), sent.subarray(0, 1)])));
+  await client.create('damaged', [data]);
+  t.ok(data.equals(await client.read('damaged')));
+});
+
+await t.test('a read survives a hang before and within the answer, and a cut', async (t) => {
+  const half =
+    (cut: boolean): Fault =>
+    async ({ forward, response }) => {
+      // prettier-ignore
+      const { status, headers } = await forward();
+      response.writeHead(status, headers).write(data.subarray(0, 1000), () => cut && response.destroy());
+      return undefined;
+    };
+  proxy.next(hang, half(false), half(true));
+  t.ok(data.equals(await hasty.read('a')));
+  proxy.next(() => ({ status: 200, body: data }));
+  t.ok(data.subarray(99_000, 199_000).equals(await client.read('a', { offset: 99_000, bytes: 100_000 })), 'the range was ignored');
+});
+
+await t.test('a call ends when the store never answers or always throttles', async (t) => {
+  const limited = await connect({ stalledMs: 50, retryMs: 150 });
+  for (const fault of [hang, slowDown]) {
+    proxy.next(...Array.from({ length: 1000 }, () => fault));
+    await t.rejects(limited.read('a'), { code: 'ETIMEDOUT' });
+  }
+});
+
+await t.test('a PUT whose answer was lost succeeds, and a late one overwrites nothing', async (t) => {
+  proxy.next(({ forward, response }) => forward().then(() => void response.destroy()));
+  await client.create('lost', [data]);
+  t.same(proxy.seen.slice(-3), ['PUT', 'PUT', 'GET']);
+
+  const held: Exchange[] = [];
+  proxy.always = (exchange) => (held.length === 0 ? void held.push(exchange) : exchange.forward());
+  await hasty.create('late', [data]);
+  await client.delete(['late']);
+  await client.create('late', [Buffer.from('newer')]);
+  t.equal((await held[0]?.forward())?.status, 412);
+  t.equal(String(await client.read('late')), 'newer');
+});
+
+await t.test('a store may lack conditions and batch deletion, or fail for single keys', async (t) => {
+  const plain = await connect();
+  proxy.next(() => s3Error(501, 'NotImplemented'));
+  for (const key of ['x/1', 'x/2', 'x/3', 'x/4']) await plain.create(key, [Buffer.from(key)]);
+  const errors = ['x/1', 'x/2'].map((key) => `<Error><Key>faults/${key}</Key><Code>InternalError</Code></Error>`);
+  proxy.next(() => ({ status: 200, body: `<DeleteResult>${errors.join('')}</DeleteResult>` }));
+  await plain.delete(['x/1', 'x/2']);
+  proxy.next(() => s3Error(400, 'MissingContentMD5'));
+  await plain.delete(['x/3', 'x/4']);
+  t.equal((await store.objects('faults/x/')).size, 0);
+});
+
+await t.test('connections are bounded, and an abort or a close ends the calls', async (t) => {
+  const own = await connect();
+  proxy.next();
+  proxy.always = hang;
+  const controller = new AbortController();
+  const first = t.rejects(own.read('a', undefined, controller.signal), { code: 'ECANCELED' });
+  const others = Promise.allSettled(Array.from({ length: 2 * CONNECTIONS_MAX }, () => own.read('a')));
+  await until('the requests arrive', async () => proxy.seen.length >= CONNECTIONS_MAX);
+  t.equal(proxy.seen.length, CONNECTIONS_MAX);
+  controller.abort();
+  await first;
+  own.close();
+  t.same(new Set((await others).map((each) => each.status === 'rejected' && (each.reason as { code: string }).code)), new Set(['EBADF']));
+});
