@@ -16,7 +16,7 @@ import type { IndexStore } from '../../src/index/api/index-store.js';
 import { createNamespace, type PoolNamespace } from '../../src/namespace/pool-namespace.js';
 import type { Namespace } from '../../src/namespace/api/namespace.js';
 import { contentOf, indexAfter, pattern, root, ROOT, writeFile, type Test } from '../namespace/fixture.js';
-import { Rig, simulatedBackend, type PoolShape, type SimulatedBackend } from '../storage/rig.js';
+import { Rig, simulatedBackend, type Backend, type PoolShape, type SimulatedBackend } from '../storage/rig.js';
 import { unused } from './job-context.js';
 
 function openNamespace({ storage, epoch }: Rig, index: IndexStore): Promise<PoolNamespace & Namespace> {
@@ -32,20 +32,29 @@ function openNamespace({ storage, epoch }: Rig, index: IndexStore): Promise<Pool
   });
 }
 
-export class DurabilityRig {
+export class DurabilityRig<Disks extends Backend = SimulatedBackend> {
   readonly warnings: string[] = [];
   readonly files = new Map<string, Buffer>();
   usage: Usage = unused;
 
   private constructor(
-    readonly pool: Rig & { readonly backend: SimulatedBackend },
+    readonly pool: Rig & { readonly backend: Disks },
     readonly index: IndexStore,
     public namespace: PoolNamespace & Namespace,
   ) {}
 
   /** Creates the rig. The first `members` disks belong to the pool from the start, and the others can join later. */
-  static async create(test: Test, shape: PoolShape, members = shape.disks): Promise<DurabilityRig> {
-    const backend = simulatedBackend(shape);
+  static create(test: Test, shape: PoolShape, members = shape.disks): Promise<DurabilityRig> {
+    return DurabilityRig.on(test, simulatedBackend(shape), shape, members);
+  }
+
+  /** Like `create`, on the given disks. */
+  static async on<Disks extends Backend>(
+    test: Test,
+    backend: Disks,
+    shape: PoolShape,
+    members = shape.disks,
+  ): Promise<DurabilityRig<Disks>> {
     const pool = Object.assign(new Rig(backend, shape), { backend });
     await pool.start(systemClock);
     const { diskSet } = pool;

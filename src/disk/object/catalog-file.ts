@@ -1,6 +1,6 @@
 /**
  * An open file that the catalog names: a superblock, a lineage file, an index backup or a copy of a damaged record. Writes go to new parts,
- * and become visible to other handles together, at `sync` or `close`. A handle reads the file as it was when it was opened, with its own
+ * and become visible to other handles together, at `sync`, `close` or a rename. A handle reads the file as it was when it was opened, with its own
  * writes. A file has one writer at a time.
  */
 import { Buffer } from 'node:buffer';
@@ -94,7 +94,7 @@ export class CatalogFile extends ObjectFile {
 
   async sync(): Promise<void> {
     if (this.poisoned) this.checkWritable();
-    await this.#exclusively(() => this.#publish());
+    await this.#exclusively(() => this.#commit());
   }
 
   async size(): Promise<number> {
@@ -112,10 +112,14 @@ export class CatalogFile extends ObjectFile {
   }
 
   /** Publishes what was written, unless the file has been deleted. */
+  async publish(): Promise<void> {
+    const named = this.#catalog.contents.files.some(({ id }) => id === this.#id);
+    if (this.#changed && !this.poisoned && named) await this.sync();
+  }
+
   async close(): Promise<void> {
     try {
-      const named = this.#catalog.contents.files.some(({ id }) => id === this.#id);
-      if (this.#changed && !this.poisoned && named) await this.#exclusively(() => this.#publish());
+      await this.publish();
     } finally {
       if (this.#changed) this.#catalog.leftParts();
       this.#changed = false;
@@ -154,7 +158,7 @@ export class CatalogFile extends ObjectFile {
     this.#draft = undefined;
   }
 
-  async #publish(): Promise<void> {
+  async #commit(): Promise<void> {
     await this.#finishDraft();
     await this.#catalog.change((contents) => {
       if (!contents.files.some(({ id }) => id === this.#id)) throw this.store.error('ENOENT', this.path, 'was deleted');

@@ -35,12 +35,13 @@ export interface CatalogName {
 
 const digits = (number: number): string => String(number).padStart(12, '0');
 
-export function catalogKey({ generation, sequence, writer }: CatalogName): string {
-  return `${CATALOG_PREFIX}${digits(generation)}-${digits(sequence)}-${writer}`;
+/** @param nonce makes the key unique */
+export function catalogKey({ generation, sequence, writer }: CatalogName, nonce: string): string {
+  return `${CATALOG_PREFIX}${digits(generation)}-${digits(sequence)}-${writer}${nonce}`;
 }
 
 export function parseCatalogKey(key: string): CatalogName | undefined {
-  const match = /^(\d{12})-(\d{12})-([0-9a-f]{32})$/.exec(key.slice(CATALOG_PREFIX.length));
+  const match = /^(\d{12})-(\d{12})-([0-9a-f]{16})[0-9a-f]{16}$/.exec(key.slice(CATALOG_PREFIX.length));
   return match ? { generation: Number(match[1]), sequence: Number(match[2]), writer: match[3] ?? '' } : undefined;
 }
 

@@ -24,10 +24,11 @@ export class Catalog {
   /** Set once this process uses the store as a disk. It then stops as soon as it sees a change by another writer (I9). */
   owned = false;
   /** The open files. The parts that they read or write are not deleted. */
-  readonly users = new Set<{ runs(): readonly string[] }>();
+  readonly users = new Set<{ runs(): readonly string[]; publish(): Promise<void>; readonly path: string }>();
   readonly #store: Store;
   /** The callers are a few background tasks. */
   readonly #mutex = new Mutex();
+  readonly #random: Random;
   /** The last name that this writer has sent. */
   #sent: CatalogName;
   /** The keys that may exist, in order. The last is that of `contents`. */
@@ -36,7 +37,8 @@ export class Catalog {
 
   constructor(store: Store, random: Random) {
     this.#store = store;
-    this.#sent = { generation: 0, sequence: 0, writer: newUuid(random) };
+    this.#random = random;
+    this.#sent = { generation: 0, sequence: 0, writer: newUuid(random).slice(0, 16) };
   }
 
   /** Reads the catalog in force. This takes one request if it has not changed. */
@@ -133,15 +135,16 @@ export class Catalog {
   async #write(contents: Contents): Promise<void> {
     const { generation, writer } = this.#sent;
     const current = parseCatalogKey(this.#keys.at(-1) ?? '');
+    // A failed attempt must not raise the generation, because the next writer can only outbid what it can see.
     if (current?.writer !== writer || current.generation !== generation)
-      await this.#send({ generation: Math.max(generation, current?.generation ?? 0) + 1, sequence: 0, writer }, this.contents);
+      await this.#send({ generation: (current?.generation ?? 0) + 1, sequence: 0, writer }, this.contents);
     await this.#send({ ...this.#sent, sequence: this.#sent.sequence + 1 }, contents);
     // The next change lists and deletes those that remain.
     await this.#store.delete(this.#keys.slice(0, -1)).catch(ignoreFailure);
   }
 
   async #send(name: CatalogName, contents: Contents): Promise<void> {
-    const key = catalogKey(name);
+    const key = catalogKey(name, newUuid(this.#random).slice(0, 16));
     this.#sent = name;
     await this.#store.create(key, encodeCatalog(key, contents));
     this.#keys.push(key);

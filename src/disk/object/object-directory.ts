@@ -91,9 +91,7 @@ export class ObjectDirectory implements OpenDirectory {
   }
 
   /** Every change of a name is durable at once. */
-  syncDirectory(_path?: string): Promise<void> {
-    return Promise.resolve().then(() => this.store.checkUsable());
-  }
+  readonly syncDirectory: OpenDirectory['syncDirectory'] = () => Promise.resolve().then(() => this.store.checkUsable());
 
   async unlink(path: string): Promise<void> {
     if (isSegment(path)) return this.#segments.remove(path);
@@ -111,6 +109,7 @@ export class ObjectDirectory implements OpenDirectory {
 
   async rename(from: string, to: string): Promise<void> {
     if (isSegment(from) || isSegment(to)) throw this.store.error('ENOTSUP', from, 'cannot be renamed');
+    for (const user of [...this.catalog.users]) if (user.path === from) await user.publish();
     await this.catalog.change((contents) => {
       const entry = this.#find(contents, from);
       this.#checkParent(contents, to);

@@ -38,7 +38,7 @@ export class ObjectDisk implements Disk {
   }
 
   syncDirectory(): Promise<void> {
-    return this.#opened.syncDirectory();
+    return this.#opened.syncDirectory('');
   }
 
   unlink(path: string): Promise<void> {
@@ -54,7 +54,7 @@ export class ObjectDisk implements Disk {
   }
 
   syncAll(): Promise<void> {
-    return this.#opened.syncDirectory();
+    return this.#opened.syncDirectory('');
   }
 
   /** Takes one request, which lists the catalog. */
