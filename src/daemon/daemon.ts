@@ -42,6 +42,7 @@ import { sampleTraffic } from './requests/traffic-request.js';
 import { isLifecycleRequest } from './control/lifecycle-protocol.js';
 import { LifecycleService } from './lifecycle/lifecycle-service.js';
 import { isMonitoringRequest, Monitoring } from './monitoring.js';
+import type { PartitionFront } from './partition/front.js';
 import { S3Service } from './s3-service.js';
 
 export interface DaemonOptions extends MountSessionOptions {
@@ -52,6 +53,8 @@ export interface DaemonOptions extends MountSessionOptions {
   /** Called if the working replica fails. The next daemon builds a new one. */
   readonly workingFailed?: () => void;
   readonly progress: (text: string) => void;
+  /** Connects a partition with the rest of its cluster. */
+  readonly front?: PartitionFront | undefined;
 }
 
 /** A mount that waits for the next daemon. */
@@ -142,14 +145,19 @@ export class Daemon {
       sizeBytes: () => pool.settings.auditBytes,
       keyExists: (id) => store.accounts.accessKey(id) !== undefined,
     }));
-    const shared = { folders, definition, encrypted: keys !== undefined, log, audit };
+    const { front } = this.#options;
+    const shared = { folders, definition, encrypted: keys !== undefined, log, audit, front };
     const s3 = (this.#s3 = new S3Service({ ...shared, store }));
-    const control = (request: ControlRequest, connection: AbortSignal, caller: Caller | undefined): Promise<unknown> =>
-      audit.control.run(request, connection, caller, () => this.#handle(request, connection, caller));
+    const control = (request: ControlRequest, connection: AbortSignal, caller: Caller | undefined): Promise<unknown> => {
+      const local = (): Promise<unknown> => this.#handle(request, connection, caller);
+      return audit.control.run(request, connection, caller, () => front?.control(request, local) ?? local());
+    };
     this.#monitoring = new Monitoring({ ...shared, pool, s3, control, status: () => this.status(), mount: () => this.#session.mount });
     const record = audit.recordLifecycle.bind(audit);
     this.#lifecycle = new LifecycleService({ store, activity: pool.namespace.activity, clock: systemClock, log, record });
     const snapshots = (this.#snapshots = new SnapshotRequests({ pool, clock: systemClock, log, checkRestore: () => this.#checkRestore() }));
+    const durable = (): Promise<void> => pool.index.durable();
+    await front?.attach({ store, durable, control: (request) => this.#handle(request, new AbortController().signal, undefined) });
     await writePid(folders, definition.name);
     // This process has locked the disks, so a stale mount here or at the last mount point is a dead daemon's.
     for (const path of new Set([mountpoint, definition.lastMountpoint]))
@@ -351,6 +359,7 @@ export class Daemon {
     this.#control?.stopListening();
     try {
       await Promise.all([this.#s3?.stop(), this.#monitoring?.stopServing(), this.#lifecycle?.stop(), this.#snapshots?.stop()]);
+      await this.#options.front?.drain();
       await this.#monitoring?.events.stop();
       await this.#pool?.close();
       if (this.#pool?.log.hasUndurable === true) log('warn', 'the disks are released, but the latest changes are not durable');

@@ -12,6 +12,7 @@ import { readDefinition, storeS3Settings, type PoolDefinition } from './config/p
 import type { S3Settings } from './config/s3-settings.js';
 import { s3Report, type S3Report } from './control/s3-report.js';
 import { S3Meters, type S3Counters } from './metrics/s3-meters.js';
+import type { PartitionFront } from './partition/front.js';
 import { ServerRunner } from './process/server-runner.js';
 
 export interface S3ServiceOptions {
@@ -21,6 +22,8 @@ export interface S3ServiceOptions {
   readonly encrypted?: boolean;
   readonly log: Log;
   readonly audit?: RequestAudit | undefined;
+  /** It starts the server if the pool is a partition of a cluster. */
+  readonly front?: Pick<PartitionFront, 'startS3'> | undefined;
 }
 
 export class S3Service extends ServerRunner<S3Settings, S3Server> {
@@ -48,14 +51,14 @@ export class S3Service extends ServerRunner<S3Settings, S3Server> {
     return this.settings && this.#meters.counters(this.server);
   }
 
-  async #listen({ store, encrypted, log, audit: auditLog }: S3ServiceOptions, settings: S3Settings): Promise<S3Server> {
+  async #listen({ store, encrypted, log, audit: auditLog, front }: S3ServiceOptions, settings: S3Settings): Promise<S3Server> {
     const audit: RequestAudit = {
       record: (request) => {
         this.#meters.record(request);
         auditLog?.record(request);
       },
     };
-    const { startS3Server } = await import('../frontend/s3/server.js');
-    return startS3Server({ ...settings, store, encrypted, clock: systemClock, random: systemRandom, log, audit });
+    const options = { ...settings, store, encrypted, clock: systemClock, random: systemRandom, log, audit };
+    return front?.startS3(options) ?? (await import('../frontend/s3/server.js')).startS3Server(options);
   }
 }

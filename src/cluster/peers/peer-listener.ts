@@ -38,9 +38,8 @@ class Listener implements PeerListener {
   #loggedMs = -Infinity;
 
   constructor(private readonly options: PeerListenerOptions) {
-    const psk = Buffer.from(options.secret);
     // Without a certificate, a handshake can succeed only with the key.
-    const pskCallback = (_: TLSSocket, identity: string): Buffer | null => (identity === PSK_IDENTITY ? psk : null);
+    const pskCallback = (_: TLSSocket, identity: string): Buffer | null => (identity === PSK_IDENTITY ? Buffer.from(options.secret) : null);
     this.#server = createServer({ ...TLS_OPTIONS, pskCallback, allowHalfOpen: true });
     this.#server.maxConnections = PEER_CONNECTIONS_MAX;
     this.#server.on('connection', (socket: Socket) => this.#accept(socket));

@@ -8,8 +8,8 @@ import { route } from './operations/router.js';
 import { runSts } from './sts/operations.js';
 
 export function s3Handler(options: S3ServerOptions, hashing: Hasher): Handler {
-  const { store, region, clock, random, encrypted = false } = options;
-  const context = { store, region, hashing, clock, random, encrypted, authoriser: new Authoriser(store.accounts, options) };
+  const { store, region, clock, random, encrypted = false, others } = options;
+  const context = { store, region, hashing, clock, random, encrypted, others, authoriser: new Authoriser(store.accounts, options) };
   const sts = { accounts: store.accounts, authoriser: context.authoriser, clock, random };
   return (request) => (request.service === 'sts' ? runSts(sts, request) : route(context, request));
 }

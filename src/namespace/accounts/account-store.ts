@@ -33,6 +33,8 @@ export interface AccountStoreOptions extends Pick<AccountContext, 'random'> {
 
 export class AccountStore extends TableView<Tables> implements Accounts {
   revision = 0;
+  /** In a cluster, this runs each change, and may refuse it. */
+  aroundEdit: (<T>(edit: () => Promise<T>) => Promise<T>) | undefined;
 
   constructor(private readonly options: AccountStoreOptions) {
     super(new Tables());
@@ -62,7 +64,22 @@ export class AccountStore extends TableView<Tables> implements Accounts {
       }
   }
 
-  async edit<T>(body: (edit: AccountEdit) => T): Promise<T> {
+  /** Returns the present rows, for another partition of a cluster. */
+  copyTables(): Tables {
+    return Object.fromEntries(Object.entries(this.tables).map(([name, table]) => [name, new Map(table)])) as unknown as Tables;
+  }
+
+  /** Replaces the rows in memory with those of the partition that stores them. */
+  replaceTables(tables: Tables): void {
+    Object.assign(this.tables, tables);
+    this.revision++;
+  }
+
+  edit<T>(body: (edit: AccountEdit) => T): Promise<T> {
+    return this.aroundEdit?.(() => this.#edit(body)) ?? this.#edit(body);
+  }
+
+  async #edit<T>(body: (edit: AccountEdit) => T): Promise<T> {
     const { metadataStore, clock, random, transact } = this.options;
     const begin = (now: Time): AccountTransaction =>
       new AccountTransaction(this.tables, { random, buckets: metadataStore.buckets }, now.seconds);

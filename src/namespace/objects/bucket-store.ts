@@ -33,6 +33,14 @@ export interface BucketStoreOptions {
   readonly clock: Pick<Clock, 'yield'>;
 }
 
+/** Reserves the names of buckets in a cluster, whose partitions share them. */
+export interface BucketNames {
+  /** Runs `create` once the name is reserved. */
+  claim<T>(name: string, create: () => Promise<T>): Promise<T>;
+  /** Follows the deletion of a bucket. It never rejects. */
+  release(name: string): Promise<void>;
+}
+
 /** Applies the naming rules of Amazon S3. @throws ObjectError InvalidBucketName */
 function checkBucketName(name: string): void {
   if (/^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/.test(name) && !/\.\.|\.-|-\.|^\d+(\.\d+){3}$/.test(name)) return;
@@ -52,6 +60,7 @@ function settingsChars({ settings }: Bucket): number {
 }
 
 export class BucketStore implements Buckets {
+  names: BucketNames | undefined;
   readonly #options: BucketStoreOptions;
   readonly #byName = new Map<string, Bucket>();
 
@@ -82,14 +91,16 @@ export class BucketStore implements Buckets {
     const versioned = withVersioning(plain, versioning);
     await this.#options.writeBack.room();
     await this.#gainFeatures(versioned);
-    const bucket = await this.#options.changes.first('s3', async (change, now) => {
-      // The row is read too, because a damaged one is not in memory.
-      if ((await change.get(bucketKey(name))) !== undefined) throw new ObjectError('BucketExists', `the bucket "${name}" exists`);
-      if (this.#byName.size >= BUCKETS_MAX) throw new ObjectError('TooManyBuckets', `a pool has at most ${BUCKETS_MAX} buckets`);
-      await checkNotDeleted(change, owner);
-      const ino = await this.#directoryFor(change, wanted, now);
-      return this.#put(change, { ...(madeDirectory ? versioned : plain), directory: ino, createdSeconds: now.seconds });
-    });
+    const commit = (): Promise<Bucket> =>
+      this.#options.changes.first('s3', async (change, now) => {
+        // The row is read too, because a damaged one is not in memory.
+        if ((await change.get(bucketKey(name))) !== undefined) throw new ObjectError('BucketExists', `the bucket "${name}" exists`);
+        if (this.#byName.size >= BUCKETS_MAX) throw new ObjectError('TooManyBuckets', `a pool has at most ${BUCKETS_MAX} buckets`);
+        await checkNotDeleted(change, owner);
+        const ino = await this.#directoryFor(change, wanted, now);
+        return this.#put(change, { ...(madeDirectory ? versioned : plain), directory: ino, createdSeconds: now.seconds });
+      });
+    const bucket = await (this.names?.claim(name, commit) ?? commit());
     if (bucket.versioning === versioned.versioning) return bucket;
     // The files of an existing directory can only be prepared once it is a bucket.
     return this.setVersioning(bucket, versioning).catch(async (error: unknown) => {
@@ -196,6 +207,7 @@ export class BucketStore implements Buckets {
       return true;
     };
     while (!(await changes.run(attempt))) await uploads.abortSome(bucket);
+    await this.names?.release(bucket.name);
   }
 
   /** The caller holds the lock and has written nothing, so the committed state is the transaction's. */

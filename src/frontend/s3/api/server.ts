@@ -4,6 +4,7 @@ import type { Log } from '../../../base/log.js';
 import type { ObjectStore } from '../../../namespace/api/object-store.js';
 import type { RequestAudit } from './audit.js';
 import type { BodyBytes, GivenLimits, Limits, Load } from './load.js';
+import type { OtherPartitions, PartitionServing } from './partition.js';
 import type { Site } from './site.js';
 
 export interface S3ServerOptions {
@@ -33,6 +34,9 @@ export interface S3ServerOptions {
   readonly audit?: RequestAudit | undefined;
   /** If it is given, it answers all requests. */
   readonly site?: Site | undefined;
+  /** Both are given only in a cluster. */
+  readonly partition?: PartitionServing | undefined;
+  readonly others?: OtherPartitions | undefined;
 }
 
 export interface S3Server {

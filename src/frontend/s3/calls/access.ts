@@ -5,7 +5,7 @@ import { ownerMayWeakenLocks } from '../access/question.js';
 import { explain, type Content, type Decision, type Stored, type Wanted } from '../access/request.js';
 import type { Action } from '../policy/actions.js';
 import { S3Error } from '../protocol/errors.js';
-import { noSuchKey, type BucketCall, type Call, type Recheck } from './call.js';
+import { noSuchKey, type BucketCall, type Call, type ReadingCall, type Recheck } from './call.js';
 
 export interface ObjectName {
   readonly bucket: Bucket;
@@ -18,7 +18,7 @@ export interface ObjectName {
 const UNPRIVILEGED: Owner = { uid: 65_534, gid: 65_534 };
 
 /** Every denial looks the same to the client. Only the audit log gets the reason. */
-export function accessDenied({ request }: Call, reason: string): S3Error {
+export function accessDenied({ request }: ReadingCall, reason: string): S3Error {
   request.notes.refusal = reason;
   return new S3Error('AccessDenied');
 }
@@ -28,7 +28,11 @@ export function accessDenied({ request }: Call, reason: string): S3Error {
  * @throws S3Error NoSuchBucket, AccessDenied
  */
 export function findBucket(call: Call, name: string, expectedOwner: string | undefined): Bucket {
-  const bucket = call.store.buckets.get(name);
+  return checkBucket(call, name, call.store.buckets.get(name), expectedOwner);
+}
+
+/** Works like `findBucket` for a bucket that the caller has looked up. */
+export function checkBucket(call: Call, name: string, bucket: Bucket | undefined, expectedOwner: string | undefined): Bucket {
   if (bucket === undefined) throw new S3Error('NoSuchBucket', undefined, { fields: { BucketName: name } });
   if (expectedOwner !== undefined && expectedOwner !== bucket.owner) throw accessDenied(call, 'the bucket has another owner');
   return bucket;
@@ -42,26 +46,26 @@ const EFFECTIVE_HEADERS: Readonly<Partial<Record<Action, RegExp>>> = {
 const NO_CONTENT: Content = { headers: new Map() };
 
 /** Returns what the request's own headers write. A client can add any header, so one without an effect must not satisfy a condition. */
-function ownContent({ request }: Call, action: Action): Content {
+function ownContent({ request }: ReadingCall, action: Action): Content {
   if (action === 's3:PutObject') return request;
   const effective = EFFECTIVE_HEADERS[action];
   return effective === undefined ? NO_CONTENT : { headers: new Map([...request.headers].filter(([name]) => effective.test(name))) };
 }
 
 /** Unless `wanted` has content, the request's own headers describe what it writes. */
-export function decide(call: Call, wanted: Wanted): Decision {
+export function decide(call: ReadingCall, wanted: Wanted): Decision {
   return call.authoriser.authorise(call.request, { ...wanted, content: wanted.content ?? ownContent(call, wanted.action) });
 }
 
 /** @throws S3Error AccessDenied */
-export function demand(call: Call, wanted: Wanted): Decision {
+export function demand(call: ReadingCall, wanted: Wanted): Decision {
   const decision = decide(call, wanted);
   if (!decision.allowed) throw accessDenied(call, explain(decision, wanted.action));
   return decision;
 }
 
 /** Returns true if the sender could find out from a listing whether the object exists. */
-export function mayList(call: Call, { bucket, key, version }: ObjectName): boolean {
+export function mayList(call: ReadingCall, { bucket, key, version }: ObjectName): boolean {
   return decide(call, { action: version === undefined ? 's3:ListBucket' : 's3:ListBucketVersions', bucket, key }).allowed;
 }
 
@@ -72,7 +76,7 @@ export function mayList(call: Call, { bucket, key, version }: ObjectName): boole
  * @throws S3Error AccessDenied; NoSuchKey if the sender may list the key
  */
 export async function demandOnObject(
-  call: Call,
+  call: ReadingCall,
   action: Action,
   name: ObjectName,
   readContent?: () => Promise<Content>,

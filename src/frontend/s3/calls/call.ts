@@ -4,6 +4,7 @@ import type { Bucket, MetadataCheck, ObjectStore } from '../../../namespace/api/
 import type { Authoriser } from '../access/authoriser.js';
 import type { Stored } from '../access/request.js';
 import type { Hashing, S3Request } from '../api/exchange.js';
+import type { OtherPartitions, SourceStore } from '../api/partition.js';
 import { S3Error } from '../protocol/errors.js';
 import { readXml, type XmlElement } from '../protocol/xml.js';
 import { PAGE_ITEMS_MAX, SETTING_XML_BYTES_MAX } from './limits.js';
@@ -17,11 +18,16 @@ export interface Context {
   /** Whether the pool is encrypted. */
   readonly encrypted: boolean;
   readonly authoriser: Authoriser;
+  /** It is set if the pool is one of several partitions of a cluster. */
+  readonly others?: OtherPartitions | undefined;
 }
 
 export interface Call extends Context {
   readonly request: S3Request;
 }
+
+/** A call that only reads one object, which may be in another partition. */
+export type ReadingCall = Omit<Call, 'store'> & { readonly store: SourceStore };
 
 /** Repeats an authorisation for the object that an operation is about to use. @throws S3Error AccessDenied */
 export type Recheck = (object: Stored) => void;

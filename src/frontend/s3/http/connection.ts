@@ -172,6 +172,11 @@ export class Connection {
     return this.#last;
   }
 
+  /** Resolves when the requests that have arrived so far are served. */
+  async settled(): Promise<void> {
+    await this.#last;
+  }
+
   /** Sets the time for which the following calls of `wait` may wait in total. */
   allow(limitMs: number): void {
     this.#leftMs = limitMs;

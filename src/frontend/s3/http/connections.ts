@@ -153,6 +153,10 @@ export class Connections implements Registry {
     return allowed;
   }
 
+  all(): Connection[] {
+    return [...this.#open.values()].map(({ connection }) => connection);
+  }
+
   /** Closes the connections that have no request in progress, or only a failed one. */
   closeIdle(): void {
     for (const { connection } of this.#open.values())

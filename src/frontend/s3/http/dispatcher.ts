@@ -19,11 +19,28 @@ import { FAILURE_LOG_MS, HEADERS_MAX } from '../protocol/limits.js';
 import { parseTarget, percentEncode } from '../protocol/target.js';
 import { answerSts, isStsRequest, stsErrorResponse } from '../sts/protocol.js';
 import type { Connection } from './connection.js';
+import { asClusterError, HOP_HEADERS, signerNotice, unconfirmed, type Envelope } from './hop.js';
 import { Incoming } from './incoming.js';
 import { Outgoing, errorDocument } from './outgoing.js';
 import { Ticket } from './ticket.js';
 import { RequestRecord } from './request-record.js';
 import { siteRequest } from './site-request.js';
+
+/** A request as the listener has accepted it. */
+export interface Arrival {
+  readonly connection: Connection;
+  readonly request: IncomingMessage;
+  readonly response: ServerResponse;
+  readonly awaitsContinue: boolean;
+  /** It is set if a cluster's router has sent the request. */
+  readonly envelope?: Envelope | undefined;
+}
+
+/** @throws S3Error */
+export function checkHeaderCount({ rawHeaders }: IncomingMessage): void {
+  if (rawHeaders.length > 2 * HEADERS_MAX)
+    throw new S3Error('RequestHeaderSectionTooLarge', `A request may have at most ${HEADERS_MAX} headers.`);
+}
 
 export class Dispatcher {
   /** Once this is set, every response closes its connection. */
@@ -66,33 +83,35 @@ export class Dispatcher {
   }
 
   /** It rejects only with a programmer error. */
-  async dispatch(connection: Connection, request: IncomingMessage, response: ServerResponse, awaitsContinue: boolean): Promise<void> {
+  async dispatch({ connection, request, response, awaitsContinue, envelope }: Arrival): Promise<void> {
     const id = this.nextId();
     const ticket = new Ticket(this.admission, connection);
     const incoming = new Incoming(connection, ticket, request, response, awaitsContinue);
     const outgoing = new Outgoing(connection, ticket, incoming, response, this);
-    const { site } = this.options;
+    const { site, partition } = this.options;
     outgoing.addHeaders(site?.headers ?? { 'x-amz-request-id': id, Server: 'Ostraka' });
     const { method = '', url = '' } = request;
     const { headers } = incoming;
-    let { client } = connection;
+    let { client } = envelope ?? connection;
     const record = new RequestRecord(id, request, response, this.clock);
     const { notes } = record;
     let path: string | undefined;
     let answer: S3Response | undefined;
+    let resent = false;
     this.#inFlight.set(incoming, outgoing);
     try {
-      if (request.rawHeaders.length > 2 * HEADERS_MAX)
-        throw new S3Error('RequestHeaderSectionTooLarge', `A request may have at most ${HEADERS_MAX} headers.`);
-      if (connection.peer.isProxy) ticket.group = addressGroup((client = this.proxies.clientOf(client, headers)).address);
+      checkHeaderCount(request);
+      if (envelope !== undefined) ticket.group = addressGroup(client.address);
+      else if (connection.peer.isProxy) ticket.group = addressGroup((client = this.proxies.clientOf(client, headers)).address);
       if (site !== undefined) {
         const shared = { handler: this.handler, resources: this.#resources, nowSeconds: this.clock.now().seconds };
         answer = await site.answer(siteRequest({ method, url, client, incoming, ticket, record, ...shared }));
         return await outgoing.send(answer);
       }
-      const target = parseTarget(url, headers.get('host') ?? '', this.#domain);
+      const target = parseTarget(url, headers.get('host') ?? '', envelope === undefined ? this.#domain : envelope.domain);
       path = target.path;
       record.target = target;
+      if (partition !== undefined) await partition.prepare(target.bucket);
       const bucket = this.options.store.buckets.get(target.bucket);
       if (method === 'OPTIONS') {
         notes.operation = 'Preflight';
@@ -100,19 +119,25 @@ export class Dispatcher {
         answer = preflight(bucket, headers);
       } else {
         outgoing.addHeaders(corsHeaders(bucket, method, headers));
-        answer = await this.#answer({ method, target, headers }, incoming, ticket, { client, notes, id });
+        const signed = (keyId: string): void => {
+          outgoing.addHeaders({ [HOP_HEADERS.signer]: keyId });
+          if (envelope?.waits === true) connection.socket.write(signerNotice(keyId));
+        };
+        answer = await this.#answer({ method, target, headers }, incoming, ticket, { client, notes, id }, envelope && signed);
       }
+      if (partition !== undefined) await partition.confirm().catch((thrown: unknown) => Promise.reject(unconfirmed(thrown)));
       await outgoing.send(answer);
     } catch (thrown) {
-      const error = outgoing.started ? asS3Error(thrown) : await ticket.refuse(asS3Error(thrown));
+      const error = outgoing.started ? asS3Error(thrown) : await this.#refuse(thrown, ticket, outgoing);
       record.error = error.s3Code;
+      resent = HOP_HEADERS.resend in error.headers;
       if (error.s3Code === 'InternalError' || outgoing.started) this.#logFailure(error, { id, method, resource: path });
       if (outgoing.started) connection.socket.destroy();
       else if (record.target && isStsRequest({ method, target: record.target, headers })) await outgoing.send(stsErrorResponse(error, id));
       else await outgoing.send({ status: error.status, headers: error.headers, xml: errorDocument(error, path, id) });
     } finally {
       this.#inFlight.delete(incoming);
-      if (site === undefined || notes.operation !== undefined || notes.identity !== undefined)
+      if (!resent && (site === undefined || notes.operation !== undefined || notes.identity !== undefined))
         this.options.audit?.record(record.ended(client.address, incoming, outgoing, answer));
       await answer?.content?.return().catch(ignoreFailure);
       await answer?.close?.().catch(ignoreFailure);
@@ -120,17 +145,33 @@ export class Dispatcher {
     }
   }
 
+  /** Returns the error to answer with, once it may be sent. */
+  async #refuse(thrown: unknown, ticket: Ticket, outgoing: Outgoing): Promise<S3Error> {
+    const { partition } = this.options;
+    if (partition === undefined) return ticket.refuse(asS3Error(thrown));
+    const error = asClusterError(thrown);
+    // A 503 says nothing about the state of the partition.
+    if (error.status === 503 && error.s3Code !== 'SlowDown') return error;
+    // The router delays the answer, because it holds the client's connection.
+    if (ticket.isFailure(error)) outgoing.addHeaders({ [HOP_HEADERS.failure]: 1 });
+    return partition.confirm().then(() => error, unconfirmed);
+  }
+
   #answer(
     request: SignedRequest,
     incoming: Incoming,
     ticket: Ticket,
     { client, notes, id }: Pick<S3Request, 'client' | 'notes'> & { readonly id: string },
+    signed: ((keyId: string) => void) | undefined,
   ): Promise<S3Response> {
     const { method, target } = request;
     const { bucket, key } = target;
     // Every operation runs through this function, once its signature is verified or known to be absent.
-    const handler: Handler = (verified) =>
-      ticket.admit(notes.identity?.keyId, verified, incoming.length)?.then(() => this.handler(verified)) ?? this.handler(verified);
+    const handler: Handler = (verified) => {
+      const keyId = notes.identity?.keyId;
+      if (keyId !== undefined) signed?.(keyId);
+      return ticket.admit(keyId, verified, incoming.length)?.then(() => this.handler(verified)) ?? this.handler(verified);
+    };
     const origin = `${client.secure ? 'https' : 'http'}://${request.headers.get('host') ?? ''}`;
     const bucketUrl = target.virtualHost || bucket === '' ? origin : `${origin}/${percentEncode(bucket)}`;
     if (isStsRequest(request))

@@ -38,6 +38,7 @@ export class Incoming implements Source {
   #discarding = false;
   #ended: boolean;
   #timedOut = false;
+  #interrupted = false;
 
   /** @param awaitsContinue true if the client waits for `100 Continue` before it sends the body */
   constructor(
@@ -74,6 +75,7 @@ export class Incoming implements Source {
     if (!this.#listening && !this.connection.streaming) this.connection.charge(COLLECTED_BODY_OVERHEAD_BYTES);
     for (;;) {
       if (this.connection.closed) throw new S3Error('IncompleteBody', 'The connection was closed.');
+      if (this.#interrupted) throw new S3Error('IncompleteBody');
       const data = this.#queue.shift();
       if (data !== undefined) {
         this.#queuedBytes -= data.length;
@@ -89,6 +91,12 @@ export class Incoming implements Source {
       this.#timedOut = await this.connection.wait();
       if (this.#timedOut) throw new S3Error('RequestTimeout');
     }
+  }
+
+  /** Makes a call of `next` that is waiting, and every later one, fail. */
+  interrupt(): void {
+    this.#interrupted = true;
+    this.connection.wake();
   }
 
   /** Leaving these buffers to the garbage collector would make V8 mark its whole heap after every few megabytes. */

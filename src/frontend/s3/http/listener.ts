@@ -1,7 +1,8 @@
 /** Listens for HTTP or HTTPS connections, passes their requests to the dispatcher, and shuts down in order. */
 import { Buffer } from 'node:buffer';
 import { once } from 'node:events';
-import { createServer as createHttpServer, type IncomingMessage, type ServerResponse } from 'node:http';
+import { chmod, rm } from 'node:fs/promises';
+import { createServer as createHttpServer, type Server as HttpServer } from 'node:http';
 import { createServer, isIPv6, type AddressInfo, type Server, type Socket } from 'node:net';
 import type { Server as TlsServer } from 'node:tls';
 import { Background } from '../../../base/async/background.js';
@@ -19,14 +20,17 @@ import {
   BACKLOG,
   CLOSE_GRACE_MS,
   CONNECTIONS_DESCRIPTOR_SHARE,
+  DRAIN_GRACE_MS,
+  FAREWELL_MS,
   HEADERS_MAX,
   HEADER_BYTES_MAX,
   OTHER_DESCRIPTORS,
 } from '../protocol/limits.js';
-import type { Connection } from './connection.js';
+import type { Connection, Peer } from './connection.js';
 import { Connections } from './connections.js';
-import { Dispatcher } from './dispatcher.js';
+import { Dispatcher, type Arrival } from './dispatcher.js';
 import { Handshakes } from './handshakes.js';
+import { ENVELOPE_BYTES_MAX, FAREWELL, takeEnvelope } from './hop.js';
 import { serveHttp } from './intake.js';
 import { errorDocument } from './outgoing.js';
 import { unparsableRequest } from './request-record.js';
@@ -34,16 +38,31 @@ import { Ticket } from './ticket.js';
 
 /** Node's timeouts are off, because `Connection` has its own. Node's answer to a missing Host would bypass the budget for failures. */
 const HTTP_OPTIONS = {
-  maxHeaderSize: HEADER_BYTES_MAX,
   requestTimeout: 0,
   headersTimeout: 0,
   keepAliveTimeout: 0,
   requireHostHeader: false,
 };
 
+/** The other end of every connection to a partition's Unix socket. */
+const ROUTER: Peer = { address: '', group: '', isProxy: true };
+const TOKEN_BYTES = 12;
+
+export type ListenerOptions = Pick<
+  S3ServerOptions,
+  'host' | 'port' | 'tls' | 'limits' | 'trustedProxies' | 'clock' | 'random' | 'log' | 'audit' | 'partition'
+> & {
+  /** The time that requests in progress get when the server closes. */
+  readonly graceMs?: number;
+};
+
+/** Answers the requests of a listener: a `Dispatcher`, or the router of a cluster. */
+export type Responder = Pick<Dispatcher, 'closing' | 'bytesInFlight' | 'nextId' | 'dispatch'>;
+export type MakeResponder = (admission: Admission, proxies: Proxies, limits: Limits) => Responder;
+
 /** Returns the server for handshakes, if there are any, and a function that stops the reloading of its certificate. */
-async function createTlsServer(options: S3ServerOptions): Promise<[TlsServer?, Cancel?]> {
-  if (options.tls === undefined) return [];
+async function createTlsServer(options: ListenerOptions): Promise<[TlsServer?, Cancel?]> {
+  if (options.tls === undefined || options.partition !== undefined) return [];
   const [tls, { loadKeyPair, watchKeyPair }] = await Promise.all([import('node:tls'), import('./certificates.js')]);
   const pair = await loadKeyPair(options.tls);
   const server = tls.createServer({ ...pair, ALPNProtocols: ['http/1.1'] });
@@ -72,26 +91,31 @@ class Listener implements S3Server {
   readonly limits: Limits;
   /** Only this server listens. It passes each socket to the TLS server, if there is one, and then to the HTTP server. */
   readonly #tcp: Server;
-  readonly #http = createHttpServer(HTTP_OPTIONS);
+  readonly #http: HttpServer;
+  /** What a partition's server greets its routers with. */
+  readonly #token: string | undefined;
   readonly #admission: Admission;
   readonly #proxies: Proxies;
-  readonly #dispatcher: Dispatcher;
+  readonly #dispatcher: Responder;
   readonly #connections: Connections;
   readonly #handshakes: Handshakes | undefined;
   readonly #requests: Background;
   #closed: Promise<void> | undefined;
 
   constructor(
-    private readonly options: S3ServerOptions,
+    private readonly options: ListenerOptions,
     tls: TlsServer | undefined,
-    { hasher, handler }: { readonly hasher: Hasher; readonly handler: Handler },
+    makeResponder: MakeResponder,
     private readonly release: () => Promise<void>,
   ) {
     const refusals = noRefusals();
+    this.#token = options.partition && Buffer.from(options.random.bytes(TOKEN_BYTES)).toString('hex');
+    const envelopes = this.#token === undefined ? 0 : 1;
+    this.#http = createHttpServer({ ...HTTP_OPTIONS, maxHeaderSize: HEADER_BYTES_MAX + envelopes * ENVELOPE_BYTES_MAX });
     this.limits = limitsWithinDescriptors(options.limits);
     this.#admission = new Admission(this.limits, refusals, options.clock);
     this.#proxies = new Proxies(options.trustedProxies);
-    this.#dispatcher = new Dispatcher(options, hasher, handler, this.#admission, this.#proxies);
+    this.#dispatcher = makeResponder(this.#admission, this.#proxies, this.limits);
     this.#connections = new Connections(options.clock, this.limits, refusals);
     this.#requests = new Background(options.log);
     const serve = (connection: Connection): void => serveHttp(this.#http, connection);
@@ -99,7 +123,7 @@ class Listener implements S3Server {
     const socketOptions = tls === undefined ? { allowHalfOpen: true } : { highWaterMark: 1 };
     this.#tcp = createServer({ noDelay: true, ...socketOptions }, (socket) => this.#connect(socket));
     // Node drops further headers silently. It keeps one too many, so that the dispatcher can refuse the request.
-    this.#http.maxHeadersCount = HEADERS_MAX + 1;
+    this.#http.maxHeadersCount = HEADERS_MAX + envelopes + 1;
     this.#http.on('request', (request, response) => this.#accept(request, response, false));
     this.#http.on('checkContinue', (request, response) => this.#accept(request, response, true));
     // AWS ignores other expectations.
@@ -116,18 +140,24 @@ class Listener implements S3Server {
   }
 
   async listen(): Promise<void> {
-    const { host, port, tls, log } = this.options;
+    const { host, port, tls, log, partition } = this.options;
     const name = isIPv6(host) ? `[${host}]` : host;
     try {
-      await once(this.#tcp.listen({ host, port, backlog: BACKLOG }), 'listening');
+      // The caller leads the partition, so an existing socket is that of a dead process.
+      if (partition !== undefined) await rm(partition.socket, { force: true });
+      await once(
+        this.#tcp.listen({ ...(partition === undefined ? { host, port } : { path: partition.socket }), backlog: BACKLOG }),
+        'listening',
+      );
+      if (partition !== undefined) await chmod(partition.socket, 0o600);
     } catch (error) {
       await this.close();
       const { code, message } = asOperatingError(error);
       const reason = code === 'EADDRINUSE' ? 'the address is already in use' : message;
-      throw new OperatingError(code, `cannot listen on ${name}:${port}: ${reason}`, { cause: error });
+      throw new OperatingError(code, `cannot listen on ${partition?.socket ?? `${name}:${port}`}: ${reason}`, { cause: error });
     }
     this.#tcp.on('error', (error) => log('warn', `the S3 server could not accept a connection: ${error.message}`));
-    this.url = `${tls === undefined ? 'http' : 'https'}://${name}:${(this.#tcp.address() as AddressInfo).port}`;
+    this.url = partition?.url ?? `${tls === undefined ? 'http' : 'https'}://${name}:${(this.#tcp.address() as AddressInfo).port}`;
   }
 
   close(): Promise<void> {
@@ -136,6 +166,13 @@ class Listener implements S3Server {
 
   #connect(socket: Socket): void {
     this.#admission.scheduler.accepted();
+    if (this.#token !== undefined) {
+      const connection = this.#connections.add(socket, ROUTER);
+      if (connection === undefined) return;
+      serveHttp(this.#http, connection);
+      socket.write(`${this.#token}\n`);
+      return;
+    }
     // A socket that was reset while it waited to be accepted has no address.
     if (socket.remoteAddress === undefined) {
       socket.destroy();
@@ -148,10 +185,17 @@ class Listener implements S3Server {
     else this.#handshakes.add(connection);
   }
 
-  #accept(request: IncomingMessage, response: ServerResponse, awaitsContinue: boolean): void {
+  #accept(request: Arrival['request'], response: Arrival['response'], expectsContinue: boolean): void {
     const connection = this.#connections.get(request.socket);
-    if (connection === undefined) request.socket.destroy();
-    else this.#requests.track(connection.serve(request, () => this.#dispatcher.dispatch(connection, request, response, awaitsContinue)));
+    const envelope = this.#token === undefined ? undefined : takeEnvelope(request.rawHeaders, this.#token);
+    if (connection === undefined || (this.#token !== undefined && envelope === undefined)) {
+      request.socket.destroy();
+      return;
+    }
+    // The farewell answers this request.
+    if (envelope !== undefined && this.#dispatcher.closing) return;
+    const arrival = { connection, request, response, envelope, awaitsContinue: expectsContinue || envelope?.waits === true };
+    this.#requests.track(connection.serve(request, () => this.#dispatcher.dispatch(arrival)));
   }
 
   /** Handles a failed connection, or bytes that Node's parser refuses. */
@@ -178,24 +222,52 @@ class Listener implements S3Server {
 
   async #close(): Promise<void> {
     const closeAll = (): void => this.#connections.closeAll();
+    const { clock, partition, graceMs = partition === undefined ? CLOSE_GRACE_MS : DRAIN_GRACE_MS } = this.options;
     this.#dispatcher.closing = true;
     this.#tcp.close();
-    this.#connections.closeIdle();
-    const cancel = this.options.clock.after(CLOSE_GRACE_MS, closeAll);
+    if (partition === undefined) this.#connections.closeIdle();
+    else for (const connection of this.#connections.all()) this.#requests.track(this.#sayFarewell(connection));
+    const cancel = clock.after(graceMs, closeAll);
     await this.#requests.idle();
     cancel();
     closeAll();
     await this.release();
   }
+
+  /** A connection that closed without a word would leave the router unsure whether its last request was executed. */
+  async #sayFarewell(connection: Connection): Promise<void> {
+    const { socket } = connection;
+    await connection.settled();
+    if (connection.closed) return;
+    const closed = new Promise((resolve) => socket.once('close', resolve));
+    const cancel = this.options.clock.after(FAREWELL_MS, () => connection.close());
+    connection.ignoreInput();
+    if (socket.writable) socket.end(FAREWELL);
+    await closed;
+    cancel();
+  }
 }
 
-/** The server closes `hasher` when it ends. @throws OperatingError if the certificate or the address cannot be used */
-export async function listen(options: S3ServerOptions, hasher: Hasher, handler: Handler): Promise<S3Server> {
+/** @throws OperatingError if the certificate or the address cannot be used */
+export async function listenWith(
+  options: ListenerOptions,
+  makeResponder: MakeResponder,
+  release: () => Promise<void> | void,
+): Promise<S3Server> {
   const [tls, stopReloading] = await createTlsServer(options);
-  const listener = new Listener(options, tls, { hasher, handler }, () => {
+  const listener = new Listener(options, tls, makeResponder, async () => {
     stopReloading?.();
-    return hasher.close();
+    await release();
   });
   await listener.listen();
   return listener;
+}
+
+/** The server closes `hasher` when it ends. @throws OperatingError if the certificate or the address cannot be used */
+export function listen(options: S3ServerOptions, hasher: Hasher, handler: Handler): Promise<S3Server> {
+  return listenWith(
+    options,
+    (admission, proxies) => new Dispatcher(options, hasher, handler, admission, proxies),
+    () => hasher.close(),
+  );
 }

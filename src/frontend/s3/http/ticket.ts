@@ -31,12 +31,22 @@ export class Ticket {
    */
   admit(keyId: string | undefined, request: Pick<S3Request, 'method' | 'key' | 'query'>, bytes: number): Promise<void> | undefined {
     const { admission, connection } = this;
-    if (keyId !== undefined) connection.verify((this.#key = keyId));
+    if (keyId !== undefined) this.verify(keyId);
     admission.enter(this.group, this.#key);
     this.#admitted = connection.streaming = true;
     connection.allow(STALL_MS);
     const slots = admission.slotsFor(request, bytes);
     return slots === undefined ? admission.scheduler.take(this.#key) : this.#takeSlot(slots);
+  }
+
+  /** Notes that the request has a verified signature. */
+  verify(keyId: string): void {
+    this.connection.verify((this.#key = keyId));
+  }
+
+  /** Returns true if an error counts toward the budget for failures. */
+  isFailure(error: S3Error): boolean {
+    return this.#key === ANONYMOUS && !(this.#admitted && ORDINARY.has(error.s3Code));
   }
 
   /** Lets other clients and the mount run if this one has had its share of the tick. */
@@ -57,7 +67,7 @@ export class Ticket {
       if (!this.#admitted) await admission.scheduler.take(this.#key);
       return error;
     }
-    if (this.#admitted && ORDINARY.has(error.s3Code)) return error;
+    if (!this.isFailure(error)) return error;
     this.#leave();
     const delayMs = admission.failures.count(this.group);
     if (delayMs === 0) return error;

@@ -2,6 +2,7 @@
 import { ObjectError, type Bucket } from '../../../namespace/api/object-store.js';
 import { ACCESS_SETTINGS } from '../api/access-settings.js';
 import type { S3Response } from '../api/exchange.js';
+import type { BucketSummary } from '../api/partition.js';
 import { accessDenied, decide, demand } from '../calls/access.js';
 import { choiceOf, integerOf, notImplemented, optionalDocument, type BucketCall, type Call } from '../calls/call.js';
 import { userXml, xmlTime } from '../calls/formats.js';
@@ -15,15 +16,20 @@ import { element, group, xmlDocument } from '../protocol/xml.js';
 /** Amazon S3 treats its first region differently, and clients expect that. */
 const FIRST_REGION = 'us-east-1';
 
-export function listBuckets(call: Call): S3Response {
-  const { store, region, request } = call;
+async function allBuckets({ store, others }: Call): Promise<BucketSummary[]> {
+  if (others === undefined) return store.buckets.all();
+  return [...(await others.buckets()), ...store.buckets.all()].sort((a, b) => (a.name < b.name ? -1 : 1));
+}
+
+export async function listBuckets(call: Call): Promise<S3Response> {
+  const { region, request } = call;
   const { query, identity } = request;
   const showsAll = demand(call, { action: 's3:ListAllMyBuckets' }).by !== 'default';
   const user = identity?.user.name ?? '';
   const isShown = (owner: string): boolean => showsAll || (owner === user && identity?.session?.role === undefined);
   const limit = integerOf(query, 'max-buckets', 1, PAGE_BUCKETS_MAX) ?? PAGE_BUCKETS_MAX;
   const [prefix, after = ''] = [query.get('prefix'), query.get('continuation-token')];
-  const inRegion = (query.get('bucket-region') ?? region) === region ? store.buckets.all() : [];
+  const inRegion = (query.get('bucket-region') ?? region) === region ? await allBuckets(call) : [];
   const found = inRegion.filter((bucket) => isShown(bucket.owner) && bucket.name > after && bucket.name.startsWith(prefix ?? ''));
   const page = found.slice(0, limit);
   const entries = page.map(({ name, createdSeconds: seconds }) =>

@@ -1,10 +1,11 @@
 /**
  * CopyObject and UploadPartCopy. A copy shares the blobs of its source, and reads them only for a digest that the source lacks. If
- * either side has a customer key, the data is read and written.
+ * either side has a customer key, or the source is in another partition of a cluster, the data is read and written.
  */
 import type { Draft, ObjectInfo, ObjectReader } from '../../../namespace/api/object-store.js';
 import type { ChecksumAlgorithm, Digests, S3Response } from '../api/exchange.js';
-import { demand, demandOnObject, fileOwner, findBucket, type ObjectName } from '../calls/access.js';
+import type { SourceStore } from '../api/partition.js';
+import { checkBucket, demand, demandOnObject, fileOwner, type ObjectName } from '../calls/access.js';
 import { choiceOf, invalidArgument, type BucketCall, type Recheck } from '../calls/call.js';
 import { quoted, xmlTime } from '../calls/formats.js';
 import { PUT_BYTES_MAX } from '../calls/limits.js';
@@ -31,6 +32,7 @@ export const COPY_SOURCE = 'x-amz-copy-source';
 
 interface Source extends ObjectName {
   readonly recheck: Recheck | undefined;
+  readonly store: SourceStore;
 }
 
 /** Returns the source of a copy, if the sender may read it. */
@@ -40,10 +42,12 @@ async function sourceOf(call: BucketCall): Promise<Source> {
   const source = decodeCopySource(header);
   if (source === undefined) throw invalidArgument(COPY_SOURCE, header, 'must be BUCKET/KEY, in percent-encoded UTF-8');
   notes.source = `${source.bucket}/${source.key}`;
-  const bucket = findBucket(call, source.bucket, headers.get('x-amz-source-expected-bucket-owner'));
+  const own = call.store.buckets.get(source.bucket);
+  const { bucket: found = own, store = call.store } = (own === undefined ? await call.others?.source(source.bucket) : undefined) ?? {};
+  const bucket = checkBucket(call, source.bucket, found, headers.get('x-amz-source-expected-bucket-owner'));
   const name = { bucket, key: source.key, version: namedVersion(source.versionId) };
-  const recheck = await demandOnObject(call, name.version === undefined ? 's3:GetObject' : 's3:GetObjectVersion', name);
-  return { ...name, version: versionOf(bucket, source.versionId), recheck };
+  const recheck = await demandOnObject({ ...call, store }, name.version === undefined ? 's3:GetObject' : 's3:GetObjectVersion', name);
+  return { ...name, version: versionOf(bucket, source.versionId), recheck, store };
 }
 
 /** Returns the tags that a copy inherits, if the sender may read them. */
@@ -58,7 +62,7 @@ function tagsOfSource(call: BucketCall, { bucket, key, version }: Source, object
 async function withSource(call: BucketCall, from: Source, use: (source: ObjectReader) => Promise<S3Response>): Promise<S3Response> {
   try {
     return await withObject(
-      call,
+      { ...call, store: from.store },
       from,
       from.recheck,
       async (source) => {
@@ -98,6 +102,7 @@ async function* writing(pieces: AsyncIterable<Uint8Array>, sink: Pick<Draft, 'wr
 /** Fills a draft with a range of the source, and calls `publish`. */
 async function withCopy(
   { store, bucket, request, hashing }: BucketCall,
+  from: Source,
   source: ObjectReader,
   { start, end }: ByteRange,
   { algorithm, key, part, storageClass }: Destination,
@@ -105,7 +110,7 @@ async function withCopy(
 ): Promise<S3Response> {
   if (end - start > PUT_BYTES_MAX)
     throw new S3Error('InvalidRequest', `One request copies at most ${PUT_BYTES_MAX} bytes. Copy a larger object in parts.`);
-  const shares = key === undefined && source.info.customerKey === undefined;
+  const shares = from.store === store && key === undefined && source.info.customerKey === undefined;
   // Shared blobs need no free space, so their size is not announced.
   const draft = await store.draft(bucket, request.key, shares ? undefined : key ? sealedSize(end - start) : end - start, storageClass);
   try {
@@ -151,6 +156,7 @@ export async function copyObject(call: BucketCall): Promise<S3Response> {
     const algorithm = wanted ?? algorithmNamed(info.checksum?.algorithm);
     return withCopy(
       call,
+      from,
       source,
       { start: 0, end: info.size },
       { algorithm, key: customerKey, part: WHOLE_OBJECT, storageClass },
@@ -182,7 +188,7 @@ export async function uploadPartCopy(call: BucketCall): Promise<S3Response> {
     checkSource(call, source.info);
     const header = request.headers.get(`${COPY_SOURCE}-range`);
     const range = header === undefined ? { start: 0, end: source.info.size } : parseCopyRange(header, source.info.size);
-    return withCopy(call, source, range, destination, async (draft, digests) => {
+    return withCopy(call, from, source, range, destination, async (draft, digests) => {
       const { etag, checksum: stored } = describeContent(digests, destination.key);
       const { modified } = await store.uploads.putPart(bucket, upload, draft, { number, etag, checksum: stored?.value ?? '' });
       const { checksum } = digests;

@@ -3,7 +3,7 @@ import { Buffer } from 'node:buffer';
 import { ObjectError, type Checksum, type ObjectInfo, type ObjectPart, type ObjectReader } from '../../../namespace/api/object-store.js';
 import type { S3Request, S3Response } from '../api/exchange.js';
 import { type ObjectName, decide, demandOnObject } from '../calls/access.js';
-import { choiceOf, integerOf, invalidArgument, pageSizeOf, type BucketCall, type Call, type Recheck } from '../calls/call.js';
+import { choiceOf, integerOf, invalidArgument, pageSizeOf, type BucketCall, type ReadingCall, type Recheck } from '../calls/call.js';
 import { httpTime, quoted } from '../calls/formats.js';
 import { OPEN_ATTEMPTS_MAX, PARTS_MAX } from '../calls/limits.js';
 import { STORAGE_CLASS } from '../calls/storage-class.js';
@@ -27,7 +27,7 @@ import { parseRange, type ByteRange } from './ranges.js';
  * @param keyHeaders see `clientKeyOf`; if the request has a customer key, `use` reads the plaintext
  */
 export async function withObject(
-  call: Call,
+  call: ReadingCall,
   name: ObjectName,
   recheck: Recheck | undefined,
   use: (reader: ObjectReader) => Promise<S3Response>,

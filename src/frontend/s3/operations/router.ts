@@ -45,17 +45,17 @@ function routeOf({ method, bucket, key, query, headers }: S3Request): Route {
 
 /** Runs the operation that an authenticated request asks for. @throws OperatingError, which `asS3Error` translates */
 export async function route(context: Context, request: S3Request): Promise<S3Response> {
-  const { store, region, hashing, clock, random, encrypted, authoriser } = context;
+  const { store, region, hashing, clock, random, encrypted, authoriser, others } = context;
   const found = routeOf(request);
   const { action, content } = found;
   request.notes.operation ??= found.name;
-  const outer = { store, region, hashing, clock, random, encrypted, authoriser, request };
+  const outer = { store, region, hashing, clock, random, encrypted, authoriser, others, request };
   if (found.scope === 'service') {
     refuseAbsentFeatures(request.headers);
     return found.run(outer);
   }
   const bucket = findBucket(outer, request.bucket, request.headers.get('x-amz-expected-bucket-owner'));
-  const call: BucketCall = { store, region, hashing, clock, random, encrypted, authoriser, request, bucket, recheck: undefined };
+  const call: BucketCall = { store, region, hashing, clock, random, encrypted, authoriser, others, request, bucket, recheck: undefined };
   if (found.scope === 'bucket') demand(call, { action, bucket });
   if (found.scope === 'object') {
     const name = { bucket, key: request.key, version: namedVersion(request.query.get('versionId')) };

@@ -72,6 +72,10 @@ export const STALL_MS = 120_000;
 export const DISCARD_MS = 30_000;
 /** The time that requests in progress get when the server closes. */
 export const CLOSE_GRACE_MS = 3000;
+/** The same for a partition's server. The routers hold new requests meanwhile, and do so for longer than this. */
+export const DRAIN_GRACE_MS = 30_000;
+/** The time that routers get to close their connections to a server that has finished. One that is cut off never does. */
+export const FAREWELL_MS = 2000;
 /** The interval at which the certificate's files are compared with those in use. */
 export const CERTIFICATE_CHECK_MS = 2000;
 /** The largest certificate chain or key. Real ones have a few KiB. */

@@ -2,7 +2,7 @@
 import type { Bucket, ObjectInfo, VersionId } from '../../../namespace/api/object-store.js';
 import { parseVersionId, versionIdText } from '../../../namespace/api/version-ids.js';
 import { accessDenied, mayList, type ObjectName } from '../calls/access.js';
-import { invalidArgument, type BucketCall, type Call } from '../calls/call.js';
+import { invalidArgument, type BucketCall, type ReadingCall } from '../calls/call.js';
 import { httpTime } from '../calls/formats.js';
 import { S3Error } from '../protocol/errors.js';
 
@@ -38,7 +38,7 @@ export function createdVersion(version: VersionId): string | undefined {
 }
 
 /** Returns the error for an object that the store did not find, which may be a delete marker. */
-export async function notFound(call: Call, name: ObjectName): Promise<S3Error> {
+export async function notFound(call: ReadingCall, name: ObjectName): Promise<S3Error> {
   if (!mayList(call, name)) return accessDenied(call, 'the object does not exist, and the sender may not list it');
   const { bucket, key, version } = name;
   const marker = bucket.versioning === undefined ? undefined : await call.store.versions.marker(bucket, key, version);

@@ -1,0 +1,179 @@
+/**
+ * Calls between the leaders of two partitions. A message is its length (4 bytes, big endian) and a value in V8's serialisation, which
+ * carries maps and buffers. A connection has one call at a time.
+ */
+import { Buffer } from 'node:buffer';
+import { once } from 'node:events';
+import { chmod, rm } from 'node:fs/promises';
+import { createServer, type Socket } from 'node:net';
+import { deserialize, serialize } from 'node:v8';
+import { Background } from '../../base/async/background.js';
+import { Semaphore } from '../../base/async/semaphore.js';
+import { asOperatingError, ignoreFailure, OperatingError, type ErrnoName } from '../../base/errors.js';
+import type { Log } from '../../base/log.js';
+import { ObjectError } from '../../namespace/api/object-store.js';
+import { Hold, Unreachable } from '../peers/hold.js';
+import type { Peers } from '../peers/peers.js';
+import { CALL_RESENDS_MAX, CALLS_MAX, IDLE_CALL_MS, IDLE_CALLS_MAX, MESSAGE_BYTES_MAX } from './limits.js';
+
+export const CALL_SERVICE = 'partition';
+
+/** Functions by their names. Each takes one argument. */
+type Methods<M> = { readonly [Name in keyof M]: (argument: never) => Promise<unknown> };
+
+interface Failure {
+  readonly code: ErrnoName;
+  readonly message: string;
+  readonly hint: string | undefined;
+  readonly reason: ObjectError['reason'] | undefined;
+}
+
+/** `again` means that the server is stopping, and has not run the call. */
+type Answer = { readonly ok: unknown } | { readonly failure: Failure } | { readonly again: true };
+
+function send(socket: Socket, value: unknown): void {
+  const body = serialize(value);
+  const length = Buffer.alloc(4);
+  length.writeUInt32BE(body.length);
+  socket.cork();
+  socket.write(length);
+  socket.write(body);
+  socket.uncork();
+}
+
+/** @throws OperatingError ECONNRESET */
+function receive(socket: Socket): Promise<unknown> {
+  return new Promise<Buffer>((resolve, reject) => {
+    const pieces: Buffer[] = [];
+    let [bytes, wantedBytes] = [0, Infinity];
+    const fail = (): void => reject(new OperatingError('ECONNRESET', socket.errored?.message ?? 'the connection was closed'));
+    const add = (data: Buffer): void => {
+      pieces.push(data);
+      bytes += data.length;
+      if (wantedBytes === Infinity && bytes >= 4) wantedBytes = 4 + Buffer.concat(pieces, 4).readUInt32BE();
+      if (bytes > MESSAGE_BYTES_MAX || bytes > wantedBytes) socket.destroy();
+      if (bytes !== wantedBytes) return;
+      socket.off('data', add).off('close', fail);
+      resolve(Buffer.concat(pieces).subarray(4));
+    };
+    if (socket.destroyed) fail();
+    else socket.on('data', add).on('close', fail).resume();
+  }).then((body): unknown => deserialize(body));
+}
+
+export interface CallServer {
+  /** Finishes the calls in progress. */
+  close(): Promise<void>;
+}
+
+/** @throws OperatingError if the socket cannot be created */
+export async function serveCalls<M extends Methods<M>>(path: string, methods: M, log: Log): Promise<CallServer> {
+  const [sockets, running, slots] = [new Set<Socket>(), new Background(log), new Semaphore(CALLS_MAX)];
+  const answer = async ({ name, argument }: { name: keyof M; argument: never }): Promise<Answer> => {
+    try {
+      if (!server.listening) return { again: true };
+      if (!Object.hasOwn(methods, name)) throw new OperatingError('EPROTO', 'the nodes of the cluster run different versions');
+      return { ok: await slots.run(() => methods[name](argument)) };
+    } catch (thrown) {
+      const { code, message, hint } = asOperatingError(thrown);
+      return { failure: { code, message, hint, reason: thrown instanceof ObjectError ? thrown.reason : undefined } };
+    }
+  };
+  const serve = async (socket: Socket): Promise<void> => {
+    for (;;) {
+      const answered = answer((await receive(socket)) as Parameters<typeof answer>[0]).then((value) => send(socket, value));
+      running.track(answered);
+      await answered;
+    }
+  };
+  const server = createServer((socket) => {
+    sockets.add(socket.on('error', () => socket.destroy()).on('close', () => sockets.delete(socket)));
+    void serve(socket)
+      .catch(ignoreFailure)
+      .finally(() => socket.destroy());
+  });
+  try {
+    await rm(path, { force: true });
+    await once(server.listen(path), 'listening');
+    await chmod(path, 0o600);
+  } catch (error) {
+    throw asOperatingError(error, { path });
+  }
+  server.on('error', ignoreFailure);
+  return {
+    async close() {
+      server.close();
+      await running.idle();
+      for (const socket of sockets) socket.unref().destroySoon();
+    },
+  };
+}
+
+export class Caller<M extends Methods<M>> {
+  /** For each partition, the idle connections, each with the cancellation of its expiry. */
+  readonly #idle = new Map<number, Map<Socket, () => void>>();
+
+  constructor(private readonly peers: Peers) {}
+
+  /**
+   * Calls a partition's leader, and waits for a bounded time while there is none.
+   * @param repeatable false for a call that must not run twice
+   * @throws OperatingError ENOTCONN; the error of the method
+   */
+  async call<Name extends keyof M>(
+    partition: number,
+    name: Name,
+    argument: Parameters<M[Name]>[0],
+    repeatable = true,
+  ): Promise<Awaited<ReturnType<M[Name]>>> {
+    const hold = new Hold(this.peers.view, this.peers.clock);
+    for (let resends = 0; ;) {
+      let socket: Socket | undefined;
+      let answer: Answer = { again: true };
+      let reason = 'the leader is stopping';
+      try {
+        socket = this.#takeIdle(partition) ?? (await this.peers.attempt(partition, CALL_SERVICE));
+        send(socket, { name, argument });
+        answer = (await receive(socket)) as Answer;
+      } catch (thrown) {
+        reason = asOperatingError(thrown).message;
+        if (socket !== undefined && (!repeatable || resends++ >= CALL_RESENDS_MAX))
+          throw new Unreachable(`the leader of partition ${partition} changed before it answered`, reason);
+      }
+      if ('again' in answer || socket === undefined) {
+        socket?.destroy();
+        await hold.pause(partition, reason);
+        continue;
+      }
+      this.#keep(partition, socket);
+      if ('ok' in answer) return answer.ok as Awaited<ReturnType<M[Name]>>;
+      const { code, message, hint, reason: objectReason } = answer.failure;
+      throw objectReason === undefined ? new OperatingError(code, message, { hint }) : new ObjectError(objectReason, message, hint);
+    }
+  }
+
+  close(): void {
+    for (const idle of this.#idle.values()) for (const socket of idle.keys()) socket.destroy();
+  }
+
+  #takeIdle(partition: number): Socket | undefined {
+    const idle = this.#idle.get(partition);
+    for (const [socket, cancelExpiry] of idle ?? []) {
+      idle?.delete(socket);
+      cancelExpiry();
+      if (this.peers.isCurrent(socket) && socket.writable) return socket;
+      socket.destroy();
+    }
+    return undefined;
+  }
+
+  #keep(partition: number, socket: Socket): void {
+    const idle = this.#idle.get(partition) ?? new Map<Socket, () => void>();
+    const expire = (): void => {
+      idle.delete(socket);
+      socket.destroy();
+    };
+    if (idle.size >= IDLE_CALLS_MAX) expire();
+    else this.#idle.set(partition, idle.set(socket, this.peers.clock.after(IDLE_CALL_MS, expire)));
+  }
+}

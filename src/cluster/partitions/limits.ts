@@ -1,0 +1,22 @@
+/** The limits of the bucket map and of the calls between partitions, each with the reason for its value. */
+import { MiB } from '../../base/limits.js';
+
+/** The entries of the bucket map that one request to etcd reads. Each has about 100 bytes. */
+export const MAP_PAGE_ENTRIES = 2000;
+/** The pause before a router reads the map again after its watch has failed. */
+export const MAP_RETRY_MS = 1000;
+/** A partition compares its accounts with those of partition 0 this often, so that its copy is current when that one loses its leader. */
+export const ACCOUNTS_POLL_MS = 1000;
+/** The largest message. The largest real one holds all accounts, which take less than 16 MiB at their limits. */
+export const MESSAGE_BYTES_MAX = 64 * MiB;
+/** The connections that a partition keeps to each other one, and the time for which it keeps them. */
+export const IDLE_CALLS_MAX = 8;
+export const IDLE_CALL_MS = 30_000;
+/** The calls that a partition serves at one time. Each may hold a range of an object twice. */
+export const CALLS_MAX = 32;
+/** A call without effects is sent again at most this often after its leader has failed. */
+export const CALL_RESENDS_MAX = 3;
+/** A copy reads its source in ranges of this size. */
+export const COPY_RANGE_BYTES = 4 * MiB;
+/** The copies that read from other partitions at one time, which bounds their ranges to 128 MiB. */
+export const COPIES_MAX = 16;

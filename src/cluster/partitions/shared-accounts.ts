@@ -1,0 +1,83 @@
+/**
+ * Keeps the accounts the same in all partitions. Partition 0 writes a key in etcd before each change, and the other partitions read that
+ * key before each request. Their copy is therefore current if the key's revision is the one that they got with it.
+ */
+import { Mutex } from '../../base/async/mutex.js';
+import { OperatingError } from '../../base/errors.js';
+import type { AccountStore } from '../../namespace/accounts/account-store.js';
+import type { Tables } from '../../namespace/accounts/account-tables.js';
+import { partitionPrefix } from '../api/keys.js';
+import type { Leadership } from '../api/leadership.js';
+
+const ACCOUNTS_KEY = `${partitionPrefix(0)}accounts`;
+
+export interface AccountsCopy {
+  readonly revision: number;
+  readonly tables: Tables;
+}
+
+async function readRevision(leadership: Leadership): Promise<number> {
+  return (await leadership.transact([{ get: ACCOUNTS_KEY }])).values[0]?.[0]?.modRevision ?? 0;
+}
+
+/** The accounts of partition 0. */
+export class OwnedAccounts {
+  /** No copy is made between the announcement of a change and its commit. */
+  readonly #changing = new Mutex();
+
+  constructor(
+    private readonly accounts: AccountStore,
+    private readonly leadership: Leadership,
+    private readonly durable: () => Promise<void>,
+  ) {
+    accounts.aroundEdit = (edit) =>
+      this.#changing.enqueue(async () => {
+        await leadership.transact([{ put: ACCOUNTS_KEY, value: new Uint8Array(0) }]);
+        return edit();
+      });
+  }
+
+  copy(): Promise<AccountsCopy> {
+    return this.#changing.enqueue(async () => {
+      await this.durable();
+      return { revision: await readRevision(this.leadership), tables: this.accounts.copyTables() };
+    });
+  }
+}
+
+/** The accounts of any other partition. They are only in memory. */
+export class CopiedAccounts {
+  #revision = -1;
+  #reading: Promise<unknown> | undefined;
+  /** The read that begins after the one in progress. A request must not use one that began before it arrived. */
+  #nextRead: Promise<number> | undefined;
+  #fetching: Promise<void> | undefined;
+
+  constructor(
+    private readonly accounts: AccountStore,
+    private readonly leadership: Leadership,
+    private readonly fetch: () => Promise<AccountsCopy>,
+  ) {
+    accounts.aroundEdit = () => Promise.reject(new OperatingError('EROFS', 'only partition 0 changes users, keys and policies'));
+  }
+
+  /** Resolves when the copy has every change that was acknowledged before this call. @throws OperatingError ENOTCONN, ESTALE */
+  async refresh(): Promise<void> {
+    const wanted = await (this.#nextRead ??= this.#read());
+    while (this.#revision < wanted) await (this.#fetching ??= this.#fetch().finally(() => (this.#fetching = undefined)));
+  }
+
+  async #read(): Promise<number> {
+    await this.#reading;
+    this.#nextRead = undefined;
+    const read = readRevision(this.leadership);
+    this.#reading = Promise.allSettled([read]);
+    return read;
+  }
+
+  async #fetch(): Promise<void> {
+    const { revision, tables } = await this.fetch();
+    this.accounts.replaceTables(tables);
+    this.#revision = revision;
+  }
+}

@@ -1,0 +1,221 @@
+/**
+ * Takes one request to the leader of its partition, and its response back. A request is sent again only if the server has said that it did
+ * not execute it, or if it is a read. Until the server asks for a long body, that stays with the client, so it can go to the next leader.
+ */
+import { Buffer } from 'node:buffer';
+import { asOperatingError, crashOnBug, OperatingError } from '../../base/errors.js';
+import type { S3Response } from '../../frontend/s3/api/exchange.js';
+import { envelopeLine, HOP_HEADERS, type Envelope } from '../../frontend/s3/http/hop.js';
+import { S3Error } from '../../frontend/s3/protocol/errors.js';
+import { Hold, Unreachable } from '../peers/hold.js';
+import type { Peers } from '../peers/peers.js';
+import type { ConnectionPool } from './connection-pool.js';
+import type { LeaderConnection, ResponseHead } from './leader-connection.js';
+import { READ_RESENDS_MAX, REDIRECTIONS_MAX } from './limits.js';
+
+/** A body that is read as the leader takes it. */
+export interface StreamedBody {
+  readonly chunked: boolean;
+  /** @throws S3Error */
+  next(): Promise<Uint8Array | undefined>;
+  /** Receives each piece when it has been sent. */
+  free(piece: Uint8Array): void;
+  /** Makes `next` fail. */
+  interrupt(): void;
+}
+
+export interface ForwardedRequest {
+  readonly method: string;
+  readonly url: string;
+  /** Names and values, alternating. They are valid HTTP, and announce the body. */
+  readonly rawHeaders: readonly string[];
+  readonly body: Buffer | StreamedBody;
+  readonly envelope: Omit<Envelope, 'token' | 'waits'>;
+  /** Returns the partition to ask. It is called for each attempt, until a server names one. */
+  readonly partition: () => number;
+  /** Receives the access key once the leader has verified the signature. */
+  readonly signed: (keyId: string) => void;
+}
+
+export interface ForwardedResponse extends S3Response {
+  /** The leader has refused a request without a verified signature. */
+  readonly isFailure: boolean;
+}
+
+/** These describe the connection to the leader. The router's own server adds the date. */
+const NOT_RELAYED = new Set(['connection', 'keep-alive', 'date', ...Object.values(HOP_HEADERS)]);
+const READS = new Set(['GET', 'HEAD', 'OPTIONS']);
+
+const valueOf = (head: ResponseHead, name: string): string | undefined => head.headers.get(name)?.value;
+
+/** Returns what must be equal in two responses whose bodies are joined. */
+const identityOf = (head: ResponseHead): string =>
+  JSON.stringify([head.status, ...['etag', 'content-length', 'content-range', 'x-amz-version-id'].map((name) => valueOf(head, name))]);
+
+function unavailable(reason: string, cause: unknown): S3Error {
+  return new S3Error('ServiceUnavailable', `The cluster cannot serve the request now: ${reason}.`, { cause });
+}
+
+export class Forwarding {
+  #connection: LeaderConnection | undefined;
+  /** True if the connection can serve another request once `#unreadBytes` of the response are read. */
+  #reusable = false;
+  #unreadBytes = 0;
+  #redirected: number | undefined;
+  #redirections = 0;
+  #resends = 0;
+  /** True once a streamed body has begun, after which the request cannot be sent again. */
+  #streamed = false;
+  #closed = false;
+
+  constructor(
+    private readonly peers: Peers,
+    private readonly pool: ConnectionPool,
+    private readonly request: ForwardedRequest,
+  ) {}
+
+  /** The caller must call `close` in any case. @throws S3Error */
+  async send(): Promise<ForwardedResponse> {
+    const head = await this.#exchange();
+    const headers: Record<string, string> = {};
+    for (const [key, { name, value }] of head.headers) if (!NOT_RELAYED.has(key)) headers[name] = value;
+    const content = this.#unreadBytes === 0 ? undefined : this.#content(head);
+    return { status: head.status, headers, content, isFailure: head.headers.has(HOP_HEADERS.failure) };
+  }
+
+  /** Ends the request, also if it is still waiting. */
+  close(): void {
+    this.#closed = true;
+    this.#release();
+  }
+
+  #release(): void {
+    if (this.#connection !== undefined && this.#reusable && this.#unreadBytes === 0) this.pool.release(this.#connection);
+    else this.#connection?.close();
+    [this.#connection, this.#reusable, this.#unreadBytes] = [undefined, false, 0];
+  }
+
+  #mayRepeatRead(): boolean {
+    return READS.has(this.request.method) && !this.#streamed && this.#resends++ < READ_RESENDS_MAX;
+  }
+
+  async #exchange(): Promise<ResponseHead> {
+    for (const hold = new Hold(this.peers.view, this.peers.clock); ;) {
+      const partition = this.#redirected ?? this.request.partition();
+      const outcome = await this.#attempt(partition);
+      if (typeof outcome !== 'string') return outcome;
+      this.#release();
+      if ((this.#redirected ?? partition) !== partition && this.#redirections++ < REDIRECTIONS_MAX) continue;
+      await hold.pause(partition, outcome).catch((error: unknown) => {
+        throw error instanceof Unreachable ? unavailable(error.message, error.cause) : error;
+      });
+    }
+  }
+
+  /** Returns the head of the response, or the reason for another attempt. */
+  async #attempt(partition: number): Promise<ResponseHead | string> {
+    this.#checkOpen();
+    try {
+      this.#connection = await this.pool.take(partition);
+    } catch (error) {
+      return asOperatingError(error).message;
+    }
+    this.#checkOpen();
+    let head: ResponseHead;
+    try {
+      head = await this.#converse(this.#connection);
+    } catch (thrown) {
+      if (thrown instanceof S3Error) throw thrown;
+      const { message } = asOperatingError(thrown);
+      if (this.#mayRepeatRead()) return message;
+      throw unavailable('the connection to the leader was lost, and the request may have taken effect', message);
+    }
+    const other = valueOf(head, HOP_HEADERS.resend);
+    if (other !== undefined && this.#streamed) throw unavailable('the bucket has moved to another partition', undefined);
+    if (other !== undefined && other !== '') this.#redirected = Number(other);
+    if (other !== undefined) return 'the leader does not accept the request';
+    if (head.headers.has(HOP_HEADERS.unconfirmed) && this.peers.view.failure === undefined && this.#mayRepeatRead())
+      return 'the leader is in doubt';
+    return head;
+  }
+
+  #checkOpen(): void {
+    if (this.#closed) throw new S3Error('IncompleteBody', 'The connection was closed.');
+  }
+
+  #requestHead(token: string, waits: boolean): string {
+    const { method, url, rawHeaders, envelope } = this.request;
+    let text = `${method} ${url} HTTP/1.1\r\n${envelopeLine({ token, waits, ...envelope })}`;
+    for (let at = 0; at < rawHeaders.length; at += 2) text += `${rawHeaders[at]}: ${rawHeaders[at + 1]}\r\n`;
+    return `${text}\r\n`;
+  }
+
+  /** @throws S3Error if the client has failed; another OperatingError if the leader has */
+  async #converse(connection: LeaderConnection): Promise<ResponseHead> {
+    const { method, body, signed } = this.request;
+    const isSmall = Buffer.isBuffer(body);
+    const text = this.#requestHead(connection.token, !isSmall);
+    void (isSmall && body.length > 0 ? connection.write(text, body) : connection.write(text));
+    const upload: { sent: boolean; failure?: unknown } = { sent: isSmall };
+    try {
+      for (;;) {
+        const head = await connection.readHead().catch((error: unknown) => Promise.reject(asOperatingError(upload.failure ?? error)));
+        const signer = valueOf(head, HOP_HEADERS.signer);
+        if (signer !== undefined) signed(signer);
+        if (head.status >= 200) {
+          this.#reusable = upload.sent && valueOf(head, 'connection') !== 'close';
+          this.#unreadBytes = method === 'HEAD' ? 0 : Number(valueOf(head, 'content-length') ?? 0);
+          return head;
+        }
+        if (head.status !== 100 || isSmall || this.#streamed) continue;
+        this.#streamed = true;
+        void sendBody(connection, body, () => (upload.sent = true)).catch((error: unknown) => {
+          crashOnBug(error);
+          upload.failure = error;
+          if (!upload.sent) connection.close();
+        });
+      }
+    } finally {
+      if (!isSmall && this.#streamed && !upload.sent) {
+        // The leader has answered early. Its response must still be read, so the interruption must not close the connection.
+        upload.sent = true;
+        body.interrupt();
+      }
+    }
+  }
+
+  /** If the leader fails in the middle of an object, the rest comes from the next one. */
+  async *#content(first: ResponseHead): AsyncGenerator<Uint8Array, void, undefined> {
+    const totalBytes = this.#unreadBytes;
+    for (let passedBytes = 0; passedBytes < totalBytes;) {
+      const repeatedBytes = passedBytes - (totalBytes - this.#unreadBytes);
+      let piece: Buffer;
+      try {
+        if (this.#connection === undefined) throw new OperatingError('ECONNRESET', 'the request has ended');
+        piece = await this.#connection.read(repeatedBytes > 0 ? repeatedBytes : this.#unreadBytes);
+      } catch (error) {
+        crashOnBug(error);
+        this.#release();
+        if (first.headers.has('etag') && this.#mayRepeatRead() && identityOf(await this.#exchange()) === identityOf(first)) continue;
+        throw unavailable('the connection to the leader was lost', error);
+      }
+      this.#unreadBytes -= piece.length;
+      if (this.#unreadBytes === 0) this.#release();
+      if (repeatedBytes > 0) continue;
+      passedBytes += piece.length;
+      yield piece;
+    }
+  }
+}
+
+/** @param ended is called when the client has sent all of the body */
+async function sendBody(connection: LeaderConnection, body: StreamedBody, ended: () => void): Promise<void> {
+  for (let piece = await body.next(); piece !== undefined; piece = await body.next()) {
+    if (piece.length === 0) continue;
+    await (body.chunked ? connection.write(`${piece.length.toString(16)}\r\n`, piece, '\r\n') : connection.write(piece));
+    if (connection.socket.destroyed) return;
+    body.free(piece);
+  }
+  ended();
+  if (body.chunked) await connection.write('0\r\n\r\n');
+}

@@ -1,0 +1,114 @@
+/**
+ * One connection to a partition's S3 server. Node's HTTP client would add, drop and re-encode headers that a signature may cover, so this
+ * class writes requests as they are. It reads only what that server writes: every body has an announced length.
+ */
+import { Buffer } from 'node:buffer';
+import type { Socket } from 'node:net';
+import { OperatingError } from '../../base/errors.js';
+import { HEAD_BYTES_MAX, RESPONSE_QUEUE_BYTES } from './limits.js';
+
+export interface ResponseHead {
+  readonly status: number;
+  /** By their names in lower case. */
+  readonly headers: ReadonlyMap<string, { readonly name: string; readonly value: string }>;
+}
+
+const HEAD_END = Buffer.from('\r\n\r\n');
+
+function parseHead(text: string): ResponseHead {
+  const [first = '', ...lines] = text.split('\r\n');
+  const status = /^HTTP\/1\.1 ([1-5]\d\d) /.exec(first)?.[1];
+  if (status === undefined) throw new OperatingError('EPROTO', 'the leader has sent an invalid response');
+  const headers = new Map<string, { name: string; value: string }>();
+  for (const line of lines) {
+    const colon = line.indexOf(':');
+    const [name, value] = [line.slice(0, colon), line.slice(colon + 2)];
+    const earlier = headers.get(name.toLowerCase());
+    if (earlier === undefined) headers.set(name.toLowerCase(), { name, value });
+    else earlier.value += `, ${value}`;
+  }
+  return { status: Number(status), headers };
+}
+
+export class LeaderConnection {
+  /** Called when anything arrives, or the connection closes, while no reader waits. */
+  onUnexpected: (() => void) | undefined;
+  readonly #queue: Buffer[] = [];
+  #queuedBytes = 0;
+  #wake: (() => void) | undefined;
+
+  /** @param token the server's greeting */
+  constructor(
+    readonly socket: Socket,
+    readonly partition: number,
+    readonly token: string,
+  ) {
+    socket.on('data', (data: Buffer) => {
+      this.#queue.push(data);
+      if ((this.#queuedBytes += data.length) >= RESPONSE_QUEUE_BYTES) socket.pause();
+      this.#notify();
+    });
+    socket.on('end', () => this.close()).on('close', () => this.#notify());
+    socket.resume();
+  }
+
+  get hasUnread(): boolean {
+    return this.#queue.length > 0;
+  }
+
+  /** Resolves when the kernel has taken the pieces, or the connection has closed. Text has one character for each byte. */
+  write(...pieces: readonly (string | Uint8Array)[]): Promise<void> {
+    const { socket } = this;
+    if (!socket.writable) return Promise.resolve();
+    return new Promise((resolve) => {
+      socket.cork();
+      for (const [index, piece] of pieces.entries())
+        socket.write(piece, 'latin1', index === pieces.length - 1 ? () => resolve() : undefined);
+      socket.uncork();
+    });
+  }
+
+  /** @throws OperatingError ECONNRESET, EPROTO */
+  async readHead(): Promise<ResponseHead> {
+    let data = await this.read(Infinity);
+    let end: number;
+    while ((end = data.indexOf(HEAD_END)) < 0) {
+      if (data.length > HEAD_BYTES_MAX) throw new OperatingError('EPROTO', 'the leader has sent a response with too many headers');
+      data = Buffer.concat([data, await this.read(Infinity)]);
+    }
+    this.#putBack(data.subarray(end + HEAD_END.length));
+    return parseHead(data.toString('latin1', 0, end));
+  }
+
+  /** Returns at least one byte. @throws OperatingError ECONNRESET */
+  async read(bytesMax: number): Promise<Buffer> {
+    for (;;) {
+      const data = this.#queue.shift();
+      if (data !== undefined) {
+        this.#queuedBytes -= data.length;
+        if (data.length > bytesMax) this.#putBack(data.subarray(bytesMax));
+        if (this.#queuedBytes < RESPONSE_QUEUE_BYTES / 2) this.socket.resume();
+        return data.length > bytesMax ? data.subarray(0, bytesMax) : data;
+      }
+      if (this.socket.destroyed)
+        throw new OperatingError('ECONNRESET', this.socket.errored?.message ?? 'the leader has closed the connection');
+      await new Promise<void>((resolve) => (this.#wake = resolve));
+    }
+  }
+
+  close(): void {
+    this.socket.destroy();
+  }
+
+  #putBack(data: Buffer): void {
+    if (data.length === 0) return;
+    this.#queue.unshift(data);
+    this.#queuedBytes += data.length;
+  }
+
+  #notify(): void {
+    const wake = this.#wake ?? this.onUnexpected;
+    this.#wake = undefined;
+    wake?.();
+  }
+}

@@ -1,0 +1,189 @@
+/** The public S3 listener of a node. It has the listener of a single machine, but forwards each request in place of running it. */
+import { Buffer } from 'node:buffer';
+import type { IncomingMessage } from 'node:http';
+import type { Client } from '../../frontend/s3/api/caller.js';
+import type { S3Response } from '../../frontend/s3/api/exchange.js';
+import type { BodyBytes, Limits } from '../../frontend/s3/api/load.js';
+import type { S3Server } from '../../frontend/s3/api/server.js';
+import type { Connection } from '../../frontend/s3/http/connection.js';
+import { checkHeaderCount, type Arrival } from '../../frontend/s3/http/dispatcher.js';
+import { Incoming } from '../../frontend/s3/http/incoming.js';
+import { listenWith, type ListenerOptions, type Responder } from '../../frontend/s3/http/listener.js';
+import { errorDocument, Outgoing } from '../../frontend/s3/http/outgoing.js';
+import { Ticket } from '../../frontend/s3/http/ticket.js';
+import { addressGroup, type Proxies } from '../../frontend/s3/overload/addresses.js';
+import type { Admission } from '../../frontend/s3/overload/admission.js';
+import { asS3Error, S3Error } from '../../frontend/s3/protocol/errors.js';
+import { FAILURE_LOG_MS, HEADERS_MS, STALL_MS } from '../../frontend/s3/protocol/limits.js';
+import { parseTarget } from '../../frontend/s3/protocol/target.js';
+import type { BucketLocator } from '../partitions/bucket-map.js';
+import type { Peers } from '../peers/peers.js';
+import { ConnectionPool } from './connection-pool.js';
+import { Forwarding, type ForwardedRequest, type StreamedBody } from './forwarding.js';
+import { InFlight, type Place } from './in-flight.js';
+import { ROUTER_GRACE_MS, SMALL_BODY_BYTES, UNVERIFIED_BODY_BYTES } from './limits.js';
+
+export interface RouterOptions extends Omit<ListenerOptions, 'audit' | 'partition'> {
+  /** The name under which BUCKET.NAME addresses a bucket. */
+  readonly domain?: string | undefined;
+  readonly peers: Peers;
+  readonly buckets: BucketLocator;
+}
+
+/** `Connection: close` would cost the router its connection to the leader, so that header is dropped unless it may be signed. */
+function headersToForward({ rawHeaders, url = '' }: IncomingMessage, headers: ReadonlyMap<string, string>): readonly string[] {
+  if (!headers.has('connection') || /connection/i.test(url + (headers.get('authorization') ?? ''))) return rawHeaders;
+  return rawHeaders.filter((_, at) => rawHeaders[at - (at % 2)]?.toLowerCase() !== 'connection');
+}
+
+/** Reads a small body, or prepares the streaming of another. @throws S3Error */
+async function bodyOf({ connection, awaitsContinue }: Arrival, incoming: Incoming): Promise<ForwardedRequest['body']> {
+  const { length, headers } = incoming;
+  const coding = headers.get('transfer-encoding');
+  // The leader must find the end of the body where the router has found it.
+  if (coding !== undefined && (!/(^|,)\s*chunked$/i.test(coding) || headers.has('content-length')))
+    throw new S3Error('NotImplemented', 'A Transfer-Encoding other than chunked is not implemented.');
+  if (length > 0 && (awaitsContinue || length > (connection.verified ? SMALL_BODY_BYTES : UNVERIFIED_BODY_BYTES)))
+    return streamedBody(connection, incoming);
+  const body = Buffer.allocUnsafe(length);
+  // The body is charged to the connection here, and not a second time as it is parsed.
+  connection.streaming = true;
+  if (!connection.verified) connection.charge(length);
+  connection.allow(connection.verified ? STALL_MS : HEADERS_MS);
+  for (let at = 0; at < length;) {
+    const piece = await incoming.next();
+    if (piece === undefined) throw new S3Error('IncompleteBody');
+    at += piece.copy(body, at);
+  }
+  return body;
+}
+
+/** The leader applies its own deadline to a body that precedes its signature. */
+function streamedBody(connection: Connection, incoming: Incoming): StreamedBody {
+  return {
+    chunked: incoming.length === Infinity,
+    next: () => {
+      if (!connection.streaming) connection.allow(STALL_MS);
+      connection.streaming = true;
+      return incoming.next();
+    },
+    free: (piece) => incoming.free(piece as Buffer),
+    interrupt: () => incoming.interrupt(),
+  };
+}
+
+class Router implements Responder {
+  closing = false;
+  /** The partitions count the bytes. */
+  readonly bytesInFlight: BodyBytes = { bytesIn: 0, bytesOut: 0 };
+  readonly #domain: string | undefined;
+  readonly #idPrefix: string;
+  readonly #inFlight: InFlight;
+  #requests = 0;
+  #loggedMs = -Infinity;
+
+  constructor(
+    private readonly options: RouterOptions,
+    private readonly pool: ConnectionPool,
+    private readonly admission: Admission,
+    private readonly proxies: Proxies,
+    limits: Limits,
+  ) {
+    this.#domain = options.domain?.toLowerCase();
+    this.#idPrefix = Buffer.from(options.random.bytes(4)).toString('hex').toUpperCase();
+    this.#inFlight = new InFlight(limits, admission.refusals);
+  }
+
+  nextId(): string {
+    return this.#idPrefix + (++this.#requests).toString(16).toUpperCase().padStart(8, '0');
+  }
+
+  async dispatch(arrival: Arrival): Promise<void> {
+    const { connection, request, response, awaitsContinue } = arrival;
+    const ticket = new Ticket(this.admission, connection);
+    const incoming = new Incoming(connection, ticket, request, response, awaitsContinue);
+    const outgoing = new Outgoing(connection, ticket, incoming, response, this);
+    let place: Place | undefined;
+    let forwarding: Forwarding | undefined;
+    const end = (): void => {
+      forwarding?.close();
+      place?.leave();
+    };
+    connection.socket.on('close', end);
+    try {
+      checkHeaderCount(request);
+      const client = connection.peer.isProxy ? this.proxies.clientOf(connection.client, incoming.headers) : connection.client;
+      if (connection.peer.isProxy) ticket.group = addressGroup(client.address);
+      const forwarded = await this.#describe(arrival, incoming, client);
+      place = this.#inFlight.enter(ticket.group, connection.verified && !connection.peer.isProxy);
+      const signed = (keyId: string): void => {
+        ticket.verify(keyId);
+        place?.verify();
+      };
+      forwarding = new Forwarding(this.options.peers, this.pool, { ...forwarded, signed });
+      if (connection.closed) return;
+      const answer = await forwarding.send();
+      if (!answer.isFailure) connection.served = true;
+      await outgoing.send(answer.isFailure ? await this.#delayFailure(answer, ticket, end) : answer);
+    } catch (thrown) {
+      end();
+      await this.#fail(asS3Error(thrown), connection, ticket, outgoing);
+    } finally {
+      connection.socket.off('close', end);
+      end();
+    }
+  }
+
+  async #describe(arrival: Arrival, incoming: Incoming, client: Client): Promise<Omit<ForwardedRequest, 'signed'>> {
+    const { method = '', url = '' } = arrival.request;
+    const { buckets, peers } = this.options;
+    const { bucket, key, query } = parseTarget(url, incoming.headers.get('host') ?? '', this.#domain);
+    const creates = method === 'PUT' && bucket !== '' && key === '' && [...query.keys()].every((name) => /^x-/i.test(name));
+    const partition = (): number => buckets.partitionOf(bucket) ?? buckets.choose(peers.view, creates);
+    const rawHeaders = headersToForward(arrival.request, incoming.headers);
+    return { method, url, rawHeaders, partition, envelope: { client, domain: this.#domain }, body: await bodyOf(arrival, incoming) };
+  }
+
+  /**
+   * Returns the response to a failure once it may be sent.
+   * @param end frees what the request holds, which a delayed failure must not keep
+   * @throws S3Error SlowDown after the longest delay
+   */
+  async #delayFailure({ status, headers = {}, content }: S3Response, ticket: Ticket, end: () => void): Promise<S3Response> {
+    const pieces: Uint8Array[] = [];
+    for await (const piece of content ?? []) pieces.push(piece);
+    end();
+    const failure = new S3Error('AccessDenied');
+    const error = await ticket.refuse(failure);
+    if (error !== failure) throw error;
+    if (content === undefined) return { status, headers };
+    return { status, headers: { ...headers, 'Content-Type': undefined }, xml: Buffer.concat(pieces).toString() };
+  }
+
+  async #fail(thrown: S3Error, connection: Connection, ticket: Ticket, outgoing: Outgoing): Promise<void> {
+    const { clock, log } = this.options;
+    if (thrown.status >= 500 && thrown.cause !== undefined && clock.monotonicMs() - this.#loggedMs >= FAILURE_LOG_MS) {
+      this.#loggedMs = clock.monotonicMs();
+      log('warn', `an S3 request was not forwarded. ${thrown.message}`, { reason: String(thrown.cause) });
+    }
+    if (outgoing.started) {
+      connection.socket.destroy();
+      return;
+    }
+    // The cluster's own failures are not the client's.
+    const error = thrown.status === 503 ? thrown : await ticket.refuse(thrown);
+    const id = this.nextId();
+    const headers = { 'x-amz-request-id': id, Server: 'Ostraka', ...error.headers };
+    await outgoing.send({ status: error.status, headers, xml: errorDocument(error, undefined, id) });
+  }
+}
+
+/** @throws OperatingError if the certificate or the address cannot be used */
+export function startRouter(options: RouterOptions): Promise<S3Server> {
+  const pool = new ConnectionPool(options.peers, 's3');
+  return listenWith(
+    { graceMs: ROUTER_GRACE_MS, ...options },
+    (admission, proxies, limits) => new Router(options, pool, admission, proxies, limits),
+    () => pool.close(),
+  );
+}

@@ -1,0 +1,238 @@
+/**
+ * Connects the daemon of one partition with the rest of its cluster. It serves S3 to the routers and answers the other partitions, keeps
+ * the bucket map and the accounts in step, and completes the control requests that concern more than this partition.
+ */
+import { must } from '../../base/assert.js';
+import { systemClock, type Cancel } from '../../base/async/clock.js';
+import { repeatEvery } from '../../base/async/repeater.js';
+import { Semaphore } from '../../base/async/semaphore.js';
+import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import type { Log } from '../../base/log.js';
+import type { KeyValueStore } from '../../cluster/api/key-value.js';
+import type { Leadership } from '../../cluster/api/leadership.js';
+import { BucketClaims } from '../../cluster/partitions/bucket-claims.js';
+import { BucketMap, partitionIn } from '../../cluster/partitions/bucket-map.js';
+import { CALL_SERVICE, Caller, serveCalls, type CallServer } from '../../cluster/partitions/calls.js';
+import { ACCOUNTS_POLL_MS, COPIES_MAX } from '../../cluster/partitions/limits.js';
+import { remoteSource, sourceMethods, type SourceMethods } from '../../cluster/partitions/remote-source.js';
+import { CopiedAccounts, OwnedAccounts, type AccountsCopy } from '../../cluster/partitions/shared-accounts.js';
+import type { Peers } from '../../cluster/peers/peers.js';
+import { Misdirected, type BucketSummary, type OtherPartitions } from '../../frontend/s3/api/partition.js';
+import type { S3Server, S3ServerOptions } from '../../frontend/s3/api/server.js';
+import { startS3Server } from '../../frontend/s3/server.js';
+import type { Bucket } from '../../namespace/api/object-store.js';
+import type { PoolObjects } from '../../namespace/objects/pool-objects.js';
+import { formatListen } from '../config/s3-settings.js';
+import { isAccountRequest } from '../control/account-protocol.js';
+import type { ControlRequest } from '../control/control-protocol.js';
+import { pageOf, type BucketReport, type Page } from '../control/s3-report.js';
+import { bucketOfRequest, partitionOfRequest } from './control-routing.js';
+
+export interface PartitionFrontOptions {
+  readonly leadership: Leadership;
+  readonly kv: KeyValueStore;
+  readonly peers: Peers;
+  /** The master key of partition 0, if the cluster is encrypted. */
+  readonly masterKey?: Uint8Array | undefined;
+  /** Returns the path of the Unix socket on which this daemon offers a service. */
+  readonly socketOf: (service: string) => string;
+  /** The URL of this node's router. By default it is made from the S3 settings. */
+  readonly publicUrl?: string | undefined;
+  readonly log: Log;
+}
+
+/** The open partition. */
+interface Parts {
+  readonly store: PoolObjects;
+  /** Resolves when all that was committed is durable. */
+  readonly durable: () => Promise<void>;
+  /** Answers a control request from this partition alone. */
+  readonly control: (request: ControlRequest) => Promise<unknown>;
+}
+
+/** What the leaders ask each other. */
+interface Methods extends SourceMethods {
+  accounts(nothing: undefined): Promise<AccountsCopy>;
+  buckets(nothing: undefined): Promise<BucketSummary[]>;
+  bucket(name: string): Promise<Bucket | undefined>;
+  control(request: ControlRequest): Promise<unknown>;
+}
+
+export class PartitionFront {
+  readonly #options: PartitionFrontOptions;
+  readonly #map: BucketMap;
+  readonly #caller: Caller<Methods>;
+  /** The numbers of the other partitions. */
+  readonly #others: readonly number[];
+  readonly #copies = new Semaphore(COPIES_MAX);
+  #parts: Parts | undefined;
+  #owned: OwnedAccounts | undefined;
+  #copied: CopiedAccounts | undefined;
+  #stopPolling: Cancel | undefined;
+  #calls: CallServer | undefined;
+  #s3: S3Server | undefined;
+
+  constructor(options: PartitionFrontOptions) {
+    const { kv, peers, masterKey, leadership } = options;
+    const { partitions } = peers.view;
+    this.#options = options;
+    this.#map = new BucketMap({ kv, partitions, masterKey });
+    this.#caller = new Caller(peers);
+    this.#others = Array.from({ length: partitions }, (_, number) => number).filter((number) => number !== leadership.partition);
+  }
+
+  /** The daemon calls this once its pool is open, before it serves anything. @throws OperatingError */
+  async attach(parts: Parts): Promise<void> {
+    const { leadership, socketOf, log } = this.#options;
+    const { store, durable } = (this.#parts = parts);
+    if (this.#others.length === 0) return;
+    const claims = (store.buckets.names = new BucketClaims({ map: this.#map, leadership, buckets: store.buckets, durable, log }));
+    await claims.reconcile();
+    if (leadership.partition === 0) this.#owned = new OwnedAccounts(store.accounts, leadership, durable);
+    else {
+      const copied = (this.#copied = new CopiedAccounts(store.accounts, leadership, () => this.#caller.call(0, 'accounts', undefined)));
+      const poll = (): Promise<void> => copied.refresh().catch(ignoreFailure);
+      this.#stopPolling = repeatEvery(systemClock, ACCOUNTS_POLL_MS, poll);
+      void poll();
+    }
+    this.#calls = await serveCalls(socketOf(CALL_SERVICE), this.#methods(parts), log);
+  }
+
+  /** Starts the S3 server on its Unix socket. It takes the place of an earlier one, which first finishes its requests. */
+  async startS3(options: S3ServerOptions): Promise<S3Server> {
+    const { socketOf, publicUrl = `${options.tls === undefined ? 'http' : 'https'}://${formatListen(options)}` } = this.#options;
+    await this.#s3?.close();
+    const partition = {
+      socket: socketOf('s3'),
+      url: publicUrl,
+      prepare: (bucket: string) => this.#prepare(bucket),
+      confirm: () => this.#confirm(),
+    };
+    return (this.#s3 = await startS3Server({ ...options, partition, others: this.others }));
+  }
+
+  /** Undefined if the cluster has one partition. */
+  get others(): OtherPartitions | undefined {
+    return this.#others.length === 0 ? undefined : { buckets: () => this.#otherBuckets(), source: (name) => this.#source(name) };
+  }
+
+  /** Finishes the S3 requests in progress, for a bounded time. The routers hold new ones for the next leader. */
+  async drain(): Promise<void> {
+    await this.#s3?.close();
+    this.#stopPolling?.();
+    await this.#calls?.close();
+    this.#caller.close();
+  }
+
+  /** Answers a control request for the entire cluster. @param local answers it from this partition alone */
+  async control(request: ControlRequest, local: () => Promise<unknown>): Promise<unknown> {
+    const lists = request.verb === 'bucket-list' || request.verb === 'lifecycle-list';
+    if (!lists && !isAccountRequest(request) && bucketOfRequest(request) === undefined) return local();
+    const own = this.#options.leadership.partition;
+    const partition = (await partitionOfRequest(request, this.#map)) ?? (await this.#placeBucket(request)) ?? own;
+    if (partition !== own) return this.#caller.call(partition, 'control', request, false);
+    if (request.verb === 'user-delete') await this.#checkOwnsNothing(request.name);
+    const answer = await this.#answerLocally(local);
+    if (lists) return this.#joinLists(request, answer);
+    if (request.verb !== 'user-show') return answer;
+    const details = answer as { readonly buckets: readonly string[] };
+    return { ...details, buckets: [...details.buckets, ...(await this.#bucketsOf(request.name))].sort() };
+  }
+
+  async #answerLocally(local: () => Promise<unknown>): Promise<unknown> {
+    await this.#copied?.refresh();
+    return this.#confirmed(local());
+  }
+
+  /** Returns the partition with the fewest buckets for a new bucket. One that is created in a partition other than 0 stays there. */
+  async #placeBucket(request: ControlRequest): Promise<number | undefined> {
+    const { leadership, peers } = this.#options;
+    if (request.verb !== 'bucket-create' || request.directory !== undefined || leadership.partition !== 0) return undefined;
+    const taken = (await this.#map.readAll()).entries.map(partitionIn);
+    const candidates = [0, ...this.#others.filter((partition) => peers.view.leaderOf(partition) !== undefined)];
+    const counts = candidates.map((partition) => taken.filter((each) => each === partition).length);
+    return candidates[counts.indexOf(Math.min(...counts))];
+  }
+
+  async #joinLists(request: ControlRequest, own: unknown): Promise<unknown> {
+    const answers = [own, ...(await Promise.all(this.#others.map((partition) => this.#caller.call(partition, 'control', request))))];
+    if (request.verb !== 'bucket-list') return (answers as string[][]).flat().sort();
+    const pages = answers as Page<BucketReport>[];
+    const { items, next } = pageOf(
+      pages.flatMap((page) => page.items),
+      ({ bucket }) => bucket,
+      request.after,
+    );
+    return { items, next: next ?? (pages.some((page) => page.next !== null) ? items.at(-1)?.bucket : null) };
+  }
+
+  async #bucketsOf(user: string): Promise<string[]> {
+    return (await this.#otherBuckets()).flatMap(({ name, owner }) => (owner === user ? [name] : []));
+  }
+
+  async #checkOwnsNothing(user: string): Promise<void> {
+    const [first, ...rest] = user === '' ? [] : await this.#bucketsOf(user);
+    if (first === undefined) return;
+    throw new OperatingError('EBUSY', `the user "${user}" owns the bucket "${first}"${rest.length > 0 ? ` and ${rest.length} more` : ''}`, {
+      hint: 'Delete the buckets, or give them to another user with "ostraka bucket set --owner". "ostraka user disable" works at once.',
+    });
+  }
+
+  async #prepare(bucket: string): Promise<void> {
+    const partition = await this.#partitionElsewhere(bucket);
+    if (partition !== undefined) throw new Misdirected(bucket, partition);
+    await this.#copied?.refresh();
+  }
+
+  async #partitionElsewhere(bucket: string): Promise<number | undefined> {
+    if (must(this.#parts, 'the pool is open').store.buckets.get(bucket) !== undefined) return undefined;
+    const partition = await this.#map.lookUp(bucket);
+    return partition === this.#options.leadership.partition ? undefined : partition;
+  }
+
+  /** A commit is visible before it is in etcd, and another leader may have taken over. */
+  async #confirm(): Promise<void> {
+    await Promise.all([must(this.#parts, 'the pool is open').durable(), this.#options.leadership.confirm()]);
+  }
+
+  /** An error reveals as much of the partition's state as a result does. */
+  #confirmed<T>(answer: Promise<T>): Promise<T> {
+    return answer.finally(() => this.#confirm());
+  }
+
+  async #otherBuckets(): Promise<BucketSummary[]> {
+    return (await Promise.all(this.#others.map((partition) => this.#caller.call(partition, 'buckets', undefined)))).flat();
+  }
+
+  async #source(name: string): ReturnType<OtherPartitions['source']> {
+    const caller = this.#caller;
+    const partition = await this.#partitionElsewhere(name);
+    const bucket = partition === undefined ? undefined : await caller.call(partition, 'bucket', name);
+    if (partition === undefined || bucket === undefined) return undefined;
+    const source: SourceMethods = {
+      head: (wanted) => caller.call(partition, 'head', wanted),
+      marker: (wanted) => caller.call(partition, 'marker', wanted),
+      open: (wanted) => caller.call(partition, 'open', wanted),
+      parts: (wanted) => caller.call(partition, 'parts', wanted),
+      read: (wanted) => caller.call(partition, 'read', wanted),
+    };
+    return { bucket, store: remoteSource(source, this.#copies) };
+  }
+
+  #methods({ store, control }: Parts): Methods {
+    const source = sourceMethods(store);
+    const summaries = (): BucketSummary[] =>
+      store.buckets.all().map(({ name, owner, createdSeconds }) => ({ name, owner, createdSeconds }));
+    return {
+      // What `open` has confirmed does not change, so its parts and ranges need no confirmation.
+      ...source,
+      head: (name) => this.#confirmed(source.head(name)),
+      marker: (name) => this.#confirmed(source.marker(name)),
+      open: (name) => this.#confirmed(source.open(name)),
+      accounts: () => this.#owned?.copy() ?? Promise.reject(new OperatingError('EINVAL', 'only partition 0 has the accounts')),
+      buckets: () => this.#confirmed(Promise.resolve(summaries())),
+      bucket: (name) => this.#confirmed(Promise.resolve(store.buckets.get(name))),
+      control: (request) => this.#answerLocally(() => control(request)),
+    };
+  }
+}

@@ -1,0 +1,38 @@
+/** What the S3 server needs if its pool is a partition of a cluster. `daemon/partition/` supplies it. */
+import { OperatingError } from '../../../base/errors.js';
+import type { Bucket, ObjectStore, Versions } from '../../../namespace/api/object-store.js';
+
+/** The bucket belongs to another partition. Nothing was changed. */
+export class Misdirected extends OperatingError {
+  constructor(
+    bucket: string,
+    readonly partition: number,
+  ) {
+    super('EEXIST', `the bucket "${bucket}" exists in partition ${partition}`);
+  }
+}
+
+export type BucketSummary = Pick<Bucket, 'name' | 'owner' | 'createdSeconds'>;
+
+/** What a copy reads of its source. */
+export interface SourceStore extends Pick<ObjectStore, 'head' | 'open'> {
+  readonly versions: Pick<Versions, 'marker'>;
+}
+
+/** The methods fail with ENOTCONN if a partition that they need cannot be reached. */
+export interface OtherPartitions {
+  buckets(): Promise<BucketSummary[]>;
+  /** Returns undefined unless another partition has the bucket. */
+  source(name: string): Promise<{ readonly bucket: Bucket; readonly store: SourceStore } | undefined>;
+}
+
+/** With this, the server listens only on a Unix socket, and its clients are routers (../http/hop.ts). */
+export interface PartitionServing {
+  readonly socket: string;
+  /** The URL that the server reports as its own. */
+  readonly url: string;
+  /** Precedes the authentication of a request, and brings the accounts up to date. @throws Misdirected */
+  prepare(bucket: string): Promise<void>;
+  /** Precedes every response. It resolves once all that is visible now is durable, and this process is known to be the leader. */
+  confirm(): Promise<void>;
+}

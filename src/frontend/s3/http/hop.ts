@@ -1,0 +1,73 @@
+/**
+ * What a cluster's router and a partition's server add to HTTP. `cluster/routing/README.md` describes the protocol. Only a server on a Unix
+ * socket reads an envelope, so a client cannot send one.
+ */
+import * as v from 'valibot';
+import { crashOnBug } from '../../../base/errors.js';
+import { Misdirected } from '../api/partition.js';
+import { asS3Error, S3Error } from '../protocol/errors.js';
+
+/** The first header of each request. A later header of that name is the client's, and has no meaning. */
+const ENVELOPE = 'x-ostraka-envelope';
+/** The most that an envelope adds to the headers. */
+export const ENVELOPE_BYTES_MAX = 1024;
+
+/** The headers of a response that are meant for the router. */
+export const HOP_HEADERS = {
+  /** The access key whose signature was verified. */
+  signer: 'x-ostraka-signer',
+  /** The request counts toward the budget for failures. */
+  failure: 'x-ostraka-failure',
+  /** The request was not executed. The value is the partition to ask, or empty for the same one. */
+  resend: 'x-ostraka-resend',
+  /** The server could not confirm its leadership. The request may have been executed. */
+  unconfirmed: 'x-ostraka-unconfirmed',
+} as const;
+
+const envelopeSchema = v.object({
+  /** The server's greeting. Bytes of a client that were mistaken for a request would lack it. */
+  token: v.string(),
+  client: v.object({ address: v.string(), secure: v.boolean(), tlsVersion: v.optional(v.string()) }),
+  /** The router's name for virtual hosts. */
+  domain: v.optional(v.string()),
+  /** The router sends the body only after `100 Continue`. */
+  waits: v.boolean(),
+});
+
+export type Envelope = v.InferOutput<typeof envelopeSchema>;
+
+export const envelopeLine = (envelope: Envelope): string => `${ENVELOPE}: ${JSON.stringify(envelope)}\r\n`;
+
+/** Removes the envelope from a request's headers. Returns undefined if it has no valid one. */
+export function takeEnvelope(rawHeaders: string[], token: string): Envelope | undefined {
+  const [name, text = ''] = rawHeaders.splice(0, 2);
+  try {
+    const parsed = v.safeParse(envelopeSchema, JSON.parse(text));
+    return name === ENVELOPE && parsed.success && parsed.output.token === token ? parsed.output : undefined;
+  } catch (error) {
+    crashOnBug(error);
+    return undefined;
+  }
+}
+
+/** A server that stops writes this to every connection. It answers a request that is on its way, which the server will not read. */
+export const FAREWELL = `HTTP/1.1 503 Service Unavailable\r\n${HOP_HEADERS.resend}:\r\nConnection: close\r\nContent-Length: 0\r\n\r\n`;
+
+/** Tells the router, ahead of a long body, that the client has a valid signature. */
+export const signerNotice = (keyId: string): string => `HTTP/1.1 102 Processing\r\n${HOP_HEADERS.signer}: ${keyId}\r\n\r\n`;
+
+/** Works like `asS3Error` for the failures that only a cluster has. */
+export function asClusterError(thrown: unknown): S3Error {
+  if (thrown instanceof Misdirected)
+    return new S3Error('ServiceUnavailable', undefined, { headers: { [HOP_HEADERS.resend]: thrown.partition } });
+  const error = asS3Error(thrown);
+  if (error.s3Code !== 'InternalError' || (error.cause as { code?: unknown } | undefined)?.code !== 'ENOTCONN') return error;
+  return new S3Error('ServiceUnavailable', 'The leader of a partition, or a majority of etcd, cannot be reached.', { cause: thrown });
+}
+
+/** Returns the error that replaces a response which the server must not send. */
+export function unconfirmed(thrown: unknown): S3Error {
+  crashOnBug(thrown);
+  const message = 'The leader cannot confirm its state with a majority of the members of etcd. The request may have taken effect.';
+  return new S3Error('ServiceUnavailable', message, { cause: thrown, headers: { [HOP_HEADERS.unconfirmed]: 1 } });
+}
