@@ -1,0 +1,231 @@
+/**
+ * Takes a leader's entries, and makes them durable in etcd.
+ *
+ *   append ─▶ working replica (committed) ─▶ syncData ─▶ one transaction for each batch ─▶ durable
+ *
+ * One batch is sent at a time, unchanged, until its outcome is known. While etcd does not answer, the log refuses changes, and keeps its
+ * entries. It resumes if the leadership outlasts the outage.
+ */
+import { Buffer } from 'node:buffer';
+import { assert, must } from '../../base/assert.js';
+import { limitWait, type Cancel } from '../../base/async/clock.js';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
+import { ownPoint } from '../../quorum/api/point.js';
+import type { QuorumOptions } from '../../quorum/api/quorum-log.js';
+import type { EntryKind, LogPoint } from '../../quorum/api/state-machine.js';
+import { encodeRecord as encodeEntry, type LogRecord } from '../../quorum/format/record.js';
+import { Gate, Waiters } from '../../quorum/leader/waiters.js';
+import { FLUSH_ROUNDS_MAX } from '../../quorum/limits.js';
+import type { Leadership } from '../api/leadership.js';
+import { encodeRecord } from '../registry/records.js';
+import { batchKey, headKey, logPoint, replaceOnce, storedPoint, type Head, type LogState } from './layout.js';
+import { BACKLOG_BYTES_MAX, BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, BATCH_OVERHEAD_BYTES, OUTAGE_MS, RESEND_MS, RETRY_PAUSE_MS } from './limits.js';
+
+export type AppenderOptions = Pick<QuorumOptions, 'working' | 'cipher' | 'clock' | 'log' | 'syncData' | 'commitIntervalMs'>;
+
+export class Appender {
+  readonly epoch: number;
+  /** Opens when a caller that waits for room should ask again. */
+  readonly room = new Gate();
+  readonly #options: AppenderOptions;
+  readonly #leadership: Leadership;
+  readonly #waiters = new Waiters();
+  /** The entries that are not durable, in order. */
+  readonly #backlog: LogRecord[] = [];
+  #backlogBytes = 0;
+  #point: LogPoint;
+  #head: Head;
+  #headRevision: number;
+  #flush: Promise<void> | undefined;
+  #syncing = false;
+  #cancelTimer: Cancel | undefined;
+  #outage: OperatingError | undefined;
+  #ended: OperatingError | undefined;
+  #closing = false;
+
+  /** @param state what etcd holds, and the working replica has applied */
+  constructor(options: AppenderOptions, leadership: Leadership, state: Pick<LogState, 'head' | 'headRevision'>) {
+    this.#options = options;
+    this.#leadership = leadership;
+    this.#head = state.head;
+    this.#headRevision = state.headRevision;
+    this.#point = logPoint(state.head.point);
+    this.epoch = state.head.epoch + 1;
+    void leadership.lost.then((reason) => this.#end(reason));
+  }
+
+  get point(): LogPoint {
+    return this.#point;
+  }
+
+  get durablePosition(): number {
+    return this.#head.point.position;
+  }
+
+  /** The size of the log since its beginning, including the entries that are not durable. */
+  get logBytes(): number {
+    return this.#head.logBytes + this.#backlogBytes;
+  }
+
+  /** Why no entry can be made durable now. */
+  get failure(): OperatingError | undefined {
+    return this.#ended ?? this.#outage;
+  }
+
+  /** `syncData` may have to append, and must not wait for a limit that only its own flush can lift. */
+  get syncing(): boolean {
+    return this.#syncing;
+  }
+
+  get backlogFull(): boolean {
+    return this.#backlogBytes >= (this.#syncing ? 2 : 1) * BACKLOG_BYTES_MAX;
+  }
+
+  append(kind: EntryKind, payload: Uint8Array): number {
+    const record = encodeEntry(this.#point, this.epoch, kind, kind === 'lead' ? this.#point.position : 0, payload, this.#options.cipher);
+    this.#point = ownPoint(record.point);
+    this.#backlog.push(record);
+    this.#backlogBytes += record.bytes.length;
+    this.#options.working.apply({ kind, point: this.#point, payload: record.payload });
+    this.#schedule();
+    return record.position;
+  }
+
+  durable(position: number): Promise<void> {
+    assert(position <= this.#point.position, () => `entry ${position} was not appended`);
+    if (position <= this.durablePosition) return Promise.resolve();
+    if (this.failure !== undefined) return Promise.reject(this.failure);
+    const waiting = this.#waiters.add(position);
+    this.#startFlush();
+    return waiting;
+  }
+
+  /** Makes the remaining entries durable, unless etcd is unavailable. */
+  async close(): Promise<void> {
+    this.#closing = true;
+    await this.#flush;
+    if (this.failure === undefined) this.#startFlush();
+    await this.#flush;
+    this.#end(new OperatingError('EROFS', 'the log is closed'));
+  }
+
+  #schedule(): void {
+    if (this.#flush !== undefined || this.#backlog.length === 0 || this.#closing) return;
+    if (this.#waiters.size > 0 || this.#backlogBytes >= BATCH_BYTES_MAX) this.#startFlush();
+    else this.#arm();
+  }
+
+  #arm(): void {
+    this.#cancelTimer ??= this.#options.clock.after(this.#options.commitIntervalMs, () => this.#startFlush());
+  }
+
+  #startFlush(): void {
+    this.#cancelTimer?.();
+    this.#cancelTimer = undefined;
+    if (this.#flush !== undefined || this.#backlog.length === 0 || this.#ended !== undefined) return;
+    this.#flush = this.#runFlush().then(
+      () => {
+        this.#flush = undefined;
+        this.#schedule();
+      },
+      (thrown: unknown) => {
+        const error = asOperatingError(thrown);
+        this.#flush = undefined;
+        this.#options.log('error', `a flush failed: ${error.message}`, { code: error.code });
+        this.#waiters.fail(error);
+        if (!this.#closing) this.#arm();
+      },
+    );
+  }
+
+  async #runFlush(): Promise<void> {
+    // Commits of the same event-loop tick share the transaction.
+    await this.#options.clock.yield();
+    const covered = await this.#syncData();
+    while (this.durablePosition < covered) if (!(await this.#sendBatch(covered))) return;
+  }
+
+  /** Returns the last position whose file data is synced (I2). */
+  async #syncData(): Promise<number> {
+    this.#syncing = true;
+    this.room.open();
+    try {
+      for (let round = 0; round < FLUSH_ROUNDS_MAX; round++) {
+        const covered = this.#point.position;
+        if (await this.#options.syncData()) return covered;
+      }
+    } finally {
+      this.#syncing = false;
+    }
+    throw new OperatingError('EIO', 'data could not be synced: the sync failed on every store that was tried');
+  }
+
+  /** Resolves with false if the log has ended or is closing, and the batch's outcome is unknown. */
+  async #sendBatch(covered: number): Promise<boolean> {
+    const records: LogRecord[] = [];
+    let bytes = 0;
+    for (const record of this.#backlog) {
+      const full = records.length === BATCH_ENTRIES_MAX || (bytes > 0 && bytes + record.bytes.length > BATCH_BYTES_MAX);
+      if (full || record.position > covered) break;
+      records.push(record);
+      bytes += record.bytes.length;
+    }
+    const { partition } = this.#leadership;
+    const point = storedPoint(must(records.at(-1), 'an entry is not durable').point);
+    const head: Head = { ...this.#head, point, epoch: this.epoch, logBytes: this.#head.logBytes + bytes + BATCH_OVERHEAD_BYTES };
+    const batch = { put: batchKey(partition, point.position), value: Buffer.concat(records.map((record) => record.bytes)) };
+    const change = { key: headKey(partition), revision: this.#headRevision, value: encodeRecord(head) };
+    const revision = await this.#persist(() => replaceOnce(this.#leadership, change, [batch]));
+    if (revision === undefined) return false;
+    [this.#head, this.#headRevision] = [head, revision];
+    this.#backlog.splice(0, records.length);
+    this.#backlogBytes -= bytes;
+    if (this.#outage !== undefined) this.#options.log('info', 'etcd accepts changes again');
+    this.#outage = undefined;
+    this.#waiters.reached(point.position);
+    this.room.open();
+    return true;
+  }
+
+  async #persist(attempt: () => Promise<number>): Promise<number | undefined> {
+    const { clock } = this.#options;
+    let cause = new OperatingError('ENOTCONN', 'etcd does not answer, or has no majority');
+    const cancel = limitWait(clock, OUTAGE_MS, () => this.#suspend(cause));
+    try {
+      for (let waitMs: number = RESEND_MS.first; this.#ended === undefined && !(this.#closing && this.#outage !== undefined); ) {
+        const outcome = await new Promise<number | OperatingError | undefined>((resolve) => {
+          const stop = clock.after(waitMs, () => resolve(undefined));
+          void attempt().catch(asOperatingError).then(resolve).finally(stop);
+        });
+        if (typeof outcome === 'number') return outcome;
+        waitMs = Math.min(RESEND_MS.max, 2 * waitMs);
+        if (outcome === undefined) continue;
+        cause = outcome;
+        if (cause.code === 'ESTALE' || cause.code === 'ECANCELED') this.#end(cause);
+        else if (cause.code !== 'ENOTCONN') this.#suspend(cause);
+        await clock.sleep(RETRY_PAUSE_MS);
+      }
+      return undefined;
+    } finally {
+      cancel();
+    }
+  }
+
+  #suspend(cause: OperatingError): void {
+    if (this.#outage === undefined) this.#options.log('error', `the log is read-only: ${cause.message}`, { code: cause.code });
+    this.#outage = refusal(cause);
+    this.#waiters.fail(this.#outage);
+    this.room.open();
+  }
+
+  #end(cause: OperatingError): void {
+    this.#ended ??= refusal(cause);
+    this.#cancelTimer?.();
+    this.#waiters.fail(this.#ended);
+    this.room.open();
+  }
+}
+
+function refusal(cause: OperatingError): OperatingError {
+  return new OperatingError(cause.code === 'ENOSPC' ? 'ENOSPC' : 'EROFS', cause.message, { hint: cause.hint, cause });
+}

@@ -1,0 +1,125 @@
+/** Writes, reads, lists and deletes the objects of checkpoints in the stores. README.md gives their names and format. */
+import { Buffer } from 'node:buffer';
+import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
+import { checksum, CHECKSUM_BYTES, sameBytes } from '../../base/native/checksums.js';
+import type { ListedPage, ObjectClient } from '../../disk/object/object-client.js';
+import { decodeRecord, encodeRecord } from '../registry/records.js';
+import { manifestSchema, type Manifest } from './layout.js';
+import { CHECKPOINT_PART_BYTES } from './limits.js';
+
+export type ConnectStore = (address: string) => Promise<ObjectClient>;
+
+const PREFIX = 'checkpoints/';
+const manifestKey = (name: string): string => `${PREFIX}${name}/manifest`;
+const partKey = (name: string, part: number): string => `${PREFIX}${name}/${String(part).padStart(6, '0')}`;
+
+/** Names sort by age. An epoch has one leader, which never uses a serial number twice. */
+export const checkpointName = (epoch: number, serial: number): string =>
+  `${String(epoch).padStart(7, '0')}-${String(serial).padStart(10, '0')}`;
+
+export async function withStore<T>(connect: ConnectStore, address: string, use: (client: ObjectClient) => Promise<T>): Promise<T> {
+  const client = await connect(address);
+  try {
+    return await use(client);
+  } finally {
+    client.close();
+  }
+}
+
+export async function* listPages(client: ObjectClient, prefix: string, delimited = false): AsyncGenerator<ListedPage> {
+  let token: string | undefined;
+  do {
+    const page = await client.list({ prefix, delimited, token });
+    yield page;
+    token = page.next;
+  } while (token !== undefined);
+}
+
+function put(client: ObjectClient, key: string, content: Buffer): Promise<void> {
+  return client.create(key, [content, checksum(Buffer.from(key), content)]);
+}
+
+async function get(client: ObjectClient, key: string, signal?: AbortSignal): Promise<Buffer> {
+  const object = await client.read(key, undefined, signal);
+  const content = object.subarray(0, -CHECKSUM_BYTES);
+  if (sameBytes(checksum(Buffer.from(key), content), object.subarray(content.length))) return content;
+  throw new OperatingError('EBADMSG', `the object ${key} does not match its checksum`, { disk: client.address });
+}
+
+/** Groups the pieces of an export into parts. */
+export async function* partsOf(pieces: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+  let waiting: Buffer[] = [];
+  let bytes = 0;
+  for await (const piece of pieces) {
+    waiting.push(piece);
+    bytes += piece.length;
+    if (bytes < CHECKPOINT_PART_BYTES) continue;
+    yield Buffer.concat(waiting);
+    [waiting, bytes] = [[], 0];
+  }
+  if (bytes > 0) yield Buffer.concat(waiting);
+}
+
+export function writePart(client: ObjectClient, name: string, part: number, content: Buffer): Promise<void> {
+  return put(client, partKey(name, part), content);
+}
+
+export function readPart(client: ObjectClient, name: string, part: number, signal?: AbortSignal): Promise<Buffer> {
+  return get(client, partKey(name, part), signal);
+}
+
+/** The manifest is written last, and makes the copy complete. */
+export function writeManifest(client: ObjectClient, manifest: Manifest): Promise<void> {
+  return put(client, manifestKey(manifest.name), encodeRecord(manifest));
+}
+
+export async function readManifest(client: ObjectClient, name: string, signal?: AbortSignal): Promise<Manifest> {
+  const key = manifestKey(name);
+  return decodeRecord(manifestSchema, { key, value: await get(client, key, signal), createRevision: 0, modRevision: 0 });
+}
+
+/** Returns the names of the checkpoints in a store, including incomplete ones. */
+export async function listCheckpoints(client: ObjectClient): Promise<string[]> {
+  const names: string[] = [];
+  for await (const { prefixes } of listPages(client, PREFIX, true)) names.push(...prefixes.map((each) => each.slice(PREFIX.length, -1)));
+  return names.filter((name) => /^\d{7}-\d{10}$/.test(name));
+}
+
+export async function deleteCheckpoint(client: ObjectClient, name: string): Promise<void> {
+  await client.delete([manifestKey(name)]);
+  for await (const { objects } of listPages(client, `${PREFIX}${name}/`))
+    if (objects.length > 0) await client.delete(objects.map(({ key }) => key));
+}
+
+/** Yields the export that a checkpoint holds. It begins with the store that answers first, and uses the others for parts that fail. */
+export async function* readCheckpoint(
+  connect: ConnectStore,
+  { name, parts, stores }: Pick<Manifest, 'name' | 'parts'> & { readonly stores: readonly string[] },
+  signal?: AbortSignal,
+): AsyncGenerator<Buffer, void, undefined> {
+  const clients: ObjectClient[] = [];
+  let failure = new OperatingError('ENOENT', 'no store has it');
+  const note = (thrown: unknown): undefined => {
+    if (!isErrno(thrown, 'EBADF')) failure = asOperatingError(thrown);
+  };
+  try {
+    for (const address of stores) await connect(address).then((client) => clients.push(client), note);
+    const asked = clients.map((client) => readManifest(client, name, signal).then(() => client));
+    let preferred = await Promise.any(asked).catch(() => undefined);
+    for (let part = 0; part < parts; part++) {
+      let content: Buffer | undefined;
+      for (const client of clients.toSorted((a, b) => Number(b === preferred) - Number(a === preferred))) {
+        content = await readPart(client, name, part, signal).catch(note);
+        preferred = client;
+        if (content !== undefined) break;
+      }
+      if (content === undefined)
+        throw new OperatingError('EIO', `checkpoint ${name} cannot be read from any store: ${failure.message}`, {
+          hint: `Bring back one of the stores that hold it: ${stores.join(', ')}`,
+        });
+      yield content;
+    }
+  } finally {
+    for (const client of clients) client.close();
+  }
+}

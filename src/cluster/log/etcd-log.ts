@@ -1,0 +1,184 @@
+/** The `QuorumLog` of a partition's leader. Its only voter is the witness in etcd, which stands for etcd's own majority. */
+import { must } from '../../base/assert.js';
+import { EPOCH_MAX } from '../../base/data/ids.js';
+import { OperatingError, refuse } from '../../base/errors.js';
+import { isStoreAddress } from '../../disk/identity/disk-opener.js';
+import type { Member } from '../../disk/identity/membership.js';
+import type { AuditedPart, AuditOptions } from '../../quorum/api/audit.js';
+import type { ExternalLog, OpenedLog, QuorumLog, QuorumOptions, VoterStatus } from '../../quorum/api/quorum-log.js';
+import type { LogPoint } from '../../quorum/api/state-machine.js';
+import { Appender, type AppenderOptions } from './appender.js';
+import { catchUp } from './catch-up.js';
+import { Checkpointer, type CheckpointerOptions } from './checkpointer.js';
+import { logPoint } from './layout.js';
+import { auditLog } from './log-audit.js';
+
+const ONLY_VOTER = 'etcd is the only voter of a partition, and cannot be removed or replaced';
+
+class EtcdLog implements QuorumLog, ExternalLog {
+  readonly #options: CheckpointerOptions;
+  readonly #appender: Appender;
+  readonly #checkpointer: Checkpointer;
+  readonly #witness: number;
+  #closed = false;
+
+  constructor(options: CheckpointerOptions, appender: Appender, checkpointer: Checkpointer, witness: number) {
+    this.#options = options;
+    this.#appender = appender;
+    this.#checkpointer = checkpointer;
+    this.#witness = witness;
+  }
+
+  get external(): ExternalLog {
+    return this;
+  }
+
+  get writable(): boolean {
+    return this.#refusal === undefined;
+  }
+
+  get readOnlyReason(): string | undefined {
+    const refusal = this.#refusal;
+    return refusal?.hint === undefined ? refusal?.message : `${refusal.message}. ${refusal.hint}`;
+  }
+
+  get refusalCode(): 'EROFS' | 'ENOSPC' {
+    return this.#refusal?.code === 'ENOSPC' ? 'ENOSPC' : 'EROFS';
+  }
+
+  get epoch(): number {
+    return this.#appender.epoch;
+  }
+
+  get head(): LogPoint {
+    return this.#appender.point;
+  }
+
+  get durablePosition(): number {
+    return this.#appender.durablePosition;
+  }
+
+  get hasUndurable(): boolean {
+    return this.head.position > this.durablePosition;
+  }
+
+  get trouble(): OperatingError | undefined {
+    return this.#checkpointer.trouble;
+  }
+
+  get #refusal(): OperatingError | undefined {
+    if (this.#closed) return new OperatingError('EROFS', 'the log is closed');
+    const { failure } = this.#checkpointer;
+    if (this.#appender.failure !== undefined || failure === undefined || !this.#checkpointer.logFull) return this.#appender.failure;
+    const message = `the log in etcd is full, and cannot be trimmed (${failure.message})`;
+    return new OperatingError(failure.code === 'ENOSPC' ? 'ENOSPC' : 'EROFS', message, {
+      hint: 'Bring back the stores, or free space in them. Writing then resumes automatically.',
+    });
+  }
+
+  reserve(): Promise<void> | undefined {
+    const appender = this.#appender;
+    const waitsForTrim = this.#checkpointer.logFull && !appender.syncing;
+    // `append` reports the error.
+    if (!(waitsForTrim || appender.backlogFull) || !this.writable) return undefined;
+    const room = appender.room.wait();
+    if (waitsForTrim) this.#checkpointer.takeIfDue();
+    return room;
+  }
+
+  append(payload: Uint8Array): number {
+    const refusal = this.#refusal;
+    if (refusal !== undefined) throw refusal;
+    return this.#appender.append('data', payload);
+  }
+
+  durable(position: number): Promise<void> {
+    return this.#appender.durable(position);
+  }
+
+  setVoterDisk(): void {
+    // The log talks to etcd itself, and does not need the witness's files.
+  }
+
+  voters(): VoterStatus[] {
+    const { failure, durablePosition } = this.#appender;
+    const state = failure === undefined ? 'online' : 'absent';
+    return [{ number: this.#witness, state, reason: failure?.message, syncedPosition: durablePosition, replicaPosition: durablePosition }];
+  }
+
+  audit(options: AuditOptions): Promise<AuditedPart[]> {
+    return auditLog(this.#options, this.#checkpointer, this.#witness, options);
+  }
+
+  addLearner(): Promise<void> {
+    return Promise.reject(new OperatingError('EINVAL', ONLY_VOTER));
+  }
+
+  dropLearner(): Promise<void> {
+    return Promise.resolve();
+  }
+
+  changeVoters(): Promise<void> {
+    return Promise.reject(new OperatingError('EINVAL', ONLY_VOTER));
+  }
+
+  async prepareMembers(members: readonly Member[]): Promise<void> {
+    for (const { number, role, state, voter, directory } of members) {
+      if (number === this.#witness ? state !== 'active' || !voter : voter || role !== 'data') refuse('EINVAL', ONLY_VOTER);
+      if (!isStoreAddress(directory)) refuse('EINVAL', `${directory} is not a store: every node of a cluster must be able to reach a disk`);
+    }
+    if (!members.some(({ number }) => number === this.#witness)) refuse('EINVAL', ONLY_VOTER);
+    // The index must survive m losses without the stores that leave (I7).
+    const leaves = this.#options.disks.membership.members.some(({ number }) => !members.some((each) => each.number === number));
+    if (leaves && !this.#checkpointer.isCoveredBy(members)) await this.#checkpointer.take({ members });
+  }
+
+  confirm(): Promise<void> {
+    return this.#options.leadership.confirm();
+  }
+
+  checkpoint(): Promise<void> {
+    return this.#checkpointer.take();
+  }
+
+  async close(): Promise<void> {
+    if (this.#closed) return;
+    this.#closed = true;
+    this.#appender.room.open();
+    await this.#checkpointer.stop();
+    await this.#appender.close();
+  }
+}
+
+export type EtcdLogOptions = AppenderOptions & Pick<QuorumOptions, 'voters' | 'lineage' | 'membershipStands'>;
+
+/**
+ * Brings the working replica up to date, and begins a new epoch.
+ * @throws OperatingError ESTALE if the leadership has ended; the errors of `catchUp`. The log never opens read-only.
+ */
+export async function openEtcdLog(quorum: EtcdLogOptions, options: CheckpointerOptions): Promise<OpenedLog> {
+  const { leadership, partition } = options;
+  const { lineage, voters } = quorum;
+  const { number, disk } = must(voters[0], 'a pool has a voter');
+  if (voters.length > 1) refuse('EINVAL', `partition ${partition} has ${voters.length} voters; it was probably opened outside its cluster`);
+  if (disk === undefined) refuse('ENOTCONN', `the members of partition ${partition} cannot be read from etcd`);
+  if (lineage?.conflict !== undefined) refuse('ESTALE', `partition ${partition} cannot be opened: ${lineage.conflict}`);
+  // No earlier leader can write after this, so the head that is read next is final.
+  await leadership.confirm();
+  const state = await catchUp(options);
+  if (state.head.epoch >= EPOCH_MAX) refuse('EROFS', `partition ${partition} has used up its epochs`);
+  const appender = new Appender(quorum, leadership, state);
+  try {
+    await appender.durable(appender.append('lead', new Uint8Array(0)));
+    if ((await quorum.membershipStands?.()) === false) refuse('ESTALE', `the members of partition ${partition} changed while it was opened`);
+    lineage?.begin(appender.epoch);
+    await lineage?.promise(disk);
+    await lineage?.establish();
+  } catch (error) {
+    await appender.close();
+    throw error;
+  }
+  const checkpointer = new Checkpointer(options, appender, state.checkpoints);
+  checkpointer.start();
+  return { log: new EtcdLog(options, appender, checkpointer, number), recovered: logPoint(state.head.point), cutEntries: 0, journalEntries: 0 };
+}

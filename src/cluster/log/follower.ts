@@ -1,0 +1,103 @@
+/** Keeps a working replica up to date with a log that another node leads. It retries after every failure until it is stopped. */
+import { asOperatingError, isErrno } from '../../base/errors.js';
+import { prefixEnd, type KeyValueStore } from '../api/key-value.js';
+import { applyBatch, catchUp, type CatchUpOptions, type RestorableReplica } from './catch-up.js';
+import { batchPrefix } from './layout.js';
+import { FOLLOW_CHECK_MS, FOLLOW_RETRY_MS } from './limits.js';
+
+export interface FollowerOptions extends Omit<CatchUpOptions, 'replica' | 'signal' | 'behind'> {
+  readonly kv: KeyValueStore;
+  /** The follower closes the replica when it stops. */
+  readonly openReplica: () => Promise<RestorableReplica>;
+}
+
+export class Follower {
+  readonly #options: FollowerOptions;
+  readonly #stopping = new AbortController();
+  readonly #running: Promise<void>;
+  #replica: RestorableReplica | undefined;
+  #caughtUp = false;
+  #failure: string | undefined;
+
+  constructor(options: FollowerOptions) {
+    this.#options = options;
+    this.#running = this.#run();
+  }
+
+  /** The last entry in the replica. It is 0 while the replica is being restored. */
+  get position(): number {
+    const point = this.#replica?.point;
+    return point === undefined || point.epoch === 0 ? 0 : point.position;
+  }
+
+  /** The replica had the whole log when that was last checked, and has received its changes since. */
+  get caughtUp(): boolean {
+    return this.#caughtUp;
+  }
+
+  /** Why the last attempt to follow failed. */
+  get failure(): string | undefined {
+    return this.#failure;
+  }
+
+  /** Resolves when the replica is closed, so that another process may open it. */
+  stop(): Promise<void> {
+    this.#stopping.abort();
+    return this.#running;
+  }
+
+  get #stopped(): boolean {
+    return this.#stopping.signal.aborted;
+  }
+
+  async #run(): Promise<void> {
+    const { openReplica, log, partition } = this.#options;
+    for (let pauseMs = 0; !this.#stopped; )
+      try {
+        const replica = (this.#replica ??= await openReplica());
+        await this.#follow({ ...this.#options, replica, signal: this.#stopping.signal, behind: () => (this.#caughtUp = false) });
+        pauseMs = 0;
+      } catch (thrown) {
+        const { message, hint } = asOperatingError(thrown);
+        this.#caughtUp = false;
+        if (this.#stopping.signal.aborted) break;
+        if (this.#failure === undefined) log('warn', `partition ${partition} cannot be followed: ${message}`);
+        this.#failure = hint === undefined ? message : `${message}. ${hint}`;
+        pauseMs = Math.min(FOLLOW_RETRY_MS.max, Math.max(FOLLOW_RETRY_MS.first, 2 * pauseMs));
+        await this.#atMost(pauseMs, (ended) => new Promise((resolve) => ended.addEventListener('abort', resolve)));
+      }
+    this.#caughtUp = false;
+    await this.#replica?.close();
+  }
+
+  async #follow(options: CatchUpOptions): Promise<void> {
+    const { revision } = await catchUp(options);
+    this.#caughtUp = true;
+    this.#failure = undefined;
+    const prefix = batchPrefix(options.partition);
+    await this.#atMost(FOLLOW_CHECK_MS, async (ended) => {
+      for await (const changes of this.#options.kv.watch(prefix, prefixEnd(prefix), revision + 1, ended))
+        for (const change of changes) if (ended.aborted || (!change.deleted && !(await applyBatch(options, change)))) return;
+    }).catch((thrown: unknown) => {
+      // The history was compacted, and the next round reads the log itself.
+      if (!isErrno(thrown, 'ESTALE')) throw thrown;
+    });
+  }
+
+  /** Runs work whose signal aborts after a time, or when the follower stops. */
+  async #atMost(limitMs: number, work: (ended: AbortSignal) => Promise<unknown>): Promise<void> {
+    if (this.#stopped) return;
+    const ending = new AbortController();
+    const end = (): void => {
+      ending.abort();
+    };
+    const cancel = this.#options.clock.after(limitMs, end);
+    this.#stopping.signal.addEventListener('abort', end);
+    try {
+      await work(ending.signal);
+    } finally {
+      cancel();
+      this.#stopping.signal.removeEventListener('abort', end);
+    }
+  }
+}

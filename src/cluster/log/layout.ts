@@ -1,0 +1,140 @@
+/** The keys and values of a partition's log in etcd. README.md describes them. */
+import { Buffer } from 'node:buffer';
+import * as v from 'valibot';
+import type { MessageCipher } from '../../base/crypto/message-cipher.js';
+import { EPOCH_MAX } from '../../base/data/ids.js';
+import { integer, uuid } from '../../base/data/schemas.js';
+import { OperatingError } from '../../base/errors.js';
+import type { LogPoint } from '../../quorum/api/state-machine.js';
+import { decodeRecord as decodeEntry, type LogRecord } from '../../quorum/format/record.js';
+import type { KeyValueStore, Operation, StoredValue } from '../api/key-value.js';
+import { partitionPrefix } from '../api/keys.js';
+import type { Leadership } from '../api/leadership.js';
+import { decodeRecord } from '../registry/records.js';
+import { BATCH_ENTRIES_MAX, READ_BATCHES_MAX } from './limits.js';
+
+export const headKey = (partition: number): string => `${partitionPrefix(partition)}head`;
+export const checkpointsKey = (partition: number): string => `${partitionPrefix(partition)}checkpoints`;
+export const batchPrefix = (partition: number): string => `${partitionPrefix(partition)}log/`;
+export const witnessPrefix = (partition: number): string => `${partitionPrefix(partition)}witness/`;
+
+/** A batch is named after its last entry, so the first key at or after a position holds that position. */
+export const batchKey = (partition: number, position: number): string => batchPrefix(partition) + String(position).padStart(16, '0');
+
+const pointSchema = v.object({
+  position: integer(0),
+  epoch: integer(0, EPOCH_MAX),
+  chain: v.pipe(v.string(), v.regex(/^[0-9a-f]{32}$/)),
+});
+
+const headSchema = v.object({
+  poolId: uuid,
+  point: pointSchema,
+  /** The highest epoch that was used. It exceeds that of the point only after a recovery. */
+  epoch: integer(0, EPOCH_MAX),
+  /** The size of all batches that were ever written. */
+  logBytes: integer(0),
+});
+
+export const manifestSchema = v.object({
+  poolId: uuid,
+  name: v.pipe(v.string(), v.regex(/^\d{7}-\d{10}$/)),
+  point: pointSchema,
+  parts: integer(1),
+  bytes: integer(0),
+  rows: integer(0),
+  /** When it was taken, in seconds since 1970. */
+  seconds: integer(0, 2 ** 37),
+});
+
+const checkpointSchema = v.object({
+  ...manifestSchema.entries,
+  /** The addresses of the stores that hold a copy. */
+  stores: v.array(v.string()),
+  /** The head's `logBytes` at its point. */
+  logBytes: integer(0),
+  durationMs: integer(0),
+});
+
+/** The log in etcd continues `base`, or begins at position 1 if that is null. */
+const checkpointsSchema = v.object({ base: v.nullable(checkpointSchema), newest: v.nullable(checkpointSchema) });
+
+export type StoredPoint = v.InferOutput<typeof pointSchema>;
+export type Head = v.InferOutput<typeof headSchema>;
+export type Manifest = v.InferOutput<typeof manifestSchema>;
+export type Checkpoint = v.InferOutput<typeof checkpointSchema>;
+export type Checkpoints = v.InferOutput<typeof checkpointsSchema>;
+
+export function storedPoint({ position, epoch, chain }: LogPoint): StoredPoint {
+  return { position, epoch, chain: Buffer.from(chain).toString('hex') };
+}
+
+export function logPoint({ position, epoch, chain }: StoredPoint): LogPoint {
+  return { position, epoch, chain: Buffer.from(chain, 'hex') };
+}
+
+/** Identifies a log, and gives access to it. */
+export interface LogSource {
+  readonly kv: Pick<KeyValueStore, 'transact'>;
+  readonly partition: number;
+  readonly poolId: string;
+}
+
+/** What etcd held at one revision. */
+export interface LogState {
+  readonly revision: number;
+  readonly head: Head;
+  readonly headRevision: number;
+  readonly checkpoints: Checkpoints;
+  readonly checkpointsRevision: number;
+  readonly batches: readonly StoredValue[];
+}
+
+/**
+ * @param after if given, the first batches with entries after this position are read too
+ * @throws OperatingError ENOENT if etcd does not hold the log of this pool
+ */
+export async function readLog({ kv, partition, poolId }: LogSource, after?: number): Promise<LogState> {
+  const operations: Operation[] = [{ get: headKey(partition) }, { get: checkpointsKey(partition) }];
+  // etcd's cost grows with the keys in the range, whatever the limit.
+  if (after !== undefined)
+    operations.push({ get: batchKey(partition, after + 1), end: batchKey(partition, after + 1 + BATCH_ENTRIES_MAX), limit: READ_BATCHES_MAX });
+  const { revision, values } = await kv.transact([], operations);
+  const [[storedHead] = [], [stored] = [], batches = []] = values;
+  const head = storedHead && decodeRecord(headSchema, storedHead);
+  if (storedHead === undefined || head?.poolId !== poolId)
+    throw new OperatingError('ENOENT', `etcd holds ${head === undefined ? 'no log' : "another pool's log"} for partition ${partition}`, {
+      hint: 'Check the etcd endpoints. If etcd has lost its data, run "ostraka recover".',
+    });
+  const checkpoints = stored === undefined ? { base: null, newest: null } : decodeRecord(checkpointsSchema, stored);
+  return { revision, head, headRevision: storedHead.modRevision, checkpoints, checkpointsRevision: stored?.modRevision ?? 0, batches };
+}
+
+/** @throws OperatingError EBADMSG */
+export function decodeBatch({ key, value }: StoredValue, cipher: MessageCipher | undefined): LogRecord[] {
+  const records: LogRecord[] = [];
+  for (let at = 0; at < value.length; ) {
+    const record = decodeEntry(value.subarray(at), cipher);
+    if (record === undefined) throw new OperatingError('EBADMSG', `the log in etcd is damaged at the key ${key}`);
+    records.push(record);
+    at += record.bytes.length;
+  }
+  return records;
+}
+
+/**
+ * Replaces a value that has `revision`, together with other operations, and resolves with its new revision. The call may be repeated after
+ * any failure: at most one attempt takes effect, however late it arrives. No key may be given the same value twice.
+ * @throws OperatingError ECANCELED if the key has been given another value; the errors of `Leadership.transact`
+ */
+export async function replaceOnce(
+  leadership: Leadership,
+  { key, revision, value }: { readonly key: string; readonly revision: number; readonly value: Buffer },
+  operations: readonly Operation[],
+): Promise<number> {
+  const outcome = await leadership.transact([...operations, { put: key, value }], [{ key, modRevision: revision }]);
+  if (outcome.succeeded) return outcome.revision;
+  const found = (await leadership.transact([{ get: key }])).values[0]?.[0];
+  if (found?.value.equals(value) === true) return found.modRevision;
+  throw new OperatingError('ECANCELED', `the key ${key} in etcd was changed by another writer`);
+}

@@ -1,0 +1,46 @@
+/** The limits of the log on etcd and of its checkpoints, with the reasons for their values. */
+import { KiB, MiB } from '../../base/limits.js';
+
+/** A batch ends at this size, unless it has only one entry. The largest entry has 1 MiB, and etcd accepts 1.5 MiB by default. */
+export const BATCH_BYTES_MAX = 256 * KiB;
+/** The most entries in a batch. A reader therefore knows in which range of keys an entry is. */
+export const BATCH_ENTRIES_MAX = 1024;
+/** What etcd stores for a batch besides its entries: two keys, the head's value, and their revisions. */
+export const BATCH_OVERHEAD_BYTES = 400;
+/** The batches that one request reads. */
+export const READ_BATCHES_MAX = 64;
+/** Commits wait while this much is not durable. A failover loses at most that, and none of it was acknowledged as durable. */
+export const BACKLOG_BYTES_MAX = 4 * MiB;
+/** A batch is sent again after this time, because etcd drops requests when its leader changes. The time doubles with each attempt. */
+export const RESEND_MS = { first: 1500, max: 6000 } as const;
+/** The log refuses changes once a batch has been unanswered for this long. An election in etcd takes less. */
+export const OUTAGE_MS = 5000;
+/** The pause after a failed request to etcd. */
+export const RETRY_PAUSE_MS = 200;
+
+/** The logs of all partitions together stay below this size, which is a quarter of etcd's default quota. */
+export const LOGS_BYTES_MAX = 512 * MiB;
+/** A leader that finds the log full may add this much, so that it can open the pool and the operator can repair the stores. */
+export const LOG_GRACE_BYTES = 256 * KiB;
+/** A checkpoint is due when the log has grown by the size of the last one, but at least by this much. */
+export const CHECKPOINT_LOG_BYTES_MIN = 4 * MiB;
+/** A changed index gets a checkpoint at this interval. That bounds what the loss of etcd and of all nodes can cost. */
+export const CHECKPOINT_INTERVAL_MS = 60_000;
+/** The interval is at least this many times the duration of a checkpoint, so that a large index does not keep its leader busy. */
+export const CHECKPOINT_INTERVAL_FACTOR = 20;
+/** How often a leader tests whether a checkpoint is due. */
+export const CHECKPOINT_POLL_MS = 1000;
+/** The pause after a failed or incomplete checkpoint. It doubles with each one in a row. */
+export const CHECKPOINT_RETRY_MS = { first: 1000, max: 30_000 } as const;
+/** A checkpoint is stored in objects of about this size. Its writer and its reader each hold one in memory. */
+export const CHECKPOINT_PART_BYTES = 4 * MiB;
+
+/** A follower compares its replica with the head at this interval, because a silent watch does not prove that it is up to date. */
+export const FOLLOW_CHECK_MS = 5000;
+/** The pause after a follower has failed. It doubles with each failure in a row. */
+export const FOLLOW_RETRY_MS = { first: 250, max: 5000 } as const;
+
+/** A write to a store needs a confirmation of the leadership that is at most this old. */
+export const CONFIRMATION_MS_MAX = 2000;
+/** How long a new leader waits for the remaining stores once enough have answered. A store that answers later is then brought online. */
+export const STORE_GRACE_MS = 700;
