@@ -36,6 +36,7 @@ export function votersOf({ members, m }: Membership): VoterChange {
 export async function changeMembers({ log, disks }: ChangingPool, members: readonly Member[]): Promise<void> {
   if (!log.writable)
     throw new OperatingError('EROFS', "the pool's members cannot be changed while it is read-only", { hint: log.readOnlyReason });
+  if (log.external !== undefined) await log.external.prepareMembers(members);
   const before = disks.membership;
   const next: Membership = { ...before, epoch: log.epoch, members };
   const joining = votersOf(next).voters.filter((number) => !votersOf(before).voters.includes(number));
@@ -43,7 +44,7 @@ export async function changeMembers({ log, disks }: ChangingPool, members: reado
   // An earlier change may have failed halfway, so first make sure that a majority of the current voters has every entry.
   if (!same) await log.changeVoters(votersOf(before));
   for (const number of joining) await log.addLearner(number, diskOf(disks, number));
-  await disks.changeMembership(next, (disk) => checkLeads(disk, log.epoch));
+  await disks.changeMembership(next, (disk) => log.external?.confirm() ?? checkLeads(disk, log.epoch));
   if (same) return;
   await log.changeVoters(votersOf(next));
 }

@@ -19,7 +19,15 @@ import { FLUSH_ROUNDS_MAX } from '../../quorum/limits.js';
 import type { Leadership } from '../api/leadership.js';
 import { encodeRecord } from '../registry/records.js';
 import { batchKey, headKey, logPoint, replaceOnce, storedPoint, type Head, type LogState } from './layout.js';
-import { BACKLOG_BYTES_MAX, BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, BATCH_OVERHEAD_BYTES, OUTAGE_MS, RESEND_MS, RETRY_PAUSE_MS } from './limits.js';
+import {
+  BACKLOG_BYTES_MAX,
+  BATCH_BYTES_MAX,
+  BATCH_ENTRIES_MAX,
+  BATCH_OVERHEAD_BYTES,
+  OUTAGE_MS,
+  RESEND_MS,
+  RETRY_PAUSE_MS,
+} from './limits.js';
 
 export type AppenderOptions = Pick<QuorumOptions, 'working' | 'cipher' | 'clock' | 'log' | 'syncData' | 'commitIntervalMs'>;
 
@@ -192,7 +200,7 @@ export class Appender {
     let cause = new OperatingError('ENOTCONN', 'etcd does not answer, or has no majority');
     const cancel = limitWait(clock, OUTAGE_MS, () => this.#suspend(cause));
     try {
-      for (let waitMs: number = RESEND_MS.first; this.#ended === undefined && !(this.#closing && this.#outage !== undefined); ) {
+      for (let waitMs: number = RESEND_MS.first; this.#ended === undefined && !(this.#closing && this.#outage !== undefined);) {
         const outcome = await new Promise<number | OperatingError | undefined>((resolve) => {
           const stop = clock.after(waitMs, () => resolve(undefined));
           void attempt().catch(asOperatingError).then(resolve).finally(stop);

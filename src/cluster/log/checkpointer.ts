@@ -170,7 +170,9 @@ export class Checkpointer {
 
   #candidates(members: readonly Member[]): Member[] {
     const { disks } = this.#options;
-    return acrossZones(members.filter(({ role, state, number }) => role === 'data' && state === 'active' && disks.disk(number) !== undefined));
+    return acrossZones(
+      members.filter(({ role, state, number }) => role === 'data' && state === 'active' && disks.disk(number) !== undefined),
+    );
   }
 
   async #write(members: readonly Member[]): Promise<Checkpoint> {
@@ -236,11 +238,13 @@ export class Checkpointer {
   #prune({ base, newest }: { readonly base: Checkpoint | null; readonly newest: Checkpoint }): void {
     const { disks, connect } = this.#options;
     for (const { role, number, directory } of disks.membership.members) {
-      if (role !== 'data' || disks.disk(number) === undefined || this.#beingPruned.has(directory) || this.#stopping.signal.aborted) continue;
+      if (role !== 'data' || disks.disk(number) === undefined || this.#beingPruned.has(directory) || this.#stopping.signal.aborted)
+        continue;
       const pruned = withStore(connect, directory, async (client) => {
         if (this.#stopping.signal.aborted) return;
         this.#beingPruned.set(directory, () => client.close());
-        for (const name of await listCheckpoints(client)) if (name < newest.name && name !== base?.name) await deleteCheckpoint(client, name);
+        for (const name of await listCheckpoints(client))
+          if (name < newest.name && name !== base?.name) await deleteCheckpoint(client, name);
       }).catch((thrown: unknown) => {
         if (this.#stopping.signal.aborted) ignoreFailure(thrown);
         else throw thrown;

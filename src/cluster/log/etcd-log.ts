@@ -170,7 +170,8 @@ export async function openEtcdLog(quorum: EtcdLogOptions, options: CheckpointerO
   const appender = new Appender(quorum, leadership, state);
   try {
     await appender.durable(appender.append('lead', new Uint8Array(0)));
-    if ((await quorum.membershipStands?.()) === false) refuse('ESTALE', `the members of partition ${partition} changed while it was opened`);
+    if ((await quorum.membershipStands?.()) === false)
+      refuse('ESTALE', `the members of partition ${partition} changed while it was opened`);
     lineage?.begin(appender.epoch);
     await lineage?.promise(disk);
     await lineage?.establish();
@@ -180,5 +181,10 @@ export async function openEtcdLog(quorum: EtcdLogOptions, options: CheckpointerO
   }
   const checkpointer = new Checkpointer(options, appender, state.checkpoints);
   checkpointer.start();
-  return { log: new EtcdLog(options, appender, checkpointer, number), recovered: logPoint(state.head.point), cutEntries: 0, journalEntries: 0 };
+  return {
+    log: new EtcdLog(options, appender, checkpointer, number),
+    recovered: logPoint(state.head.point),
+    cutEntries: 0,
+    journalEntries: 0,
+  };
 }

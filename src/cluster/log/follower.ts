@@ -52,7 +52,7 @@ export class Follower {
 
   async #run(): Promise<void> {
     const { openReplica, log, partition } = this.#options;
-    for (let pauseMs = 0; !this.#stopped; )
+    for (let pauseMs = 0; !this.#stopped;)
       try {
         const replica = (this.#replica ??= await openReplica());
         await this.#follow({ ...this.#options, replica, signal: this.#stopping.signal, behind: () => (this.#caughtUp = false) });

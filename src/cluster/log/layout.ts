@@ -98,7 +98,11 @@ export async function readLog({ kv, partition, poolId }: LogSource, after?: numb
   const operations: Operation[] = [{ get: headKey(partition) }, { get: checkpointsKey(partition) }];
   // etcd's cost grows with the keys in the range, whatever the limit.
   if (after !== undefined)
-    operations.push({ get: batchKey(partition, after + 1), end: batchKey(partition, after + 1 + BATCH_ENTRIES_MAX), limit: READ_BATCHES_MAX });
+    operations.push({
+      get: batchKey(partition, after + 1),
+      end: batchKey(partition, after + 1 + BATCH_ENTRIES_MAX),
+      limit: READ_BATCHES_MAX,
+    });
   const { revision, values } = await kv.transact([], operations);
   const [[storedHead] = [], [stored] = [], batches = []] = values;
   const head = storedHead && decodeRecord(headSchema, storedHead);
@@ -113,7 +117,7 @@ export async function readLog({ kv, partition, poolId }: LogSource, after?: numb
 /** @throws OperatingError EBADMSG */
 export function decodeBatch({ key, value }: StoredValue, cipher: MessageCipher | undefined): LogRecord[] {
   const records: LogRecord[] = [];
-  for (let at = 0; at < value.length; ) {
+  for (let at = 0; at < value.length;) {
     const record = decodeEntry(value.subarray(at), cipher);
     if (record === undefined) throw new OperatingError('EBADMSG', `the log in etcd is damaged at the key ${key}`);
     records.push(record);

@@ -10,7 +10,7 @@ import { decodeBatch, logPoint, readLog, type Checkpoint } from './layout.js';
 
 async function verifyLog(options: CheckpointerOptions, pause: Pause): Promise<string | undefined> {
   const end = (await readLog(options)).head.point.position;
-  for (let point = originPoint; point.position < end; ) {
+  for (let point = originPoint; point.position < end;) {
     const { batches, checkpoints } = await readLog(options, point.position);
     if (checkpoints.base !== null && checkpoints.base.point.position > point.position) {
       point = logPoint(checkpoints.base.point);
@@ -34,7 +34,12 @@ async function verifyLog(options: CheckpointerOptions, pause: Pause): Promise<st
   return undefined;
 }
 
-async function verifyCopy(options: CheckpointerOptions, { name, parts }: Checkpoint, address: string, pause: Pause): Promise<string | undefined> {
+async function verifyCopy(
+  options: CheckpointerOptions,
+  { name, parts }: Checkpoint,
+  address: string,
+  pause: Pause,
+): Promise<string | undefined> {
   try {
     await withStore(options.connect, address, async (client) => {
       await readManifest(client, name);

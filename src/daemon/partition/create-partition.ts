@@ -103,7 +103,13 @@ export async function createPartition(options: NewPartition): Promise<PoolDefini
   await abandonPartition(options);
   try {
     const created = new Date(systemClock.now().seconds * 1000).toISOString();
-    await initialiseDisks({ opener, membership: written, settings: { cluster: name, partition, partitions, leaseSeconds }, created, keySlots });
+    await initialiseDisks({
+      opener,
+      membership: written,
+      settings: { cluster: name, partition, partitions, leaseSeconds },
+      created,
+      keySlots,
+    });
     await clearMarks(opener, written);
     const head: Head = { poolId, point: storedPoint(originPoint), epoch: 0, logBytes: 0 };
     await write([{ put: headKey(partition), value: encodeRecord(head) }]);

@@ -45,5 +45,14 @@ export function followPartition(options: PartitionOnNode): Follower {
   const { partition } = must(definition.cluster, 'the pool is a partition');
   // A replica that fails loses its point, and the follower then restores it.
   const openReplica = (): Promise<RestorableReplica> => openPartitionReplica(options, () => undefined);
-  return new Follower({ kv, partition, poolId: definition.poolId, connect, ciphers: ciphersOf(keys), clock: systemClock, log, openReplica });
+  return new Follower({
+    kv,
+    partition,
+    poolId: definition.poolId,
+    connect,
+    ciphers: ciphersOf(keys),
+    clock: systemClock,
+    log,
+    openReplica,
+  });
 }

@@ -5,7 +5,9 @@ import { Secret } from '../../base/crypto/secret.js';
 
 /** @param clusterKeys those of partition 0, or undefined if the cluster is not encrypted */
 export function partitionKeys(clusterKeys: PoolKeys | undefined, partition: number): PoolKeys | undefined {
-  return clusterKeys === undefined || partition === 0 ? clusterKeys : new PoolKeys(clusterKeys.derive('partition', Buffer.from(`master ${partition}`)));
+  return clusterKeys === undefined || partition === 0
+    ? clusterKeys
+    : new PoolKeys(clusterKeys.derive('partition', Buffer.from(`master ${partition}`)));
 }
 
 /** Returns the secret of the only key slot of a partition other than 0. */

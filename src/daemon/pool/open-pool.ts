@@ -303,6 +303,7 @@ class PoolOpener {
         cipher: cipherFor('log', environment),
         clock: environment.clock,
         voters,
+        disks: diskSet,
         others: diskSet.members().flatMap(({ member, disk }) => (member.voter || disk === undefined ? [] : [disk])),
         acknowledgements: votersOf(diskSet.membership).acknowledgements,
         working,

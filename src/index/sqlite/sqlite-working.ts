@@ -294,6 +294,13 @@ export class SqliteWorkingReplica implements ReadableReplica {
     }
   }
 
+  /** Declares that the rows applied so far are the state at `point`. A cluster's node restores a checkpoint in this way. */
+  resumeAt(point: LogPoint): Promise<void> {
+    this.#following();
+    this.#point = point;
+    return this.flush();
+  }
+
   verify(pause: Pause): Promise<string | undefined> {
     return this.#verifications.run(async (tally) => {
       this.#following();

@@ -1,5 +1,7 @@
 /** The public interface of the replicated log. ../README.md describes its rules and file formats. */
 import type { Disk } from '../../disk/device/disk.js';
+import type { DiskSet } from '../../disk/disk-set.js';
+import type { Member } from '../../disk/identity/membership.js';
 import type { Clock } from '../../base/async/clock.js';
 import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import type { OperatingError } from '../../base/errors.js';
@@ -60,6 +62,8 @@ export interface QuorumOptions {
    * failed, and could never vote again in a lower one.
    */
   readonly others?: readonly Disk[];
+  /** All disks of the pool. Only an external log uses them, for its checkpoints. */
+  readonly disks?: Pick<DiskSet, 'membership' | 'disk'>;
   /** The number of voters that must sync an entry before it is durable. See `acknowledgementsFor`. */
   readonly acknowledgements: number;
   readonly working: WorkingReplica;
@@ -129,7 +133,20 @@ export interface Journal {
   close(): void;
 }
 
+/** What a log adds that is not kept in the voters' files, such as that of a cluster's partition. Its voters never change. */
+export interface ExternalLog {
+  /** Why the last checkpoint failed or is incomplete. */
+  readonly trouble: OperatingError | undefined;
+  /** Called before the membership changes. @throws OperatingError if the log cannot work with these members */
+  prepareMembers(members: readonly Member[]): Promise<void>;
+  /** Rejects if another process has become the leader. */
+  confirm(): Promise<void>;
+  /** Writes the index to the disks now. */
+  checkpoint(): Promise<void>;
+}
+
 export interface QuorumLog {
+  readonly external?: ExternalLog;
   /** False without a majority of the voters. Reads still work, but appends are refused. */
   readonly writable: boolean;
   /** Tells the operator why the log is not writable and what to do. */

@@ -1,0 +1,127 @@
+/** One partition with real etcd and stores in memory. The test process opens it as any of several nodes, without daemons. */
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
+import { systemClock, systemRandom } from '../../../src/base/async/clock.js';
+import { PoolKeys } from '../../../src/base/crypto/pool-keys.js';
+import { Secret } from '../../../src/base/crypto/secret.js';
+import { newUuid } from '../../../src/base/data/ids.js';
+import { ignoreFailure } from '../../../src/base/errors.js';
+import type { Log } from '../../../src/base/log.js';
+import type { KeyValueStore } from '../../../src/cluster/api/key-value.js';
+import { leaderKey } from '../../../src/cluster/api/keys.js';
+import { fencedLeadership } from '../../../src/cluster/etcd/fenced-leadership.js';
+import type { Follower } from '../../../src/cluster/log/follower.js';
+import { readLog, type LogState } from '../../../src/cluster/log/layout.js';
+import type { Folders } from '../../../src/daemon/config/folders.js';
+import type { PoolDefinition } from '../../../src/daemon/config/pool-definition.js';
+import { createPartition } from '../../../src/daemon/partition/create-partition.js';
+import { partitionEnvironment } from '../../../src/daemon/partition/environment.js';
+import { followPartition, type PartitionOnNode } from '../../../src/daemon/partition/follow.js';
+import { openPool } from '../../../src/daemon/pool/open-pool.js';
+import type { Pool } from '../../../src/daemon/pool/pool.js';
+import { MemoryStores, type MemoryStore } from '../../disk/object/memory-store.js';
+import { leaveNothing } from '../../support/janitor.js';
+import type { Teardown } from '../../support/pool.js';
+import { TestEtcd } from './etcd.js';
+
+export const storeAddress = (name: string): string => `s3://bucket/${name}?endpoint=http://127.0.0.1:1`;
+
+/** Waits for a condition, for up to a minute. */
+export async function until(what: string, holds: () => boolean | Promise<boolean>): Promise<void> {
+  for (let round = 0; !(await holds()); round++) {
+    if (round === 3000) throw new Error(`timed out waiting until ${what}`);
+    await setTimeout(20);
+  }
+}
+
+export interface TestPartitionOptions {
+  readonly encrypted?: boolean;
+  /** One store is created for each. The default is a, b and c. */
+  readonly zones?: readonly string[];
+  readonly logBytesMax?: number;
+}
+
+export class TestPartition {
+  readonly stores = new MemoryStores();
+  readonly logged: string[] = [];
+  readonly keys: PoolKeys | undefined;
+  definition!: PoolDefinition;
+  readonly #closing: (() => Promise<unknown>)[] = [];
+  readonly log: Log = (level, message) => {
+    this.logged.push(`${level}: ${message}`);
+    if (process.env.OSTRAKA_TEST_LOG === '1') console.error(level, message);
+  };
+
+  private constructor(
+    readonly etcd: TestEtcd,
+    readonly kv: KeyValueStore,
+    /** The name of the cluster. */
+    readonly name: string,
+    readonly root: string,
+    private readonly options: TestPartitionOptions,
+  ) {
+    this.keys = options.encrypted === true ? new PoolKeys(systemRandom.bytes(32)) : undefined;
+  }
+
+  /** Several partitions may share `etcd`, because each belongs to a cluster of its own. */
+  static async create(t: Teardown, etcd: TestEtcd, options: TestPartitionOptions = {}): Promise<TestPartition> {
+    const name = `c${newUuid(systemRandom).slice(0, 8)}`;
+    const kv = await etcd.connect(name);
+    const made = new TestPartition(etcd, kv, name, await mkdtemp(join(tmpdir(), 'ostraka-partition-')), options);
+    leaveNothing(made.root);
+    t.teardown(async () => {
+      for (const close of made.#closing.reverse()) await close().catch(ignoreFailure);
+      await rm(made.root, { recursive: true, force: true });
+    });
+    const definition = await createPartition({
+      ...{ kv, name, partition: 0, partitions: 1, leaseSeconds: 6, code: { k: 2, m: 1 }, connect: made.stores.connect },
+      disks: (options.zones ?? ['a', 'b', 'c']).map((zone, index) => ({ address: storeAddress(`disk-${index + 1}`), zone })),
+      clusterKeys: made.keys,
+      secrets: [{ kind: 'key-file', secret: new Secret(systemRandom.bytes(256)) }],
+    });
+    const node = { name: 'node', id: newUuid(systemRandom), listen: { host: '127.0.0.1', port: 1 } };
+    made.definition = { ...definition, cluster: { name, partition: 0, etcd: etcd.settings, node } };
+    return made;
+  }
+
+  store(number: number): MemoryStore {
+    return this.stores.at(this.definition.members.find((member) => member.number === number)?.directory ?? '');
+  }
+
+  state(): Promise<LogState> {
+    return readLog({ kv: this.kv, partition: 0, poolId: this.definition.poolId });
+  }
+
+  folders(node: string): Folders {
+    return { config: join(this.root, node, 'config'), state: join(this.root, node, 'state'), run: join(this.root, node, 'run') };
+  }
+
+  #on(node: string, kv: KeyValueStore): PartitionOnNode {
+    return { folders: this.folders(node), definition: this.definition, kv, keys: this.keys, log: this.log, connect: this.stores.connect };
+  }
+
+  /** Takes the leadership from whoever has it, and opens the pool. @param kv the node's view of etcd */
+  async lead(node: string, kv = this.kv): Promise<Pool> {
+    await this.kv.transact([], [{ delete: leaderKey(0) }]);
+    const { revision } = await this.kv.transact([], [{ put: leaderKey(0), value: Buffer.from(JSON.stringify({ node, pid: null })) }]);
+    const leadership = fencedLeadership({ kv, partition: 0, revision, clock: systemClock });
+    this.#closing.push(async () => leadership.close());
+    const environment = await partitionEnvironment({ ...this.#on(node, kv), leadership, logBytesMax: this.options.logBytesMax });
+    const { definition, log } = this;
+    const quiet = (): void => undefined;
+    const pool = await openPool({ environment, definition, log, readOnly: false, progress: quiet, onInvalidate: quiet });
+    const close = pool.close.bind(pool);
+    let closed: Promise<void> | undefined;
+    pool.close = () => (closed ??= close());
+    this.#closing.push(() => pool.close());
+    return pool;
+  }
+
+  follow(node: string, kv = this.kv): Follower {
+    const follower = followPartition(this.#on(node, kv));
+    this.#closing.push(() => follower.stop());
+    return follower;
+  }
+}
