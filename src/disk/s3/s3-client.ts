@@ -117,8 +117,12 @@ export class S3ObjectClient implements ObjectClient {
       const error = await this.#put(key, content, conditional).then(ignore, asOperatingError);
       if (error === undefined) return;
       if (statusOf(error) === 501 && conditional) this.#hasConditions = false;
-      else if (statusOf(error) !== 412 || rounds >= FAILED_ATTEMPTS_MAX) throw error;
-      else if (await this.#holds(key, content)) return;
+      else {
+        const exists = statusOf(error) === 412;
+        // MinIO resets the connection while it refuses a large body, so its answer is lost.
+        if ((exists || error.code === 'ENOTCONN') && (await this.#holds(key, content))) return;
+        if (!exists || rounds >= FAILED_ATTEMPTS_MAX) throw error;
+      }
     }
   }
 

@@ -45,15 +45,18 @@ export async function freePort(): Promise<number> {
   return port;
 }
 
-/** Kills the processes that have the folder in their environment, including those that others start again. */
-export async function killAllIn(folder: string): Promise<void> {
+/**
+ * Kills the processes that have the folder in their environment, including those that others start again.
+ * @param forGood also deletes their journals in shared memory
+ */
+export async function killAllIn(folder: string, forGood = true): Promise<void> {
   const gone = async (): Promise<boolean> => {
     const pids = await pidsOf([folder]);
     for (const pid of pids) kill(pid, 'SIGKILL');
     return pids.length === 0;
   };
   await until(`the processes of ${folder} end`, gone, 60_000, 20);
-  await forgetJournals(join(folder, 'config'));
+  if (forGood) await forgetJournals(join(folder, 'config'));
 }
 
 /** Returns the environment of an `ostraka` command that keeps everything in the folder. */

@@ -1,0 +1,94 @@
+/** Tests the life of pools whose stores are Ostraka pools: alone, beside local disks, with TLS, and under faults. */
+import t from 'tap';
+import { readdir, readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { s3Error, type Exchange, type FaultyProxy } from '../../disk/s3/faulty-proxy.js';
+import { TestStore } from '../../disk/s3/test-store.js';
+import { checkLife, StorePool } from '../../e2e/stores/store-pool.js';
+import { TestPool, until } from '../../support/pool.js';
+import { run } from '../../support/run.js';
+
+const store = await TestStore.create(t);
+
+await t.test('a pool of stores', (t) => checkLife(t, store));
+
+await t.test('a refused init leaves nothing, and repeats no secret', async (t) => {
+  const rig = await StorePool.prepare(t, store, 'refused');
+  const init = (...more: string[]): Promise<string> => rig.run('init', '--disk', rig.address(0), ...more);
+  await t.rejects(init(store.address('refused/0/inner', rig.proxies[0]?.endpoint)), /overlaps/);
+  await t.rejects(init(rig.address(1).replace('shards', 'absent')), /the bucket does not exist/);
+  await t.rejects(init(rig.address(1), '--witness', rig.address(2)), /cannot be a witness/);
+  await t.rejects(init(store.address('refused/0', rig.proxies[1]?.endpoint)), /exists already/, 'one store under two names');
+  (rig.proxies[1] as FaultyProxy).always = ({ method, forward }) => (method === 'PUT' ? s3Error(403, 'AccessDenied') : forward());
+  await t.rejects(init(rig.address(1)), /refused access/);
+  const { stderr } = await rig.pool.ostraka(['init', 'refused', '--disk', `${rig.address(0)}&secret=HIDDEN`], { mayFail: true });
+  t.ok(stderr.includes('must not contain credentials') && !stderr.includes('HIDDEN'));
+  t.same(await readdir(join(rig.pool.root, 'config')).catch(() => []), []);
+  t.match(await init(rig.address(2)), /is ready/);
+});
+
+await t.test('stores beside local disks, of which the last hands its vote to a witness', async (t) => {
+  const rig = await StorePool.prepare(t, store, 'mixed', 1);
+  const { pool } = rig;
+  await rig.run('init', '--disk', ...pool.disks, rig.address(0), rig.address(1), '--code', '1+1', '--zone', `${rig.address(1)}=far`);
+  await pool.mount();
+  await rig.write('file', 9_000_000);
+  await t.rejects(rig.run('disk add', rig.address(1)), /the same store/);
+  await rig.run('disk drain', '1', '--watch');
+  await rig.run('disk remove', '1');
+  await pool.kill9();
+  await pool.mount();
+  t.same(await rig.damagedFiles(), []);
+  t.match((await rig.status()).disks, [{ voter: false }, { voter: false, zone: 'far' }, { role: 'witness', voter: true }]);
+});
+
+await t.test('throttling, hangs and late requests lose nothing and strand nothing', async (t) => {
+  const rig = await StorePool.prepare(t, store, 'faults', 3);
+  const { pool, proxies } = rig;
+  const printed = await rig.run('init', '--disk', ...[0, 1, 2].map((index) => rig.address(index)), '--witness', ...pool.disks);
+  t.notMatch(printed, /Stores hold no vote/, 'three witnesses survive as much as the data');
+  await pool.mount();
+  await rig.write('kept', 1_000_000);
+  const kept = await rig.records();
+  const held: Exchange[] = [];
+  let count = 0;
+  for (const proxy of proxies)
+    proxy.always = (exchange) => {
+      if (++count % 3 === 0) return s3Error(503, 'SlowDown');
+      const holds = exchange.method === 'PUT' && exchange.url.includes('/segments/') && held.length < 2;
+      return holds ? void held.push(exchange) : exchange.forward();
+    };
+  await rig.write('file', 5_000_000);
+  await pool.remount();
+  t.same(await rig.damagedFiles(), []);
+  for (const proxy of proxies) proxy.always = ({ forward }) => forward();
+  await run('rm', [pool.at('file')]);
+  rig.files.delete('file');
+  const onlyKept = async (): Promise<boolean> => (await rig.records()).length === kept.length;
+  await until('the records are freed', onlyKept, 200_000);
+  for (const { forward } of held) await forward();
+  t.equal(await onlyKept(), false, 'the late requests have left objects');
+  await pool.remount();
+  t.same(await readdir(pool.mountpoint), ['kept']);
+  await rig.run('scrub', '--watch');
+  await until('the stranded records are freed', onlyKept, 200_000);
+  t.same(await rig.damagedFiles(), []);
+});
+
+await t.test('a store with a private certificate authority', async (t) => {
+  const pool = await TestPool.create(t, { raw: true, disks: 0 });
+  const [cert, key] = [join(pool.root, 'store.crt'), join(pool.root, 'store.key')];
+  await run('openssl', [
+    ...['req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes', '-days', '2', '-subj', '/CN=store'],
+    ...['-addext', 'subjectAltName=IP:127.0.0.1', '-keyout', key, '-out', cert],
+  ]);
+  const address = (await TestStore.create(t, { s3Arguments: ['--cert', cert, '--key', key] })).address('tls');
+  await t.rejects(pool.init(['--disk', address]), /TLS connection to the store failed/);
+  await t.rejects(pool.init(['--disk', `${address}&ca=${key}`]), /holds no certificate/);
+  await pool.init(['--disk', `${address}&ca=${cert}&size=1G`]);
+  await pool.mount();
+  await run('cp', [process.execPath, pool.at('node')]);
+  await pool.remount();
+  t.ok((await readFile(pool.at('node'))).equals(await readFile(process.execPath)));
+  t.ok((await pool.status()).usable_bytes <= 1024 ** 3, 'the size limits the pool');
+});
