@@ -1,0 +1,197 @@
+/** Runs a cluster under load, causes faults, and checks the recorded history and the stores afterwards. */
+import { readdir, readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { Test } from 'tap';
+import { until } from '../../../support/pool.js';
+import { kill } from '../../../support/run.js';
+import { History, Load, s3ClientOf } from './load.js';
+import { NAME, PORTS, Rig, type Host, type RigOptions } from './rig.js';
+
+const BAIT_BYTES = 400_000;
+
+/** What a leader did after it had been stopped, replaced and resumed. */
+export interface Resumed {
+  /** The requests that it answered as if it still led. */
+  readonly answered: readonly string[];
+  /** The keys that its requests changed. */
+  readonly changed: readonly string[];
+  /** The objects that it asked the stores to delete although they were needed. */
+  readonly freed: readonly string[];
+}
+
+export class Trial {
+  readonly history = new History();
+  readonly load: Load;
+  /** The values of the keys with which `pauseLeader` tempts the old leader, and the objects that hold them. */
+  readonly #baits = new Map<string, string>();
+  #baitObjects: readonly string[] = [];
+
+  private constructor(
+    private readonly t: Test,
+    readonly rig: Rig,
+  ) {
+    this.load = new Load(this.history, rig.buckets);
+  }
+
+  /** Starts a cluster, and the load through all its nodes. */
+  static async start(t: Test, options: RigOptions = {}): Promise<Trial> {
+    const rig = await Rig.start(t, { ...options, imports: ['store-spy', ...(options.imports ?? [])] });
+    const trial = new Trial(t, rig);
+    t.teardown(() => trial.load.stop());
+    const { history } = trial;
+    for (const bucket of rig.buckets)
+      for (const key of ['read', 'overwritten', 'deleted']) {
+        const [path, value] = [`${bucket}/${key}`, history.newValue(BAIT_BYTES)];
+        // A second attempt would leave objects that may rightly be freed.
+        if ((await history.write(rig.client(rig.any()), path, value)) === undefined) throw new Error(JSON.stringify(history.outcomes));
+        trial.#baits.set(path, value);
+      }
+    const created = (await rig.storeChanges()).flatMap(({ kind, objects }) => (kind === 'create' ? objects : []));
+    trial.#baitObjects = created.filter((object) => object.includes(' segments/'));
+    for (const client of rig.clients()) trial.load.through(client);
+    await trial.#progress(rig.hosts);
+    return trial;
+  }
+
+  /** Kills the leader's processes, and starts them again once another node leads. */
+  async killLeader(): Promise<void> {
+    const { rig } = this;
+    const { host } = await rig.leader();
+    await rig.killNode(host);
+    await this.#takeOver('the leader was killed', host);
+    await rig.startNode(host);
+    await this.#progress(rig.hosts);
+  }
+
+  /** Cuts the leader's host off from the others, while its clients still reach it. @param withStores lets it reach all stores */
+  async cutOffLeader(withStores: boolean): Promise<void> {
+    const { rig, history } = this;
+    const { host } = await rig.leader();
+    await rig.network.cutOff(host, withStores ? PORTS.store : undefined);
+    await this.#takeOver(`the leader was cut off${withStores ? ' from all but the stores' : ''}`, host);
+    const path = `${rig.buckets[0] ?? ''}/minority`;
+    const answers = await Promise.all([history.write(rig.client(host), path, history.newValue(100)), history.get(rig.client(host), path)]);
+    this.t.same(answers, [undefined, undefined], 'a node without a majority of etcd acknowledges nothing');
+    await rig.network.reconnect(host);
+    await this.#progress(rig.hosts);
+    await rig.healthy();
+  }
+
+  /** Destroys the leader's host with all its data, and returns it. */
+  async destroyLeader(): Promise<Host> {
+    const { host } = await this.rig.leader();
+    await this.rig.destroy(host);
+    await this.#takeOver("the leader's host was destroyed", host);
+    return host;
+  }
+
+  async replace(old: Host): Promise<void> {
+    await this.rig.replace(old);
+    await this.#progress(this.rig.hosts);
+    await this.rig.healthy();
+  }
+
+  /**
+   * Stops the leader until it is replaced. Its daemon then resumes before the node that would kill it, and finds requests waiting on its
+   * own socket, so that nothing but fencing protects the cluster.
+   */
+  async pauseLeader(): Promise<Resumed> {
+    const { rig, history } = this;
+    const { host, node, daemons } = await rig.leader();
+    const sockets = (await readdir(join(host.folder, 'run'), { recursive: true })).filter((path) => path.endsWith('/s3.sock'));
+    const socket = join(
+      host.folder,
+      'run',
+      sockets.find((path) => !path.includes(`${NAME}.`) || /\.(?!\d)/.test(path.split('/')[0] ?? '')) ?? '',
+    );
+    const direct = s3ClientOf(`http://${host.address}:${PORTS.s3}`, rig.credentials, socket);
+    const bucket = await this.#bucketOf(direct);
+    const [read, overwritten, deleted] = [`${bucket}/read`, `${bucket}/overwritten`, `${bucket}/deleted`];
+    for (const pid of [node, ...daemons]) kill(pid, 'SIGSTOP');
+    const stoppedMs = Date.now();
+    await this.#takeOver('the leader was stopped', host);
+    const elsewhere = rig.client(rig.others(host)[0] as Host);
+    await history.insist(() => history.write(elsewhere, read, history.newValue(BAIT_BYTES)));
+
+    const waiting = [
+      history.get(direct, read),
+      history.write(direct, overwritten, history.newValue(BAIT_BYTES)),
+      history.write(direct, deleted, null),
+    ];
+    await until(
+      'the requests wait',
+      async () => (await readFile(`/proc/${node}/net/unix`, 'utf8')).split(socket).length > waiting.length + 1,
+      60_000,
+      20,
+    );
+    const resumedMs = Date.now();
+    for (const pid of daemons) kill(pid, 'SIGCONT');
+    const answers = await Promise.all(waiting);
+    direct.destroy();
+    kill(node, 'SIGCONT');
+    await this.#progress(rig.hosts);
+
+    const changed: string[] = [];
+    for (const path of [overwritten, deleted])
+      if ((await history.insist(() => history.get(elsewhere, path))) !== this.#baits.get(path)) changed.push(path);
+    // A deletion that was confirmed just before the stop may still be sent. It concerns only what was dropped before then.
+    const changes = await rig.storeChanges();
+    const needed = new Set(this.#baitObjects);
+    for (const { kind, pid, atMs, objects } of changes)
+      if (kind === 'create' && !daemons.includes(pid) && atMs >= stoppedMs) for (const object of objects) needed.add(object);
+    const deletions = changes.filter(({ kind, pid, atMs }) => kind === 'delete' && daemons.includes(pid) && atMs >= resumedMs);
+    return {
+      answered: ['GET', 'PUT', 'DELETE'].filter((_, index) => answers[index] !== undefined),
+      changed,
+      freed: deletions.flatMap(({ objects }) => objects.filter((object) => needed.has(object))),
+    };
+  }
+
+  /** Ends the load, and reads every key once more. */
+  async finish(): Promise<void> {
+    await this.load.stop();
+    await this.history.readAll(this.rig.clients());
+    this.t.comment(JSON.stringify(this.history.outcomes));
+  }
+
+  /** Ends the load, and asserts that the history is linearizable. With all hosts, it also verifies the index and every shard. */
+  async verify(): Promise<void> {
+    const { t, rig, history } = this;
+    await this.finish();
+    t.same(history.violations(), {}, 'the history of each key is linearizable, so no acknowledged write is lost');
+    t.same(history.unexpected, []);
+    t.ok(
+      ['get', 'write', 'delete', 'swap', 'refused'].every((outcome) => (history.outcomes[outcome] ?? 0) > 0),
+      'it has every kind of operation',
+    );
+    t.same(
+      (await rig.logs()).filter((line) => line.includes('internal error')),
+      [],
+    );
+    if (rig.hosts.length < 3) return;
+    await rig.healthy();
+    for (const { pool } of (await rig.settled()).partitions) await rig.ostraka(rig.any(), 'check', pool, '--data');
+  }
+
+  /** Returns the bucket that a partition's daemon serves. */
+  async #bucketOf(direct: ReturnType<typeof s3ClientOf>): Promise<string> {
+    const trial = new History();
+    return trial.insist(async () => {
+      for (const bucket of this.rig.buckets) if (typeof (await trial.get(direct, `${bucket}/deleted`)) === 'string') return bucket;
+      return undefined;
+    });
+  }
+
+  async #takeOver(cause: string, lost: Host): Promise<void> {
+    const startMs = performance.now();
+    const others = this.rig.others(lost);
+    await this.load.progress(this.rig.clients(others), 3);
+    this.t.comment(`${cause}, and writes had resumed through the other nodes after ${((performance.now() - startMs) / 1000).toFixed(1)} s`);
+    await this.rig.settled(others);
+    await this.#progress(others);
+  }
+
+  #progress(hosts: readonly Host[]): Promise<void> {
+    return this.load.progress(this.rig.clients(hosts));
+  }
+}
