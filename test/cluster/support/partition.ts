@@ -21,7 +21,9 @@ import { partitionEnvironment } from '../../../src/daemon/partition/environment.
 import { followPartition, type PartitionOnNode } from '../../../src/daemon/partition/follow.js';
 import { openPool } from '../../../src/daemon/pool/open-pool.js';
 import type { Pool } from '../../../src/daemon/pool/pool.js';
+import type { Bucket } from '../../../src/namespace/api/object-store.js';
 import { MemoryStores, type MemoryStore } from '../../disk/object/memory-store.js';
+import { contentOfReader, md5 } from '../../namespace/objects/fixture.js';
 import { leaveNothing } from '../../support/janitor.js';
 import type { Teardown } from '../../support/pool.js';
 import { TestEtcd } from './etcd.js';
@@ -124,4 +126,53 @@ export class TestPartition {
     this.#closing.push(() => follower.stop());
     return follower;
   }
+}
+
+const owner = { uid: 0, gid: 0 };
+
+async function bucketOf({ namespace: { objects } }: Pool, name: string): Promise<Bucket> {
+  return objects.buckets.get(name) ?? (await objects.buckets.create({ name, owner: 'main', creator: owner }));
+}
+
+/** Commits an object. It is durable only after `pool.index.durable()`. */
+export async function putObject(pool: Pool, key: string, content: Uint8Array, bucketName = 'photos'): Promise<void> {
+  const { objects } = pool.namespace;
+  const bucket = await bucketOf(pool, bucketName);
+  const draft = await objects.draft(bucket, key, content.length);
+  try {
+    await draft.write(content);
+    await objects.put(bucket, key, draft, { owner, etag: md5(content), metadata: new Map() });
+  } finally {
+    await draft.close();
+  }
+}
+
+export async function getObject(pool: Pool, key: string): Promise<Buffer | undefined> {
+  const reader = await pool.namespace.objects.open(await bucketOf(pool, 'photos'), key);
+  try {
+    return reader && (await contentOfReader(reader));
+  } finally {
+    await reader?.close();
+  }
+}
+
+/** Runs a job, and returns its result. */
+export async function runJob<Result>(pool: Pool, kind: 'check' | 'scrub' | 'drain' | 'snapshot', options = {}): Promise<Result> {
+  await pool.jobs.start(kind, options);
+  await until(`the job ${kind} has ended`, () => !pool.jobs.isActive(kind));
+  const { state, message, result } = pool.jobs.status(kind);
+  if (state !== 'done') throw new Error(`the job ${kind} is ${state}: ${message ?? ''}`);
+  return result as Result;
+}
+
+/** Returns a view of etcd whose transactions first wait for `before`, which may also fail them. */
+export function intercepted(kv: KeyValueStore, before: (writes: boolean) => Promise<void> | undefined): KeyValueStore {
+  return {
+    async transact(conditions, operations) {
+      await before(operations.some((operation) => !('get' in operation)));
+      return kv.transact(conditions, operations);
+    },
+    ...{ watch: kv.watch.bind(kv), grantLease: kv.grantLease.bind(kv), compact: kv.compact.bind(kv), endpoints: kv.endpoints.bind(kv) },
+    close: () => undefined,
+  };
 }
