@@ -86,6 +86,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
   const classes = await reportClasses(pool, { disks: examined, voters, counted, damaged });
   const schedule = options.scheduleFailure === undefined ? [] : [{ service: 'the snapshot schedule', error: options.scheduleFailure }];
   if (options.lifecycleFailure !== undefined) schedule.push({ service: 'the lifecycle of a bucket', error: options.lifecycleFailure });
+  if (log.external?.trouble !== undefined) schedule.push({ service: 'the checkpoint of the index', error: log.external.trouble });
   const troubles = [...(pool.services?.troubles() ?? []), ...schedule].map(({ service, error }) => ({
     service,
     code: error.code,
