@@ -96,7 +96,7 @@ class Listener implements PeerListener {
   async #serve(peer: TLSSocket): Promise<void> {
     const ends = endsOf(peer);
     peer.on('error', () => peer.destroy());
-    const [, partition, service] = /^(\d{1,5}) ([a-z][a-z-]*)$/.exec(await readLine(peer, FIRST_LINE_BYTES_MAX)) ?? [];
+    const [, partition, service] = /^(\d{1,5}) ([a-z][a-z\d-]*)$/.exec(await readLine(peer, FIRST_LINE_BYTES_MAX)) ?? [];
     const path = service === undefined ? undefined : this.options.socketOf(Number(partition), service);
     const local = path === undefined ? undefined : await connectLocally(path, true).catch(ignoreFailure);
     if (local === undefined || peer.destroyed) {
