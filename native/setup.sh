@@ -2,9 +2,9 @@
 # Sets up a checkout: installs Debian and npm packages, then builds the native modules and the TypeScript. The script skips the steps that
 # are already done, and prints what it installs and why. On other systems it names the packages to install.
 #
-# Usage: setup.sh [test|service|long|bench|s3|package]
+# Usage: setup.sh [test|service|long|bench|s3|package|cluster]
 # The argument adds the programs needed by "npm test", by the systemd tests, by all long tests, by the benchmarks, by the S3
-# benchmark, or by "npm run package".
+# benchmark, by "npm run package", or by the cluster's demo and benchmark.
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -34,6 +34,8 @@ esac
 case "${1:-}" in
   test | long)
     command -v chromium >/dev/null 2>&1 || need 'chromium fonts-liberation' 'the browser in which the console is tested'
+    PATH=$PATH:/usr/sbin command -v ip >/dev/null 2>&1 || need iproute2 'makes the hosts of the cluster tests' iproute
+    PATH=$PATH:/usr/sbin command -v nft >/dev/null 2>&1 || need nftables 'cuts a host off in the cluster tests'
     ;;
 esac
 case "${1:-}" in
@@ -98,24 +100,30 @@ install_s3_programs() { # PACKAGE..
   micromamba "$verb" -y -q -p "$prefix" --override-channels -c conda-forge $wanted >&2 || say 'micromamba failed, so they are skipped.'
 }
 case "${1:-}" in
-  long) install_s3_programs awscli boto3 rclone restic s3cmd s5cmd minio-client duckdb-cli duckdb-extension-httpfs ;;
+  long) install_s3_programs awscli boto3 rclone restic s3cmd s5cmd minio-client minio-server duckdb-cli duckdb-extension-httpfs ;;
   s3) install_s3_programs minio-server seaweedfs ;;
 esac
 
-# Installing Debian's package would start a server on all addresses, so it is only unpacked. See test/daemon/metrics/prometheus.ts.
-unpack_prometheus() {
-  prefix=${XDG_CACHE_HOME:-$HOME/.cache}/ostraka/prometheus
-  if command -v promtool >/dev/null 2>&1 || [ -x "$prefix/usr/bin/promtool" ]; then return; fi
-  command -v apt-get >/dev/null 2>&1 || fail 'the tests need prometheus and promtool on the PATH.'
-  say "unpacking Debian's package prometheus into $prefix; it scrapes a pool in the tests"
+# Installing these Debian packages would start servers, so they are only unpacked. test/daemon/metrics/prometheus.ts,
+# test/cluster/support/etcd.ts and src/cli/cluster/demo.ts look for them there.
+unpack() { # FOLDER PROGRAM PACKAGE PURPOSE
+  prefix=${XDG_CACHE_HOME:-$HOME/.cache}/ostraka/$1
+  if command -v "$2" >/dev/null 2>&1 || [ -x "$prefix/usr/bin/$2" ]; then return; fi
+  command -v apt-get >/dev/null 2>&1 || fail "$2 must be on the PATH; it $4."
+  say "unpacking Debian's package $3 into $prefix; it $4"
   mkdir -p "$prefix"
   (
     cd "$prefix"
-    { apt-get download -q prometheus || { apt-get update -q && apt-get download -q prometheus; }; } &&
-      dpkg-deb -x prometheus_*.deb . && rm prometheus_*.deb
+    { apt-get download -q "$3" || { apt-get update -q && apt-get download -q "$3"; }; } && dpkg-deb -x "$3"_*.deb . && rm "$3"_*.deb
   ) >&2 || fail 'the package could not be fetched. Run "apt-get update" as root, then start again.'
 }
-case "${1:-}" in test | long) unpack_prometheus ;; esac
+case "${1:-}" in
+  test | long)
+    unpack prometheus promtool prometheus 'scrapes a pool in the tests'
+    unpack etcd etcdctl etcd-client 'sets up etcd in the tests'
+    ;;
+esac
+case "${1:-}" in test | long | cluster) unpack etcd etcd etcd-server "holds a cluster's log" ;; esac
 
 . native/node-headers.sh
 if ! [ node_modules/.package-lock.json -nt package-lock.json ] ||

@@ -1,5 +1,5 @@
 /** Finds the package's root: the nearest parent folder with a package.json. Built files may lie at any depth below it. */
-import { existsSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { must } from './assert.js';
@@ -13,3 +13,8 @@ function find(from: string): string | undefined {
 
 /** The absolute path of the package's folder. */
 export const packageRoot: string = must(find(dirname(fileURLToPath(import.meta.url))), 'package.json not found above the program');
+
+/** Reads the installed version from the package's folder. */
+export function packageVersion(): string {
+  return (JSON.parse(readFileSync(join(packageRoot, 'package.json'), 'utf8')) as { version: string }).version;
+}

@@ -1,8 +1,6 @@
 /** Lists the verbs and builds the `ostraka` command from them. The help, the man pages and shell completion all come from this tree. */
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { Command } from 'commander';
-import { packageRoot } from '../base/package-root.js';
+import { packageVersion } from '../base/package-root.js';
 import { addKeyOption } from './keys/key-option.js';
 import type { Context } from './shared/context.js';
 import { exitCodeHelp } from './shared/exit-codes.js';
@@ -36,6 +34,7 @@ const verbs = new Map<string, () => Promise<Add>>([
   ['lock', async () => (await import('./pools/lock.js')).addLock],
   ['s3', async () => (await import('./s3/s3.js')).addS3],
   ['console', async () => (await import('./console/console.js')).addConsole],
+  ['cluster', async () => (await import('./cluster/cluster.js')).addCluster],
   ['user', async () => (await import('./s3/user.js')).addUser],
   ['group', async () => (await import('./s3/group.js')).addGroup],
   ['role', async () => (await import('./s3/role.js')).addRole],
@@ -63,6 +62,7 @@ const verbs = new Map<string, () => Promise<Add>>([
   ['mount-helper', async () => (await import('./mounting/mount-helper.js')).addMountHelper],
   ['unmount-helper', async () => (await import('./mounting/mount-helper.js')).addUnmountHelper],
   ['demo', async () => (await import('./mounting/demo.js')).addDemo],
+  ['demo-cluster', async () => (await import('./cluster/demo.js')).addClusterDemo],
 ]);
 
 const HELP_COLUMNS = 80;
@@ -76,15 +76,11 @@ Example:
   ostraka status photos
 `;
 
-function version(): string {
-  return (JSON.parse(readFileSync(join(packageRoot, 'package.json'), 'utf8')) as { version: string }).version;
-}
-
 /** Builds the command with only the requested verb, or with all verbs if `verb` names none, as for `--help` or a typing error. */
 export async function buildProgram(context: Context, verb?: string): Promise<Command> {
   const command = new Command('ostraka')
     .description('Combines several ordinary disks into one file system that survives disk failures.')
-    .version(version())
+    .version(packageVersion())
     .exitOverride()
     .showSuggestionAfterError()
     .configureOutput({

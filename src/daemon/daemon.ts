@@ -20,7 +20,7 @@ import { AuditLog } from './audit/audit-log.js';
 import type { Caller } from './control/caller.js';
 import type { ControlRequest } from './control/control-protocol.js';
 import { ControlServer } from './control/control-server.js';
-import { nativeEnvironment } from './pool/environment.js';
+import { nativeEnvironment, type PoolEnvironment } from './pool/environment.js';
 import { handlePoolRequest } from './requests/dispatch.js';
 import { ensureFolder, linkSocket, poolPaths, unlinkSocket, writePid } from './config/folders.js';
 import { reportFrontEnd } from './control/front-end-report.js';
@@ -43,9 +43,9 @@ import { isLifecycleRequest } from './control/lifecycle-protocol.js';
 import { LifecycleService } from './lifecycle/lifecycle-service.js';
 import { isMonitoringRequest, Monitoring } from './monitoring.js';
 import type { PartitionFront } from './partition/front.js';
-import { S3Service } from './s3-service.js';
+import { S3Service, type S3ServiceOptions } from './s3-service.js';
 
-export interface DaemonOptions extends MountSessionOptions {
+export interface DaemonOptions extends MountSessionOptions, Pick<S3ServiceOptions, 'sharedS3Settings'> {
   /** Without a mount: the verb of the command for which the pool is opened. */
   readonly work?: string | undefined;
   /** Whether `start` fails if S3 is enabled and its server cannot start. */
@@ -55,6 +55,8 @@ export interface DaemonOptions extends MountSessionOptions {
   readonly progress: (text: string) => void;
   /** Connects a partition with the rest of its cluster. */
   readonly front?: PartitionFront | undefined;
+  /** The environment of a partition. The default is that of a pool on this machine. */
+  readonly environment?: PoolEnvironment;
 }
 
 /** A mount that waits for the next daemon. */
@@ -120,7 +122,7 @@ export class Daemon {
     const paths = poolPaths(folders, definition.name);
     await ensureFolder(folders.run, true);
     const options: PoolOptions = {
-      environment: nativeEnvironment(folders, definition, log, { keys, workingFailed }),
+      environment: this.#options.environment ?? nativeEnvironment(folders, definition, log, { keys, workingFailed }),
       definition,
       readOnly,
       salvage: mountOptions.salvage,
@@ -133,8 +135,8 @@ export class Daemon {
       membershipChanged: (membership) => warnUnlessWritten(log, followMembership(folders, definition.name, membership)),
     };
     const open = (): Promise<Pool> => openPool(options);
-    // `openWhenFree` would refuse a waiting mount, but in a takeover that mount is waiting for this daemon.
-    const pool = await (this.#session.takesOver ? open() : openWhenFree(folders, definition, open));
+    // `openWhenFree` would refuse a waiting mount, but in a takeover that mount is waiting for this daemon. A partition has a lease.
+    const pool = await (this.#session.takesOver || this.#isPartition ? open() : openWhenFree(folders, definition, open));
     this.#pool = pool;
     const store = pool.namespace.objects;
     const audit = (this.#audit = new AuditLog({
@@ -147,7 +149,7 @@ export class Daemon {
     }));
     const { front } = this.#options;
     const shared = { folders, definition, encrypted: keys !== undefined, log, audit, front };
-    const s3 = (this.#s3 = new S3Service({ ...shared, store }));
+    const s3 = (this.#s3 = new S3Service({ ...shared, store, sharedS3Settings: this.#options.sharedS3Settings }));
     const control = (request: ControlRequest, connection: AbortSignal, caller: Caller | undefined): Promise<unknown> => {
       const local = (): Promise<unknown> => this.#handle(request, connection, caller);
       return audit.control.run(request, connection, caller, () => front?.control(request, local) ?? local());
@@ -164,7 +166,7 @@ export class Daemon {
       if (typeof path === 'string' && !this.#session.takesOver && (await cleanStaleMount(path).catch(orElse(0))) > 0)
         log('info', 'the mount of a dead daemon was removed', { path });
     this.#control = await ControlServer.open(paths.socket, control);
-    await linkSocket(folders, definition).catch(ignoreFailure);
+    if (!this.#isPartition) await linkSocket(folders, definition).catch(ignoreFailure);
     this.#stopReachabilityChecks = stayReachable(this.#control, folders, definition.name, log);
     if (mountpoint === undefined) log('info', `open without a mount, for "ostraka ${this.#work}"`, { epoch: pool.log.epoch });
     else {
@@ -190,6 +192,11 @@ export class Daemon {
     if (!this.#options.mountOptions.readOnly) this.#lifecycle?.start();
     await this.#s3?.start();
     await this.#monitoring?.startServing();
+  }
+
+  /** Commands reach the daemon of a partition only through a node. */
+  get #isPartition(): boolean {
+    return this.#options.definition.cluster !== undefined;
   }
 
   /** `ostraka serve` started the daemon. */
@@ -367,7 +374,7 @@ export class Daemon {
     } finally {
       if (this.#pool !== undefined && this.#handedOver === undefined) {
         await rm(paths.pid, { force: true });
-        await unlinkSocket(folders, definition);
+        if (!this.#isPartition) await unlinkSocket(folders, definition);
         // If this daemon failed before it served the inherited mount, keep the state for the next one.
         if (!this.#session.takesOver || this.#session.mount !== undefined) await removeMountState(folders, definition).catch(ignoreFailure);
       }

@@ -17,6 +17,7 @@ import { nativeIo } from '../base/native/native-io.js';
 import { checkDescriptorLimit } from '../storage/segments/descriptor-budget.js';
 import { errorMessage } from './control/control-protocol.js';
 import { Daemon } from './daemon.js';
+import { nodeNotRunning } from './config/cluster-settings.js';
 import { ownFolders, poolPaths } from './config/folders.js';
 import { daemonCommand, SERVE, type LaunchMessage } from './client/launch.js';
 import { startWatchdog } from './process/liveness.js';
@@ -175,6 +176,12 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
       manager?.starting(text, START_STEP_LIMIT_MS);
       void notifyLauncher({ progress: text });
     };
+    if (definition.cluster !== undefined) {
+      const { cluster } = definition;
+      if (work !== SERVE || cluster.partition !== 0) throw nodeNotRunning(definition.name, cluster);
+      const { runNode } = await import('./node-main.js');
+      return await runNode({ folders, definition, cluster, keys, attended: process.connected, log, progress }, { manager, notifyLauncher });
+    }
     daemon = new Daemon({
       folders,
       definition,

@@ -3,6 +3,7 @@
  * server's code is loaded only when it is first needed.
  */
 import { systemClock, systemRandom } from '../base/async/clock.js';
+import { repeatEvery } from '../base/async/repeater.js';
 import type { Log } from '../base/log.js';
 import type { RequestAudit } from '../frontend/s3/api/audit.js';
 import type { S3Server } from '../frontend/s3/api/server.js';
@@ -15,6 +16,8 @@ import { S3Meters, type S3Counters } from './metrics/s3-meters.js';
 import type { PartitionFront } from './partition/front.js';
 import { ServerRunner } from './process/server-runner.js';
 
+const SHARED_SETTINGS_MS = 500;
+
 export interface S3ServiceOptions {
   readonly folders: Folders;
   readonly definition: PoolDefinition;
@@ -24,22 +27,25 @@ export interface S3ServiceOptions {
   readonly audit?: RequestAudit | undefined;
   /** It starts the server if the pool is a partition of a cluster. */
   readonly front?: Pick<PartitionFront, 'startS3'> | undefined;
+  /** Returns the settings that a partition takes from its cluster instead of its definition. The server follows their changes. */
+  readonly sharedS3Settings?: (() => S3Settings) | undefined;
 }
 
 export class S3Service extends ServerRunner<S3Settings, S3Server> {
   readonly #meters = new S3Meters();
 
   constructor(options: S3ServiceOptions) {
-    const { folders, definition, log } = options;
+    const { folders, definition, log, sharedS3Settings: shared } = options;
     super({
       name: 'S3',
       verb: 's3',
       log,
-      settings: definition.s3,
-      read: async () => (await readDefinition(folders, definition.name)).s3,
-      store: (settings) => storeS3Settings(folders, definition.name, settings),
+      settings: shared?.() ?? definition.s3,
+      read: async () => shared?.() ?? (await readDefinition(folders, definition.name)).s3,
+      store: (settings) => (shared === undefined ? storeS3Settings(folders, definition.name, settings) : Promise.resolve()),
       listen: (settings) => this.#listen(options, settings),
     });
+    if (shared !== undefined) repeatEvery(systemClock, SHARED_SETTINGS_MS, () => this.follow(shared));
   }
 
   get report(): S3Report | null {

@@ -5,7 +5,7 @@ import type { KeyContext } from './key-context.js';
 /** These verbs never open a pool. They accept the option, so that a script can pass it to all verbs, but their help omits it. */
 const NEED_NO_KEY = new Set([
   ...['unmount', 'restart', 'status', 'list', 'iostat', 'sync', 'where', 'lock', 'demo', 'events', 'alert'],
-  ...['install-helper', 'completion', 'unmount-helper'],
+  ...['install-helper', 'completion', 'unmount-helper', 'demo-cluster'],
 ]);
 
 function addTo(command: Command, hidden: boolean): void {

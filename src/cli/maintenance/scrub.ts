@@ -6,6 +6,7 @@ import { plural } from '../../base/plural.js';
 import { formatDuration } from '../../base/values/duration.js';
 import { formatBytes } from '../../base/values/size.js';
 import { reachDaemon } from '../../daemon/client/control-client.js';
+import { requestStatus } from '../../daemon/client/pool-status.js';
 import { readDefinition } from '../../daemon/config/pool-definition.js';
 import type { FullScrubResult } from '../../durability/metadata/full-scrub.js';
 import { isWaitingMount } from '../../frontend/fuse/stale-mount.js';
@@ -66,6 +67,7 @@ interface ScrubArguments {
   readonly resume?: boolean;
   readonly cancel?: boolean;
   readonly status?: boolean;
+  readonly ifLeader?: boolean;
   readonly json?: boolean;
 }
 
@@ -88,6 +90,7 @@ export function addScrub(program: Command, context: Context): void {
     .option('--resume', 'resume a paused scrub')
     .option('--cancel', 'cancel the scrub; the next one starts from the beginning')
     .option('--status', 'show the progress and the last runs without starting a scrub')
+    .option('--if-leader', "in a cluster: do nothing unless this machine leads the pool's partition")
     .option('--json', 'print JSON')
     .addHelpText('after', details)
     .action(async (name: string, options: ScrubArguments) => {
@@ -114,6 +117,12 @@ async function runScrub(
 ): Promise<void> {
   const { output } = context;
   await withPool(context, name, 'scrub', async (client, { unmounted }) => {
+    const cluster = options.ifLeader === true && !attempt.watching ? (await requestStatus(client)).cluster : undefined;
+    if (cluster !== undefined && cluster.leader !== cluster.node) {
+      output.line(`Another node leads pool "${name}", so nothing was done.`);
+      output.result({ job: null, leader: cluster.leader });
+      return;
+    }
     const rate = options.rate === undefined ? {} : { rate: options.rate === 0 ? null : options.rate };
     let answer = await requestJob(client, 'scrub', action, action === 'start' ? rate : undefined);
     attempt.watching ||= (action === 'start' || action === 'resume') && (options.watch === true || unmounted);

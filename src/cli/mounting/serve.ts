@@ -1,5 +1,6 @@
 /** `ostraka serve`: starts the daemon of a pool without a mount, for S3. It needs neither root nor FUSE. */
 import type { Command } from 'commander';
+import { OperatingError } from '../../base/errors.js';
 import { becomeDaemon, launchDaemon, SERVE } from '../../daemon/client/launch.js';
 import { refuseMountedPool } from '../../daemon/client/pool-status.js';
 import { readDefinition } from '../../daemon/config/pool-definition.js';
@@ -11,7 +12,7 @@ import { waitInForeground } from './mount.js';
 const HELP = `
 The daemon serves S3 as "ostraka s3 enable" has configured it, and does the same
 background work as for a mount. "ostraka stop" ends it. A mounted pool serves S3
-too, and does not need this command.
+too, and does not need this command. In a cluster, it starts this machine's node.
 
 Example:
   ostraka s3 enable photos
@@ -30,6 +31,11 @@ export function addServe(program: Command, context: Context): void {
     .addHelpText('after', HELP)
     .action(async (pool: string, { foreground = false }: { foreground?: boolean }) => {
       const definition = await readDefinition(folders, pool);
+      const { cluster } = definition;
+      if (cluster !== undefined && cluster.partition !== 0)
+        throw new OperatingError('EINVAL', `pool "${pool}" is a partition, which the node of its cluster serves`, {
+          hint: `Start the node with: ostraka serve ${cluster.name}`,
+        });
       await refuseMountedPool(folders, definition);
       const asService = foreground && serviceManagerOf(process.env, process.pid) !== undefined;
       const keys = await (asService ? unlockService : unlockPool)(context, definition);

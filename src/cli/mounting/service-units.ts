@@ -30,6 +30,8 @@ export interface UnitOptions {
   readonly diskMounts: readonly string[];
   /** Some disks are S3 stores, so the pool needs the network. */
   readonly stores?: boolean;
+  /** If the service is a node of a cluster: the pools of all partitions. */
+  readonly partitions?: readonly string[] | undefined;
   /** The configuration and state directories. */
   readonly folders: readonly string[];
   /** Program and first arguments of the `ostraka` command. */
@@ -184,6 +186,9 @@ function serviceText(options: UnitOptions): string {
     '# The disks are wanted, not required. systemd mounts them first if it can, but the pool still starts when one is missing',
     '# and keeps running when one is unplugged. RequiresMountsFor= on a disk would prevent both.',
     mounts(options),
+    options.partitions === undefined
+      ? []
+      : ['# A node hands its partitions over while a local member of etcd still runs.', 'After=etcd.service'],
     options.stores === true
       ? []
       : '# The pool does not wait for the network. If the address for S3 is not assigned yet, the daemon keeps trying.',
@@ -253,7 +258,12 @@ function scrubText(options: UnitOptions): string {
     'Type=oneshot',
     environmentLines(options),
     credentialLines(options),
-    `ExecStart=${commandLine([...command, 'scrub', pool, '--watch', ...keyArguments(options)])}`,
+    options.partitions === undefined
+      ? `ExecStart=${commandLine([...command, 'scrub', pool, '--watch', ...keyArguments(options)])}`
+      : [
+          '# Each node scrubs the partitions that it leads. Damage in one does not keep the others from being scrubbed, and raises an alert.',
+          ...options.partitions.map((each) => `ExecStart=-${commandLine([...command, 'scrub', each, '--watch', '--if-leader'])}`),
+        ],
     `# Stopping this unit does not stop the scrub of a mounted pool. Use "ostraka scrub ${pool} --pause" for that.`,
     'TimeoutStartSec=infinity',
     'TimeoutStopSec=5min',

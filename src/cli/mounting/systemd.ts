@@ -5,9 +5,10 @@ import { dirname, isAbsolute, join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import { asOperatingError, crashOnBug, OperatingError, orElse } from '../../base/errors.js';
 import { printable, shellWord } from '../../base/printable.js';
-import { ownUid } from '../../daemon/config/folders.js';
+import { partitionName } from '../../cluster/api/partition-name.js';
+import { ownUid, type Folders } from '../../daemon/config/folders.js';
 import { mountOptionWarnings, splitMountOptions, parseMountOptions } from '../../daemon/config/mount-options.js';
-import { checkPoolName, readDefinition } from '../../daemon/config/pool-definition.js';
+import { checkPoolName, definedPools, readDefinition, type PoolDefinition } from '../../daemon/config/pool-definition.js';
 import { mountTable } from '../../frontend/fuse/mount-table.js';
 import { beginAction } from '../shared/audited.js';
 import type { Context } from '../shared/context.js';
@@ -130,10 +131,27 @@ async function unitOptions(
     command: ownCommand(),
     environment: { ...folderVariables(), ...(stores && storeVariables(context)) },
     stores,
+    partitions: await partitionPools(folders, definition, mountpoint),
     scrubCalendar: scrubCalendar.trim(),
     user: ownUid() !== 0,
     key,
   };
+}
+
+/** Returns the pools of a cluster, or undefined for any other pool. @throws OperatingError EINVAL unless the unit would run the node */
+async function partitionPools(
+  folders: Folders,
+  { cluster }: PoolDefinition,
+  mountpoint: string | undefined,
+): Promise<string[] | undefined> {
+  if (cluster === undefined) return undefined;
+  if (cluster.partition !== 0 || mountpoint !== undefined)
+    throw new OperatingError('EINVAL', 'the service of a cluster runs its node, for all partitions and without a mount point', {
+      hint: `Run: ostraka systemd install ${cluster.name} --serve`,
+    });
+  const [defined, pools] = [await definedPools(folders), [cluster.name]];
+  while (defined.includes(partitionName(cluster.name, pools.length))) pools.push(partitionName(cluster.name, pools.length));
+  return pools;
 }
 
 async function mountpoints(): Promise<Set<string>> {

@@ -83,6 +83,12 @@ function print(output: Output, report: StatusReport): void {
     ['state', report.state === 'mounted' ? `mounted at ${report.mountpoint ?? '?'}` : stateText(report)],
   ];
   fields.push(['health', report.health === 'unknown' ? 'unknown (the pool is not open)' : healthWord(output, report.health)]);
+  const { cluster } = report;
+  if (cluster !== undefined)
+    fields.push([
+      'cluster',
+      `${cluster.name}, partition ${cluster.partition} of ${cluster.partitions}, led by ${cluster.leader ?? 'no node'}`,
+    ]);
   fields.push(['code', report.code]);
   if (report.encrypted === true) fields.push(['encrypted', 'yes']);
   const { s3 = null } = report;

@@ -6,6 +6,7 @@ import { systemClock } from '../../base/async/clock.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
 import { ControlClient, reachDaemon } from '../../daemon/client/control-client.js';
 import type { StopProgress } from '../../daemon/control/control-protocol.js';
+import { nodeNotRunning } from '../../daemon/config/cluster-settings.js';
 import { poolPaths, type Folders } from '../../daemon/config/folders.js';
 import { launchDaemon, type Launched } from '../../daemon/client/launch.js';
 import { readDefinition, type PoolDefinition } from '../../daemon/config/pool-definition.js';
@@ -105,6 +106,7 @@ async function joinOrLaunch(
     try {
       const joined = await join(folders, definition, quiet);
       if (joined !== undefined) return joined;
+      if (definition.cluster !== undefined) throw nodeNotRunning(definition.name, definition.cluster);
       await refuseMountedPool(folders, definition);
       // A person may take long to type, so this comes before the lock.
       const keys = await unlockPool(context, definition);

@@ -9,6 +9,8 @@ import { readRegistry, type Registry } from './registry.js';
 
 const SECRET_BYTES = 32;
 
+const newSecret = (random: Random): string => Buffer.from(random.bytes(SECRET_BYTES)).toString('hex');
+
 export function clusterExists(name: string): OperatingError {
   return new OperatingError('EEXIST', `etcd already holds a cluster named "${name}"`, {
     hint: `Add this machine to it with "ostraka cluster join ${name}", or choose another name.`,
@@ -16,8 +18,12 @@ export function clusterExists(name: string): OperatingError {
 }
 
 /** Publishes a cluster whose partitions exist. Nodes can join from then on. @throws OperatingError EEXIST */
-export async function createConfig(kv: KeyValueStore, wanted: Omit<ClusterConfig, 'version' | 'secret'>, random: Random): Promise<void> {
-  const config: ClusterConfig = { version: CONFIG_VERSION, ...wanted, secret: Buffer.from(random.bytes(SECRET_BYTES)).toString('hex') };
+export async function createConfig(
+  kv: KeyValueStore,
+  wanted: Pick<ClusterConfig, 'name' | 'partitions' | 'leaseSeconds' | 'encrypted'>,
+  random: Random,
+): Promise<void> {
+  const config: ClusterConfig = { version: CONFIG_VERSION, ...wanted, secret: newSecret(random) };
   const { succeeded } = await kv.transact([{ key: CONFIG_KEY, createRevision: 0 }], [{ put: CONFIG_KEY, value: encodeRecord(config) }]);
   if (!succeeded) throw clusterExists(wanted.name);
 }
@@ -49,9 +55,12 @@ export function checkNode({ nodes, config }: Registry, name: string): void {
     });
 }
 
-/** Removes a node. If it is running, it hands its partitions over and stops. */
-export async function removeNode(kv: KeyValueStore, { preferred }: Registry, name: string): Promise<void> {
-  await kv.transact([], [{ delete: NODES_PREFIX + name }]);
+/** Removes a node, and replaces the secret that it knows. If the node is running, it hands its partitions over and stops. */
+export async function removeNode(kv: KeyValueStore, { config, preferred }: Registry, name: string, random: Random): Promise<void> {
+  await kv.transact(
+    [],
+    [{ delete: NODES_PREFIX + name }, { put: CONFIG_KEY, value: encodeRecord({ ...config, secret: newSecret(random) }) }],
+  );
   for (const [partition, node] of preferred) if (node === name) await preferNode(kv, partition, undefined);
 }
 

@@ -13,7 +13,8 @@ export const PARTITIONS_MAX = 256;
 export const NODES_MAX = 256;
 export const LEASE_SECONDS = { min: 2, usual: 6, max: 300 } as const;
 
-export const configSchema = v.object({
+/** A node that rewrites this record keeps the fields that it does not know. */
+export const configSchema = v.looseObject({
   version: integer(1),
   name: v.string(),
   partitions: integer(1, PARTITIONS_MAX),

@@ -1,4 +1,5 @@
 /** Keeps a copy of the registry current. */
+import { Buffer } from 'node:buffer';
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeater.js';
 import { asOperatingError, crashOnBug } from '../../base/errors.js';
@@ -38,6 +39,11 @@ export class WatchedCluster implements ClusterView {
 
   get failure(): string | undefined {
     return this.#failure;
+  }
+
+  /** The key with which nodes authenticate each other. It changes when a node is removed, so it must be read for each connection. */
+  get secret(): Uint8Array {
+    return Buffer.from(this.#registry.config.secret, 'hex');
   }
 
   leaderOf(partition: number): NodeAddress | undefined {

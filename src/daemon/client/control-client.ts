@@ -6,7 +6,7 @@ import * as v from 'valibot';
 import { limitWait, systemClock } from '../../base/async/clock.js';
 import { asOperatingError, crashOnBug, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { ruleOf } from '../audit/control-rules.js';
-import { ownCaller } from '../control/caller.js';
+import { ownCaller, type Caller } from '../control/caller.js';
 import { CONTROL_LINE_BYTES_MAX, answerSchema, errorFrom, type ControlRequest } from '../control/control-protocol.js';
 import { daemonPaths, ownUid, type Folders, type PoolIdentity } from '../config/folders.js';
 import { LineReader } from '../control/line-reader.js';
@@ -17,6 +17,8 @@ const SIGN_OF_LIFE_MS = 5000;
 export class ControlClient {
   /** The path that the user typed, for the audit log. It must be set before the first request that changes something. */
   path: string | undefined;
+  /** The command for which a node relays requests. By default this process introduces itself. */
+  caller: Caller | undefined;
   #introduced = false;
   readonly #socket: Socket;
   readonly #waiting: { resolve: (ok: unknown) => void; reject: (error: OperatingError) => void }[] = [];
@@ -73,6 +75,17 @@ export class ControlClient {
     });
   }
 
+  /** Uses a stream that leads to the control socket of a partition's leader. */
+  static over(socket: Socket): ControlClient {
+    const client = new ControlClient(socket);
+    socket.on('end', () => socket.destroy()).resume();
+    return client;
+  }
+
+  get isOpen(): boolean {
+    return this.#socket.writable;
+  }
+
   #answered(line: string): void {
     const waiting = this.#waiting.shift();
     if (waiting === undefined) return;
@@ -94,7 +107,7 @@ export class ControlClient {
   request(request: ControlRequest): Promise<unknown> {
     if (!this.#introduced && ruleOf(request) !== undefined) {
       this.#introduced = true;
-      this.#send({ verb: 'caller', ...ownCaller(), path: this.path }).catch(ignoreFailure);
+      this.#send({ verb: 'caller', ...(this.caller ?? { ...ownCaller(), path: this.path }) }).catch(ignoreFailure);
     }
     return this.#send(request);
   }

@@ -113,16 +113,16 @@ function endOf(child: ChildProcess): Promise<number | NodeJS.Signals> {
 }
 
 /** A service manager that started this command watches the command, so the daemon must not send it notifications. */
-function daemonEnvironment(): NodeJS.ProcessEnv {
+export function daemonEnvironment(): NodeJS.ProcessEnv {
   const env = { ...process.env, ...DAEMON_ENVIRONMENT };
   for (const name of ['NOTIFY_SOCKET', 'WATCHDOG_USEC', 'WATCHDOG_PID', KEY_DESCRIPTOR]) Reflect.deleteProperty(env, name);
   return env;
 }
 
 /** Returns the command that starts a daemon of this installation: program, V8 options and main module. */
-export function daemonCommand(): string[] {
+export function daemonCommand(main = 'main.js'): string[] {
   const preload = `--import=${new URL('../../base/async/limit-imports.js', import.meta.url).href}`;
-  return [process.execPath, ...HEAP_FLAGS, ...KEEP_CODE_FLAGS, preload, join(import.meta.dirname, '../main.js')];
+  return [process.execPath, ...HEAP_FLAGS, ...KEEP_CODE_FLAGS, preload, join(import.meta.dirname, '..', main)];
 }
 
 /**

@@ -8,6 +8,7 @@ import { describeProcess } from '../../base/describe-process.js';
 import { crashOnBug, isErrno, OperatingError, orElse } from '../../base/errors.js';
 import { cleanStaleMount, isStaleMount, isWaitingMount } from '../../frontend/fuse/stale-mount.js';
 import { reachDaemon, type ControlClient } from './control-client.js';
+import { nodeNotRunning } from '../config/cluster-settings.js';
 import type { Folders } from '../config/folders.js';
 import type { PoolDefinition } from '../config/pool-definition.js';
 import type { StatusReport } from '../control/status-report.js';
@@ -88,6 +89,7 @@ export async function openWhenFree<T>(folders: Folders, definition: PoolDefiniti
 }
 
 async function offlineStatus(folders: Folders, definition: PoolDefinition): Promise<StatusReport> {
+  if (definition.cluster !== undefined) throw nodeNotRunning(definition.name, definition.cluster);
   await refuseWaitingMount(definition);
   const { lastMountpoint } = definition;
   const dead = lastMountpoint !== null && (await isStale(lastMountpoint));
@@ -112,7 +114,9 @@ export async function refuseWaitingMount({ name, lastMountpoint }: PoolDefinitio
  * A command that found no daemon calls this before it reports the pool as closed, because a daemon may run out of its reach.
  * @throws OperatingError EBUSY if a process has locked the pool's disks
  */
-export async function refuseOpenPool({ name, poolId, members }: PoolDefinition): Promise<void> {
+export async function refuseOpenPool({ name, poolId, members, cluster }: PoolDefinition): Promise<void> {
+  // The stores of a cluster have no locks.
+  if (cluster !== undefined) return;
   const { lockOwner } = await import('../members/inspect.js');
   // Check all disks concurrently, because each hung disk takes 30 seconds.
   const owners = await Promise.all(members.map(({ directory }) => lockOwner(directory, poolId)));

@@ -27,11 +27,16 @@ export interface Unlocked {
  * @throws OperatingError as `findOwnPool` does; or the error of `notEncrypted`
  */
 export async function readEncryptedDisks(folders: Folders, definition: PoolDefinition): Promise<readonly Superblock[]> {
-  await refuseDestroyed(folders, definition);
-  const outages = await PlannedOutages.load(folders, definition);
-  const { superblocks } = await findOwnPool(outages.guard(placeOpener()), definition);
+  const superblocks = await readSuperblocks(folders, definition);
   if (!superblocks.some(isEncrypted)) throw notEncrypted(definition);
   return superblocks;
+}
+
+async function readSuperblocks(folders: Folders, definition: PoolDefinition): Promise<readonly Superblock[]> {
+  if (definition.cluster !== undefined) return [await (await import('./cluster-superblock.js')).readClusterSuperblock(definition.cluster)];
+  await refuseDestroyed(folders, definition);
+  const outages = await PlannedOutages.load(folders, definition);
+  return (await findOwnPool(outages.guard(placeOpener()), definition)).superblocks;
 }
 
 export function slotListsOf(superblocks: readonly Superblock[]): KeySlotList[] {

@@ -2,6 +2,7 @@
 import { join } from 'node:path';
 import * as v from 'valibot';
 import { integer, uuid } from '../../base/data/schemas.js';
+import { OperatingError } from '../../base/errors.js';
 import { etcdSettingsSchema } from '../../cluster/api/etcd-settings.js';
 import type { Folders } from './folders.js';
 
@@ -30,4 +31,12 @@ export function partitionFolders(folders: Folders): Folders {
 /** Returns the socket on which a partition's daemon offers a service to the node. @param folders from `partitionFolders` */
 export function serviceSocket({ run }: Folders, pool: string, service: string): string {
   return join(run, service === 'control' ? `${pool}.sock` : `${pool}.${service}`);
+}
+
+/** The error for a command that would open a partition by itself. Only a node may do that. */
+export function nodeNotRunning(pool: string, { name }: ClusterSettings): OperatingError {
+  const what = pool === name ? `pool "${pool}" is a cluster` : `pool "${pool}" is a partition of cluster "${name}"`;
+  return new OperatingError('ENOTCONN', `${what}, and this machine's node is not running`, {
+    hint: `Start it with: ostraka serve ${name}`,
+  });
 }

@@ -267,6 +267,14 @@ export interface StatusReport extends ClassFields {
   readonly snapshots?: SnapshotsStatus | null;
   /** The count begins when the daemon starts. Null while the pool is closed. Older daemons omit this. */
   readonly audit?: { readonly dropped_lines: number } | null;
+  /** Present if the pool is a partition of a cluster. `node` is the one that was asked. */
+  readonly cluster?: {
+    readonly name: string;
+    readonly partition: number;
+    readonly partitions: number;
+    readonly node: string;
+    readonly leader: string | null;
+  };
 }
 
 /** Returns the state that is shown for a disk. It combines the operator's decision (failed, draining) with the device's condition. */

@@ -50,6 +50,10 @@ export interface DestroyOptions {
 export async function destroyPool(options: DestroyOptions): Promise<DestroyResult> {
   const { folders, name } = options;
   const known = await findDefinition(folders, name);
+  if (known?.cluster !== undefined)
+    throw new OperatingError('EBUSY', `pool "${name}" belongs to a cluster, which this command does not destroy`, {
+      hint: `Run "ostraka cluster leave ${known.cluster.name}" on every node. Then delete the cluster's keys in etcd and its prefixes in the stores.`,
+    });
   const found = await findDestroyRecord(folders, name);
   const earlier = known === undefined || known.poolId === found?.poolId ? found : undefined;
   if (known !== undefined) await refuseMountedPool(folders, known);

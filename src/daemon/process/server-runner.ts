@@ -120,6 +120,16 @@ export class ServerRunner<Settings extends Listening, Server extends RunningServ
     });
   }
 
+  /** Applies settings that have changed elsewhere, if they differ. A failure is logged, and leaves the old settings in force. */
+  async follow(current: () => Settings): Promise<void> {
+    try {
+      const wanted = current();
+      if (!isDeepStrictEqual(wanted, this.#settings)) await this.configure(wanted);
+    } catch (error) {
+      this.#options.log('warn', `the new settings of ${this.#options.name} cannot be applied: ${asOperatingError(error).message}`);
+    }
+  }
+
   /** Starts a second server. The current one is closed first only if it may hold the port. */
   async #listenInstead(settings: Settings): Promise<Server> {
     try {

@@ -1,0 +1,43 @@
+/** The life of a daemon process that is a node of a cluster. `main.ts` loads it for a pool that is a partition. */
+import { systemClock } from '../base/async/clock.js';
+import { asOperatingError, ignoreFailure } from '../base/errors.js';
+import type { LaunchMessage } from './client/launch.js';
+import { ClusterNode, type NodeOptions } from './node/cluster-node.js';
+import { startWatchdog } from './process/liveness.js';
+import type { ServiceManager } from './process/service-manager.js';
+import { execNextDaemon } from './process/takeover.js';
+
+export interface NodeProcess {
+  readonly manager: ServiceManager | undefined;
+  readonly notifyLauncher: (message: LaunchMessage) => Promise<void>;
+}
+
+/** Resolves with the exit code when the node has stopped. @throws OperatingError if it cannot start */
+export async function runNode(options: NodeOptions, { manager, notifyLauncher }: NodeProcess): Promise<number> {
+  const { keys, log } = options;
+  const node = new ClusterNode(options);
+  await node.start();
+  let signalled = false;
+  for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const)
+    process.on(signal, () => {
+      log('info', `stopping: ${signal}`);
+      signalled = true;
+      node.stop().catch(ignoreFailure);
+    });
+  await manager?.ready(systemClock, node.summary);
+  await notifyLauncher({ ready: { readOnlyReason: null, messages: [], endpoint: node.endpoint } });
+  const watched = { probe: () => Promise.resolve(), summary: () => Promise.resolve(node.summary) };
+  const endWatchdog = manager && startWatchdog(watched, manager, systemClock);
+  await node.closing;
+  endWatchdog?.();
+  if (node.nextCommand === undefined) manager?.stopping();
+  else manager?.reloading();
+  const failure = await node.stopped.then(() => undefined, asOperatingError);
+  await node.endControl();
+  const nextCommand = (): readonly string[] | undefined => (signalled ? undefined : node.nextCommand);
+  const next = nextCommand();
+  const error = failure ?? (next && execNextDaemon({ connection: undefined, stop: false, keys }, next));
+  if (error === undefined) log('info', 'the node has stopped');
+  else log('error', `the node did not stop cleanly: ${error.message}`);
+  return error === undefined ? 0 : 1;
+}

@@ -1,0 +1,176 @@
+/**
+ * What a node does for one partition.
+ *
+ *   following ──wins the leader's key──▶ starting ──▶ leading ──the plan changes, or the node stops──▶ handing over
+ *       ▲                                    │           │ the lease ends, or the daemon fails               │
+ *       └────────────────────────────────────┴───────────┴───────────────────────────────────────────────────┘
+ */
+import { systemClock } from '../../base/async/clock.js';
+import type { PoolKeys } from '../../base/crypto/pool-keys.js';
+import { asOperatingError, ignoreFailure } from '../../base/errors.js';
+import type { Log } from '../../base/log.js';
+import type { KeyValueStore } from '../../cluster/api/key-value.js';
+import { planLeaders } from '../../cluster/registry/leader-plan.js';
+import { resign, type NodeSession } from '../../cluster/registry/node-session.js';
+import type { WatchedCluster } from '../../cluster/registry/watch-cluster.js';
+import { LeaderProcess } from './leader-process.js';
+import type { Presence } from './presence.js';
+import type { Replica } from './replica.js';
+
+const STEP_MS = 100;
+/** How long a node leaves a partition without a leader to the node that the plan names. That node may have died just now. */
+const DEFER_MS = 2000;
+/** A node whose replica is not current waits longer, because it needs longer to take over. */
+const DEFER_BEHIND_MS = 4000;
+/** A leader hands a partition over for the sake of balance only when the plan has asked for that this long. */
+const SETTLE_MS = 3000;
+/** After its daemon has failed, a node leaves the partition to others for a time that doubles with each failure in a row. */
+const REST_MS = { first: 1000, max: 30_000 } as const;
+/** A daemon that served this long ends a series of failures. */
+const STABLE_MS = 60_000;
+
+export interface RoleOptions {
+  readonly partition: number;
+  readonly pool: string;
+  /** The name of this node. */
+  readonly self: string;
+  readonly kv: KeyValueStore;
+  readonly view: WatchedCluster;
+  readonly presence: Pick<Presence, 'session'>;
+  readonly replica: Replica;
+  readonly keys: PoolKeys | undefined;
+  readonly log: Log;
+}
+
+interface Term {
+  readonly session: NodeSession;
+  readonly revision: number;
+}
+
+export class PartitionRole {
+  readonly #options: RoleOptions;
+  readonly #running: Promise<void>;
+  #stopping = false;
+  #leads = false;
+  #serves = false;
+  #restMs = 0;
+  #restUntilMs = 0;
+  #failure: string | undefined;
+
+  constructor(options: RoleOptions) {
+    this.#options = options;
+    this.#running = this.#run();
+  }
+
+  /** The partition's daemon runs on this node, and accepts connections. */
+  get serves(): boolean {
+    return this.#serves;
+  }
+
+  /** The node leads the partition or could take it over at once, and is willing to. */
+  get upToDate(): boolean {
+    return this.#isWilling && (this.#leads || this.#options.replica.caughtUp);
+  }
+
+  /** Why the partition's daemon last failed on this node, or why the node cannot follow the log. */
+  get failure(): string | undefined {
+    return this.#serves ? undefined : (this.#options.replica.failure ?? (this.#isWilling ? undefined : this.#failure));
+  }
+
+  /** Hands the partition over if this node leads it, and stops following it. */
+  stop(): Promise<void> {
+    this.#stopping = true;
+    return this.#running;
+  }
+
+  get #isWilling(): boolean {
+    return !this.#stopping && systemClock.monotonicMs() >= this.#restUntilMs;
+  }
+
+  async #run(): Promise<void> {
+    const { replica } = this.#options;
+    while (!this.#stopping) {
+      replica.follow();
+      const term = await this.#awaitTerm();
+      this.#leads = term !== undefined;
+      await replica.release();
+      if (term !== undefined) await this.#lead(term);
+      this.#leads = false;
+    }
+  }
+
+  /** Resolves when this node has won the partition, or with undefined when it stops. */
+  async #awaitTerm(): Promise<Term | undefined> {
+    const { partition, self, kv, view, presence, replica } = this.#options;
+    for (let vacantMs = 0; !this.#stopping; await systemClock.sleep(STEP_MS)) {
+      const { session } = presence;
+      const leader = view.registry.leaders.get(partition);
+      vacantMs = leader === undefined ? vacantMs + STEP_MS : 0;
+      if (session === undefined || view.failure !== undefined) continue;
+      // An earlier process of this node left the key, or the answer to a campaign was lost.
+      if (leader?.node === self) await resign(kv, partition, leader.revision).catch(ignoreFailure);
+      if (leader !== undefined || !this.#isWilling) continue;
+      if (planLeaders(view.registry)[partition] !== self && vacantMs < (replica.caughtUp ? DEFER_MS : DEFER_BEHIND_MS)) continue;
+      const revision = await session.campaign(partition).catch(ignoreFailure);
+      if (revision !== undefined) return { session, revision };
+    }
+    return undefined;
+  }
+
+  async #lead(term: Term): Promise<void> {
+    const { partition, kv, view, log } = this.#options;
+    const startMs = systemClock.monotonicMs();
+    log('info', `this node takes the lead of partition ${partition}`);
+    const failure = await this.#runDaemon(term).catch((thrown: unknown) => asOperatingError(thrown).message);
+    this.#serves = false;
+    if (failure === undefined) log('info', `this node has handed partition ${partition} over`);
+    else log('error', `this node no longer leads partition ${partition}: ${failure}`);
+    if (failure === undefined || systemClock.monotonicMs() - startMs > STABLE_MS) this.#restMs = 0;
+    if (failure !== undefined && !term.session.ended.aborted) {
+      this.#restMs = Math.min(REST_MS.max, Math.max(REST_MS.first, 2 * this.#restMs));
+      this.#restUntilMs = systemClock.monotonicMs() + this.#restMs;
+    }
+    this.#failure = failure;
+    await resign(kv, partition, term.revision).catch(ignoreFailure);
+    await view.refresh();
+  }
+
+  /** Resolves when the daemon has ended, with the cause unless it stopped cleanly. */
+  async #runDaemon({ session, revision }: Term): Promise<string | undefined> {
+    const { pool, keys, view } = this.#options;
+    const leaseEnded = 'its lease has ended';
+    if (session.ended.aborted) return leaseEnded;
+    const daemon = new LeaderProcess({ pool, revision, keys, silenceMs: view.registry.config.leaseSeconds * 1000 });
+    const kill = (): void => daemon.kill();
+    session.ended.addEventListener('abort', kill);
+    const over = new AbortController();
+    const supervising = this.#supervise({ session, revision }, daemon, over.signal);
+    const failure = await daemon.ended;
+    this.#serves = false;
+    over.abort();
+    session.ended.removeEventListener('abort', kill);
+    await supervising;
+    return hasEnded(session) ? leaseEnded : failure;
+  }
+
+  /** Tells the other nodes when the daemon serves, and stops it when another node should lead. */
+  async #supervise({ session, revision }: Term, daemon: LeaderProcess, over: AbortSignal): Promise<void> {
+    const { partition, self, view } = this.#options;
+    void daemon.started.then((started) => (this.#serves = started && !over.aborted));
+    for (let [published, unwantedMs] = [false, 0]; !over.aborted; await Promise.race([systemClock.sleep(STEP_MS), daemon.ended])) {
+      if (!this.#serves) {
+        if (this.#stopping) daemon.kill();
+        continue;
+      }
+      published ||= (await session.publish(partition, revision, daemon.pid).then(() => true, ignoreFailure)) ?? false;
+      const planned = planLeaders(view.registry)[partition] ?? self;
+      unwantedMs = planned === self || !view.registry.alive.get(self)?.upToDate.includes(partition) ? 0 : unwantedMs + STEP_MS;
+      if (this.#stopping || unwantedMs >= (planned === view.registry.preferred.get(partition) ? STEP_MS : SETTLE_MS)) {
+        daemon.stop();
+        return;
+      }
+    }
+  }
+}
+
+const hasEnded = (session: NodeSession): boolean => session.ended.aborted;

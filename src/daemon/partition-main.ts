@@ -1,0 +1,136 @@
+/**
+ * The entry point of the daemon of one partition. The node that has won the partition starts it (`node/leader-process.ts`) with the
+ * arguments POOL REVISION. It is an ordinary `Daemon` whose log is on etcd, and which offers its services only to the node.
+ *
+ * The process exits at once when its leadership ends or its node dies, because nothing that it could still do would take effect.
+ */
+import { must } from '../base/assert.js';
+import { systemClock } from '../base/async/clock.js';
+import { learnDescriptorLimit } from '../base/async/descriptors.js';
+import { repeatEvery } from '../base/async/repeater.js';
+import { onBug } from '../base/bugs.js';
+import { asOperatingError, ignoreFailure } from '../base/errors.js';
+import type { Log } from '../base/log.js';
+import { nativeIo } from '../base/native/native-io.js';
+import { connectEtcd } from '../cluster/etcd/connect.js';
+import { fencedLeadership } from '../cluster/etcd/fenced-leadership.js';
+import { Peers } from '../cluster/peers/peers.js';
+import { resign } from '../cluster/registry/node-session.js';
+import { watchCluster } from '../cluster/registry/watch-cluster.js';
+import { SERVE } from './client/launch.js';
+import { partitionFolders, serviceSocket } from './config/cluster-settings.js';
+import { ownFolders, poolPaths } from './config/folders.js';
+import { parseMountOptions } from './config/mount-options.js';
+import { readDefinition } from './config/pool-definition.js';
+import { errorMessage } from './control/control-protocol.js';
+import { Daemon } from './daemon.js';
+import { partitionEnvironment } from './partition/environment.js';
+import { PartitionFront } from './partition/front.js';
+import { takeLocalLock } from './partition/local-lock.js';
+import { HEARTBEAT_MS, type PartitionMessage } from './partition/messages.js';
+import { partitionKeys } from './partition/partition-keys.js';
+import { withSharedSettings } from './partition/shared-settings.js';
+import { concealedLog } from './process/concealed-log.js';
+import { inheritedKeys } from './process/key-descriptor.js';
+import { stderrLog } from './process/logger.js';
+import { keepMemory } from './process/memory-keeper.js';
+
+const EXIT_FAILED = 1;
+const EXIT_BUG = 70;
+/** How long a daemon whose node has died tries to give up its leadership, so that the others need not wait for the lease. */
+const RESIGN_MS = 1000;
+
+/** The daemon serves S3 on a Unix socket. */
+const UNUSED_ADDRESS = { host: '127.0.0.1', port: 0 };
+
+function tellNode(message: PartitionMessage): Promise<void> {
+  return new Promise((resolve) => {
+    if (process.send === undefined || !process.connected) resolve();
+    else process.send(message, () => resolve());
+  });
+}
+
+function die(log: Log, why: string, code: number, detail?: Readonly<Record<string, unknown>>): never {
+  log('error', `${why}: the daemon exits`, detail);
+  return nativeIo().exitAtOnce(code);
+}
+
+async function lead(pool: string, revision: number, log: Log, clusterKeys: ReturnType<typeof inheritedKeys>): Promise<void> {
+  const folders = partitionFolders(ownFolders());
+  const definition = await readDefinition(folders, pool);
+  const { name, partition, etcd, node } = must(definition.cluster, 'a node starts only the daemons of partitions');
+  const kv = await connectEtcd(etcd, name, { log });
+  const orphaned = async (): Promise<void> => {
+    await Promise.race([resign(kv, partition, revision).catch(ignoreFailure), systemClock.sleep(RESIGN_MS)]);
+    die(log, 'the node has ended', EXIT_FAILED);
+  };
+  process.on('disconnect', () => void orphaned());
+  if (!process.connected) await orphaned();
+  const leadership = fencedLeadership({ kv, partition, revision, clock: systemClock });
+  void leadership.lost.then(({ message }) => die(log, message, EXIT_FAILED));
+  const lock = await takeLocalLock(folders, pool, 'replica');
+  await learnDescriptorLimit();
+  const view = await watchCluster(kv, systemClock);
+  const peers = new Peers({
+    view,
+    self: node.name,
+    get secret() {
+      return view.secret;
+    },
+  });
+  const keys = partitionKeys(clusterKeys, partition);
+  const workingFailed = (): never => die(log, 'the working replica of the index has failed', EXIT_FAILED);
+  const environment = await partitionEnvironment({ folders, definition, kv, leadership, keys, log, workingFailed });
+  const socketOf = (service: string): string => serviceSocket(folders, pool, service);
+  const front = new PartitionFront({
+    leadership,
+    kv,
+    peers,
+    masterKey: clusterKeys?.exportMaster(),
+    socketOf,
+    publicUrl: view.registry.alive.get(node.name)?.endpoint ?? undefined,
+    log,
+  });
+  const daemon = new Daemon({
+    ...{ folders, definition, keys, log, environment, front },
+    sharedS3Settings: () => withSharedSettings(UNUSED_ADDRESS, view.registry),
+    mountpoint: undefined,
+    work: SERVE,
+    needsS3: true,
+    mountOptions: parseMountOptions(['']),
+    takeover: undefined,
+    progress: () => undefined,
+  });
+  await daemon.start();
+  process.on('SIGTERM', () => void daemon.stop(true).catch(ignoreFailure));
+  await tellNode({ ready: true });
+  try {
+    await daemon.stopped;
+  } finally {
+    await daemon.endControl();
+    await lock.close();
+  }
+}
+
+async function main([pool = '', revision = '']: readonly string[]): Promise<number> {
+  process.title = `ostraka lead ${pool}`;
+  repeatEvery(systemClock, HEARTBEAT_MS, () => tellNode({ heartbeat: true }));
+  const clusterKeys = inheritedKeys(process.env);
+  const log = concealedLog(await stderrLog(pool, poolPaths(ownFolders(), pool).log), () => clusterKeys !== undefined);
+  const crash = (thrown: unknown): never =>
+    die(log, 'internal error', EXIT_BUG, { error: thrown instanceof Error ? thrown.stack : String(thrown) });
+  onBug(crash);
+  for (const event of ['uncaughtException', 'unhandledRejection'] as const) process.on(event, crash);
+  // A terminal sends these to the whole process group, and the node decides how its daemons stop.
+  for (const signal of ['SIGINT', 'SIGHUP'] as const) process.on(signal, () => undefined);
+  keepMemory(systemClock);
+  try {
+    await lead(pool, Number(revision), log, clusterKeys);
+    return 0;
+  } catch (thrown) {
+    await tellNode({ error: errorMessage(asOperatingError(thrown)) });
+    return EXIT_FAILED;
+  }
+}
+
+nativeIo().exitAtOnce(await main(process.argv.slice(2)));

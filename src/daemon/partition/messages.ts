@@ -1,0 +1,14 @@
+/** What a partition's daemon tells its node over Node's IPC channel. The node stops the daemon with SIGTERM. */
+import * as v from 'valibot';
+import { errorSchema } from '../control/control-protocol.js';
+
+/** The daemon reports this often that its event loop runs. */
+export const HEARTBEAT_MS = 500;
+
+export const partitionMessageSchema = v.union([
+  v.object({ heartbeat: v.literal(true) }),
+  v.object({ ready: v.literal(true) }),
+  v.object({ error: errorSchema }),
+]);
+
+export type PartitionMessage = v.InferOutput<typeof partitionMessageSchema>;
