@@ -1,0 +1,105 @@
+/** Tests the connections between nodes: who may connect, and when a stream ends. */
+import { execFile } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { connect, createServer, type AddressInfo, type Server } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { connect as connectTls, createServer as createTlsServer, type TLSSocket } from 'node:tls';
+import { promisify } from 'node:util';
+import t, { type Test } from 'tap';
+import { listenForPeers } from '../../../src/cluster/peers/peer-listener.js';
+import { Peers } from '../../../src/cluster/peers/peers.js';
+import { readLine } from '../../../src/cluster/peers/wire.js';
+import { JumpingClock, ManualView, SECRET } from '../support/routing-rig.js';
+
+const host = '127.0.0.1';
+
+/** Starts a node whose service "echo" of partition 0 returns what it gets. */
+async function echoNode(t: Test): Promise<{ port: number; served: () => number; logs: string[] }> {
+  const folder = await mkdtemp(join(tmpdir(), 'ostraka-'));
+  const [path, logs] = [join(folder, 'echo'), [] as string[]];
+  let served = 0;
+  const echo = createServer({ allowHalfOpen: true }, (socket) => {
+    served++;
+    socket.on('error', () => undefined).pipe(socket);
+  }).listen(path);
+  const socketOf = (partition: number, service: string): string | undefined => (partition === 0 && service === 'echo' ? path : undefined);
+  const listener = await listenForPeers({ host, port: 0, secret: SECRET, socketOf, clock: new JumpingClock(), log: (_, line) => logs.push(line) });
+  t.teardown(async () => {
+    await listener.close();
+    echo.close();
+    await rm(folder, { recursive: true });
+  });
+  return { port: listener.port, served: () => served, logs };
+}
+
+function peersOf(t: Test, port: number, secret = SECRET): { peers: Peers; view: ManualView; clock: JumpingClock } {
+  const [view, clock] = [new ManualView(1), new JumpingClock()];
+  const peers = new Peers({ view, self: 'b', secret, clock });
+  view.set(0, { name: 'a', host, port });
+  t.teardown(() => peers.close());
+  return { peers, view, clock };
+}
+
+async function portOf(t: Test, server: Server): Promise<number> {
+  await once(server.listen(0, host), 'listening');
+  t.teardown(() => void server.close());
+  return (server.address() as AddressInfo).port;
+}
+
+t.test('a node with the secret gets a stream with forward secrecy', async (t) => {
+  const { peers } = peersOf(t, (await echoNode(t)).port);
+  const stream = (await peers.connect(0, 'echo')) as TLSSocket;
+  t.equal(stream.getProtocol(), 'TLSv1.3');
+  t.match(stream.getEphemeralKeyInfo(), { type: 'ECDH' });
+  const data = Buffer.alloc(3 << 20, 'abcdefg');
+  t.ok(Buffer.concat((await stream.end(data).toArray()) as Buffer[]).equals(data), 'the answer arrives after the request has ended');
+  await t.rejects(peers.attempt(0, 'other'), { code: 'ENOTCONN', message: /does not serve partition 0/ });
+});
+
+t.test('a client without the secret reaches no service', async (t) => {
+  const { port, served, logs } = await echoNode(t);
+  await t.rejects(peersOf(t, port, Buffer.alloc(32, 8)).peers.attempt(0, 'echo'), { code: 'ENOTCONN' });
+  for (const socket of [connect(port, host), connectTls({ port, host, rejectUnauthorized: false })]) {
+    socket.on('error', () => undefined).write('0 echo\nhello\n');
+    await new Promise((resolve) => socket.resume().on('close', resolve));
+  }
+  t.equal(served(), 0);
+  t.same(logs, ["a connection without the cluster's secret was refused"]);
+});
+
+t.test('a server without the secret learns nothing', async (t) => {
+  const command = 'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout - -subj /CN=a -addext subjectAltName=IP:127.0.0.1';
+  const { stdout: pem } = await promisify(execFile)('openssl', command.split(' '));
+  let received = '';
+  const serve = (socket: TLSSocket): void => void socket.on('error', () => undefined).on('data', (data) => (received += String(data))).write('ok\n');
+  for (const options of [{ key: pem, cert: pem }, { pskCallback: () => Buffer.alloc(32, 8) }])
+    await t.rejects(peersOf(t, await portOf(t, createTlsServer(options, serve))).peers.attempt(0, 'echo'), { code: 'ENOTCONN' });
+  t.equal(received, '');
+});
+
+t.test('a stream to a former leader ends, but not before its data is read', async (t) => {
+  const { peers, view } = peersOf(t, (await echoNode(t)).port);
+  const [idle, unread] = [await peers.connect(0, 'echo'), await peers.connect(0, 'echo')];
+  unread.write('late\n');
+  await once(unread, 'readable');
+  view.set(0, undefined);
+  await new Promise((resolve) => idle.on('close', resolve));
+  t.equal(await readLine(unread, 10), 'late');
+});
+
+t.test('a connection waits for a leader, for a bounded time', async (t) => {
+  const { port } = await echoNode(t);
+  const { peers, view, clock } = peersOf(t, port);
+  view.set(0, undefined);
+  const waiting = peers.connect(0, 'echo');
+  await clock.sleep(20);
+  view.set(0, { name: 'a', host, port });
+  (await waiting).destroy();
+  view.set(0, undefined);
+  const jumping = setInterval(() => (clock.jumpedMs += 5000), 5);
+  t.teardown(() => clearInterval(jumping));
+  await t.rejects(peers.connect(0, 'echo'), { code: 'ENOTCONN', message: 'partition 0 has no leader' });
+  await t.rejects(peers.connect(0, 'echo', AbortSignal.abort()), { code: 'ECANCELED' });
+});
