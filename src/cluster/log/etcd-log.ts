@@ -138,7 +138,7 @@ class EtcdLog implements QuorumLog, ExternalLog {
   }
 
   checkpoint(): Promise<void> {
-    return this.#checkpointer.take();
+    return this.#checkpointer.take({ alone: true });
   }
 
   async close(): Promise<void> {

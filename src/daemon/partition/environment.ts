@@ -35,12 +35,12 @@ const NO_JOURNAL: Journal = {
 };
 
 /**
- * Returns an environment for opening the pool once.
+ * Returns the environment for one leadership.
  * @throws OperatingError ENOENT if etcd does not have the partition
  */
 export async function partitionEnvironment(options: PartitionEnvironmentOptions): Promise<PoolEnvironment> {
   const { folders, definition, kv, leadership, keys, log, workingFailed, connect: connectStore = connectS3 } = options;
-  const { name, partition } = must(definition.cluster, 'the pool is a partition');
+  const { name, partition } = must(options.place ?? definition.cluster, 'the pool is a partition');
   const { poolId } = definition;
   const { membership, place } = await readPartition(kv, name, partition);
   if (membership.poolId !== poolId) throw new OperatingError('ENOENT', `etcd holds another pool as partition ${partition} of "${name}"`);

@@ -16,8 +16,9 @@ import type { PoolDefinition } from '../config/pool-definition.js';
 
 export interface PartitionOnNode {
   readonly folders: Folders;
-  /** It must have the field `cluster`. */
   readonly definition: PoolDefinition;
+  /** The default is the definition's field `cluster`. */
+  readonly place?: { readonly name: string; readonly partition: number };
   readonly kv: KeyValueStore;
   /** The partition's own keys. */
   readonly keys: PoolKeys | undefined;
@@ -42,7 +43,7 @@ export async function openPartitionReplica(
 /** The caller ensures that no other process uses the replica until `stop` has resolved. */
 export function followPartition(options: PartitionOnNode): Follower {
   const { definition, kv, keys, log, connect = connectS3 } = options;
-  const { partition } = must(definition.cluster, 'the pool is a partition');
+  const { partition } = must(options.place ?? definition.cluster, 'the pool is a partition');
   // A replica that fails loses its point, and the follower then restores it.
   const openReplica = (): Promise<RestorableReplica> => openPartitionReplica(options, () => undefined);
   return new Follower({

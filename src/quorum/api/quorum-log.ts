@@ -141,7 +141,7 @@ export interface ExternalLog {
   prepareMembers(members: readonly Member[]): Promise<void>;
   /** Rejects if another process has become the leader. */
   confirm(): Promise<void>;
-  /** Writes the index to the disks now. */
+  /** Writes the index to the disks now, and trims the whole log. */
   checkpoint(): Promise<void>;
 }
 

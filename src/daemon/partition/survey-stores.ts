@@ -1,0 +1,100 @@
+/** Finds out from its stores alone what a partition consists of, and which checkpoints it has. It only reads. */
+import { segmentEpoch } from '../../base/data/ids.js';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
+import { listCheckpoints, readManifest, withStore, type ConnectStore } from '../../cluster/log/checkpoint-objects.js';
+import type { Checkpoint, Manifest } from '../../cluster/log/layout.js';
+import { withDirectory } from '../../disk/identity/disk-opener.js';
+import { compareMemberships } from '../../disk/identity/membership.js';
+import { readSuperblock } from '../../disk/identity/superblock-file.js';
+import type { Superblock } from '../../disk/identity/superblock.js';
+import { objectOpener } from '../../disk/object/object-opener.js';
+import { readLineage } from '../../quorum/files/lineage-file.js';
+import { parseSegmentName, SEGMENT_DIRECTORY } from '../../storage/format/segment-format.js';
+import { describePartition, type StoredPartition } from './read-partition.js';
+
+interface SurveyedStore {
+  readonly address: string;
+  readonly superblock: Superblock;
+  readonly manifests: readonly Manifest[];
+  /** The highest epoch of which the store has a trace. */
+  readonly epoch: number;
+}
+
+export interface SurveyedPartition extends StoredPartition {
+  /** Those of the stores that could be read, the newest first. */
+  readonly superblocks: readonly Superblock[];
+  /** The complete checkpoints, the newest first. */
+  readonly checkpoints: readonly Checkpoint[];
+  readonly epoch: number;
+  /** Describes each store that could not be read. */
+  readonly missing: readonly string[];
+}
+
+async function surveyStore(connect: ConnectStore, address: string): Promise<SurveyedStore> {
+  const { superblock, epochs } = await withDirectory(objectOpener(connect), address, async (directory) => {
+    const found = await readSuperblock(directory);
+    const { current } = await readLineage(directory, { poolId: found.membership.poolId, voter: found.diskNumber });
+    const segments = (await directory.list(SEGMENT_DIRECTORY)).flatMap((name) => parseSegmentName(name) ?? []);
+    return { superblock: found, epochs: [found.membership.epoch, current?.record.followed?.epoch ?? 0, ...segments.map(segmentEpoch)] };
+  });
+  const manifests: Manifest[] = [];
+  await withStore(connect, address, async (client) => {
+    for (const name of await listCheckpoints(client)) {
+      epochs.push(Number.parseInt(name));
+      const manifest = await readManifest(client, name).catch((thrown: unknown) => {
+        if (!['ENOENT', 'EBADMSG'].includes(asOperatingError(thrown).code)) throw thrown;
+      });
+      if (manifest?.poolId === superblock.membership.poolId) manifests.push(manifest);
+    }
+  });
+  return { address, superblock, manifests, epoch: epochs.reduce((a, b) => Math.max(a, b)) };
+}
+
+/**
+ * Reads the stores at these addresses, and all others that their superblocks name.
+ * @throws OperatingError ENXIO if none can be read; EINVAL if they belong to different pools, or to no cluster
+ */
+export async function surveyPartition(connect: ConnectStore, addresses: readonly string[]): Promise<SurveyedPartition> {
+  const failures = new Map<string, OperatingError>();
+  const stores: SurveyedStore[] = [];
+  const asked = new Set<string>();
+  for (let next = addresses; next.length > 0; ) {
+    for (const address of next) asked.add(address);
+    const survey = (address: string): Promise<unknown> =>
+      surveyStore(connect, address).then(
+        (store) => stores.push(store),
+        (thrown: unknown) => failures.set(address, asOperatingError(thrown)),
+      );
+    await Promise.all([...new Set(next)].map(survey));
+    stores.sort((a, b) => compareMemberships(b.superblock.membership, a.superblock.membership));
+    const named = stores[0]?.superblock.membership.members ?? [];
+    next = named.flatMap(({ role, directory }) => (role === 'data' && !asked.has(directory) ? [directory] : []));
+  }
+  for (const failure of failures.values()) if (failure.code === 'ENOTSUP') throw failure;
+  const [newest] = stores;
+  if (newest === undefined) {
+    const reasons = [...failures].map(([address, { message }]) => `${address}: ${message}`).join('; ');
+    throw new OperatingError('ENXIO', `no store can be read (${reasons})`, { hint: 'Give the addresses of the stores with --disk.' });
+  }
+  const partition = describePartition(newest.superblock);
+  const { poolId, members } = partition.membership;
+  const other = stores.find(({ superblock }) => superblock.membership.poolId !== poolId);
+  if (other !== undefined) throw new OperatingError('EINVAL', `${other.address} and ${newest.address} belong to different pools`);
+  const own = stores.filter(({ address }) => members.some(({ directory }) => directory === address));
+  const checkpoints = new Map<string, Checkpoint>();
+  for (const { address, manifests } of own)
+    for (const manifest of manifests) {
+      const holders = [...(checkpoints.get(manifest.name)?.stores ?? []), address];
+      checkpoints.set(manifest.name, { ...manifest, stores: holders, logBytes: 0, durationMs: 0 });
+    }
+  return {
+    ...partition,
+    superblocks: stores.map(({ superblock }) => superblock),
+    checkpoints: [...checkpoints.values()].sort((a, b) => (a.name < b.name ? 1 : -1)),
+    epoch: Math.max(...stores.map(({ epoch }) => epoch)),
+    missing: members.flatMap(({ directory, state }) => {
+      const failure = failures.get(directory);
+      return failure === undefined || state === 'failed' ? [] : [`${directory}: ${failure.message}`];
+    }),
+  };
+}
