@@ -51,6 +51,11 @@ export async function importPool(options: ImportOptions): Promise<Imported> {
       },
     );
   const { membership, missing, superblocks } = pool;
+  const { cluster } = pool.settings;
+  if (cluster !== undefined)
+    throw new OperatingError('EINVAL', `these stores belong to cluster "${String(cluster)}", and cannot be imported as a pool`, {
+      hint: 'Add this machine with "ostraka cluster join". If the cluster has lost its etcd, see "ostraka recover --help".',
+    });
   const encrypted = superblocks.some(isEncrypted);
   checkEnough(membership, missing);
   await checkFinished(membership, [...pool.found.values()]);

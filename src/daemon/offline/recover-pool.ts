@@ -15,6 +15,7 @@ import { createReadStream } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { must } from '../../base/assert.js';
+import type { Clock } from '../../base/async/clock.js';
 import { cipherFor } from '../../base/crypto/message-cipher.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
@@ -59,6 +60,8 @@ export interface RecoveryOptions {
   /** The keys of an encrypted pool. */
   readonly keys?: PoolKeys | undefined;
   readonly source: RecoverySource;
+  /** Required for a partition of a cluster. The default is the native environment. */
+  readonly environment?: PoolEnvironment | undefined;
   readonly log: Log;
   /** Called before each slow step, and repeatedly during a step whose work can be counted. The total may be an estimate. */
   readonly progress: (step: string, work?: { readonly done: number; readonly total: number }) => void;
@@ -108,7 +111,7 @@ export class Recovery {
   constructor(options: RecoveryOptions) {
     const { folders, definition, keys, source, log } = options;
     this.#options = options;
-    this.#environment = nativeEnvironment(folders, definition, log, { keys });
+    this.#environment = options.environment ?? nativeEnvironment(folders, definition, log, { keys });
     this.#disks = new RecoveryDisks(options, this.#environment);
     this.#plannedCopy = join(folders.state, `recover-${definition.name}.ostraka`);
     this.#activeCopy = join(folders.state, `recover-${definition.name}-begun.ostraka`);
@@ -178,7 +181,7 @@ export class Recovery {
     } catch (error) {
       const { code } = asOperatingError(error);
       // EIO means that no voter is left. A recovery cannot help with other errors, such as missing or busy disks.
-      if (code !== 'EIO') throw error;
+      if (code !== 'EIO' || this.#options.definition.cluster !== undefined) throw error;
       if (source.kind !== 'survivor') return { voters: ['none can be read'], newVoters: true };
       throw new OperatingError('EIO', `no voter is left to recover from: ${asOperatingError(error).message}`, {
         hint: 'Bring back more disks, or restore the newest index backup with --from-snapshot latest.',
@@ -319,6 +322,8 @@ export class Recovery {
       // Delete the source of an earlier, abandoned recovery, so that resuming this one cannot use it by mistake.
       await rm(this.#activeCopy, { force: true });
     }
+    if (newVoters && this.#options.definition.cluster !== undefined)
+      throw new OperatingError('EROFS', 'the index of a partition can be replaced only while its log in etcd is writable');
     const setAside = newVoters ? await this.#disks.renewVoters(about.epoch, this.#epochSeen) : [];
     const report = await this.#replaceIndex(newVoters);
     if (newVoters) await this.#disks.endRenewal();
@@ -348,7 +353,7 @@ export class Recovery {
         clock,
         progress: (done, total) => progress('Locating data', { done, total }),
       });
-      const lostFiles = await this.#filesOf(pool, found.lostBlobs);
+      const lostFiles = await filesOfBlobs(index, clock, found.lostBlobs);
       await finishRestore(index, quorum.epoch);
       return { ...found, rows, lostFiles };
     } finally {
@@ -363,19 +368,20 @@ export class Recovery {
     const { state, message } = pool.jobs.status('snapshot');
     if (state !== 'done') throw new OperatingError('EIO', `the current index could not be backed up: ${message ?? state}`);
   }
+}
 
-  async #filesOf({ index }: Pool, blobs: readonly number[]): Promise<string[]> {
-    const files = [...(await namedFilesOfBlobs(index, this.#environment.clock, new Set(blobs), Infinity)).values()].flat();
-    return [...new Set(files.map(({ ino, path }) => path ?? `inode ${ino}, which has no name`))].sort();
-  }
+/** Returns the paths of the files that use these blobs, sorted. */
+export async function filesOfBlobs(index: Pool['index'], clock: Clock, blobs: readonly number[]): Promise<string[]> {
+  const files = [...(await namedFilesOfBlobs(index, clock, new Set(blobs), Infinity)).values()].flat();
+  return [...new Set(files.map(({ ino, path }) => path ?? `inode ${ino}, which has no name`))].sort();
 }
 
 /**
  * Discards the data that a recovery kept although it belongs to no file. Returns whether there was any.
  * @throws OperatingError EROFS without a majority of voters
  */
-export async function discardUnknownData({ folders, definition, keys, log, progress }: Omit<RecoveryOptions, 'source'>): Promise<boolean> {
-  const environment = nativeEnvironment(folders, definition, log, { keys });
+export async function discardUnknownData(options: Omit<RecoveryOptions, 'source'>): Promise<boolean> {
+  const { folders, definition, keys, log, progress, environment = nativeEnvironment(folders, definition, log, { keys }) } = options;
   const pool = await openPool({ environment, definition, readOnly: true, log, progress, onInvalidate: () => undefined });
   try {
     return await discardUnknown(pool.index);

@@ -21,7 +21,7 @@ import { mayVote, nextVoterStep } from '../members/voter-placement.js';
 import { makeDisk } from '../../disk/identity/initialise-disks.js';
 
 /** The number of epochs by which missing disks may be ahead of the available ones. A pool has 256 times as many epochs in all. */
-const EPOCHS_AWAY = 4096;
+export const EPOCHS_AWAY = 4096;
 
 interface RecoveryDisksOptions {
   readonly definition: PoolDefinition;

@@ -9,7 +9,7 @@ import { fencedLeadership } from '../../cluster/etcd/fenced-leadership.js';
 import { NodeSession } from '../../cluster/registry/node-session.js';
 import type { Folders } from '../config/folders.js';
 import type { PoolDefinition } from '../config/pool-definition.js';
-import { closeAll, type Closing, } from '../pool/pool.js';
+import { closeAll, type Closing } from '../pool/pool.js';
 import type { PoolEnvironment } from '../pool/environment.js';
 import { partitionEnvironment } from './environment.js';
 import type { PartitionOnNode } from './follow.js';
@@ -55,7 +55,12 @@ export async function takeOfflineLead(options: PartitionOnNode, closing: Closing
 }
 
 /** Works like `takeOfflineLead`, with a connection to the etcd that the definition names. @param keys the partition's own */
-export async function leadDefinedPartition(folders: Folders, definition: PoolDefinition, keys: PoolKeys | undefined, log: Log): Promise<OfflineLead> {
+export async function leadDefinedPartition(
+  folders: Folders,
+  definition: PoolDefinition,
+  keys: PoolKeys | undefined,
+  log: Log,
+): Promise<OfflineLead> {
   const { name, etcd } = must(definition.cluster, 'the pool is a partition');
   const kv = await connectEtcd(etcd, name, { log });
   return takeOfflineLead({ folders, definition, kv, keys, log }, [() => kv.close()]);

@@ -46,7 +46,10 @@ export interface RecoveredCluster {
   readonly shadowed: readonly { readonly bucket: string; readonly partition: number }[];
 }
 
-async function survey({ folders, name, disks, connect = connectS3 }: ClusterRecoveryOptions, partition: number): Promise<SurveyedPartition> {
+async function survey(
+  { folders, name, disks, connect = connectS3 }: ClusterRecoveryOptions,
+  partition: number,
+): Promise<SurveyedPartition> {
   const known = await findDefinition(folders, partitionName(name, partition));
   const defined = known?.cluster === undefined ? [] : known.members.filter(({ role }) => role === 'data').map(({ directory }) => directory);
   const found = await surveyPartition(connect, [...defined, ...disks.map((address) => partitionAddress(address, partition, 1))]);

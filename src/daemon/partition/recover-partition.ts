@@ -118,7 +118,8 @@ async function seedEtcd({ found, kv, keys, connect }: PartitionRecovery, source:
   const prefix = partitionPrefix(partition);
   await write([{ delete: leaderKey(partition) }, { delete: prefix, end: prefixEnd(prefix) }]);
   const witness = before.members.find(({ role }) => role === 'witness');
-  if (witness === undefined || epoch >= EPOCH_MAX) throw new OperatingError('EINVAL', `partition ${partition} has no witness or no epoch left`);
+  if (witness === undefined || epoch >= EPOCH_MAX)
+    throw new OperatingError('EINVAL', `partition ${partition} has no witness or no epoch left`);
   const features = [...new Set(superblocks.flatMap((each) => each.features ?? []))].sort();
   const lists = superblocks.map(({ keySlots }) => keySlots);
   await withDirectory(objectOpener(withWitness({ kv, name, partition }, connect, write)), witness.directory, (directory) =>
@@ -148,7 +149,13 @@ async function reconcile(pool: Pool, progress: PartitionRecovery['progress']): P
   const { index, storage, diskSet, log } = pool;
   const external = must(log.external, 'the log is on etcd');
   await keepVacatedPlaces(pool);
-  const located = await relocate({ index, storage, diskSet, clock: systemClock, progress: (done, total) => progress('Locating data', { done, total }) });
+  const located = await relocate({
+    index,
+    storage,
+    diskSet,
+    clock: systemClock,
+    progress: (done, total) => progress('Locating data', { done, total }),
+  });
   const lostFiles = await filesOfBlobs(index, systemClock, located.lostBlobs);
   await finishRestore(index, log.epoch);
   await external.checkpoint();

@@ -58,7 +58,7 @@ export async function surveyPartition(connect: ConnectStore, addresses: readonly
   const failures = new Map<string, OperatingError>();
   const stores: SurveyedStore[] = [];
   const asked = new Set<string>();
-  for (let next = addresses; next.length > 0; ) {
+  for (let next = addresses; next.length > 0;) {
     for (const address of next) asked.add(address);
     const survey = (address: string): Promise<unknown> =>
       surveyStore(connect, address).then(

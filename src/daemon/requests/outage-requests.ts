@@ -41,6 +41,10 @@ export async function handleOutageRequest(
   request: Extract<ControlRequest, { verb: 'offline' | 'online' }>,
 ): Promise<OutageAnswer> {
   const { diskSet } = pool;
+  if (pool.log.external !== undefined)
+    throw new OperatingError('ENOTSUP', 'the stores of a cluster are not taken offline or online by a command', {
+      hint: 'Stop or start the store itself. The cluster works without it, and heals it when it returns.',
+    });
   const outages = must(pool.outages, 'a pool that takes requests is on a real machine');
   const { number, id, role, voter, directory } = findMember(diskSet.membership, request.disk, (each) => diskSet.disk(each)?.directory);
   const before = { path: diskSet.disk(number)?.directory ?? directory, offline: outages.has(id) };

@@ -105,7 +105,7 @@ t.test('a full log refuses changes while checkpoints fail, and resumes', long, a
   for (const number of [1, 2, 3]) partition.store(number).fault = () => undefined;
   await until('the log is writable', () => pool.log.writable);
   await putDurably(pool, 'later', large);
-  t.same((await status(pool)).problems, []);
+  await until('the background tasks have resumed', async () => (await status(pool)).health === 'good');
 });
 
 t.test('changes are refused while etcd is away, and kept until it returns', long, async (t) => {
