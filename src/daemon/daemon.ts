@@ -160,6 +160,7 @@ export class Daemon {
     const snapshots = (this.#snapshots = new SnapshotRequests({ pool, clock: systemClock, log, checkRestore: () => this.#checkRestore() }));
     const durable = (): Promise<void> => pool.index.durable();
     await front?.attach({ store, durable, control: (request) => this.#handle(request, new AbortController().signal, undefined) });
+    if (definition.cluster !== undefined) await front?.serveMounts({ pool, status: () => this.status() }, definition.cluster.node.name);
     await writePid(folders, definition.name);
     // This process has locked the disks, so a stale mount here or at the last mount point is a dead daemon's.
     for (const path of new Set([mountpoint, definition.lastMountpoint]))

@@ -178,6 +178,11 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
     };
     if (definition.cluster !== undefined) {
       const { cluster } = definition;
+      if (work === undefined) {
+        const { runNodeMount } = await import('./mount-main.js');
+        const attended = process.connected;
+        return await runNodeMount({ folders, pool: name, cluster, mountpoint, mountOptions, attended, log }, { manager, notifyLauncher });
+      }
       if (work !== SERVE || cluster.partition !== 0) throw nodeNotRunning(definition.name, cluster);
       const { runNode } = await import('./node-main.js');
       return await runNode({ folders, definition, cluster, keys, attended: process.connected, log, progress }, { manager, notifyLauncher });

@@ -78,11 +78,12 @@ async function checkMount(
   const { path: target } = await (await pathResolver())(resolve(mountpoint));
   // Skip the checks for a mount that the service manager kept for a takeover: no daemon answers for it yet.
   if (takeoverOf(process.env, process.pid) === undefined) {
-    await refuseMountedPool(folders, definition);
+    if (definition.cluster === undefined) await refuseMountedPool(folders, definition);
     await checkMountpoint(target, nonEmpty);
     await refuseOverDisks(folders, resolve(mountpoint), target);
   }
-  const keys = await unlock(context, definition);
+  // On a node of a cluster, only the partition's leader decrypts.
+  const keys = definition.cluster === undefined ? await unlock(context, definition) : undefined;
   return { folders, pool, mountpoint: target, mountOptions: splitMountOptions(optionLists).join(','), keys };
 }
 

@@ -206,7 +206,7 @@ function serviceText(options: UnitOptions): string {
     `ExecStartPre=-systemctl ${user ? '--user ' : ''}kill --kill-whom=main ${unitNames(pool).scrub}`,
     `ExecStart=${commandLine(start)}`,
     '# The unmount returns when everything is durable. It fails while files are open; SIGTERM then gives programs ten seconds.',
-    `ExecStop=-${commandLine([...command, 'unmount', pool])}`,
+    `ExecStop=-${commandLine([...command, options.partitions === undefined ? 'unmount' : 'stop', pool])}`,
     '# This reports a crash or a failed start to the receivers of "ostraka alert". It does not wait for them.',
     `ExecStopPost=-${commandLine([...command, 'alert', 'service-ended', pool])}`,
     '# The daemon extends this timeout for each slow step.',

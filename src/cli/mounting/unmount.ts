@@ -10,6 +10,7 @@ import { readDefinition, type PoolDefinition } from '../../daemon/config/pool-de
 import { cleanDeadMount, refuseOpenPool, refuseWaitingMount, waitForExit } from '../../daemon/client/pool-status.js';
 import type { Context } from '../shared/context.js';
 import type { Output } from '../shared/output.js';
+import { unmountOnNode } from './unmount-node.js';
 
 /** A daemon of format version 1 answers with the pid alone. */
 interface StopAnswer {
@@ -33,12 +34,20 @@ export function addUnmount(program: Command, context: Context): void {
     .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  ostraka unmount photos\n  ostraka unmount /srv/photos\n')
     .action(async (name: string, options: { lazy?: boolean }) => {
-      await unmountPool(context, await readDefinition(context.folders, name), options.lazy === true);
+      // On a node of a cluster, "stop" is for the node and "unmount" for the mount.
+      const end = program.args[0] === 'stop' ? stopDaemon : unmountPool;
+      await end(context, await readDefinition(context.folders, name), options.lazy === true);
     });
 }
 
 /** Unmounts a pool and waits for its daemon to exit. If the daemon had died, it removes the stale mount. */
-export async function unmountPool({ folders, output }: Context, definition: PoolDefinition, lazy: boolean): Promise<void> {
+export function unmountPool(context: Context, definition: PoolDefinition, lazy: boolean): Promise<void> {
+  const { name, cluster } = definition;
+  return cluster === undefined ? stopDaemon(context, definition, lazy) : unmountOnNode(context, name, cluster.name, lazy);
+}
+
+/** Stops the daemon that answers on the pool's socket. In a cluster, that is the node. */
+async function stopDaemon({ folders, output }: Context, definition: PoolDefinition, lazy: boolean): Promise<void> {
   const pool = { pool: definition.name, mountpoint: definition.lastMountpoint };
   const client = await reachDaemon(folders, definition);
   if (client === undefined) {

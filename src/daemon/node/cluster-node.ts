@@ -21,6 +21,7 @@ import { partitionsOf } from '../../cluster/registry/registry.js';
 import { watchCluster, type WatchedCluster } from '../../cluster/registry/watch-cluster.js';
 import { AdminLog } from '../audit/admin-log.js';
 import { ControlAudit } from '../audit/control-audit.js';
+import { nodeMountpoint } from '../client/node-mount-client.js';
 import { stayReachable } from '../client/reachable.js';
 import { partitionFolders, serviceSocket, type ClusterSettings } from '../config/cluster-settings.js';
 import { ensureFolder, linkSocket, poolPaths, unlinkSocket, writePid, type Folders } from '../config/folders.js';
@@ -268,7 +269,7 @@ export class ClusterNode {
     switch (request.verb) {
       case 'status':
         return {
-          ...((await send(asked, request)) as StatusReport),
+          ...(await this.#withMount(asked, (await send(asked, request)) as StatusReport)),
           daemon_pid: process.pid,
           s3: router.report,
           cluster: this.#placeOf(asked, view),
@@ -276,6 +277,8 @@ export class ClusterNode {
       case 's3':
         await this.#audited(request, origin, () => router.change(request.settings));
         return router.report;
+      case 'writers':
+        return { mountpoint: await nodeMountpoint(this.#options.folders, this.#poolOf(asked), 'writers'), paths: [] };
       case 'release':
         return { stays: true };
       case 'restart':
@@ -302,6 +305,12 @@ export class ClusterNode {
   #placeOf(partition: number, view: WatchedCluster): StatusReport['cluster'] {
     const { name, node } = this.#options.cluster;
     return { name, partition, partitions: view.partitions, node: node.name, leader: view.leaderOf(partition)?.name ?? null };
+  }
+
+  /** Adds this node's mount of the partition to the leader's status. */
+  async #withMount(partition: number, report: StatusReport): Promise<StatusReport> {
+    const mountpoint = await nodeMountpoint(this.#options.folders, this.#poolOf(partition), 'status');
+    return mountpoint === null ? report : { ...report, mountpoint, state: report.state === 'read-only' ? 'read-only' : 'mounted' };
   }
 
   #stopProgress(): StopProgress {

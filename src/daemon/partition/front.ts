@@ -10,6 +10,8 @@ import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { KeyValueStore } from '../../cluster/api/key-value.js';
 import type { Leadership } from '../../cluster/api/leadership.js';
+import type { FileServer } from '../../cluster/files/file-server.js';
+import { FILES_SERVICE } from '../../cluster/files/protocol.js';
 import { BucketClaims } from '../../cluster/partitions/bucket-claims.js';
 import { BucketMap, partitionIn } from '../../cluster/partitions/bucket-map.js';
 import { CALL_SERVICE, Caller, serveCalls, type CallServer } from '../../cluster/partitions/calls.js';
@@ -27,6 +29,7 @@ import { isAccountRequest } from '../control/account-protocol.js';
 import type { ControlRequest } from '../control/control-protocol.js';
 import { pageOf, type BucketReport, type Page } from '../control/s3-report.js';
 import { bucketOfRequest, partitionOfRequest } from './control-routing.js';
+import { serveMounts, type MountedParts } from './mount-service.js';
 
 export interface PartitionFrontOptions {
   readonly leadership: Leadership;
@@ -71,6 +74,7 @@ export class PartitionFront {
   #stopPolling: Cancel | undefined;
   #calls: CallServer | undefined;
   #s3: S3Server | undefined;
+  #files: FileServer | undefined;
 
   constructor(options: PartitionFrontOptions) {
     const { kv, peers, masterKey, leadership } = options;
@@ -98,6 +102,12 @@ export class PartitionFront {
     this.#calls = await serveCalls(socketOf(CALL_SERVICE), this.#methods(parts), log);
   }
 
+  /** Serves the mounts of all nodes. @param self the name of this node @throws OperatingError */
+  async serveMounts(parts: MountedParts, self: string): Promise<void> {
+    const { socketOf, log } = this.#options;
+    this.#files = await serveMounts(parts, { path: socketOf(FILES_SERVICE), self, confirm: () => this.#confirm(), log });
+  }
+
   /** Starts the S3 server on its Unix socket. It takes the place of an earlier one, which first finishes its requests. */
   async startS3(options: S3ServerOptions): Promise<S3Server> {
     const { socketOf, publicUrl = `${options.tls === undefined ? 'http' : 'https'}://${formatListen(options)}` } = this.#options;
@@ -119,6 +129,7 @@ export class PartitionFront {
   /** Finishes the S3 requests in progress, for a bounded time. The routers hold new ones for the next leader. */
   async drain(): Promise<void> {
     await this.#s3?.close();
+    await this.#files?.close();
     this.#stopPolling?.();
     await this.#calls?.close();
     this.#caller.close();

@@ -8,10 +8,10 @@ export interface LocalLock {
 }
 
 /**
- * @param what `node` admits one node for a cluster, and `replica` one user for a partition's working replica
+ * @param what `node` admits one node for a cluster, `replica` one user for a partition's working replica, and `mount` one mount
  * @throws OperatingError EBUSY if another process holds the lock
  */
-export async function takeLocalLock({ state }: Folders, pool: string, what: 'node' | 'replica'): Promise<LocalLock> {
+export async function takeLocalLock({ state }: Folders, pool: string, what: 'node' | 'replica' | 'mount'): Promise<LocalLock> {
   const path = join(state, 'locks', `${pool}.${what}`);
   await ensureFolder(path, false);
   const directory = await openNativeDirectory(path);

@@ -26,7 +26,7 @@ import { FUSE_REQUESTS_MAX, FUSE_WRITE_BYTES_MAX } from '../limits.js';
 import { attributeOperations, xattrOperations } from './operations/attribute-operations.js';
 import type { Context, Operation } from './operations/context.js';
 import { decodeBatchForget, decodeForget, decodeInit, decodeInterrupt } from './wire/decode.js';
-import { directoryOperations } from './operations/directory-operations.js';
+import { directoryOperations, uncachedDirectories } from './operations/directory-operations.js';
 import { encodeInit, type Validity } from './wire/encode.js';
 import { failureOf } from './wire/errors.js';
 import { fileOperations, openOperations } from './operations/file-operations.js';
@@ -51,6 +51,8 @@ export interface FrontEndOptions {
   readonly namespace: Namespace;
   readonly channel: RequestChannel;
   readonly validity: Validity;
+  /** See `MountOptions.uncached`. */
+  readonly uncached?: boolean | undefined;
   readonly clock: Clock;
   readonly log: Log;
   /** Schedules dropping the kernel's cached pages and attributes of this inode. */
@@ -183,6 +185,7 @@ export class FuseFrontEnd {
       rangeOperations,
       directoryOperations,
       ioctlOperations,
+      ...(options.uncached === true ? [uncachedDirectories] : []),
     ])
       for (const [opcode, operation] of group(context)) this.#operations[opcode] = operation;
     const { loseWrite } = options;
@@ -301,7 +304,7 @@ export class FuseFrontEnd {
   }
 
   #init(request: Request): void {
-    const outcome = negotiate(decodeInit(request), this.#options.protocolMinorMax);
+    const outcome = negotiate(decodeInit(request), this.#options.protocolMinorMax, this.#options.uncached);
     if (outcome.kind === 'agreed') {
       encodeInit(this.#outbox.memory, this.#outbox.reserve(request, INIT_OUT_BYTES), outcome.reply);
       this.#state.begin(outcome.negotiated);

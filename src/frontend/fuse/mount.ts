@@ -46,11 +46,22 @@ import { CONTROL_INO, entryName, SnapshotDirectory, SNAPSHOTS_INO, SNAPSHOTS_NAM
 import { FUSE_MINOR_PRUNE, IN_HEADER_BYTES, WRITE_IN_BYTES } from './wire/protocol.js';
 import { MOUNT_SUBTYPE, MOUNT_TYPE, mayMount } from './stale-mount.js';
 
+interface Control {
+  readonly files: readonly ControlFile[];
+  readonly snapshots: SnapshotStore;
+  readonly isRestoring: () => boolean;
+}
+
 export interface MountOptions extends MountRequest {
   /** Word 0 is non-zero while native I/O is in flight. The channel does not spin during that time. */
   readonly busyWord?: Int32Array;
   /** The contents of `/.ostraka`. Without this option the directory does not exist. */
-  readonly control?: { readonly files: readonly ControlFile[]; readonly snapshots: SnapshotStore; readonly isRestoring: () => boolean };
+  readonly control?: Control;
+  /**
+   * The namespace changes without notice, as on a node of a cluster. The kernel then asks for names, attributes and listings at each use,
+   * sends each write at once, and drops a file's pages when its size or mtime has changed.
+   */
+  readonly uncached?: boolean;
   /** How long to poll for the next request before sleeping. Used for measurements. */
   readonly spinMicroseconds?: number;
   /** Where the mount records what another process needs to take it over. Without it, no takeover is possible. */
@@ -86,7 +97,12 @@ const RESEND_RETRY_MS = 100;
 const RESENDS_MAX = 50;
 const EAGAIN = errnoNumber('EAGAIN');
 
-function withControl({ namespace, control, setId = false, devices = false }: MountOptions, clock: Clock): Namespace {
+/** Adds `/.ostraka` to a namespace, if `control` is given. */
+export function withControl(
+  options: Pick<MountOptions, 'namespace' | 'setId' | 'devices'> & { readonly control?: Omit<Control, 'isRestoring'> },
+  clock: Clock,
+): Namespace {
+  const { namespace, control, setId = false, devices = false } = options;
   if (control === undefined) return namespace;
   const since = clock.now();
   const snapshots = new SnapshotDirectory({ store: control.snapshots, since, setId, devices });
@@ -167,10 +183,12 @@ export class FuseMount implements Mount {
       });
     if (control !== undefined) control.snapshots.onChange = (snapshot) => this.dropSnapshots([SNAPSHOTS_INO, entryName(snapshot)]);
     if (objectChanges !== undefined) objectChanges.flushKernel = (ino) => this.invalidateInode(ino, true).catch(ignoreFailure);
+    const seconds = options.uncached === true ? 0 : FUSE_VALIDITY_SECONDS;
     this.#frontEnd = new FuseFrontEnd({
       namespace: withControl(options, clock),
       channel: this.#channel,
-      validity: { entrySeconds: FUSE_VALIDITY_SECONDS, attributeSeconds: FUSE_VALIDITY_SECONDS },
+      validity: { entrySeconds: seconds, attributeSeconds: seconds },
+      uncached: options.uncached,
       clock,
       log,
       outdated: this.#outdated,

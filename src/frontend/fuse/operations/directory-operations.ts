@@ -9,8 +9,8 @@ import type { DirectoryEntry } from '../../../namespace/api/namespace.js';
 import { FUSE_READDIR_BYTES_MAX } from '../../limits.js';
 import type { Context, Operation } from './context.js';
 import { decodeFsync, decodeRead } from '../wire/decode.js';
-import { direntBytes, encodeDirent } from '../wire/encode.js';
-import { Opcode } from '../wire/protocol.js';
+import { direntBytes, encodeDirent, encodeOpen } from '../wire/encode.js';
+import { Opcode, OPEN_OUT_BYTES } from '../wire/protocol.js';
 import type { Request } from '../wire/request.js';
 
 /** Buffers kept for the next listing. */
@@ -52,5 +52,13 @@ export function directoryOperations(context: Context): Map<number, Operation> {
     [Opcode.READDIR, (request) => list(request, false)],
     [Opcode.READDIRPLUS, (request) => list(request, true)],
     [Opcode.FSYNCDIR, fsyncdir],
+  ]);
+}
+
+/** Answers OPENDIR without the flag that lets the kernel cache the listing. The handle is not used. */
+export function uncachedDirectories({ outbox }: Context): Map<number, Operation> {
+  return new Map<number, Operation>([
+    [Opcode.OPENDIR, (request) => void encodeOpen(outbox.memory, outbox.reserve(request, OPEN_OUT_BYTES), 0, 0)],
+    [Opcode.RELEASEDIR, (request) => outbox.done(request)],
   ]);
 }

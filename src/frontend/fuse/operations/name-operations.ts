@@ -109,7 +109,8 @@ export function nameOperations(context: Context): Map<number, Operation> {
   }
 
   function lookedUp(request: Request, found: Attributes | undefined): void {
-    const valid = request.ino === SNAPSHOTS_INO ? { ...validity, entrySeconds: SNAPSHOT_NAME_SECONDS } : validity;
+    const valid =
+      request.ino === SNAPSHOTS_INO ? { ...validity, entrySeconds: Math.min(validity.entrySeconds, SNAPSHOT_NAME_SECONDS) } : validity;
     if (request.abandoned) {
       // The request was already answered with EINTR, so the kernel never learns of this lookup.
       if (found !== undefined) namespace.forget(found.ino, 1, false);

@@ -52,6 +52,12 @@ const WANTED: ReadonlySet<InitFlagName> = new Set<InitFlagName>([
   'SECURITY_CTX',
 ]);
 
+/** On a mount whose files change elsewhere without notice, the kernel must not own their sizes, and attributes in listings expire at once. */
+const WANTED_UNCACHED: ReadonlySet<InitFlagName> = new Set<InitFlagName>([
+  ...[...WANTED].filter((name) => !['WRITEBACK_CACHE', 'EXPLICIT_INVAL_DATA', 'DO_READDIRPLUS', 'READDIRPLUS_AUTO'].includes(name)),
+  'AUTO_INVAL_DATA',
+]);
+
 /** `again`: the kernel has a newer major version and will send INIT again with ours. `refused`: the kernel is too old. */
 export type Negotiation =
   { readonly kind: 'agreed'; readonly negotiated: Negotiated; readonly reply: InitOut } | { readonly kind: 'again' | 'refused' };
@@ -101,14 +107,15 @@ function agreed(minor: number, kernelMinor: number, names: readonly InitFlagName
 }
 
 /** @param minorMax the newest minor version to use; tests lower it to make a new kernel behave like an old one */
-export function negotiate(offer: InitIn, minorMax = FUSE_MINOR_MAX): Negotiation {
+export function negotiate(offer: InitIn, minorMax = FUSE_MINOR_MAX, uncached = false): Negotiation {
+  const wanted = uncached ? WANTED_UNCACHED : WANTED;
   if (offer.major > FUSE_MAJOR) return { kind: 'again' };
   if (offer.major < FUSE_MAJOR || offer.minor < FUSE_MINOR_MIN) return { kind: 'refused' };
   const minor = Math.min(offer.minor, minorMax);
   // The second word is valid only if the first has INIT_EXT.
   const extended = ((offer.flags >>> InitFlag.INIT_EXT) & 1) === 1;
   const offered = named(offer.flags, extended ? offer.flags2 : 0);
-  const taken = (name: InitFlagName): boolean => WANTED.has(name) && (name !== 'SECURITY_CTX' || minor >= FUSE_MINOR_EXTENSIONS);
+  const taken = (name: InitFlagName): boolean => wanted.has(name) && (name !== 'SECURITY_CTX' || minor >= FUSE_MINOR_EXTENSIONS);
   const names = offered.filter(taken);
   const left = offered.filter((name) => !taken(name));
   return {

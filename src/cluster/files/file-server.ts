@@ -1,0 +1,141 @@
+/**
+ * Serves the mounts of all nodes from a partition's daemon. Like an S3 response, an answer leaves only when all that the call may have seen
+ * or changed is durable and the leadership is confirmed.
+ */
+import { once } from 'node:events';
+import { chmod, rm } from 'node:fs/promises';
+import { createServer, type Socket } from 'node:net';
+import { serialize } from 'node:v8';
+import * as v from 'valibot';
+import { Background } from '../../base/async/background.js';
+import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
+import type { Log } from '../../base/log.js';
+import type { Describe } from '../../frontend/api/mount.js';
+import type { Namespace } from '../../namespace/api/namespace.js';
+import { FILE_CALLS_MAX } from './limits.js';
+import { MountCalls } from './mount-calls.js';
+import { FILES_VERSION, receiveMessages, sendMessage, type Answer, type Hello } from './protocol.js';
+
+export interface FileServerOptions {
+  /** The Unix socket. */
+  readonly path: string;
+  /** The name of this node. Only its mount may change files. */
+  readonly self: string;
+  readonly namespaceFor: (hello: Hello) => Namespace;
+  readonly describe: Describe;
+  /** Resolves when everything that is committed is durable, and this process still leads. */
+  readonly confirm: () => Promise<void>;
+  readonly log: Log;
+}
+
+export interface FileServer {
+  /** Finishes the calls in progress and closes all files. The mounts hold further calls for the next leader. */
+  close(): Promise<void>;
+}
+
+const callSchema = v.tuple([v.string(), v.array(v.unknown())]);
+const helloSchema = v.object({
+  version: v.literal(FILES_VERSION),
+  node: v.string(),
+  readOnly: v.boolean(),
+  setId: v.boolean(),
+  devices: v.boolean(),
+});
+/** Their success reveals nothing. A write only fills a buffer, and the `close` or `fsync` that acknowledges it is confirmed. */
+const UNCONFIRMED: ReadonlySet<string> = new Set(['hello', 'write', 'release']);
+const OTHER_VERSION = 'the mount and the leader run different versions of Ostraka';
+
+type Method = (...given: unknown[]) => unknown;
+const methodOf = (calls: object, name: string): Method | undefined =>
+  Object.hasOwn(calls, name) ? (calls as Record<string, Method>)[name] : undefined;
+
+class Connection {
+  /** Resolves when the socket is closed and the mount's files are released. */
+  readonly ended: Promise<void>;
+  readonly #running: Background;
+  #calls: MountCalls | undefined;
+  #inFlight = 0;
+  #stopping = false;
+
+  constructor(
+    private readonly socket: Socket,
+    private readonly options: FileServerOptions,
+  ) {
+    this.#running = new Background(options.log);
+    this.ended = new Promise((resolve) => socket.on('close', resolve)).then(() => this.#running.idle()).then(() => this.#calls?.end());
+    receiveMessages(socket, (number, value) => this.#take(number, value));
+  }
+
+  async stop(): Promise<void> {
+    this.#stopping = true;
+    await this.#running.idle();
+    await this.#calls?.end();
+    // The daemon does not wait for a mount that has stopped reading.
+    this.socket.unref().destroySoon();
+  }
+
+  #take(number: number, value: unknown): void {
+    const call = v.safeParse(callSchema, value);
+    if (!call.success || ++this.#inFlight > FILE_CALLS_MAX + 1) return void this.socket.destroy();
+    const answered = this.#answer(...call.output).then((answer) => {
+      this.#inFlight--;
+      if (this.socket.writable) sendMessage(this.socket, number, serialize(answer));
+    });
+    if (!this.#stopping) this.#running.track(answered);
+  }
+
+  async #answer(name: string, given: unknown[]): Promise<Answer> {
+    if (this.#stopping) return { again: 'the leader is stopping', ran: false };
+    let answer: Answer;
+    try {
+      answer = { ok: await this.#run(name, given) };
+      if (UNCONFIRMED.has(name)) return answer;
+    } catch (thrown) {
+      const { code, message } = asOperatingError(thrown);
+      answer = { code, message };
+    }
+    return this.options.confirm().then(
+      () => answer,
+      (thrown: unknown) => ({ again: asOperatingError(thrown).message, ran: true }),
+    );
+  }
+
+  #run(name: string, given: unknown[]): unknown {
+    const { self, namespaceFor, describe } = this.options;
+    if (this.#calls === undefined) {
+      const hello = v.safeParse(helloSchema, given[0]);
+      if (name !== 'hello' || !hello.success) return refuse('EPROTO', OTHER_VERSION);
+      this.#calls = new MountCalls(namespaceFor(hello.output), describe, hello.output.node === self && !hello.output.readOnly);
+      return { writable: this.#calls.writable };
+    }
+    const change = methodOf(this.#calls.changing, name);
+    if (change !== undefined) this.#calls.checkWritable();
+    return (change ?? methodOf(this.#calls.repeatable, name) ?? refuse('EPROTO', OTHER_VERSION))(...given);
+  }
+}
+
+/** @throws OperatingError if the socket cannot be created */
+export async function serveFiles(options: FileServerOptions): Promise<FileServer> {
+  const { path } = options;
+  const connections = new Set<Connection>();
+  const server = createServer((socket) => {
+    const connection = new Connection(socket, options);
+    connections.add(connection);
+    void connection.ended.then(() => connections.delete(connection));
+  });
+  try {
+    await rm(path, { force: true });
+    await once(server.listen(path), 'listening');
+    await chmod(path, 0o600);
+  } catch (error) {
+    server.close();
+    throw asOperatingError(error, { path });
+  }
+  server.on('error', ignoreFailure);
+  return {
+    async close() {
+      server.close();
+      await Promise.all([...connections].map((connection) => connection.stop()));
+    },
+  };
+}

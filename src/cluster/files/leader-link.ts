@@ -1,0 +1,120 @@
+/** A mount's connection to its partition's leader. It connects again after a change of leader, and repeats the calls that allow it. */
+import type { Buffer } from 'node:buffer';
+import type { Socket } from 'node:net';
+import { serialize } from 'node:v8';
+import { Semaphore } from '../../base/async/semaphore.js';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
+import { Hold } from '../peers/hold.js';
+import type { Peers } from '../peers/peers.js';
+import { FILE_CALLS_MAX } from './limits.js';
+import { FILES_SERVICE, FILES_VERSION, receiveMessages, sendMessage, type Answer, type FileCalls, type Hello } from './protocol.js';
+
+/** Encodes a call. It copies the arguments, which may lie in the memory of a kernel request. */
+export function encodeCall<Name extends keyof FileCalls>(name: Name, ...given: Parameters<FileCalls[Name]>): Buffer {
+  return serialize([name, given]);
+}
+
+/** One connection. The files that are open on the leader belong to it. */
+export class Session {
+  /** The mount is on the leader's node. */
+  writable = false;
+  readonly #waiting = new Map<number, (answer: Answer) => void>();
+  #lastCall = 0;
+  #ended = false;
+
+  constructor(
+    readonly socket: Socket,
+    onEnd: (session: Session) => void,
+  ) {
+    receiveMessages(socket, (call, answer) => {
+      this.#waiting.get(call)?.(answer as Answer);
+      this.#waiting.delete(call);
+    });
+    socket.on('close', () => {
+      this.#ended = true;
+      onEnd(this);
+      for (const resolve of this.#waiting.values()) resolve({ again: 'the connection to the leader was closed', ran: true });
+    });
+  }
+
+  get ended(): boolean {
+    return this.#ended;
+  }
+
+  /** Never rejects. */
+  ask(call: Buffer): Promise<Answer> {
+    if (!this.socket.writable) return Promise.resolve({ again: 'the connection to the leader was closed', ran: false });
+    this.#lastCall = (this.#lastCall + 1) >>> 0;
+    sendMessage(this.socket, this.#lastCall, call);
+    return new Promise((resolve) => this.#waiting.set(this.#lastCall, resolve));
+  }
+}
+
+export interface LeaderLinkOptions extends Omit<Hello, 'version'> {
+  readonly peers: Pick<Peers, 'attempt' | 'view' | 'clock'>;
+  readonly partition: number;
+}
+
+export class LeaderLink {
+  /** Called when a session has ended, before its calls fail. */
+  onEnd: (session: Session) => void = () => undefined;
+  readonly #options: LeaderLinkOptions;
+  /** The kernel bounds the callers. */
+  readonly #slots = new Semaphore(FILE_CALLS_MAX);
+  #session: Session | undefined;
+  #connecting: Promise<Session> | undefined;
+
+  constructor(options: LeaderLinkOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Runs `attempt` until a leader has answered it, for a bounded time. It must make one call at a time.
+   * @param repeatable false for a call that must not run twice
+   * @throws OperatingError the leader's error; EIO if no leader answers, or if it is unknown whether the call took effect
+   */
+  async run(attempt: (session: Session) => Promise<Answer>, repeatable: boolean): Promise<unknown> {
+    const { peers, partition } = this.#options;
+    for (const hold = new Hold(peers.view, peers.clock); ;) {
+      const answer = await this.#slots.run(() => this.#connected().then(attempt, notConnected));
+      if ('ok' in answer) return answer.ok;
+      if ('code' in answer) throw new OperatingError(answer.code, answer.message);
+      if (answer.ran && !repeatable) throw new OperatingError('EIO', `the change may not have taken effect: ${answer.again}`);
+      await hold.pause(partition, answer.again).catch((thrown: unknown) => {
+        // ENOTCONN would make the mount look dead.
+        throw new OperatingError('EIO', asOperatingError(thrown).message, { hint: asOperatingError(thrown).hint });
+      });
+    }
+  }
+
+  /** Makes a call that matters only to this session, such as closing a file. */
+  askOnce(session: Session, call: Buffer): Promise<Answer> {
+    return this.#slots.run(() => session.ask(call));
+  }
+
+  close(): void {
+    this.#session?.socket.destroy();
+  }
+
+  #connected(): Promise<Session> {
+    if (this.#session?.ended === false) return Promise.resolve(this.#session);
+    return (this.#connecting ??= this.#connect().finally(() => (this.#connecting = undefined)));
+  }
+
+  async #connect(): Promise<Session> {
+    const { peers, partition, node, readOnly, setId, devices } = this.#options;
+    const session = new Session(await peers.attempt(partition, FILES_SERVICE), (ended) => this.onEnd(ended));
+    const answer = await session.ask(encodeCall('hello', { version: FILES_VERSION, node, readOnly, setId, devices }));
+    if (!('ok' in answer)) {
+      session.socket.destroy();
+      throw 'code' in answer ? new OperatingError(answer.code, answer.message) : new OperatingError('ENOTCONN', answer.again);
+    }
+    session.writable = (answer.ok as ReturnType<FileCalls['hello']>).writable;
+    return (this.#session = session);
+  }
+}
+
+function notConnected(thrown: unknown): Answer {
+  const { code, message } = asOperatingError(thrown);
+  return code === 'EPROTO' ? { code, message } : { again: message, ran: false };
+}

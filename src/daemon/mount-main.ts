@@ -1,0 +1,28 @@
+/** The life of a daemon process that mounts a partition on a node of a cluster. `main.ts` loads it. */
+import { systemClock } from '../base/async/clock.js';
+import { asOperatingError } from '../base/errors.js';
+import type { NodeProcess } from './node-main.js';
+import { NodeMount, type NodeMountOptions } from './node/node-mount.js';
+import { startWatchdog } from './process/liveness.js';
+
+/** Resolves with the exit code when the partition has been unmounted. @throws OperatingError if it cannot be mounted */
+export async function runNodeMount(options: NodeMountOptions, { manager, notifyLauncher }: NodeProcess): Promise<number> {
+  const { mountpoint, log } = options;
+  const mount = new NodeMount(options);
+  const { ended } = await mount.start();
+  for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const)
+    process.on(signal, () => {
+      mount.stop(true).catch((error: unknown) => log('error', `the unmount failed: ${asOperatingError(error).message}`));
+    });
+  const summary = `Mounted at ${mountpoint}`;
+  await manager?.ready(systemClock, summary);
+  await notifyLauncher({ ready: { readOnlyReason: mount.readOnlyReason ?? null, messages: [] } });
+  // A request through the mount would wait for a leader, which a restart of this process cannot bring back.
+  const watched = { probe: () => Promise.resolve(), summary: () => Promise.resolve(summary) };
+  const endWatchdog = manager && startWatchdog(watched, manager, systemClock);
+  await ended;
+  endWatchdog?.();
+  manager?.stopping();
+  log('info', 'unmounted', { mountpoint });
+  return 0;
+}

@@ -1,0 +1,145 @@
+/** Tests mounts on the nodes of a cluster, with real etcd and stores. */
+import { chmod, mkdir, open, readdir, readFile, rename, rm, stat, utimes, writeFile, type FileHandle } from 'node:fs/promises';
+import { join } from 'node:path';
+import { CreateBucketCommand, GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
+import t from 'tap';
+import { must } from '../../../src/base/assert.js';
+import { MiB } from '../../../src/base/limits.js';
+import type { NewKeyReport } from '../../../src/daemon/control/account-report.js';
+import { lacksEtcd } from '../../cluster/support/etcd.js';
+import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../cluster/support/loopback-cluster.js';
+import { s3ClientOf } from '../../cluster/support/rig/load.js';
+import { pattern } from '../../namespace/fixture.js';
+import { FAMILIES } from '../../posix/cases/index.js';
+import { nodeExceptions } from '../../posix/node-exceptions.js';
+import { runSuite } from '../../posix/suite.js';
+import { buildAgent, cannotRun } from '../../posix/targets.js';
+import { pidsOf } from '../../support/janitor.js';
+import { until } from '../../support/pool.js';
+import { kill } from '../../support/run.js';
+
+const skip = lacksEtcd() || (await cannotRun());
+const at = ({ mountpoint }: LoopbackNode, path: string): string => join(mountpoint, path);
+const mount = (node: LoopbackNode, ...more: string[]): Promise<unknown> => node.json('mount', CLUSTER, node.mountpoint, ...more);
+const text = async (file: FileHandle): Promise<string> => {
+  const { buffer, bytesRead } = await file.read(Buffer.alloc(100), 0, 100, 0);
+  return buffer.toString('utf8', 0, bytesRead);
+};
+
+void t.test('mounts on two nodes', { skip, timeout: 900_000 }, async (t) => {
+  const { etcd, nodes } = await loopbackCluster(t, 2);
+  const [a, b] = nodes as [LoopbackNode, LoopbackNode];
+  await a.lead();
+  t.match(await mount(a), { read_only: false });
+  t.match(await mount(b), { read_only: true, read_only_reason: /node "node1" leads it/ });
+  const large = pattern(20 * MiB, 1);
+
+  await t.test('the leader writes, and the other node sees each change at once (I11)', async (t) => {
+    await t.rejects(stat(at(b, 'file')), { code: 'ENOENT' });
+    t.same(await readdir(b.mountpoint), []);
+    await writeFile(at(a, 'file'), 'one');
+    await utimes(a.mountpoint, 1000, 1000);
+    t.same(await readdir(b.mountpoint), ['file']);
+    const reader = await open(at(b, 'file'));
+    t.equal(await text(reader), 'one');
+    await writeFile(at(a, 'file'), 'two', { flag: 'r+' });
+    t.equal(await text(reader), 'two', 'also through a descriptor that has read the old content');
+    await rename(at(a, 'file'), at(a, 'renamed'));
+    await utimes(a.mountpoint, 1000, 1000);
+    t.same(await readdir(b.mountpoint), ['renamed']);
+    await rm(at(a, 'renamed'));
+    t.equal(await text(reader), 'two', 'I5');
+    await reader.close();
+    await writeFile(at(a, 'large'), large);
+    t.ok((await readFile(at(b, 'large'))).equals(large));
+    for (const change of [writeFile(at(b, 'new'), ''), mkdir(at(b, 'new')), rm(at(b, 'large')), open(at(b, 'large'), 'r+')].map((each) =>
+      t.rejects(each, { code: 'EROFS' }),
+    ))
+      await change;
+  });
+
+  await t.test('S3, snapshots and the commands that take a path work with the mounts', async (t) => {
+    const key = await b.json<NewKeyReport>('key', 'create', CLUSTER, 'admin', '--admin');
+    const client = s3ClientOf(b.endpoint, { accessKeyId: key.access_key, secretAccessKey: key.secret_key });
+    t.teardown(() => client.destroy());
+    await client.send(new CreateBucketCommand({ Bucket: 'bucket' }));
+    for (const Body of ['first', 'other']) {
+      await client.send(new PutObjectCommand({ Bucket: 'bucket', Key: 'key', Body }));
+      for (const node of nodes) t.equal(await readFile(at(node, 'bucket/key'), 'utf8'), Body);
+    }
+    await b.ostraka(['snapshot', 'create', CLUSTER, 'before']);
+    await writeFile(at(a, 'bucket/key'), 'mounted');
+    t.equal(await (await client.send(new GetObjectCommand({ Bucket: 'bucket', Key: 'key' }))).Body?.transformToString(), 'mounted');
+    t.equal(await readFile(at(b, '.ostraka/snapshots/before/bucket/key'), 'utf8'), 'other');
+    t.match(await readFile(at(b, '.ostraka/health'), 'utf8'), /^good/);
+    t.match(await b.json('status', b.mountpoint), { pool: CLUSTER, mountpoint: b.mountpoint });
+    t.match((await b.ostraka(['where', at(b, 'large')])).stdout, /s3:\/\//);
+    await a.ostraka(['sync', CLUSTER]);
+  });
+
+  await t.test('the right to write follows the leader, and open files stay open', async (t) => {
+    await writeFile(at(a, 'kept'), 'kept');
+    const files = await Promise.all(nodes.map((node) => open(at(node, 'kept'))));
+    await b.lead();
+    await t.rejects(writeFile(at(a, 'kept'), 'no'), { code: 'EROFS' });
+    await writeFile(at(b, 'kept'), 'moved');
+    for (const file of files) t.equal(await text(file).finally(() => file.close()), 'moved');
+  });
+
+  await t.test('when the leader is killed, what it acknowledged is kept, and a writer learns of the rest', async (t) => {
+    const [synced, unsynced] = [await open(at(b, 'synced'), 'w'), await open(at(b, 'unsynced'), 'w')];
+    await synced.writeFile(large);
+    await synced.sync();
+    await unsynced.write('in doubt');
+    kill(must((await b.report()).partitions[0]?.pid, 'it leads'), 'SIGKILL');
+    t.ok((await readFile(at(a, 'synced'))).equals(large));
+    await t.rejects(unsynced.sync(), { code: 'EIO' });
+    await t.rejects(unsynced.close(), { code: 'EIO' });
+    await synced.close();
+  });
+
+  await t.test('without etcd, fsync fails', async (t) => {
+    await a.lead();
+    const file = await open(at(a, 'no majority'), 'w');
+    await file.write('data');
+    const member = must(etcd.members[0], 'a member');
+    await member.kill();
+    await t.rejects(file.sync(), { code: 'EIO' });
+    await file.close().catch(() => undefined);
+    member.start();
+    await etcd.ready();
+    await until('the mounts work again', async () => (await readFile(at(b, 'kept'), 'utf8')) === 'moved', 200_000);
+  });
+
+  await t.test('a mount returns after its process is killed, and outlives its node', async (t) => {
+    for (const pid of await pidsOf([b.folder]))
+      if ((await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '')).startsWith('ostraka mount')) kill(pid, 'SIGKILL');
+    await until('it is mounted again', async () => (await readFile(at(b, 'kept'), 'utf8')) === 'moved', 200_000);
+    t.match((await b.ostraka(['mount', CLUSTER, a.folder, '-o', 'nonempty'], true)).stderr, /already mounted on this node/);
+    await b.ostraka(['stop', CLUSTER]);
+    t.equal(await readFile(at(b, 'kept'), 'utf8'), 'moved');
+    await b.ostraka(['serve', CLUSTER]);
+  });
+
+  await t.test('unmount refuses a busy mount, and leaves the node running', async (t) => {
+    const file = await open(at(b, 'kept'));
+    t.match((await b.ostraka(['unmount', CLUSTER], true)).stderr, /is in use/);
+    await file.close();
+    t.match(await b.json('unmount', b.mountpoint), { pool: CLUSTER, mountpoint: b.mountpoint, durable: true });
+    t.same(await readdir(b.mountpoint), []);
+    t.match((await b.ostraka(['unmount', CLUSTER], true)).stderr, /not mounted on this node/);
+    t.match(await b.json('status', CLUSTER), { mountpoint: null });
+    await a.ostraka(['check', CLUSTER, '--data']);
+  });
+  for (const node of nodes) t.notMatch(await node.logs(), /internal error/);
+});
+
+void t.test("the leader's mount passes a part of the POSIX suite", { skip, timeout: 1_800_000 }, async (t) => {
+  const agent = await buildAgent(t);
+  const node = must((await loopbackCluster(t, 1)).nodes[0], 'a node');
+  await mount(node);
+  await chmod(node.mountpoint, 0o755);
+  t.ok((await runSuite(t, { name: 'a node', directory: node.mountpoint, agent, exceptions: nodeExceptions, every: 40 }, FAMILIES)) > 500);
+  await node.ostraka(['unmount', CLUSTER]);
+  await node.ostraka(['check', CLUSTER]);
+});
