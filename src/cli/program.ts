@@ -48,7 +48,7 @@ const verbs = new Map<string, () => Promise<Add>>([
   ['settings', async () => (await import('./pools/settings.js')).addSettings],
   ['encryption', async () => (await import('./maintenance/encryption.js')).addEncryption],
   ['check', async () => (await import('./maintenance/check.js')).addCheck],
-  ['recover', async () => (await import('./maintenance/recover.js')).addRecover],
+  ['recover', async () => (await import('./cluster/recover.js')).addClusterRecover],
   ['index', async () => (await import('./maintenance/index-command.js')).addIndex],
   ['systemd', async () => (await import('./mounting/systemd.js')).addSystemd],
   ['install-helper', async () => (await import('./mounting/install-helper.js')).addInstallHelper],

@@ -17,6 +17,7 @@ import { nativeIo } from '../base/native/native-io.js';
 import { checkDescriptorLimit } from '../storage/segments/descriptor-budget.js';
 import { errorMessage } from './control/control-protocol.js';
 import { Daemon } from './daemon.js';
+import type { OfflineLead } from './partition/lead-offline.js';
 import { nodeNotRunning } from './config/cluster-settings.js';
 import { ownFolders, poolPaths } from './config/folders.js';
 import { daemonCommand, SERVE, type LaunchMessage } from './client/launch.js';
@@ -146,6 +147,38 @@ async function reportReady(daemon: Daemon, { disks, problems, s3 }: StatusReport
   });
 }
 
+/** Returns a function that tells the command and the service manager which step of the start is running. */
+function progressReporter(manager: ServiceManager | undefined): (text: string) => void {
+  let lastStep = '';
+  return (text) => {
+    // Opening is retried until the disks are free, and repeats the same step.
+    if (text === lastStep) return;
+    lastStep = text;
+    manager?.starting(text, START_STEP_LIMIT_MS);
+    void notifyLauncher({ progress: text });
+  };
+}
+
+interface ProcessState {
+  readonly stops: StopRequests;
+  readonly keys: PoolKeys | undefined;
+  readonly manager: ServiceManager | undefined;
+  readonly log: Log;
+}
+
+/** Replaces this process with the next daemon, if the one that has stopped asked for that. */
+function handOver(daemon: Daemon, { stops, keys, manager, log }: ProcessState): void {
+  const { handedOver } = daemon;
+  // Without a connection nothing is mounted, so a stop that was asked for is complete.
+  if (handedOver !== undefined && (handedOver.connection !== undefined || !stops.waiting)) {
+    const next = { connection: handedOver.connection, stop: stops.waiting, keys };
+    const error = execNextDaemon(next, handedOver.command);
+    // Programs that use the mount must not wait for a process that may be unable to exit.
+    manager?.discard(CONNECTION_NAME);
+    die(log, error.message);
+  }
+}
+
 async function main([name = '', mountpoint = '', options = '', work]: readonly string[]): Promise<number> {
   // Other commands that find the disks locked show this title.
   process.title = `ostraka ${work ?? 'mount'} ${name}`;
@@ -159,6 +192,7 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
   onBug(crash);
   for (const event of ['uncaughtException', 'unhandledRejection'] as const) process.on(event, crash);
   let daemon: Daemon;
+  let lead: OfflineLead | undefined;
   keepMemory(systemClock);
   nativeIo().goBefore(DAEMON_NICE_STEPS);
   const manager = serviceManagerOf(process.env, process.pid);
@@ -168,15 +202,10 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
     await learnDescriptorLimit();
     checkDescriptorLimit(descriptorLimit(), definition.members.length);
     const mountOptions = parseMountOptions([options]);
-    let lastStep = '';
-    const progress = (text: string): void => {
-      // Opening is retried until the disks are free, and repeats the same step.
-      if (text === lastStep) return;
-      lastStep = text;
-      manager?.starting(text, START_STEP_LIMIT_MS);
-      void notifyLauncher({ progress: text });
-    };
-    if (definition.cluster !== undefined) {
+    const progress = progressReporter(manager);
+    if (definition.cluster !== undefined && work === 'check')
+      lead = await (await import('./partition/lead-offline.js')).leadDefinedPartition(folders, definition, keys, log);
+    else if (definition.cluster !== undefined) {
       const { cluster } = definition;
       if (work === undefined) {
         const { runNodeMount } = await import('./mount-main.js');
@@ -197,6 +226,7 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
       needsS3: work === SERVE && process.connected,
       mountOptions,
       takeover,
+      ...(lead && { environment: lead.environment }),
       ...(lasting && { workingFailed: () => die(log, 'the working replica of the index has failed') }),
       mountLost: () => manager?.discard(CONNECTION_NAME),
       log,
@@ -211,6 +241,7 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
       stack: thrown instanceof Error ? thrown.stack : undefined,
     });
     manager?.status(`Not ${work === SERVE ? 'served' : 'mounted'}: ${error.message}`);
+    await lead?.release();
     await notifyLauncher({ error: errorMessage(error) });
     return EXIT_NOT_DURABLE;
   }
@@ -229,16 +260,9 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
     log('error', `not everything is durable: ${asOperatingError(error).message}`);
     return EXIT_NOT_DURABLE;
   } finally {
+    await lead?.release();
     await daemon.endControl();
-    const { handedOver } = daemon;
-    // Without a connection nothing is mounted, so a stop that was asked for is complete.
-    if (handedOver !== undefined && (handedOver.connection !== undefined || !stops.waiting)) {
-      const next = { connection: handedOver.connection, stop: stops.waiting, keys };
-      const error = execNextDaemon(next, handedOver.command);
-      // Programs that use the mount must not wait for a process that may be unable to exit.
-      manager?.discard(CONNECTION_NAME);
-      die(log, error.message);
-    }
+    handOver(daemon, { stops, keys, manager, log });
   }
 }
 

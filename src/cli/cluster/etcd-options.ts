@@ -19,10 +19,10 @@ export interface EtcdArguments {
   readonly etcdPasswordFile?: string;
 }
 
-export function addEtcdOptions(command: Command, required: boolean): Command {
+export function addEtcdOptions(command: Command, required: boolean, purpose?: string): Command {
   const what = "the client URLs of etcd's members";
   if (required) command.requiredOption('--etcd <URL,...>', what, collect);
-  else command.option('--etcd <URL,...>', `${what}; needed only on a machine that has not joined`, collect);
+  else command.option('--etcd <URL,...>', purpose ?? `${what}; needed only on a machine that has not joined`, collect);
   return command
     .option('--etcd-ca <FILE>', "the certificate of the authority that signed etcd's certificates, in PEM")
     .option('--etcd-cert <FILE>', 'a client certificate for etcd, in PEM')

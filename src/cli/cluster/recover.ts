@@ -119,7 +119,8 @@ function printPlan(output: Output, plans: readonly PartitionPlan[]): void {
     output.line(`Partition ${partition}: ${describeSource(plan)}.`);
     for (const reason of plan.source.damaged) output.warning(`partition ${partition}: ${reason}`);
     for (const reason of missing) output.warning(`a store cannot be read: ${reason}`);
-    if (missing.length > membership.m) output.warning(`the ${missing.length} missing stores may hold a newer checkpoint of partition ${partition}.`);
+    if (missing.length > membership.m)
+      output.warning(`the ${missing.length} missing stores may hold a newer checkpoint of partition ${partition}.`);
   }
   output.line('What may be lost:');
   output.line('  - all changes after these positions: newer objects, locks and users will be missing, and deleted ones will reappear;');
@@ -136,14 +137,21 @@ async function printReport(context: Context, name: string, plans: readonly Parti
     const pool = recovery?.found.definition.name ?? name;
     output.line();
     output.line(`Partition ${partition} has ${plural(report.buckets.length, 'bucket')} and ${plural(report.blobs, 'blob')}.`);
-    await printLosses(output, pool, report, recovery?.keys === undefined ? join(folders.state, `recover-${pool}-lost-files.txt`) : undefined);
+    await printLosses(
+      output,
+      pool,
+      report,
+      recovery?.keys === undefined ? join(folders.state, `recover-${pool}-lost-files.txt`) : undefined,
+    );
   }
   for (const { bucket, partition } of recovered.shadowed)
     output.warning(`bucket "${bucket}" of partition ${partition} is hidden by one of the same name in another partition.`);
   output.line();
   output.line(output.colours.green(`Cluster "${name}" is restored.`));
   output.line(`Run "ostraka cluster join ${name}" again on every node.`);
-  output.warning('the S3 settings, such as the region and the block on public access, have their defaults. Set them with "ostraka s3 enable".');
+  output.warning(
+    'the S3 settings, such as the region and the block on public access, have their defaults. Set them with "ostraka s3 enable".',
+  );
 }
 
 function recoveryDocument(cluster: string, plans: readonly PartitionPlan[], recovered: RecoveredCluster | undefined): unknown {
@@ -154,7 +162,14 @@ function recoveryDocument(cluster: string, plans: readonly PartitionPlan[], reco
     return {
       number,
       pool: definition.name,
-      plan: { source: kind, checkpointCreated: takenAt(plan), position: point.position, epoch: point.epoch, damaged, missingStores: missing },
+      plan: {
+        source: kind,
+        checkpointCreated: takenAt(plan),
+        position: point.position,
+        epoch: point.epoch,
+        damaged,
+        missingStores: missing,
+      },
       result: report === undefined ? null : { ...report, lostFiles: typedPaths(report.lostFiles) },
     };
   });

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { exists } from '../../daemon/config/folders.js';
-import type { PoolDefinition } from '../../daemon/config/pool-definition.js';
+import { readDefinition, type PoolDefinition } from '../../daemon/config/pool-definition.js';
 import { credentialName } from './credential.js';
 import type { KeyContext } from './key-context.js';
 
@@ -22,6 +22,14 @@ export async function unlockPool(context: KeyContext, definition: PoolDefinition
   if (definition.encryption === undefined && context.keyFile === undefined && !(await hasCredential(definition.name))) return undefined;
   // Loaded on demand, because most commands do not need it.
   return (await import('./find-key.js')).findKey(context, definition);
+}
+
+/** Works like `unlockPool`. For a partition of a cluster it unlocks the cluster, and returns the partition's own keys. */
+export async function unlockToOpen(context: KeyContext, definition: PoolDefinition): Promise<PoolKeys | undefined> {
+  const { cluster } = definition;
+  if (cluster === undefined) return unlockPool(context, definition);
+  const { partitionKeys } = await import('../../daemon/partition/partition-keys.js');
+  return partitionKeys(await unlockPool(context, await readDefinition(context.folders, cluster.name)), cluster.partition);
 }
 
 /** Works like `unlockPool`. A missing or unusable key file gets the exit code of a wrong key, after which the unit does not restart. */

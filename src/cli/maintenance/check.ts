@@ -50,7 +50,7 @@ What --repair does:
   pool is checked again at the end. No data is discarded: files that have lost
   their names appear in /lost+found, named by inode number. A fault with no
   unambiguous repair is reported and left alone. Missing shards are recorded,
-  and heal rebuilds them at the next mount.
+  and heal rebuilds them at the next mount. In a cluster, stop all nodes first.
 
 Exit codes:
   0  no faults were found
@@ -115,7 +115,7 @@ async function runCheck(context: Context, name: string, options: CheckArguments)
       if (result.total === 0) return exitCodes.ok.code;
       return result.left === 0 ? exitCodes.repaired.code : exitCodes.found.code;
     },
-    { quiet: true },
+    { quiet: true, repairs: willRepair },
   );
 }
 

@@ -20,7 +20,7 @@ import {
 } from '../../daemon/offline/recover-pool.js';
 import { Progress } from '../../durability/jobs/progress.js';
 import { checkDescriptorLimit } from '../../storage/segments/descriptor-budget.js';
-import { unlockPool } from '../keys/unlock-pool.js';
+import { unlockToOpen } from '../keys/unlock-pool.js';
 import { audited } from '../shared/audited.js';
 import type { Context } from '../shared/context.js';
 import { hasUsedLocks } from '../shared/locked-pool.js';
@@ -30,7 +30,7 @@ import { progressView, type ProgressView } from '../shared/progress.js';
 /** How many affected files are printed. The full list of lost files is written to a file. */
 const SHOWN_FILES = 50;
 
-interface RecoverArguments {
+export interface RecoverArguments {
   readonly fromSnapshot?: string;
   readonly discardUnknown?: boolean;
   readonly yes?: boolean;
@@ -56,11 +56,16 @@ Example:
   ostraka recover photos --discard-unknown --yes
 `;
 
-export function addRecover(program: Command, context: Context): void {
+/** @param recoverCluster is asked first, and resolves with true if it has handled the command */
+export function addRecover(
+  program: Command,
+  context: Context,
+  recoverCluster: (name: string, options: RecoverArguments) => Promise<boolean>,
+): Command {
   const { folders, output } = context;
-  program
+  return program
     .command('recover')
-    .description('make a pool writable again after the permanent loss of most of its voters')
+    .description("make a pool writable again after the permanent loss of most of its voters, or of a cluster's etcd")
     .argument('<NAME>', 'the pool; it must not be mounted')
     .option('--from-snapshot <FILE|latest>', 'restore this index backup or export, or the newest backup on the disks')
     .option('--discard-unknown', 'delete the data that an earlier recovery kept because it belongs to no file')
@@ -68,13 +73,13 @@ export function addRecover(program: Command, context: Context): void {
     .option('--json', 'print JSON')
     .addHelpText('after', HELP)
     .action(async (name: string, options: RecoverArguments) => {
+      if (await recoverCluster(name, options)) return;
       if (options.discardUnknown === true) {
         const definition = await takePool(folders, name, 'recover');
         if (await hasUsedLocks(folders, name)) output.warning('this data may include the content of locked files that the index has lost.');
         if (options.yes !== true) throw needsConfirmation('Data that belongs to no file would be deleted permanently.');
-        const keys = await unlockPool(context, definition);
-        const kept = await audited(context, name, 'discard-unknown', {}, () =>
-          discardUnknownData({ folders, definition, keys, log: quiet, progress: quiet }),
+        const kept = await withAccess(context, definition, (access) =>
+          audited(context, name, 'discard-unknown', {}, () => discardUnknownData({ ...access, progress: quiet })),
         );
         output.line(kept ? 'The data is discarded. Its space is freed after the next mount.' : 'There is no data to discard.');
         output.result({ pool: name, discarded: kept });
@@ -105,19 +110,35 @@ async function takePool(folders: Folders, name: string, verb: string): Promise<P
   return definition;
 }
 
-function needsConfirmation(what: string): OperatingError {
+type Access = Omit<RecoveryOptions, 'source' | 'progress'>;
+
+/** Unlocks the pool. If it is a partition of a cluster, this process leads it during `work`. */
+async function withAccess<T>(context: Context, definition: PoolDefinition, work: (access: Access) => Promise<T>): Promise<T> {
+  const { folders } = context;
+  const keys = await unlockToOpen(context, definition);
+  if (definition.cluster === undefined) return work({ folders, definition, keys, log: quiet });
+  const lead = await (await import('../../daemon/partition/lead-offline.js')).leadDefinedPartition(folders, definition, keys, quiet);
+  return work({ folders, definition, keys, log: quiet, environment: lead.environment }).finally(() => lead.release());
+}
+
+export function needsConfirmation(what: string): OperatingError {
   return new OperatingError('EALREADY', `${what} Nothing was changed.`, { hint: 'To proceed, run the command again with --yes.' });
 }
 
 /** Plans a recovery and prints the plan. With `yes` it also carries it out. `index import` uses this too. */
 export async function recoverFrom(context: Context, name: string, source: RecoverySource, yes: boolean): Promise<void> {
-  const { folders, output } = context;
-  const definition = await takePool(folders, name, source.kind === 'import' ? 'index import' : 'recover');
+  const definition = await takePool(context.folders, name, source.kind === 'import' ? 'index import' : 'recover');
   await learnDescriptorLimit();
   checkDescriptorLimit(descriptorLimit(), definition.members.length);
-  const keys = await unlockPool(context, definition);
+  await withAccess(context, definition, (access) => recoverWith(context, access, source, yes));
+}
+
+async function recoverWith(context: Context, access: Access, source: RecoverySource, yes: boolean): Promise<void> {
+  const { folders, output } = context;
+  const { definition, keys } = access;
+  const { name } = definition;
   const view = progressView();
-  const recovery = new Recovery({ folders, definition, keys, source, log: quiet, progress: stepPrinter(output, view) });
+  const recovery = new Recovery({ ...access, source, progress: stepPrinter(output, view) });
   const plan = await recovery.plan();
   printPlan(output, plan);
   if (await hasUsedLocks(folders, name)) output.warning('locks that were set after that position are lost, and so are newer locked files.');
@@ -160,7 +181,7 @@ function recoveryDocument(pool: string, plan: RecoveryPlan, report: RecoveryRepo
   };
 }
 
-function stepPrinter(output: Output, view: ProgressView): RecoveryOptions['progress'] {
+export function stepPrinter(output: Output, view: ProgressView): RecoveryOptions['progress'] {
   let [last, counters] = ['', new Progress(systemClock)];
   return (step, work) => {
     const begins = step !== last;
@@ -209,6 +230,17 @@ async function printReport(output: Output, name: string, report: RecoveryReport,
   output.line(
     `Restored ${plural(report.rows, 'row')}. Found ${plural(report.blobs, 'blob')} and ${plural(report.records, 'record')} on the disks; ${plural(report.movedShards, 'shard')} had moved.`,
   );
+  await printLosses(output, name, report, listPath);
+}
+
+/** Prints what a recovery could not restore. */
+export async function printLosses(
+  output: Output,
+  name: string,
+  report: Omit<RecoveryReport, 'rows' | 'setAside'> & Partial<Pick<RecoveryReport, 'setAside'>>,
+  listPath: string | undefined,
+): Promise<void> {
+  const { colours } = output;
   if (report.endangeredBlobs > 0)
     output.line(`${plural(report.endangeredBlobs, 'blob lacks', 'blobs lack')} shards; heal rebuilds them when the pool is mounted.`);
   if (report.waitingBlobs > 0) output.line(`${plural(report.waitingBlobs, 'blob')} cannot be read until more disks are back.`);
@@ -216,7 +248,7 @@ async function printReport(output: Output, name: string, report: RecoveryReport,
     output.line(
       `Data that is newer than that index belongs to no file: about ${plural(report.unknownBlobs, 'blob')} (${formatBytes(report.unknownBytes)}). It is kept. To delete it, run: ostraka recover ${name} --discard-unknown --yes`,
     );
-  if (report.setAside.length > 0)
+  if (report.setAside !== undefined && report.setAside.length > 0)
     output.line(`The old logs are kept at ${report.setAside.join(', ')}. Delete them once you have checked your files.`);
   if (report.lostBlobCount === 0) {
     output.line('No file has lost data.');

@@ -11,7 +11,7 @@ import { poolPaths, type Folders } from '../../daemon/config/folders.js';
 import { launchDaemon, type Launched } from '../../daemon/client/launch.js';
 import { readDefinition, type PoolDefinition } from '../../daemon/config/pool-definition.js';
 import { refuseMountedPool, refuseOpenPool } from '../../daemon/client/pool-status.js';
-import { unlockPool } from '../keys/unlock-pool.js';
+import { unlockToOpen } from '../keys/unlock-pool.js';
 import type { Context } from './context.js';
 
 /** How long to wait for a daemon that stays up for another command. It exits soon if that command only asked for its status. */
@@ -33,6 +33,8 @@ export interface WithPoolOptions {
   readonly quiet?: boolean;
   /** Whether the steps of opening the pool are printed. They are by default. */
   readonly showsProgress?: boolean;
+  /** The command repairs the pool. Only such a command opens a partition of a cluster without a node. */
+  readonly repairs?: boolean;
 }
 
 /** A connection to a daemon that this command did not start. */
@@ -94,7 +96,7 @@ async function joinOrLaunch(
   context: Context,
   definition: PoolDefinition,
   verb: string,
-  { quiet = false, showsProgress = true }: WithPoolOptions,
+  { quiet = false, showsProgress = true, repairs = false }: WithPoolOptions,
 ): Promise<Joined | Launched> {
   const { folders, output } = context;
   const progress = (text: string): void => {
@@ -106,10 +108,10 @@ async function joinOrLaunch(
     try {
       const joined = await join(folders, definition, quiet);
       if (joined !== undefined) return joined;
-      if (definition.cluster !== undefined) throw nodeNotRunning(definition.name, definition.cluster);
+      if (definition.cluster !== undefined && !repairs) throw nodeNotRunning(definition.name, definition.cluster);
       await refuseMountedPool(folders, definition);
       // A person may take long to type, so this comes before the lock.
-      const keys = await unlockPool(context, definition);
+      const keys = await unlockToOpen(context, definition);
       // Loaded on demand, because a command that finds a daemon does not need it.
       const { withOpeningLock } = await import('../../daemon/client/opening-lock.js');
       const opened = await withOpeningLock(folders, definition.name, async () => {
