@@ -108,7 +108,13 @@ export async function destroyLeftovers(options: DestroyOptions, directories: rea
   try {
     for (const directory of new Set(directories)) {
       const real = await realpath(directory).catch(orElse(directory));
-      const check = ({ diskId, diskNumber, membership }: Superblock): void => {
+      const check = ({ diskId, diskNumber, membership, settings }: Superblock): void => {
+        // A store has no lock that would show whether the cluster still uses it.
+        if (settings.cluster !== undefined)
+          throw new OperatingError('EBUSY', `this store belongs to cluster "${String(settings.cluster)}"`, {
+            disk: directory,
+            hint: 'If the cluster no longer uses it, delete its prefix with an S3 client. Nothing was removed.',
+          });
         if (membership.poolName !== name && membership.poolId !== known?.poolId)
           throw new OperatingError('EEXIST', `this is disk ${diskNumber} of pool "${membership.poolName}", not of "${name}"`, {
             disk: directory,
