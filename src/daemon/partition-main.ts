@@ -1,14 +1,17 @@
 /**
- * The entry point of the daemon of one partition. The node that has won the partition starts it (`node/leader-process.ts`) with the
- * arguments POOL REVISION. It is an ordinary `Daemon` whose log is on etcd, and which offers its services only to the node.
+ * The entry point of the daemon of one partition. A node starts it in advance (`node/standby.ts`), and assigns it a partition that it has
+ * won. It then runs an ordinary `Daemon` whose log is on etcd, and which offers its services only to the node.
  *
  * The process exits at once when its leadership ends or its node dies, because nothing that it could still do would take effect.
  */
+import { once } from 'node:events';
+import * as v from 'valibot';
 import { must } from '../base/assert.js';
 import { systemClock } from '../base/async/clock.js';
 import { learnDescriptorLimit } from '../base/async/descriptors.js';
 import { repeatEvery } from '../base/async/repeater.js';
 import { onBug } from '../base/bugs.js';
+import type { PoolKeys } from '../base/crypto/pool-keys.js';
 import { asOperatingError, ignoreFailure } from '../base/errors.js';
 import type { Log } from '../base/log.js';
 import { nativeIo } from '../base/native/native-io.js';
@@ -27,7 +30,7 @@ import { Daemon } from './daemon.js';
 import { partitionEnvironment } from './partition/environment.js';
 import { PartitionFront } from './partition/front.js';
 import { takeLocalLock } from './partition/local-lock.js';
-import { HEARTBEAT_MS, type PartitionMessage } from './partition/messages.js';
+import { assignmentSchema, HEARTBEAT_MS, type Assignment, type PartitionMessage } from './partition/messages.js';
 import { partitionKeys } from './partition/partition-keys.js';
 import { withSharedSettings } from './partition/shared-settings.js';
 import { concealedLog } from './process/concealed-log.js';
@@ -55,7 +58,7 @@ function die(log: Log, why: string, code: number, detail?: Readonly<Record<strin
   return nativeIo().exitAtOnce(code);
 }
 
-async function lead(pool: string, revision: number, log: Log, clusterKeys: ReturnType<typeof inheritedKeys>): Promise<void> {
+async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolKeys | undefined): Promise<void> {
   const folders = partitionFolders(ownFolders());
   const definition = await readDefinition(folders, pool);
   const { name, partition, etcd, node } = must(definition.cluster, 'a node starts only the daemons of partitions');
@@ -112,20 +115,32 @@ async function lead(pool: string, revision: number, log: Log, clusterKeys: Retur
   }
 }
 
-async function main([pool = '', revision = '']: readonly string[]): Promise<number> {
-  process.title = `ostraka lead ${pool}`;
+/** Loads the remaining code, and waits until the node needs this process. Resolves with undefined if the node ends first. */
+async function awaitAssignment(): Promise<Assignment | undefined> {
+  await import('../disk/s3/s3-client.js');
+  if (!process.connected) return undefined;
+  const [message] = (await Promise.race([once(process, 'message'), once(process, 'disconnect')])) as unknown[];
+  return message === undefined ? undefined : v.parse(assignmentSchema, message);
+}
+
+async function main(): Promise<number> {
+  process.title = 'ostraka standby';
+  // A terminal sends these to the whole process group, and the node decides how its daemons stop.
+  for (const signal of ['SIGINT', 'SIGHUP'] as const) process.on(signal, () => undefined);
   repeatEvery(systemClock, HEARTBEAT_MS, () => tellNode({ heartbeat: true }));
   const clusterKeys = inheritedKeys(process.env);
+  const assignment = await awaitAssignment();
+  if (assignment === undefined) return 0;
+  const { pool } = assignment;
+  process.title = `ostraka lead ${pool}`;
   const log = concealedLog(await stderrLog(pool, poolPaths(ownFolders(), pool).log), () => clusterKeys !== undefined);
   const crash = (thrown: unknown): never =>
     die(log, 'internal error', EXIT_BUG, { error: thrown instanceof Error ? thrown.stack : String(thrown) });
   onBug(crash);
   for (const event of ['uncaughtException', 'unhandledRejection'] as const) process.on(event, crash);
-  // A terminal sends these to the whole process group, and the node decides how its daemons stop.
-  for (const signal of ['SIGINT', 'SIGHUP'] as const) process.on(signal, () => undefined);
   keepMemory(systemClock);
   try {
-    await lead(pool, Number(revision), log, clusterKeys);
+    await lead(assignment, log, clusterKeys);
     return 0;
   } catch (thrown) {
     await tellNode({ error: errorMessage(asOperatingError(thrown)) });
@@ -133,4 +148,4 @@ async function main([pool = '', revision = '']: readonly string[]): Promise<numb
   }
 }
 
-nativeIo().exitAtOnce(await main(process.argv.slice(2)));
+nativeIo().exitAtOnce(await main());

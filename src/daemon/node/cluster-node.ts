@@ -41,6 +41,7 @@ import { PartitionRole } from './partition-role.js';
 import { Presence } from './presence.js';
 import { Replica, type Following } from './replica.js';
 import { RouterService } from './router-service.js';
+import { Standby } from './standby.js';
 import { changeStores, isStoreRequest } from './store-requests.js';
 
 const ETCD_RETRY_MS = 1000;
@@ -219,12 +220,17 @@ export class ClusterNode {
       log,
     });
     this.#closers.push(() => presence.close());
+    // A daemon that is starting should have the processors to itself.
+    const isWanted = (): boolean =>
+      this.#roles.some(({ follows }) => follows) && this.#roles.every(({ follows, serves }) => follows || serves);
+    const standby = new Standby({ keys, silenceMs: view.registry.config.leaseSeconds * 1000 }, isWanted);
+    this.#closers.push(() => standby.close());
     for (const partition of partitionsOf(view)) {
       const pool = this.#poolOf(partition);
       const follow = async (): Promise<Following> =>
         followPartition({ folders, kv, log, definition: await readDefinition(folders, pool), keys: partitionKeys(keys, partition) });
       const replica = new Replica({ folders, pool, log, follow });
-      this.#roles.push(new PartitionRole({ partition, pool, self, kv, view, presence, replica, keys, log }));
+      this.#roles.push(new PartitionRole({ partition, pool, self, kv, view, presence, replica, standby, log }));
     }
     this.#closers.push(async () => void (await Promise.all(this.#roles.map((role) => role.stop()))));
   }

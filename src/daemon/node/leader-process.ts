@@ -8,16 +8,13 @@ import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { asOperatingError, type OperatingError } from '../../base/errors.js';
 import { daemonCommand, daemonEnvironment } from '../client/launch.js';
 import { errorFrom } from '../control/control-protocol.js';
-import { HEARTBEAT_MS, partitionMessageSchema } from '../partition/messages.js';
+import { HEARTBEAT_MS, partitionMessageSchema, type Assignment } from '../partition/messages.js';
 import { createKeyDescriptor, KEY_DESCRIPTOR } from '../process/key-descriptor.js';
 
 /** Loading its code blocks a new process, for many seconds on a busy machine. */
 const START_SILENCE_MS = 60_000;
 
 export interface LeaderProcessOptions {
-  readonly pool: string;
-  /** Identifies the leadership. */
-  readonly revision: number;
   /** The keys of partition 0, in an encrypted cluster. */
   readonly keys: PoolKeys | undefined;
   /** A daemon that serves is killed after this long without a heartbeat. */
@@ -35,12 +32,12 @@ export class LeaderProcess {
   /** It is counted in timer ticks, so a pause of this process does not count against the daemon. */
   #silentMs = 0;
 
-  constructor({ pool, revision, keys, silenceMs }: LeaderProcessOptions) {
+  constructor({ keys, silenceMs }: LeaderProcessOptions) {
     const [program = '', ...words] = daemonCommand('partition-main.js');
     const key = keys && createKeyDescriptor(keys);
     const stdio: StdioOptions = ['ignore', 'inherit', 'inherit', 'ipc'];
     const passed = key === undefined ? {} : { [KEY_DESCRIPTOR]: String(stdio.push(key) - 1) };
-    const child = spawn(program, [...words, pool, String(revision)], { stdio, env: { ...daemonEnvironment(), ...passed } });
+    const child = spawn(program, words, { stdio, env: { ...daemonEnvironment(), ...passed } });
     this.#child = child;
     if (key !== undefined) closeSync(key);
     const stopWatching = repeatEvery(systemClock, HEARTBEAT_MS, () => {
@@ -71,6 +68,11 @@ export class LeaderProcess {
 
   get pid(): number | null {
     return this.#child.pid ?? null;
+  }
+
+  /** Tells the process which partition it leads. Until then it only loads its code. */
+  assign(assignment: Assignment): void {
+    if (this.#child.connected) this.#child.send(assignment);
   }
 
   /** Asks the daemon to finish its requests, make everything durable and exit. */

@@ -6,16 +6,16 @@
  *       └────────────────────────────────────┴───────────┴───────────────────────────────────────────────────┘
  */
 import { systemClock } from '../../base/async/clock.js';
-import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { asOperatingError, ignoreFailure } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { KeyValueStore } from '../../cluster/api/key-value.js';
 import { planLeaders } from '../../cluster/registry/leader-plan.js';
 import { resign, type NodeSession } from '../../cluster/registry/node-session.js';
 import type { WatchedCluster } from '../../cluster/registry/watch-cluster.js';
-import { LeaderProcess } from './leader-process.js';
+import type { LeaderProcess } from './leader-process.js';
 import type { Presence } from './presence.js';
 import type { Replica } from './replica.js';
+import type { Standby } from './standby.js';
 
 const STEP_MS = 100;
 /** How long a node leaves a partition without a leader to the node that the plan names. That node may have died just now. */
@@ -38,7 +38,7 @@ export interface RoleOptions {
   readonly view: WatchedCluster;
   readonly presence: Pick<Presence, 'session'>;
   readonly replica: Replica;
-  readonly keys: PoolKeys | undefined;
+  readonly standby: Pick<Standby, 'take'>;
   readonly log: Log;
 }
 
@@ -65,6 +65,11 @@ export class PartitionRole {
   /** The partition's daemon runs on this node, and accepts connections. */
   get serves(): boolean {
     return this.#serves;
+  }
+
+  /** Another node holds the partition's lease, or none does. */
+  get follows(): boolean {
+    return !this.#leads;
   }
 
   /** The node leads the partition or could take it over at once, and is willing to. */
@@ -137,10 +142,11 @@ export class PartitionRole {
 
   /** Resolves when the daemon has ended, with the cause unless it stopped cleanly. */
   async #runDaemon({ session, revision }: Term): Promise<string | undefined> {
-    const { pool, keys, view } = this.#options;
+    const { pool, standby } = this.#options;
     const leaseEnded = 'its lease has ended';
     if (session.ended.aborted) return leaseEnded;
-    const daemon = new LeaderProcess({ pool, revision, keys, silenceMs: view.registry.config.leaseSeconds * 1000 });
+    const daemon = standby.take();
+    daemon.assign({ pool, revision });
     const kill = (): void => daemon.kill();
     session.ended.addEventListener('abort', kill);
     const over = new AbortController();

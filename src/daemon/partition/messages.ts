@@ -1,6 +1,11 @@
-/** What a partition's daemon tells its node over Node's IPC channel. The node stops the daemon with SIGTERM. */
+/** The messages between a node and the daemon of a partition, over Node's IPC channel. The node stops the daemon with SIGTERM. */
 import * as v from 'valibot';
 import { errorSchema } from '../control/control-protocol.js';
+
+/** The node's only message. `revision` identifies the leadership. */
+export const assignmentSchema = v.object({ pool: v.string(), revision: v.number() });
+
+export type Assignment = v.InferOutput<typeof assignmentSchema>;
 
 /** The daemon reports this often that its event loop runs. */
 export const HEARTBEAT_MS = 500;
