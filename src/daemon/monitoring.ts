@@ -9,7 +9,7 @@ import type { PoolMetrics } from './metrics/pool-metrics.js';
 import type { MetricsSources } from './metrics/sources.js';
 import type { S3Service } from './s3-service.js';
 
-const VERBS = ['console', 'console-login', 'events', 'alert-test', 'traffic-history', 'audit-search'] as const;
+const VERBS = ['console', 'console-login', 'events', 'alert-test', 'traffic-history', 'audit-search', 'cluster-report', 'metrics'] as const;
 
 export type MonitoringRequest = Extract<ControlRequest, { verb: (typeof VERBS)[number] }>;
 export type MonitoringOptions = Omit<ConsoleServiceOptions, 'metrics'> &
@@ -25,6 +25,7 @@ export class Monitoring {
   readonly events: EventService;
   readonly #options: MonitoringOptions;
   #metrics: Promise<PoolMetrics> | undefined;
+  #starting: Promise<void> | undefined;
 
   constructor(options: MonitoringOptions) {
     this.#options = options;
@@ -35,12 +36,18 @@ export class Monitoring {
 
   /** The daemon calls this once the pool is mounted or served, and again if it could not hand its mount over. */
   async startServing(): Promise<void> {
-    await this.web.start();
-    if (this.web.settings !== undefined) await this.#startMetrics();
+    const start = async (): Promise<void> => {
+      await this.web.start();
+      if (this.web.settings !== undefined) await this.#startMetrics();
+    };
+    // A new leader must not keep S3 waiting while the console's code loads.
+    if (this.#options.front === undefined) await start();
+    else this.#starting = start();
   }
 
   /** When this resolves, no request of the console uses the pool. */
   async stopServing(): Promise<void> {
+    await this.#starting;
     await this.web.stop();
     await this.#stopMetrics();
   }
@@ -55,10 +62,15 @@ export class Monitoring {
         await (this.web.server === undefined ? this.#stopMetrics() : this.#startMetrics());
         return this.web.report;
       case 'console-login':
+        await this.#starting;
         return this.web.login(caller ?? ownCaller());
       case 'traffic-history':
         if (this.#metrics === undefined) throw new OperatingError('ENOTCONN', 'the traffic is sampled only while the console runs');
         return (await this.#metrics).history(request.after);
+      case 'metrics':
+        return (await (await this.#startMetrics()).render()).text;
+      case 'cluster-report':
+        throw new OperatingError('EINVAL', 'the pool is not a cluster');
       case 'audit-search':
         return this.#options.audit.search(request);
     }

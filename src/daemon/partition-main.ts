@@ -91,6 +91,7 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
     peers,
     masterKey: clusterKeys?.exportMaster(),
     socketOf,
+    nodeSocket: poolPaths(ownFolders(), name).socket,
     publicUrl: view.registry.alive.get(node.name)?.endpoint ?? undefined,
     log,
   });

@@ -9,6 +9,14 @@ import { restoreTheme } from './ui/theme.js';
 const PAGES: readonly PageEntry[] = [
   { id: 'overview', label: 'Overview', icon: 'overview', load: () => Promise.resolve(OverviewPage) },
 
+  {
+    id: 'cluster',
+    label: 'Cluster',
+    icon: 'cluster',
+    forClusters: true,
+    load: async () => (await import('./cluster/page.js')).ClusterPage,
+  },
+
   { id: 'disks', label: 'Disks', icon: 'disk', load: async () => (await import('./disks/page.js')).DisksPage },
 
   { id: 'files', label: 'Files', icon: 'folder', forUsers: true, load: async () => (await import('./files/page.js')).FilesPage },

@@ -23,6 +23,8 @@ export interface PageEntry {
   readonly icon: IconName;
   /** Whether S3 users see the page too. */
   readonly forUsers?: boolean;
+  /** Whether only a cluster has the page. */
+  readonly forClusters?: boolean;
   readonly load: () => Promise<FunctionComponent<PageProps>>;
 }
 
@@ -120,7 +122,7 @@ function Shell({ session, pages }: { readonly session: Session; readonly pages: 
     operator ? STATUS_EVERY_MS : SESSION_EVERY_MS,
   );
   const status = poll as Load<StatusReport>;
-  const visible = pages.filter((page) => operator || page.forUsers === true);
+  const visible = pages.filter((page) => (operator || page.forUsers === true) && (page.forClusters !== true || session.cluster === true));
   const isLink = route.page.startsWith('login=');
   useEffect(() => {
     // A sign-in link that is opened in this tab changes only the fragment, so the browser does not load the page again.

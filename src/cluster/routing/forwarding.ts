@@ -163,7 +163,9 @@ export class Forwarding {
         const signer = valueOf(head, HOP_HEADERS.signer);
         if (signer !== undefined) signed(signer);
         if (head.status >= 200) {
-          this.#reusable = upload.sent && valueOf(head, 'connection') !== 'close';
+          // The server may close a connection on which it has to discard a stranger's body.
+          const mayClose = head.status >= 300 && signer === undefined && !(isSmall && body.length === 0);
+          this.#reusable = upload.sent && !mayClose && valueOf(head, 'connection') !== 'close';
           this.#unreadBytes = method === 'HEAD' ? 0 : Number(valueOf(head, 'content-length') ?? 0);
           return head;
         }

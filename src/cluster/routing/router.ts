@@ -5,17 +5,19 @@ import type { Client } from '../../frontend/s3/api/caller.js';
 import type { S3Response } from '../../frontend/s3/api/exchange.js';
 import type { BodyBytes, Limits } from '../../frontend/s3/api/load.js';
 import type { S3Server } from '../../frontend/s3/api/server.js';
+import type { ScreenedRequest } from '../../frontend/s3/api/site.js';
 import type { Connection } from '../../frontend/s3/http/connection.js';
 import { checkHeaderCount, type Arrival } from '../../frontend/s3/http/dispatcher.js';
 import { Incoming } from '../../frontend/s3/http/incoming.js';
 import { listenWith, type ListenerOptions, type Responder } from '../../frontend/s3/http/listener.js';
 import { errorDocument, Outgoing } from '../../frontend/s3/http/outgoing.js';
+import { screenedRequest } from '../../frontend/s3/http/site-request.js';
 import { Ticket } from '../../frontend/s3/http/ticket.js';
 import { addressGroup, type Proxies } from '../../frontend/s3/overload/addresses.js';
 import type { Admission } from '../../frontend/s3/overload/admission.js';
 import { asS3Error, S3Error } from '../../frontend/s3/protocol/errors.js';
 import { FAILURE_LOG_MS, HEADERS_MS, STALL_MS } from '../../frontend/s3/protocol/limits.js';
-import { parseTarget } from '../../frontend/s3/protocol/target.js';
+import { createsBucket, parseTarget } from '../../frontend/s3/protocol/target.js';
 import type { BucketLocator } from '../partitions/bucket-map.js';
 import type { Peers } from '../peers/peers.js';
 import { ConnectionPool } from './connection-pool.js';
@@ -28,6 +30,8 @@ export interface RouterOptions extends Omit<ListenerOptions, 'audit' | 'partitio
   readonly domain?: string | undefined;
   readonly peers: Peers;
   readonly buckets: BucketLocator;
+  /** With this, the router serves the console. The function answers a request itself, or leaves it to the leader of partition 0. */
+  readonly console?: (request: ScreenedRequest) => Promise<S3Response | undefined>;
 }
 
 /** `Connection: close` would cost the router its connection to the leader, so that header is dropped unless it may be signed. */
@@ -114,6 +118,9 @@ class Router implements Responder {
       checkHeaderCount(request);
       const client = connection.peer.isProxy ? this.proxies.clientOf(connection.client, incoming.headers) : connection.client;
       if (connection.peer.isProxy) ticket.group = addressGroup(client.address);
+      const { method = '', url = '' } = request;
+      const own = await this.options.console?.(screenedRequest({ method, url, client, incoming, ticket, signed: undefined }));
+      if (own !== undefined) return await outgoing.send(own);
       const forwarded = await this.#describe(arrival, incoming, client);
       place = this.#inFlight.enter(ticket.group, connection.verified && !connection.peer.isProxy);
       const signed = (keyId: string): void => {
@@ -131,17 +138,22 @@ class Router implements Responder {
     } finally {
       connection.socket.off('close', end);
       end();
+      ticket.end();
     }
   }
 
   async #describe(arrival: Arrival, incoming: Incoming, client: Client): Promise<Omit<ForwardedRequest, 'signed'>> {
     const { method = '', url = '' } = arrival.request;
-    const { buckets, peers } = this.options;
-    const { bucket, key, query } = parseTarget(url, incoming.headers.get('host') ?? '', this.#domain);
-    const creates = method === 'PUT' && bucket !== '' && key === '' && [...query.keys()].every((name) => /^x-/i.test(name));
-    const partition = (): number => buckets.partitionOf(bucket) ?? buckets.choose(peers.view, creates);
+    const partition = this.options.console === undefined ? this.#locate(method, url, incoming) : (): number => 0;
     const rawHeaders = headersToForward(arrival.request, incoming.headers);
     return { method, url, rawHeaders, partition, envelope: { client, domain: this.#domain }, body: await bodyOf(arrival, incoming) };
+  }
+
+  /** @throws S3Error */
+  #locate(method: string, url: string, { headers }: Incoming): () => number {
+    const { buckets, peers } = this.options;
+    const target = parseTarget(url, headers.get('host') ?? '', this.#domain);
+    return () => buckets.partitionOf(target.bucket) ?? buckets.choose(peers.view, createsBucket(method, target));
   }
 
   /**
@@ -180,7 +192,7 @@ class Router implements Responder {
 
 /** @throws OperatingError if the certificate or the address cannot be used */
 export function startRouter(options: RouterOptions): Promise<S3Server> {
-  const pool = new ConnectionPool(options.peers, 's3');
+  const pool = new ConnectionPool(options.peers, options.console === undefined ? 's3' : 'console');
   return listenWith(
     { graceMs: ROUTER_GRACE_MS, ...options },
     (admission, proxies, limits) => new Router(options, pool, admission, proxies, limits),

@@ -52,6 +52,8 @@ const RULES: Rules = {
   findings: UNRECORDED,
   traffic: UNRECORDED,
   'traffic-history': UNRECORDED,
+  'cluster-report': UNRECORDED,
+  metrics: UNRECORDED,
   'audit-search': UNRECORDED,
   'stop-progress': UNRECORDED,
   events: UNRECORDED,

@@ -1,5 +1,4 @@
 /** Runs the console that a pool's definition asks for, and answers its requests to the daemon. The server is loaded only if it is enabled. */
-import { hostname } from 'node:os';
 import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { isErrno, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
@@ -15,9 +14,11 @@ import { consoleReport, type ConsoleReport, type LoginReport } from '../control/
 import type { ControlRequest } from '../control/control-protocol.js';
 import type { S3Report } from '../control/s3-report.js';
 import type { StatusReport } from '../control/status-report.js';
+import type { PartitionFront } from '../partition/front.js';
 import type { Pool } from '../pool/pool.js';
 import { ServerRunner } from '../process/server-runner.js';
 import { handleAccessRequest } from '../requests/access-requests.js';
+import { hostNamesOf, loginUrl, runningConsole } from './addresses.js';
 import { Readiness } from './readiness.js';
 import { parseOperatorRequest } from './verbs.js';
 
@@ -33,7 +34,11 @@ export interface ConsoleServiceOptions {
   /** Runs and records a request, as if it had come over the control socket. */
   readonly control: (request: ControlRequest, connection: AbortSignal, caller: Caller) => Promise<unknown>;
   readonly metrics: ConsoleBackend['metrics'];
+  readonly front?: PartitionFront | undefined;
 }
+
+/** The daemon of a cluster's partition 0 always serves the console, on a Unix socket. The nodes listen for it if they are told to. */
+const BEHIND_NODES: ConsoleSettings = { host: '127.0.0.1', port: 0 };
 
 const callerOf = (actor: Actor): Caller => ({ ...actor, uid: actor.uid ?? ownUid() });
 
@@ -43,12 +48,13 @@ export class ConsoleService extends ServerRunner<ConsoleSettings, ConsoleServer>
 
   constructor(options: ConsoleServiceOptions) {
     const { folders, definition, log } = options;
+    const ofCluster = definition.cluster && { console: definition.cluster.partition === 0 ? BEHIND_NODES : undefined };
     super({
       name: 'the console',
       verb: 'console',
       log,
-      settings: definition.console,
-      read: async () => (await readDefinition(folders, definition.name)).console,
+      settings: (ofCluster ?? definition).console,
+      read: async () => (ofCluster ?? (await readDefinition(folders, definition.name))).console,
       store: (settings) => storeConsoleSettings(folders, definition.name, settings),
       listen: (settings) => this.#listen(settings),
       fixedPart: (settings) => ({ ...settings, metricsTokenSha256: undefined }),
@@ -63,29 +69,19 @@ export class ConsoleService extends ServerRunner<ConsoleSettings, ConsoleServer>
 
   /** @throws OperatingError ENOTCONN */
   login({ uid, user, sudoUser }: Caller): LoginReport {
-    const { server, settings, failure } = this;
-    const { name } = this.#options.definition;
-    if (settings === undefined)
-      throw new OperatingError('ENOTCONN', `the console of pool "${name}" is not enabled`, {
-        hint: `Run "ostraka console enable ${name}".`,
-      });
-    if (server === undefined)
-      throw new OperatingError('ENOTCONN', `the console is not running: ${failure?.message ?? 'the pool is neither mounted nor served'}`, {
-        hint: failure?.hint,
-      });
+    const { settings, server } = runningConsole(this, this.#options.definition.name);
     const { secret, expiresSeconds } = server.createLink({ uid, user, sudoUser });
-    const host = settings.domains?.[0] ?? (listensEverywhere(settings) ? hostname().toLowerCase() : undefined);
-    const origin = host === undefined ? server.url : server.url.replace(/\/\/.*:/, () => `//${host}:`);
-    // A browser does not send the fragment, so the secret reaches no proxy's log.
-    return { url: `${origin}/#login=${secret}`, expires_at: expiresSeconds };
+    return { url: loginUrl(settings, server.url, secret), expires_at: expiresSeconds };
   }
 
   async #listen(settings: ConsoleSettings): Promise<ConsoleServer> {
-    const { definition, pool, encrypted, log, audit } = this.#options;
+    const { definition, pool, encrypted, log, audit, front } = this.#options;
     const { startConsole } = await import('../../frontend/console/server.js');
     return startConsole({
       ...settings,
-      domains: [...(settings.domains ?? []), ...(listensEverywhere(settings) ? [hostname().toLowerCase()] : [])],
+      domains: hostNamesOf(settings),
+      partition: front?.serving('console', 'http://console'),
+      others: front?.others,
       pool: definition.name,
       namespace: pool.namespace,
       encrypted,
@@ -98,15 +94,23 @@ export class ConsoleService extends ServerRunner<ConsoleSettings, ConsoleServer>
   }
 
   #backend(): ConsoleBackend {
-    const { pool, s3, audit, control, metrics } = this.#options;
+    const { pool, s3, audit, metrics, front } = this.#options;
+    const control: ConsoleServiceOptions['control'] =
+      front === undefined ? this.#options.control : (...parts) => front.node.request(...parts);
+    const region = (): string => s3.report?.region ?? DEFAULT_REGION;
     return {
       control: async (message, connection, actor) => control(parseOperatorRequest(message), connection, callerOf(actor)),
-      share: (accessKey, wanted) => handleAccessRequest(pool, s3.report, { verb: 'share', ...wanted, accessKey }).catch(concealExistence),
+      share: (accessKey, wanted) => {
+        const request = { verb: 'share', ...wanted, accessKey } as const;
+        const local = (): Promise<unknown> => handleAccessRequest(pool, s3.report, request);
+        return (front?.control(request, local) ?? local()).catch(concealExistence);
+      },
+      forward: front && ((request, keyId, target) => front.forward(request, keyId, target, region())),
       record: (actor, { operation, details, failure }) => audit.recordAction(callerOf(actor), operation, details, failure ?? 'ok'),
       metrics,
       isServing: () => this.#readiness.isServing(),
       metricsTokenSha256: () => this.settings?.metricsTokenSha256,
-      s3Settings: () => ({ region: s3.report?.region ?? DEFAULT_REGION, blockPublicAccess: s3.report?.block_public_access }),
+      s3Settings: () => ({ region: region(), blockPublicAccess: s3.report?.block_public_access }),
     };
   }
 }
@@ -115,8 +119,4 @@ export class ConsoleService extends ServerRunner<ConsoleSettings, ConsoleServer>
 function concealExistence(thrown: unknown): never {
   if (!isErrno(thrown, 'ENOENT') && !isErrno(thrown, 'EACCES')) throw thrown;
   throw new OperatingError('EACCES', 'the object does not exist, or you may not read it');
-}
-
-function listensEverywhere({ host }: ConsoleSettings): boolean {
-  return host === '0.0.0.0' || host === '::';
 }

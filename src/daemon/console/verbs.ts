@@ -8,7 +8,7 @@ import { requestSchema, type ControlRequest } from '../control/control-protocol.
 
 const VERBS: readonly ControlRequest['verb'][] = [
   ...(['status', 'events', 'traffic', 'where', 'job', 'findings', 'offline', 'online'] as const),
-  ...(['share', 'share-locate', 'lock-show', 'class-show', 'quota-show'] as const),
+  ...(['share', 'share-locate', 'lock-show', 'class-show', 'cluster-report', 'quota-show'] as const),
 ];
 const FAMILIES = ['disk', 'bucket', 'lifecycle', 'version', 'snapshot', 'user', 'group', 'role', 'policy', 'key', 'audit', 'traffic'];
 

@@ -16,12 +16,11 @@ export const callerSchema = v.object({
   sudoUser: v.optional(v.string()),
   /** The path that was typed, for the requests that name only its inode. */
   path: v.optional(v.string()),
+  /** The address of the browser, for a request through the console. */
+  address: v.optional(v.string()),
 });
 
-export type Caller = Omit<v.InferOutput<typeof callerSchema>, 'verb'> & {
-  /** The address of the browser, for a request through the console. */
-  readonly address?: string;
-};
+export type Caller = Omit<v.InferOutput<typeof callerSchema>, 'verb'>;
 
 /** Describes this process. It reads the user database, so a daemon calls it only once. */
 export function ownCaller(): Caller {

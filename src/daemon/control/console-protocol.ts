@@ -8,6 +8,10 @@ export const consoleRequestSchemas = [
   v.strictObject({ verb: v.literal('console'), settings: v.optional(consoleSettingsSchema) }),
   /** → LoginReport */
   v.strictObject({ verb: v.literal('console-login') }),
+  /** Only a node of a cluster answers this. → ClusterReport */
+  v.strictObject({ verb: v.literal('cluster-report') }),
+  /** A node asks its partitions' daemons for this. → the text of /metrics */
+  v.strictObject({ verb: v.literal('metrics') }),
 ] as const;
 
 export interface ConsoleReport {

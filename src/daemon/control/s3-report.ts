@@ -46,6 +46,8 @@ export function s3Report(settings: S3Settings | undefined, server?: S3Server, er
 
 export interface BucketReport {
   readonly bucket: string;
+  /** It is present in a cluster. */
+  readonly partition?: number;
   /** The directory's path from the root of the pool, or null if the index is damaged. */
   readonly path: string | null;
   /** Null if the bucket belongs to no user. */

@@ -18,6 +18,7 @@ import { watchBuckets } from '../../cluster/partitions/bucket-map.js';
 import { listenForPeers } from '../../cluster/peers/peer-listener.js';
 import { Peers } from '../../cluster/peers/peers.js';
 import { partitionsOf } from '../../cluster/registry/registry.js';
+import { readClusterReport } from '../../cluster/registry/report.js';
 import { watchCluster, type WatchedCluster } from '../../cluster/registry/watch-cluster.js';
 import { AdminLog } from '../audit/admin-log.js';
 import { ControlAudit } from '../audit/control-audit.js';
@@ -37,6 +38,7 @@ import { partitionKeys } from '../partition/partition-keys.js';
 import { closeAll, type Closing } from '../pool/pool.js';
 import { ControlRelay, type Origin } from './control-relay.js';
 import { updateDefinition } from './definitions.js';
+import { NodeConsole } from './node-console.js';
 import { PartitionRole } from './partition-role.js';
 import { Presence } from './presence.js';
 import { Replica, type Following } from './replica.js';
@@ -68,6 +70,7 @@ interface Parts {
   readonly buckets: Awaited<ReturnType<typeof watchBuckets>>;
   readonly relay: ControlRelay;
   readonly router: RouterService;
+  readonly web: NodeConsole;
 }
 
 export class ClusterNode {
@@ -164,7 +167,11 @@ export class ClusterNode {
     this.#closers.push(() => router.stop());
     await router.start();
     if (router.failure !== undefined && this.#options.attended) throw router.failure;
-    this.#parts = { kv, view, buckets, relay: new ControlRelay(peers), router };
+    const routes = (): boolean => !this.#stopping && router.failure === undefined;
+    const web = new NodeConsole({ ...this.#options, self, view, peers, buckets, routes });
+    this.#closers.push(() => web.stop());
+    await web.start();
+    this.#parts = { web, kv, view, buckets, relay: new ControlRelay(peers), router };
     for (const partition of partitionsOf(view)) await this.#openControl(kv, partition);
     this.#takeRoles(kv, view);
     this.#closers.push(
@@ -266,7 +273,7 @@ export class ClusterNode {
 
   /** @param asked the partition on whose socket the request arrived */
   async #handle(asked: number, request: ControlRequest, origin: Origin): Promise<unknown> {
-    const { view, buckets, relay, router } = must(this.#parts, 'the node is running');
+    const { view, buckets, relay, router, web } = must(this.#parts, 'the node is running');
     const send = (partition: number, sent: ControlRequest): Promise<unknown> => relay.send(partition, sent, origin);
     if (request.verb === 'stop-progress') return this.#stopProgress();
     if (this.#stopping) throw new OperatingError('ECONNRESET', 'the node is shutting down');
@@ -278,6 +285,7 @@ export class ClusterNode {
           ...(await this.#withMount(asked, (await send(asked, request)) as StatusReport)),
           daemon_pid: process.pid,
           s3: router.report,
+          console: web.report,
           cluster: this.#placeOf(asked, view),
         };
       case 's3':
@@ -285,6 +293,13 @@ export class ClusterNode {
         return router.report;
       case 'writers':
         return { mountpoint: await nodeMountpoint(this.#options.folders, this.#poolOf(asked), 'writers'), paths: [] };
+      case 'console':
+        await this.#audited(request, origin, () => web.configure(request.settings));
+        return web.report;
+      case 'console-login':
+        return web.login(() => send(0, request));
+      case 'cluster-report':
+        return readClusterReport(must(this.#parts, 'the node is running').kv);
       case 'release':
         return { stays: true };
       case 'restart':

@@ -19,8 +19,13 @@ import { ACCOUNTS_POLL_MS, COPIES_MAX } from '../../cluster/partitions/limits.js
 import { remoteSource, sourceMethods, type SourceMethods } from '../../cluster/partitions/remote-source.js';
 import { CopiedAccounts, OwnedAccounts, type AccountsCopy } from '../../cluster/partitions/shared-accounts.js';
 import type { Peers } from '../../cluster/peers/peers.js';
-import { Misdirected, type BucketSummary, type OtherPartitions } from '../../frontend/s3/api/partition.js';
+import { ConnectionPool } from '../../cluster/routing/connection-pool.js';
+import type { S3Response } from '../../frontend/s3/api/exchange.js';
+import { Misdirected, type BucketSummary, type OtherPartitions, type PartitionServing } from '../../frontend/s3/api/partition.js';
 import type { S3Server, S3ServerOptions } from '../../frontend/s3/api/server.js';
+import type { SiteRequest } from '../../frontend/s3/api/site.js';
+import { S3Error } from '../../frontend/s3/protocol/errors.js';
+import { createsBucket, type Target } from '../../frontend/s3/protocol/target.js';
 import { startS3Server } from '../../frontend/s3/server.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
 import type { PoolObjects } from '../../namespace/objects/pool-objects.js';
@@ -28,6 +33,7 @@ import { formatListen } from '../config/s3-settings.js';
 import { isAccountRequest } from '../control/account-protocol.js';
 import type { ControlRequest } from '../control/control-protocol.js';
 import { pageOf, type BucketReport, type Page } from '../control/s3-report.js';
+import { forwardForUser, NodeControl } from './console-front.js';
 import { bucketOfRequest, partitionOfRequest } from './control-routing.js';
 import { serveMounts, type MountedParts } from './mount-service.js';
 
@@ -41,6 +47,8 @@ export interface PartitionFrontOptions {
   readonly socketOf: (service: string) => string;
   /** The URL of this node's router. By default it is made from the S3 settings. */
   readonly publicUrl?: string | undefined;
+  /** The node's control socket for partition 0. */
+  readonly nodeSocket: string;
   readonly log: Log;
 }
 
@@ -62,6 +70,9 @@ interface Methods extends SourceMethods {
 }
 
 export class PartitionFront {
+  /** It carries the requests of the console's operator. */
+  readonly node: NodeControl;
+  readonly #connections: ConnectionPool;
   readonly #options: PartitionFrontOptions;
   readonly #map: BucketMap;
   readonly #caller: Caller<Methods>;
@@ -81,6 +92,8 @@ export class PartitionFront {
     const { partitions } = peers.view;
     this.#options = options;
     this.#map = new BucketMap({ kv, partitions, masterKey });
+    this.node = new NodeControl(options.nodeSocket);
+    this.#connections = new ConnectionPool(peers, 's3');
     this.#caller = new Caller(peers);
     this.#others = Array.from({ length: partitions }, (_, number) => number).filter((number) => number !== leadership.partition);
   }
@@ -110,15 +123,27 @@ export class PartitionFront {
 
   /** Starts the S3 server on its Unix socket. It takes the place of an earlier one, which first finishes its requests. */
   async startS3(options: S3ServerOptions): Promise<S3Server> {
-    const { socketOf, publicUrl = `${options.tls === undefined ? 'http' : 'https'}://${formatListen(options)}` } = this.#options;
+    const { publicUrl = `${options.tls === undefined ? 'http' : 'https'}://${formatListen(options)}` } = this.#options;
     await this.#s3?.close();
-    const partition = {
-      socket: socketOf('s3'),
-      url: publicUrl,
-      prepare: (bucket: string) => this.#prepare(bucket),
-      confirm: () => this.#confirm(),
-    };
-    return (this.#s3 = await startS3Server({ ...options, partition, others: this.others }));
+    return (this.#s3 = await startS3Server({ ...options, partition: this.serving('s3', publicUrl), others: this.others }));
+  }
+
+  /** Returns what an HTTP server needs to serve the routers. */
+  serving(service: string, url: string): PartitionServing {
+    return { socket: this.#options.socketOf(service), url, prepare: (bucket) => this.#prepare(bucket), confirm: () => this.#confirm() };
+  }
+
+  /** Has another partition run the S3 request of a console's user. Returns undefined if the request is this one's. @throws S3Error */
+  async forward(request: SiteRequest, keyId: string, target: Target, region: string): Promise<S3Response | undefined> {
+    const { peers, leadership } = this.#options;
+    const { accounts, buckets } = must(this.#parts, 'the pool is open').store;
+    const isNew = createsBucket(request.method, target) && buckets.get(target.bucket) === undefined;
+    const partition = (await this.#partitionElsewhere(target.bucket)) ?? (isNew ? await this.#emptiest() : leadership.partition);
+    if (partition === leadership.partition) return undefined;
+    await request.admit(keyId);
+    const key = accounts.accessKey(keyId);
+    if (key === undefined) throw new S3Error('InvalidAccessKeyId');
+    return forwardForUser(peers, this.#connections, partition, { request, target, signing: { key, region } });
   }
 
   /** Undefined if the cluster has one partition. */
@@ -133,6 +158,7 @@ export class PartitionFront {
     this.#stopPolling?.();
     await this.#calls?.close();
     this.#caller.close();
+    this.#connections.close();
   }
 
   /** Answers a control request for the entire cluster. @param local answers it from this partition alone */
@@ -140,29 +166,34 @@ export class PartitionFront {
     const lists = request.verb === 'bucket-list' || request.verb === 'lifecycle-list';
     if (!lists && !isAccountRequest(request) && bucketOfRequest(request) === undefined) return local();
     const own = this.#options.leadership.partition;
-    const partition = (await partitionOfRequest(request, this.#map)) ?? (await this.#placeBucket(request)) ?? own;
+    // A bucket that is created in a partition other than 0, or for a directory, stays there.
+    const places = request.verb === 'bucket-create' && request.directory === undefined && own === 0;
+    const partition = (await partitionOfRequest(request, this.#map)) ?? (places ? await this.#emptiest() : own);
     if (partition !== own) return this.#caller.call(partition, 'control', request, false);
     if (request.verb === 'user-delete') await this.#checkOwnsNothing(request.name);
-    const answer = await this.#answerLocally(local);
+    const answer = await this.#answerLocally(request, local);
     if (lists) return this.#joinLists(request, answer);
     if (request.verb !== 'user-show') return answer;
     const details = answer as { readonly buckets: readonly string[] };
     return { ...details, buckets: [...details.buckets, ...(await this.#bucketsOf(request.name))].sort() };
   }
 
-  async #answerLocally(local: () => Promise<unknown>): Promise<unknown> {
+  async #answerLocally({ verb }: ControlRequest, local: () => Promise<unknown>): Promise<unknown> {
     await this.#copied?.refresh();
-    return this.#confirmed(local());
+    const answer = await this.#confirmed(local());
+    const located = (report: unknown): BucketReport => ({ ...(report as BucketReport), partition: this.#options.leadership.partition });
+    if (verb !== 'bucket-list') return verb.startsWith('bucket-') ? located(answer) : answer;
+    const { items, next } = answer as Page<BucketReport>;
+    return { items: items.map(located), next };
   }
 
-  /** Returns the partition with the fewest buckets for a new bucket. One that is created in a partition other than 0 stays there. */
-  async #placeBucket(request: ControlRequest): Promise<number | undefined> {
-    const { leadership, peers } = this.#options;
-    if (request.verb !== 'bucket-create' || request.directory !== undefined || leadership.partition !== 0) return undefined;
+  /** Returns the partition for a new bucket. Only partition 0 calls this. */
+  async #emptiest(): Promise<number> {
+    const { peers } = this.#options;
     const taken = (await this.#map.readAll()).entries.map(partitionIn);
     const candidates = [0, ...this.#others.filter((partition) => peers.view.leaderOf(partition) !== undefined)];
     const counts = candidates.map((partition) => taken.filter((each) => each === partition).length);
-    return candidates[counts.indexOf(Math.min(...counts))];
+    return candidates[counts.indexOf(Math.min(...counts))] ?? 0;
   }
 
   async #joinLists(request: ControlRequest, own: unknown): Promise<unknown> {
@@ -243,7 +274,7 @@ export class PartitionFront {
       accounts: () => this.#owned?.copy() ?? Promise.reject(new OperatingError('EINVAL', 'only partition 0 has the accounts')),
       buckets: () => this.#confirmed(Promise.resolve(summaries())),
       bucket: (name) => this.#confirmed(Promise.resolve(store.buckets.get(name))),
-      control: (request) => this.#answerLocally(() => control(request)),
+      control: (request) => this.#answerLocally(request, () => control(request)),
     };
   }
 }

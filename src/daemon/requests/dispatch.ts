@@ -24,6 +24,8 @@ type PoolRequest = Exclude<
       | 'status'
       | `traffic${string}`
       | 'audit-search'
+      | 'cluster-report'
+      | 'metrics'
       | 'writers'
       | 'release'
       | 'restart'

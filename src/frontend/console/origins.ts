@@ -1,28 +1,28 @@
 /** Decides from a request's headers whether another site may have caused it. */
 import { isIP } from 'node:net';
-import type { SiteRequest } from '../s3/api/site.js';
+import type { ScreenedRequest } from '../s3/api/site.js';
 
 /** Splits the Host header. Both parts are empty if it is malformed. */
-export function hostOf({ headers }: SiteRequest): { name: string; port: string } {
+export function hostOf({ headers }: ScreenedRequest): { name: string; port: string } {
   const [, bracketed, plain, port = ''] = /^(?:\[([\da-f:.]+)\]|([\w.-]+?)\.?)(?::(\d{1,5}))?$/i.exec(headers.get('host') ?? '') ?? [];
   return { name: (bracketed ?? plain ?? '').toLowerCase(), port };
 }
 
 /** Another site can point a name of its own at this machine (DNS rebinding), so only known names and plain addresses are accepted. */
-export function hasKnownHost(request: SiteRequest, names: readonly string[]): boolean {
+export function hasKnownHost(request: ScreenedRequest, names: readonly string[]): boolean {
   const { name } = hostOf(request);
   return isIP(name) !== 0 || name === 'localhost' || names.includes(name);
 }
 
 /** Another port of the same host is another site here. Programs other than browsers send neither header. */
-export function isFromOtherSite({ headers }: SiteRequest): boolean {
+export function isFromOtherSite({ headers }: ScreenedRequest): boolean {
   const [origin, site = 'none'] = [headers.get('origin'), headers.get('sec-fetch-site')];
   if (site !== 'none' && site !== 'same-origin') return true;
   return origin !== undefined && origin.replace(/^https?:\/\//, '') !== headers.get('host')?.toLowerCase();
 }
 
 /** A request that a local proxy has forwarded may come from anywhere. */
-export function isFromThisMachine({ client, headers }: SiteRequest): boolean {
+export function isFromThisMachine({ client, headers }: ScreenedRequest): boolean {
   const forwarded = ['forwarded', 'x-forwarded-for', 'x-forwarded-host', 'x-real-ip', 'via'].some((name) => headers.has(name));
   return !forwarded && /^(127\.|::1$)/.test(client.address);
 }

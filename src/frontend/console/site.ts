@@ -13,8 +13,9 @@ import type { AuditedAction, ConsoleOptions } from './api/server.js';
 import type { Assets } from './assets.js';
 import { bodyOf, readJson } from './bodies.js';
 import { contentResponse, harmlessS3Response } from './content.js';
-import { hasKnownHost, hostOf, isFromOtherSite, isFromThisMachine } from './origins.js';
-import { COMMON_HEADERS, errorResponse, failureResponse, jsonResponse, textResponse } from './responses.js';
+import { hostOf, isFromOtherSite } from './origins.js';
+import { COMMON_HEADERS, errorResponse, failureResponse, jsonResponse } from './responses.js';
+import { isRead, refuse, screenRequest } from './screen.js';
 import type { OpenSession, Sessions } from './sessions.js';
 
 type Query = ReadonlyMap<string, string>;
@@ -24,7 +25,6 @@ const S3_PATH = '/api/s3';
 const signInSchema = v.union([v.strictObject({ link: v.string() }), v.strictObject({ access_key: v.string(), secret_key: v.string() })]);
 
 const matches = (given: string | undefined, secret: string): boolean => given !== undefined && digestOf(given) === digestOf(secret);
-const isRead = ({ method }: SiteRequest): boolean => method === 'GET' || method === 'HEAD';
 const actorOf = ({ operator }: OpenSession, { client }: SiteRequest): Actor => ({ ...operator, address: client.address });
 /** Cookies ignore the port, so the name keeps the consoles of several pools apart. */
 const cookieName = (request: SiteRequest): string => `ostraka-${hostOf(request).port}`;
@@ -32,11 +32,6 @@ const cookieName = (request: SiteRequest): string => `ostraka-${hostOf(request).
 function setCookie(request: SiteRequest, value: string, seconds: number): Record<string, string> {
   const secure = request.client.secure ? '; Secure' : '';
   return { 'set-cookie': `${cookieName(request)}=${value}; Path=/; Max-Age=${seconds}; HttpOnly; SameSite=Strict${secure}` };
-}
-
-async function refuse(request: SiteRequest, status: number, message: string, hint?: string): Promise<S3Response> {
-  await request.refuse();
-  return errorResponse(status, { code: 'EACCES', message, hint }, status === 401 ? { 'www-authenticate': 'Bearer' } : {});
 }
 
 export class ConsoleSite implements Site {
@@ -65,11 +60,9 @@ export class ConsoleSite implements Site {
   async #answer(request: SiteRequest): Promise<S3Response> {
     const { url, headers } = request;
     const [path = ''] = url.split('?', 1);
-    // A load balancer and Prometheus may know this machine by any name.
-    if (path === '/healthz' && isRead(request)) return this.#health(request);
-    if (path === '/metrics' && isRead(request)) return this.#metrics(request);
-    if (!hasKnownHost(request, this.#names))
-      return refuse(request, 403, 'the console does not know this host name', 'Allow it with "ostraka console enable --domain".');
+    // In a cluster, the node that has accepted the request has screened it.
+    const screened = this.options.partition === undefined ? await screenRequest(request, this.#names, this.options.backend) : undefined;
+    if (screened !== undefined) return screened;
     const isPage = path === '/' && isRead(request);
     if (!isPage && isFromOtherSite(request)) return refuse(request, 403, 'the request comes from another site');
     if (path === SESSION_PATH && request.method === 'POST') return this.#signIn(request);
@@ -129,26 +122,12 @@ export class ConsoleSite implements Site {
     if (identity === undefined) return refuse(request, 403, 'only an S3 user may do this');
     const target = query.get(S3_TARGET_PARAMETER) ?? '';
     if (!/^\/[!-~]*$/.test(target)) throw new S3Error('InvalidURI');
-    const { key, query: parameters } = parseTarget(target, '', undefined);
+    const parsed = parseTarget(target, '', undefined);
+    const { key, query: parameters } = parsed;
     if (!hasToken && (key === '' || [...parameters.keys()].some((name) => name !== 'versionId')))
       return refuse(request, 403, 'a ticket allows only downloads');
-    return harmlessS3Response(await request.runS3(identity, target), key, query.has(INLINE_PARAMETER));
-  }
-
-  async #health(request: SiteRequest): Promise<S3Response> {
-    await request.admit(undefined);
-    return (await this.options.backend.isServing()) ? textResponse(200, 'ok\n') : textResponse(503, 'failing\n');
-  }
-
-  async #metrics(request: SiteRequest): Promise<S3Response> {
-    const { backend } = this.options;
-    const token = /^Bearer +(\S+)$/i.exec(request.headers.get('authorization') ?? '')?.[1];
-    const hasToken = token !== undefined && digestOf(token) === backend.metricsTokenSha256();
-    if (!hasToken && !(isFromThisMachine(request) && hasKnownHost(request, this.#names) && !isFromOtherSite(request)))
-      return refuse(request, 401, 'the metrics need a valid bearer token', 'Create one with "ostraka console token".');
-    await request.admit('metrics');
-    const { contentType, text } = await backend.metrics();
-    return textResponse(200, text, contentType);
+    const forwarded = await this.options.backend.forward?.(request, identity.keyId, parsed);
+    return harmlessS3Response(forwarded ?? (await request.runS3(identity, target)), key, query.has(INLINE_PARAMETER));
   }
 
   async #signIn(request: SiteRequest): Promise<S3Response> {
@@ -190,6 +169,6 @@ export class ConsoleSite implements Site {
 
   #report(session: OpenSession): SessionReport {
     const user = this.sessions.identityOf(session)?.user.name ?? null;
-    return { pool: this.options.pool, role: session.role, user, ticket: session.ticket };
+    return { pool: this.options.pool, role: session.role, user, ticket: session.ticket, ...(this.options.partition && { cluster: true }) };
   }
 }

@@ -94,6 +94,7 @@ function Summary({ report }: { readonly report: BucketReport }) {
     <Card>
       <Facts
         items={[
+          ['Partition', report.partition],
           ['Directory', path === null ? null : <code>{path}</code>],
           ['Owner', owner === null ? 'None' : <a href={href(['access', 'users', owner])}>{owner}</a>],
           ['Access', <Exposure bucket={report} />],
@@ -110,9 +111,11 @@ function BucketDetails({ source, name }: BucketProps) {
   const folder = bucket.data?.path?.split('/').slice(1) ?? [name];
   const actions = bucket.data !== undefined && (
     <>
-      <Button icon="folder" href={href(['files', ...folder])}>
-        Browse
-      </Button>
+      {(bucket.data?.partition ?? 0) === 0 && (
+        <Button icon="folder" href={href(['files', ...folder])}>
+          Browse
+        </Button>
+      )}
       <Button icon="trash" onClick={() => setDeleting(true)}>
         Delete the bucket
       </Button>

@@ -85,7 +85,8 @@ export function FilesPage({ session, route }: PageProps) {
   const view: View = { path: pathOfLink(location.hash), snapshot, deleted: snapshot === undefined && route.query.has('deleted') };
   const [dialog, setDialog] = useState<keyof typeof DIALOGS | undefined>(undefined);
   const [round, setRound] = useState(0);
-  const snapshotCount = usePoolStatus().data?.snapshots?.count;
+  const { data: status } = usePoolStatus();
+  const snapshotCount = status?.snapshots?.count;
   const snapshots = useLoad(() => (isOperator ? listSnapshots() : Promise.resolve([])), [round, snapshotCount]);
   const canAdd = snapshot === undefined && (isOperator || view.path.length > 0);
   const upload = (files: Chosen[] | Promise<Chosen[]>) => void attempt(async () => enqueue(source, view.path, await files));
@@ -121,6 +122,9 @@ export function FilesPage({ session, route }: PageProps) {
           These are the files of the snapshot <strong>{snapshot}</strong>. You can download and restore them.{' '}
           <a href={folderLink(view.path)}>Back to the current files</a>
         </Notice>
+      )}
+      {view.path.length === 0 && (status?.cluster?.partitions ?? 1) > 1 && (
+        <Notice>These are the files of partition 0. To browse the buckets of all partitions, sign in with an access key.</Notice>
       )}
       {snapshots.error !== undefined && <Notice tone="warning">The list of snapshots could not be loaded.</Notice>}
       <UploadList />

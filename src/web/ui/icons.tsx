@@ -9,6 +9,7 @@ const TRAY = 'M4 16v2a2 2 0 0 0 2 2h12a2 2 0 0 0 2-2v-2';
 const PATHS = {
   overview: 'M4 4h6v8H4zM14 4h6v4h-6zM14 12h6v8h-6zM4 16h6v4H4z',
   disk: 'M3 13l2.5-7A1.5 1.5 0 0 1 7 5h10a1.5 1.5 0 0 1 1.5 1l2.5 7v4a2 2 0 0 1-2 2H5a2 2 0 0 1-2-2zM3 13h18M7 16h.01M10.5 16h.01',
+  cluster: 'M9 3h6v5H9zM3 16h6v5H3zM15 16h6v5h-6zM12 8v4M6 16v-4h12v4',
   folder: FOLDER,
   'folder-plus': `${FOLDER}M12 10.5v5M9.5 13h5`,
   file: SHEET,

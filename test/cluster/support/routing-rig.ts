@@ -164,7 +164,15 @@ export class RoutingRig {
     const { revision } = await kv.transact([], [{ put: leaderKey(number), value: Buffer.from(node.name) }]);
     const leadership = fencedLeadership({ kv, partition: number, revision, clock: systemClock });
     const socketOf = (service: string): string => join(this.folder, `${node.name}.${number}.${service}`);
-    const front = new PartitionFront({ leadership, kv, peers: node.peers, masterKey: this.options.masterKey, socketOf, log });
+    const front = new PartitionFront({
+      leadership,
+      kv,
+      peers: node.peers,
+      masterKey: this.options.masterKey,
+      socketOf,
+      nodeSocket: '',
+      log,
+    });
     this.#closing.push(() => front.drain().finally(() => leadership.close()));
     await front.attach({ store, durable: () => partition.durable, control: () => Promise.resolve(null) });
     const settings = { host: '127.0.0.1', port: 0, region: 'us-east-1', signatureV2: false };

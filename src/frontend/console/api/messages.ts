@@ -19,6 +19,8 @@ export interface SessionReport {
   /** The name of the S3 user, or null for the operator. */
   readonly user: string | null;
   readonly ticket: string;
+  /** It is present if the pool is a cluster. */
+  readonly cluster?: true;
 }
 
 export type SignInRequest = { readonly link: string } | { readonly access_key: string; readonly secret_key: string };

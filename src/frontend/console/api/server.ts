@@ -2,7 +2,10 @@
 import type { ObjectStore } from '../../../namespace/api/object-store.js';
 import type { PathStore } from '../../../namespace/api/path-store.js';
 import type { SnapshotStore } from '../../../namespace/api/snapshots.js';
+import type { S3Response } from '../../s3/api/exchange.js';
 import type { S3Server, S3ServerOptions } from '../../s3/api/server.js';
+import type { SiteRequest } from '../../s3/api/site.js';
+import type { Target } from '../../s3/protocol/target.js';
 import type { Actor, LocalUser } from './route.js';
 
 export interface AuditedAction {
@@ -17,6 +20,8 @@ export interface ConsoleBackend {
   control(message: unknown, connection: AbortSignal, actor: Actor): Promise<unknown>;
   /** Presigns a download with a user's own key. @throws OperatingError */
   share(keyId: string, wanted: { readonly bucket: string; readonly key: string; readonly seconds: number }): Promise<unknown>;
+  /** Has another partition of a cluster run a user's S3 request. Returns undefined if the request is this one's. @throws S3Error */
+  readonly forward?: ((request: SiteRequest, keyId: string, target: Target) => Promise<S3Response | undefined>) | undefined;
   /** Resolves when the line is durable. */
   record(actor: Actor, action: AuditedAction): Promise<void>;
   metrics(): Promise<{ readonly contentType: string; readonly text: string }>;

@@ -13,6 +13,8 @@ export interface SiteRequest {
   readonly bodyBytes: number;
   /** Returns the next bytes of the body, or undefined at its end. @throws S3Error */
   next(): Promise<Uint8Array | undefined>;
+  /** Makes `next` fail, also if it is waiting. */
+  interrupt(): void;
   /**
    * Waits until the limits allow the request. A request calls either this or `runS3`, once.
    * @param sender the name under which an authenticated sender's requests are counted
@@ -26,6 +28,9 @@ export interface SiteRequest {
   /** Runs the request as the S3 operation that `target`, a path and query, names. The audit log records it. @throws S3Error */
   runS3(identity: Identity, target: string): Promise<S3Response>;
 }
+
+/** What a cluster's router knows of a request before it forwards it. */
+export type ScreenedRequest = Pick<SiteRequest, 'method' | 'url' | 'headers' | 'client' | 'admit' | 'refuse'>;
 
 export interface Site {
   /** Every response gets these. */

@@ -98,6 +98,13 @@ export class Dispatcher {
     let path: string | undefined;
     let answer: S3Response | undefined;
     let resent = false;
+    const signed =
+      envelope &&
+      ((keyId: string): void => {
+        outgoing.addHeaders({ [HOP_HEADERS.signer]: keyId });
+        if (envelope.waits) connection.socket.write(signerNotice(keyId));
+      });
+    const confirm = (): Promise<void> | undefined => partition?.confirm().catch((thrown: unknown) => Promise.reject(unconfirmed(thrown)));
     this.#inFlight.set(incoming, outgoing);
     try {
       checkHeaderCount(request);
@@ -105,7 +112,8 @@ export class Dispatcher {
       else if (connection.peer.isProxy) ticket.group = addressGroup((client = this.proxies.clientOf(client, headers)).address);
       if (site !== undefined) {
         const shared = { handler: this.handler, resources: this.#resources, nowSeconds: this.clock.now().seconds };
-        answer = await site.answer(siteRequest({ method, url, client, incoming, ticket, record, ...shared }));
+        answer = await site.answer(siteRequest({ method, url, client, incoming, ticket, record, signed, ...shared }));
+        await confirm();
         return await outgoing.send(answer);
       }
       const target = parseTarget(url, headers.get('host') ?? '', envelope === undefined ? this.#domain : envelope.domain);
@@ -119,13 +127,9 @@ export class Dispatcher {
         answer = preflight(bucket, headers);
       } else {
         outgoing.addHeaders(corsHeaders(bucket, method, headers));
-        const signed = (keyId: string): void => {
-          outgoing.addHeaders({ [HOP_HEADERS.signer]: keyId });
-          if (envelope?.waits === true) connection.socket.write(signerNotice(keyId));
-        };
-        answer = await this.#answer({ method, target, headers }, incoming, ticket, { client, notes, id }, envelope && signed);
+        answer = await this.#answer({ method, target, headers }, incoming, ticket, { client, notes, id }, signed);
       }
-      if (partition !== undefined) await partition.confirm().catch((thrown: unknown) => Promise.reject(unconfirmed(thrown)));
+      if (partition !== undefined) await confirm();
       await outgoing.send(answer);
     } catch (thrown) {
       const error = outgoing.started ? asS3Error(thrown) : await this.#refuse(thrown, ticket, outgoing);

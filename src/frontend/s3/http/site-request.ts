@@ -1,7 +1,7 @@
 /** Presents a request to a `Site`, and notes what the audit log is to record of it. */
 import type { Client, Identity } from '../api/caller.js';
 import type { Handler, S3Response } from '../api/exchange.js';
-import type { SiteRequest } from '../api/site.js';
+import type { ScreenedRequest, SiteRequest } from '../api/site.js';
 import { VerifiedBody, type BodyResources } from '../body/verified-body.js';
 import { asS3Error, S3Error } from '../protocol/errors.js';
 import { parseTarget, percentEncode } from '../protocol/target.js';
@@ -19,21 +19,33 @@ interface Parts {
   readonly handler: Handler;
   readonly resources: BodyResources;
   readonly nowSeconds: number;
+  /** Tells a cluster's router who has sent the request. */
+  readonly signed: ((sender: string) => void) | undefined;
 }
 
-export function siteRequest(parts: Parts): SiteRequest {
-  const { method, url, client, incoming, ticket, record } = parts;
+export function screenedRequest(parts: Pick<Parts, 'method' | 'url' | 'client' | 'incoming' | 'ticket' | 'signed'>): ScreenedRequest {
+  const { method, url, client, incoming, ticket, signed } = parts;
   return {
     method,
     url,
     client,
     headers: incoming.headers,
+    admit: async (sender) => {
+      if (sender !== undefined) signed?.(sender);
+      // Only an upload competes for the slots of large requests.
+      await ticket.admit(sender, { method: method === 'PUT' ? method : 'GET', key: url, query: new Map() }, incoming.length);
+    },
+    refuse: async () => void (await ticket.refuse(new S3Error('AccessDenied'))),
+  };
+}
+
+export function siteRequest(parts: Parts): SiteRequest {
+  const { incoming, record } = parts;
+  return {
+    ...screenedRequest(parts),
     bodyBytes: incoming.length,
     next: () => incoming.next(),
-    // Only an upload competes for the slots of large requests.
-    admit: async (sender) =>
-      ticket.admit(sender, { method: method === 'PUT' ? method : 'GET', key: url, query: new Map() }, incoming.length),
-    refuse: async () => void (await ticket.refuse(new S3Error('AccessDenied'))),
+    interrupt: () => incoming.interrupt(),
     record: ({ operation, identity, failed }) => {
       Object.assign(record.notes, { operation, identity });
       if (failed) record.error = 'AccessDenied';
@@ -52,6 +64,7 @@ async function runS3(parts: Parts, identity: Identity, path: string): Promise<S3
   const { bucket, key, query } = (record.target = parseTarget(path, '', undefined));
   const [{ headers }, { notes }] = [incoming, record];
   notes.identity = identity;
+  parts.signed?.(identity.keyId);
   await ticket.admit(identity.keyId, { method, key, query }, incoming.length);
   // Policies see what the holder of the secret could have sent.
   const signature = { version: 'AWS4-HMAC-SHA256', type: 'REST-HEADER', seconds: nowSeconds } as const;

@@ -85,6 +85,11 @@ export function parseTarget(url: string, host: string, domain: string | undefine
   return { rawPath, path, bucket, virtualHost: false, key, query };
 }
 
+/** Returns true for a CreateBucket. Parameters that begin with `x-` name no operation. */
+export function createsBucket(method: string, { bucket, key, query }: Target): boolean {
+  return method === 'PUT' && bucket !== '' && key === '' && [...query.keys()].every((name) => /^x-/i.test(name));
+}
+
 /** Decodes an `x-amz-copy-source` header. The key is never normalised, so it cannot name another bucket. */
 export function decodeCopySource(header: string): { bucket: string; key: string; versionId: string | undefined } | undefined {
   const [, path = '', versionId] = /^(.*?)(?:\?versionId=(.*))?$/s.exec(header) ?? [];

@@ -1,0 +1,44 @@
+/** The first step of every request, which needs no session. In a cluster, the node that has accepted the request takes it. */
+import type { S3Response } from '../s3/api/exchange.js';
+import type { ScreenedRequest } from '../s3/api/site.js';
+import { digestOf } from './api/secrets.js';
+import type { ConsoleBackend } from './api/server.js';
+import { hasKnownHost, isFromOtherSite, isFromThisMachine } from './origins.js';
+import { errorResponse, textResponse } from './responses.js';
+
+type Backend = Pick<ConsoleBackend, 'isServing' | 'metrics' | 'metricsTokenSha256'>;
+
+export const isRead = ({ method }: ScreenedRequest): boolean => method === 'GET' || method === 'HEAD';
+
+export async function refuse(request: ScreenedRequest, status: number, message: string, hint?: string): Promise<S3Response> {
+  await request.refuse();
+  return errorResponse(status, { code: 'EACCES', message, hint }, status === 401 ? { 'www-authenticate': 'Bearer' } : {});
+}
+
+async function health(request: ScreenedRequest, backend: Backend): Promise<S3Response> {
+  await request.admit(undefined);
+  return (await backend.isServing()) ? textResponse(200, 'ok\n') : textResponse(503, 'failing\n');
+}
+
+async function metrics(request: ScreenedRequest, names: readonly string[], backend: Backend): Promise<S3Response> {
+  const token = /^Bearer +(\S+)$/i.exec(request.headers.get('authorization') ?? '')?.[1];
+  const hasToken = token !== undefined && digestOf(token) === backend.metricsTokenSha256();
+  if (!hasToken && !(isFromThisMachine(request) && hasKnownHost(request, names) && !isFromOtherSite(request)))
+    return refuse(request, 401, 'the metrics need a valid bearer token', 'Create one with "ostraka console token".');
+  await request.admit('metrics');
+  const { contentType, text } = await backend.metrics();
+  return textResponse(200, text, contentType);
+}
+
+/**
+ * Answers /healthz and /metrics, and refuses an unknown host name. It returns undefined for any other request.
+ * @param names the host names besides localhost and plain addresses
+ */
+export async function screenRequest(request: ScreenedRequest, names: readonly string[], backend: Backend): Promise<S3Response | undefined> {
+  const [path = ''] = request.url.split('?', 1);
+  // A load balancer and Prometheus may know this machine by any name.
+  if (path === '/healthz' && isRead(request)) return health(request, backend);
+  if (path === '/metrics' && isRead(request)) return metrics(request, names, backend);
+  if (hasKnownHost(request, names)) return undefined;
+  return refuse(request, 403, 'the console does not know this host name', 'Allow it with "ostraka console enable --domain".');
+}
