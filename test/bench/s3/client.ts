@@ -44,9 +44,9 @@ export class BenchClient {
   #signing = { scope: '', key: Buffer.alloc(0) as Buffer };
 
   constructor(
-    /** The server's port on 127.0.0.1. */
     private readonly port: number,
     private readonly credentials: Credentials,
+    private readonly host = '127.0.0.1',
   ) {}
 
   close(): void {
@@ -108,7 +108,7 @@ export class BenchClient {
   /** @param query in canonical order */
   #sign(method: string, path: string, query: string): Record<string, string> {
     const { accessKeyId, secretAccessKey } = this.credentials;
-    const [host, date] = [`127.0.0.1:${this.port}`, new Date().toISOString().replace(/[-:]|\.\d+/g, '')];
+    const [host, date] = [`${this.host}:${this.port}`, new Date().toISOString().replace(/[-:]|\.\d+/g, '')];
     const scope = `${date.slice(0, 8)}/us-east-1/s3/aws4_request`;
     if (scope !== this.#signing.scope) this.#signing = { scope, key: scope.split('/').reduce(hmac, Buffer.from(`AWS4${secretAccessKey}`)) };
     const headers = `host:${host}\nx-amz-content-sha256:${UNSIGNED}\nx-amz-date:${date}\n`;
@@ -120,7 +120,7 @@ export class BenchClient {
 
   async #send(method: string, path: string, query = '', body?: Sample): Promise<IncomingMessage> {
     const headers = { ...this.#sign(method, path, query), ...(method === 'PUT' && { 'content-length': body?.bytes ?? 0 }) };
-    const target = { host: '127.0.0.1', port: this.port, path: query === '' ? path : `${path}?${query}` };
+    const target = { host: this.host, port: this.port, path: query === '' ? path : `${path}?${query}` };
     const response = await new Promise<IncomingMessage>((resolve, reject) => {
       const sent = request({ ...target, method, headers, agent: this.#agent, timeout: REQUEST_LIMIT_MS }, resolve);
       sent.on('error', reject).on('timeout', () => sent.destroy(new Error(`${method} ${path} timed out`)));

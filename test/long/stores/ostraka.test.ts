@@ -1,9 +1,11 @@
 /** Tests the life of pools whose stores are Ostraka pools: alone, beside local disks, with TLS, and under faults. */
 import t from 'tap';
-import { readdir, readFile } from 'node:fs/promises';
+import { appendFile, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { ControlClient } from '../../../src/daemon/client/control-client.js';
+import { connectS3 } from '../../../src/disk/s3/connect.js';
 import { s3Error, type Exchange, type FaultyProxy } from '../../disk/s3/faulty-proxy.js';
-import { TestStore } from '../../disk/s3/test-store.js';
+import { credentialsFile, TestStore } from '../../disk/s3/test-store.js';
 import { checkLife, StorePool } from '../../e2e/stores/store-pool.js';
 import { TestPool, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
@@ -34,12 +36,19 @@ await t.test('stores beside local disks, of which the last hands its vote to a w
   await pool.mount();
   await rig.write('file', 9_000_000);
   await t.rejects(rig.run('disk add', rig.address(1)), /the same store/);
+  // The console passes on an address as it was typed.
+  const client = await ControlClient.connect(join(pool.root, 'run', 'mixed.sock'));
+  const add = async (directory: string): Promise<unknown> => client?.request({ verb: 'disk-add', directory, zone: null });
+  await t.rejects(add(`${rig.address(2)}&secret=HIDDEN`), /must not contain credentials/);
+  t.match(await add(rig.address(2).replace('?', '/?')), { disk: { path: rig.address(2), voter: false } });
+  client?.close();
+  t.equal((await run('grep', ['-rl', 'HIDDEN', join(pool.root, 'state')], { mayFail: true })).stdout, '', 'no log has the secret');
   await rig.run('disk drain', '1', '--watch');
   await rig.run('disk remove', '1');
   await pool.kill9();
   await pool.mount();
   t.same(await rig.damagedFiles(), []);
-  t.match((await rig.status()).disks, [{ voter: false }, { voter: false, zone: 'far' }, { role: 'witness', voter: true }]);
+  t.match((await rig.status()).disks, [{ voter: false }, { voter: false, zone: 'far' }, { voter: false }, { role: 'witness', voter: true }]);
 });
 
 await t.test('throttling, hangs and late requests lose nothing and strand nothing', async (t) => {
@@ -73,6 +82,18 @@ await t.test('throttling, hangs and late requests lose nothing and strand nothin
   await rig.run('scrub', '--watch');
   await until('the stranded records are freed', onlyKept, 200_000);
   t.same(await rig.damagedFiles(), []);
+});
+
+await t.test('a client notices new keys in the credentials file', async (t) => {
+  const profile = (secret: string): string => `[rotated]\naws_access_key_id=${store.credentials.accessKeyId}\naws_secret_access_key=${secret}\n`;
+  await appendFile(credentialsFile, profile('outdated'));
+  const client = await connectS3(store.address('rotated').replace(/profile=.*/, 'profile=rotated'));
+  t.teardown(() => {
+    client.close();
+  });
+  await t.rejects(client.list({ prefix: '' }), { code: 'EACCES' });
+  await writeFile(credentialsFile, (await readFile(credentialsFile, 'utf8')).replace('outdated', store.credentials.secretAccessKey));
+  await until('the new key is used', () => client.list({ prefix: '' }).then(Boolean), 120_000);
 });
 
 await t.test('a store with a private certificate authority', async (t) => {

@@ -1,11 +1,10 @@
 /** Runs a cluster under load, causes faults, and checks the recorded history and the stores afterwards. */
-import { readdir, readFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { readdir, readFile, readlink } from 'node:fs/promises';
 import type { Test } from 'tap';
 import { until } from '../../../support/pool.js';
 import { kill } from '../../../support/run.js';
 import { History, Load, s3ClientOf } from './load.js';
-import { NAME, PORTS, Rig, type Host, type RigOptions } from './rig.js';
+import { PORTS, Rig, type Host, type RigOptions } from './rig.js';
 
 const BAIT_BYTES = 400_000;
 
@@ -17,6 +16,13 @@ export interface Resumed {
   readonly changed: readonly string[];
   /** The objects that it asked the stores to delete although they were needed. */
   readonly freed: readonly string[];
+}
+
+/** Returns the path of the Unix socket on which a partition's daemon serves S3. */
+async function s3SocketOf(pid: number): Promise<string> {
+  const own = await Promise.all((await readdir(`/proc/${pid}/fd`)).map((fd) => readlink(`/proc/${pid}/fd/${fd}`).catch(String)));
+  const sockets = (await readFile(`/proc/${pid}/net/unix`, 'utf8')).split('\n').map((line) => line.split(/ +/).slice(6));
+  return sockets.find(([inode = '', path = '']) => path.endsWith('s3.sock') && own.includes(`socket:[${inode}]`))?.[1] ?? '';
 }
 
 export class Trial {
@@ -35,7 +41,7 @@ export class Trial {
 
   /** Starts a cluster, and the load through all its nodes. */
   static async start(t: Test, options: RigOptions = {}): Promise<Trial> {
-    const rig = await Rig.start(t, { ...options, imports: ['store-spy', ...(options.imports ?? [])] });
+    const rig = await Rig.start(t, { ...options, imports: ['spy-target', ...(options.imports ?? [])] });
     const trial = new Trial(t, rig);
     t.teardown(() => trial.load.stop());
     const { history } = trial;
@@ -77,18 +83,10 @@ export class Trial {
     await rig.healthy();
   }
 
-  /** Destroys the leader's host with all its data, and returns it. */
-  async destroyLeader(): Promise<Host> {
-    const { host } = await this.rig.leader();
+  /** Destroys a host with all its data. */
+  async destroy(host: Host): Promise<void> {
     await this.rig.destroy(host);
-    await this.#takeOver("the leader's host was destroyed", host);
-    return host;
-  }
-
-  async replace(old: Host): Promise<void> {
-    await this.rig.replace(old);
-    await this.#progress(this.rig.hosts);
-    await this.rig.healthy();
+    await this.#takeOver('a host was destroyed', host);
   }
 
   /**
@@ -98,12 +96,7 @@ export class Trial {
   async pauseLeader(): Promise<Resumed> {
     const { rig, history } = this;
     const { host, node, daemons } = await rig.leader();
-    const sockets = (await readdir(join(host.folder, 'run'), { recursive: true })).filter((path) => path.endsWith('/s3.sock'));
-    const socket = join(
-      host.folder,
-      'run',
-      sockets.find((path) => !path.includes(`${NAME}.`) || /\.(?!\d)/.test(path.split('/')[0] ?? '')) ?? '',
-    );
+    const socket = await s3SocketOf(daemons[0] as number);
     const direct = s3ClientOf(`http://${host.address}:${PORTS.s3}`, rig.credentials, socket);
     const bucket = await this.#bucketOf(direct);
     const [read, overwritten, deleted] = [`${bucket}/read`, `${bucket}/overwritten`, `${bucket}/deleted`];
@@ -147,6 +140,27 @@ export class Trial {
     };
   }
 
+  /** Causes every kind of fault, one after the other. The last host is lost after the first has been replaced. */
+  async sufferAll(): Promise<void> {
+    await this.killLeader();
+    this.t.same(await this.pauseLeader(), { answered: [], changed: [], freed: [] }, 'the old leader does nothing');
+    await this.cutOffLeader(true);
+    await this.cutOffLeader(false);
+    const { host } = await this.rig.leader();
+    await this.destroy(host);
+    const replacement = await this.rig.replace(host);
+    await this.#progress(this.rig.hosts);
+    await this.checkShards();
+    await this.destroy(this.rig.others(replacement)[0] as Host);
+  }
+
+  /** Verifies the index and every shard. */
+  async checkShards(): Promise<void> {
+    const { rig } = this;
+    await rig.healthy();
+    for (const { pool } of (await rig.settled()).partitions) await rig.ostraka(rig.any(), 'check', pool, '--data');
+  }
+
   /** Ends the load, and reads every key once more. */
   async finish(): Promise<void> {
     await this.load.stop();
@@ -168,9 +182,7 @@ export class Trial {
       (await rig.logs()).filter((line) => line.includes('internal error')),
       [],
     );
-    if (rig.hosts.length < 3) return;
-    await rig.healthy();
-    for (const { pool } of (await rig.settled()).partitions) await rig.ostraka(rig.any(), 'check', pool, '--data');
+    if (rig.hosts.length === 3) await this.checkShards();
   }
 
   /** Returns the bucket that a partition's daemon serves. */

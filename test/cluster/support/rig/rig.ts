@@ -13,7 +13,7 @@ import { run } from '../../../support/run.js';
 import { TestEtcd, type EtcdMember } from '../etcd.js';
 import { s3ClientOf } from './load.js';
 import { Network, type NetworkHost } from './network.js';
-import type { StoreChange } from './store-spy.js';
+import type { StoreChange } from './spy-target.js';
 
 export const NAME = 'far';
 export const PORTS = { etcd: 2379, etcdPeers: 2380, store: 9000, s3: 8000, peers: 8001 };
@@ -202,7 +202,7 @@ export class Rig {
     return host;
   }
 
-  /** Returns what the processes have asked of the stores so far. It needs the import "store-spy". */
+  /** Returns what the processes have asked of the stores so far. It needs the import "spy-target". */
   async storeChanges(): Promise<StoreChange[]> {
     const lines = (await readFile(join(this.root, 'stores.log'), 'utf8')).split('\n').slice(0, -1);
     return lines.map((line) => JSON.parse(line) as StoreChange);

@@ -1,0 +1,12 @@
+/** Every fault under load, in a cluster of two partitions with MinIO as its stores. */
+import { lacksOwnNetwork } from '../../cluster/support/rig/own-network.js';
+import t from 'tap';
+import { lacksEtcd } from '../../cluster/support/etcd.js';
+import { Trial } from '../../cluster/support/rig/faults.js';
+import { lacksS3Program } from '../../support/s3-programs.js';
+
+t.test('a cluster on MinIO survives every fault', { skip: lacksOwnNetwork || lacksEtcd() || lacksS3Program('minio') }, async (t) => {
+  const trial = await Trial.start(t, { stores: 'minio', initArguments: ['--partitions', '2'] });
+  await trial.sufferAll();
+  await trial.verify();
+});
