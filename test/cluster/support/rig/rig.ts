@@ -192,11 +192,9 @@ export class Rig {
     Object.assign(member, { prefix: host.prefix }).start('--initial-cluster-state', 'existing');
     await etcd.ready();
     await this.ostraka(this.any(), 'cluster', 'leave', NAME, '--node', old.name);
-    for (const { pool, number } of (await this.settled()).partitions) {
-      const { disks } = await this.json<StatusReport>(this.any(), 'status', pool);
-      const lost = disks.find(({ zone }) => zone === `zone${old.index}`)?.number;
-      await this.ostraka(this.any(), 'disk', 'replace', pool, String(lost), host.store.address(`${NAME}/partition-${number}`), '--watch');
-    }
+    const { disks } = await this.json<StatusReport>(this.any(), 'status', NAME);
+    const lost = disks.find(({ zone }) => zone === `zone${old.index}`)?.number;
+    await this.ostraka(this.any(), 'disk', 'replace', NAME, String(lost), host.store.address(NAME), '--watch');
     await this.#join(host);
     this.hosts.push(host);
     return host;
