@@ -2,7 +2,8 @@
 export const KiB = 1024;
 export const MiB = 1024 * KiB;
 export const GiB = 1024 * MiB;
-export const DAY_MS = 86_400_000;
+export const DAY_SECONDS = 86_400;
+export const DAY_MS = 1000 * DAY_SECONDS;
 /** The bytes that one CRC covers, and the smallest unit of a verified read. At four pages, the CRCs take 0.025 % of the space. */
 export const FRAME_BYTES = 16 * KiB;
 /** Shards are padded to the block size of common file systems, so that a record can be punched out completely. */

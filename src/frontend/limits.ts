@@ -1,5 +1,5 @@
 /** The limits of the front ends, each with the reason for its value. */
-import { KiB, MiB } from '../base/limits.js';
+import { DAY_SECONDS, KiB, MiB } from '../base/limits.js';
 
 /** The most FUSE requests in one batch. */
 export const FUSE_SLOTS = 16;
@@ -38,7 +38,7 @@ export const FUSE_TICK_MICROSECONDS = 1500;
  * How long the kernel may cache names and attributes: long enough for the next nightly backup to find them. The kernel learns of every
  * change, so the limit is only a safeguard.
  */
-export const FUSE_VALIDITY_SECONDS = 7 * 86_400;
+export const FUSE_VALIDITY_SECONDS = 7 * DAY_SECONDS;
 /** The kernel's read-ahead: four of its largest READs, so that a blob's disks stay busy while the previous READ is copied. */
 export const FUSE_READAHEAD_BYTES = 4 * MiB;
 /** The most names whose inodes the fuse-native binding caches, at about 150 bytes each. The namespace has its own cache for the rest. */

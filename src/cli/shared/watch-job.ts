@@ -2,6 +2,7 @@
  * Shows the progress of a daemon's job until it ends: as a bar on a terminal, otherwise as plain lines. The job belongs to the daemon, so
  * interrupting the command with Ctrl-C does not cancel it.
  */
+import { DAY_SECONDS } from '../../base/limits.js';
 import { systemClock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
 import { formatDuration } from '../../base/values/duration.js';
@@ -106,7 +107,7 @@ export function nowSeconds(): number {
 /** 90 seconds ago → "1 min ago". A time more than a week ago is shown as a date. */
 export function formatSince(seconds: number, nowSeconds: number): string {
   const ago = nowSeconds - seconds;
-  if (ago > 7 * 86_400) return `on ${new Date(seconds * 1000).toISOString().slice(0, 10)}`;
+  if (ago > 7 * DAY_SECONDS) return `on ${new Date(seconds * 1000).toISOString().slice(0, 10)}`;
   return ago < 2 ? 'just now' : `${formatDuration(ago < 60 ? ago : ago - (ago % 60)).replace(/ 0 (s|min|h)$/, '')} ago`;
 }
 

@@ -1,4 +1,5 @@
 /** The limits and periods of the delivery of alerts. */
+import { DAY_SECONDS } from '../../base/limits.js';
 
 /** Each receiver may have a process or a connection open. */
 export const RECEIVERS_MAX = 16;
@@ -11,7 +12,7 @@ export const DELIVERY_TIMEOUT_MS = 30_000;
 export const RETRY_MS = 2000;
 export const RETRY_MS_MAX = 5 * 60_000;
 /** An event that is this old is dropped at its next failure, so that it cannot block the later ones for ever. It spans a weekend. */
-export const GIVE_UP_SECONDS = 3 * 86_400;
+export const GIVE_UP_SECONDS = 3 * DAY_SECONDS;
 /** The status mentions a receiver after this many failures in a row. */
 export const FAILURES_SHOWN_MIN = 3;
 /** How long a stopping daemon waits for deliveries in progress. The next daemon would send them again. */

@@ -2,6 +2,7 @@
  * Translates a status into the troubles that hold at present, and words their end. `health/verdict.ts` has judged the pool already. This
  * file groups its problems so that one cause gives one message, and adds the early warnings: low space, an overdue scrub, and SMART.
  */
+import { DAY_SECONDS } from '../../base/limits.js';
 import { plural } from '../../base/plural.js';
 import { formatBytes } from '../../base/values/size.js';
 import type { DiskReport, HealthProblem, ProblemCode, StatusReport } from '../control/status-report.js';
@@ -109,7 +110,7 @@ function addSpace(found: Conditions, status: StatusReport, state: EventState): v
 function addScrub(found: Conditions, status: StatusReport, { scrubbedAt, since }: EventState, now: number): void {
   const seconds = now - (scrubbedAt ?? since);
   if (seconds < SCRUB_OVERDUE_SECONDS) return;
-  const days = plural(Math.floor(seconds / 86_400), 'day');
+  const days = plural(Math.floor(seconds / DAY_SECONDS), 'day');
   const message = `No scrub has finished for ${days}, so damage may go unnoticed. Run "ostraka scrub ${status.pool}".`;
   found.set('scrub', isScrubbing(status) ? 'unknown' : { kind: 'scrub-overdue', severity: 'warning', message, settleMs: SETTLE_MS });
 }

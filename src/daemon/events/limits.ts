@@ -1,4 +1,5 @@
 /** The limits and periods of the event history. */
+import { DAY_SECONDS } from '../../base/limits.js';
 
 /** The history keeps this many events. It is rewritten as a whole, and is about 400 KB when full. */
 export const EVENTS_MAX = 1000;
@@ -23,7 +24,7 @@ export const SPACE_LOW_SHARE = 0.1;
 export const SPACE_ENOUGH_SHARE = 0.15;
 
 /** A monthly scrub may start late and take days. */
-export const SCRUB_OVERDUE_SECONDS = 40 * 86_400;
+export const SCRUB_OVERDUE_SECONDS = 40 * DAY_SECONDS;
 
 /** smartd(8) uses the same interval. */
 export const SMART_INTERVAL_MS = 30 * 60_000;

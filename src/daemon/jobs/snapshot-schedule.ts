@@ -6,6 +6,7 @@
  * present time plays no part. Neither downtime nor a wrong clock can therefore expire the history: each new snapshot displaces at most one
  * for each kind of period.
  */
+import { DAY_SECONDS } from '../../base/limits.js';
 import { DecodeError } from '../../base/data/bytes.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
 
@@ -18,7 +19,6 @@ export type Schedule = Readonly<Record<Period, number>>;
 export const NO_SCHEDULE: Schedule = { hourly: 0, daily: 0, weekly: 0, monthly: 0, yearly: 0 };
 
 const HOUR_SECONDS = 3600;
-const DAY_SECONDS = 24 * HOUR_SECONDS;
 /** 1 January 1970 was a Thursday. */
 const DAYS_FROM_MONDAY = 3;
 

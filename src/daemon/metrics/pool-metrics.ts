@@ -2,9 +2,9 @@
  * Renders a pool's metrics for Prometheus, and keeps its traffic history. This file loads prom-client, so the daemon imports it only while
  * the console is enabled. docs/metrics.md lists the metrics.
  */
-import { asOperatingError } from '../../base/errors.js';
-import type { PoolHealth, StatusReport } from '../control/status-report.js';
+import type { PoolHealth } from '../control/status-report.js';
 import type { TrafficHistory } from '../control/traffic-report.js';
+import { SharedStatus } from '../health/shared-status.js';
 import { addActivityMetrics } from './activity-metrics.js';
 import { STATUS_WAIT_MS } from './limits.js';
 import { Scrape, stateSet } from './scrape.js';
@@ -18,12 +18,11 @@ const HEALTH_STATES: readonly PoolHealth[] = ['good', 'degraded', 'endangered', 
 export class PoolMetrics {
   readonly #sources: MetricsSources;
   readonly #sampler: TrafficSampler;
-  #last: { readonly status: StatusReport; readonly monotonicMs: number } | undefined;
-  /** The scrapes that wait for the status in progress. Only one is in progress, however long it takes. */
-  #waiting: Set<(fresh: boolean) => void> | undefined;
+  readonly #status: SharedStatus;
 
   constructor(sources: MetricsSources) {
     this.#sources = sources;
+    this.#status = new SharedStatus(() => sources.status(), sources.clock);
     this.#sampler = new TrafficSampler(sources);
   }
 
@@ -37,8 +36,8 @@ export class PoolMetrics {
 
   /** Resolves within STATUS_WAIT_MS. If no new status is ready by then, it uses the last one. */
   async render(): Promise<{ contentType: string; text: string }> {
-    const fresh = await this.#awaitStatus();
-    const last = this.#last;
+    const fresh = (await this.#status.next(STATUS_WAIT_MS)) !== undefined;
+    const { last } = this.#status;
     const scrape = new Scrape(this.#sources.name);
     // An old status cannot show that the pool is healthy now (I8).
     const health = last === undefined || (!fresh && last.status.health === 'good') ? 'unknown' : last.status.health;
@@ -48,33 +47,5 @@ export class PoolMetrics {
     if (last !== undefined) addStatusMetrics(scrape, last.status);
     addActivityMetrics(scrape, this.#sources);
     return scrape.render();
-  }
-
-  /** Resolves with false if the status is late or has failed. */
-  #awaitStatus(): Promise<boolean> {
-    const starts = this.#waiting === undefined;
-    const waiting = (this.#waiting ??= new Set());
-    return new Promise((resolve) => {
-      const cancel = this.#sources.clock.after(STATUS_WAIT_MS, () => end(false));
-      const end = (fresh: boolean): void => {
-        cancel();
-        waiting.delete(end);
-        resolve(fresh);
-      };
-      waiting.add(end);
-      if (starts) void this.#refresh(waiting);
-    });
-  }
-
-  async #refresh(waiting: ReadonlySet<(fresh: boolean) => void>): Promise<void> {
-    let fresh = true;
-    try {
-      this.#last = { status: await this.#sources.status(), monotonicMs: this.#sources.clock.monotonicMs() };
-    } catch (thrown) {
-      asOperatingError(thrown);
-      fresh = false;
-    }
-    this.#waiting = undefined;
-    for (const end of waiting) end(fresh);
   }
 }

@@ -5,7 +5,7 @@
  * name only when it is complete and synced.
  */
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
-import { MiB } from '../../base/limits.js';
+import { DAY_SECONDS, MiB } from '../../base/limits.js';
 import type { Disk, DiskFile } from '../../disk/device/disk.js';
 import { BACKUP_READ_BYTES } from '../limits.js';
 
@@ -38,7 +38,7 @@ export function parseBackupName(name: string): BackupFile | undefined {
 }
 
 /** How far in the future a backup's date may be. Most corrections of a clock are smaller. */
-const AHEAD_SECONDS_MAX = 86_400;
+const AHEAD_SECONDS_MAX = DAY_SECONDS;
 
 /**
  * Returns when a backup was taken, in seconds since 1970. Returns 0 for a date in the future: the clock was wrong then, and the backup

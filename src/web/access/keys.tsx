@@ -1,5 +1,6 @@
 /** Access keys: their table, and the dialogs that create and rotate one. A secret stays only in the dialog that shows it. */
 import { useState } from 'preact/hooks';
+import { DAY_SECONDS } from '../../base/limits.js';
 import type { KeyReport, NewKeyReport } from '../../daemon/control/account-report.js';
 import { control } from '../api/client.js';
 import { listAll, Listing } from '../buckets/listing.js';
@@ -19,7 +20,6 @@ import { attempt } from '../ui/toast.js';
 import { Links, namesOf } from './parts.js';
 
 const STATES = { active: 'Active', disabled: 'Disabled', expired: 'Expired', 'user-disabled': 'User disabled' };
-const DAY_SECONDS = 86_400;
 const LIFETIMES = [{ value: '', label: 'Never' }, ...[7, 30, 90, 365].map((days) => ({ value: String(days), label: `In ${days} days` }))];
 const GRACE_PERIODS = [
   { value: '0', label: 'At once' },
