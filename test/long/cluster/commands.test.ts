@@ -52,6 +52,7 @@ t.test('a change of the stores reaches every partition', async (t) => {
   const [old = ''] = await paths(CLUSTER);
   t.match(await two.ostraka(['disk', 'add', CLUSTER, two.mountpoint], true), { code: 2, stderr: /must be S3 stores/ });
   await two.ostraka(['disk', 'replace', CLUSTER, old.replace('/partition-0', ''), old.replace('a/partition-0', 'd'), '--watch']);
+  await until('every partition has drained it', async () => (await two.ostraka(['disk', 'remove', CLUSTER, '1'])).code === 0, WAIT_MS);
   for (const [partition, pool] of POOLS.entries()) {
     const prefixes = async () => (await paths(pool)).map((path) => new URL(path).pathname).join();
     const expected = ['b', 'c', 'd'].map((zone) => `/${zone}/partition-${partition}`).join();
