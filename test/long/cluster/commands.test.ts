@@ -43,7 +43,7 @@ t.test('ordinary commands work on every node', async (t) => {
   }
   t.match(await one.ostraka(['cluster', 'status', CLUSTER, '--check'], true), { code: 0, stdout: /near\.1 +node\d.* good/ });
   t.match((await one.ostraka(['systemd', 'install', CLUSTER, '--serve', '--print'])).stdout, /serve near --foreground[^]*scrub near\.1 --watch --if-leader/);
-  t.match(await one.ostraka(['destroy', CLUSTER, '--yes'], true), { stderr: /belongs to a cluster/ });
+  t.match(await one.ostraka(['destroy', CLUSTER], true), { stderr: /belongs to a cluster/ });
   t.match(await one.ostraka(['serve', CLUSTER], true), { code: 4 });
 });
 
