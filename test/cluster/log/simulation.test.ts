@@ -1,0 +1,41 @@
+/** Runs the log on a model of etcd with many seeds, and shows that the world notices when a guard is removed. */
+import t from 'tap';
+import type { Condition } from '../../../src/cluster/api/key-value.js';
+import { leaderKey } from '../../../src/cluster/api/keys.js';
+import { headKey } from '../../../src/cluster/log/layout.js';
+import { byTier } from '../../support/tier.js';
+import { World } from './world.js';
+
+const STEPS = 60;
+const first = Number(process.env.OSTRAKA_SEED ?? 1);
+
+async function run(seed: number, ignores?: (condition: Condition) => boolean): Promise<World> {
+  const world = new World(seed, ignores);
+  await world.run(STEPS).catch((error: unknown) => {
+    throw new Error(`seed ${seed}: ${String(error)}`, { cause: error });
+  });
+  return world;
+}
+
+t.test('no acknowledged entry is lost, and a replaced leader changes nothing', async (t) => {
+  const totals = new Map<string, number>();
+  for (let seed = first; seed < first + byTier(4, 150); seed++)
+    for (const [name, count] of Object.entries((await run(seed)).counts)) totals.set(name, (totals.get(name) ?? 0) + count);
+  for (const [name, count] of totals) t.ok(count > 10, `${name}: ${count}`);
+});
+
+t.test('a run depends only on its seed', async (t) => {
+  const [once, again] = [await run(2), await run(2)];
+  t.same(again.accepted.at(-1)?.point, once.accepted.at(-1)?.point);
+});
+
+for (const [guard, ignored, violation] of [
+  ["the leader's key", leaderKey(0), /replaced leader answered/],
+  ['the revision of the head', headKey(0), /does not continue the log/],
+] as const)
+  t.test(`the simulation fails without the condition on ${guard}`, async (t) => {
+    const runAll = async (): Promise<void> => {
+      for (let seed = 1; seed <= 10; seed++) await run(seed, ({ key }) => key === ignored);
+    };
+    await t.rejects(runAll(), violation);
+  });
