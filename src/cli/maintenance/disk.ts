@@ -94,7 +94,7 @@ function print(output: Output, { disks, voters }: StatusReport): void {
     ],
     disks.map((disk) => {
       const voter = voters.find(({ path }) => path === disk.path);
-      const space = (bytes: number): string => (disk.present ? formatBytes(bytes) : '-');
+      const space = (bytes: number): string => (disk.present && !disk.path.startsWith('etcd://') ? formatBytes(bytes) : '-');
       const known = (bytes: number | null): string => (bytes === null ? '-' : formatBytes(bytes));
       return [
         String(disk.number),

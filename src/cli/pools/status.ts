@@ -125,7 +125,8 @@ function print(output: Output, report: StatusReport): void {
     ['#', 'DISK', 'STATE', 'USED', 'SHARDS', 'FREE', 'LEVEL', 'ERRORS', 'VOTER', 'ZONE', ...(hasGroups ? ['GROUP'] : [])],
     report.disks.map((disk) => {
       const voter = report.voters.find(({ path }) => path === disk.path);
-      const there = disk.present;
+      // The witness of a cluster is in etcd, whose space "ostraka cluster status" shows.
+      const there = disk.present && !disk.path.startsWith('etcd://');
       return [
         String(disk.number),
         disk.role === 'witness' ? `${disk.path} (witness)` : disk.path,

@@ -90,6 +90,15 @@ export class Checkpointer {
     return this.#failure ?? this.#incomplete;
   }
 
+  get spareCopies(): number {
+    const { disks } = this.#options;
+    const { members, m } = disks.membership;
+    const { base, newest } = this.#checkpoints;
+    // Until the log is first trimmed, etcd has the whole index.
+    if (base === null || newest === null) return m;
+    return members.filter(({ number, directory }) => newest.stores.includes(directory) && disks.disk(number) !== undefined).length - 1;
+  }
+
   start(): void {
     this.#cancelPoll = repeatEvery(this.#options.clock, CHECKPOINT_POLL_MS, () => this.takeIfDue());
   }

@@ -66,6 +66,10 @@ class EtcdLog implements QuorumLog, ExternalLog {
     return this.#checkpointer.trouble;
   }
 
+  get spareCopies(): number {
+    return this.#checkpointer.spareCopies;
+  }
+
   get #refusal(): OperatingError | undefined {
     if (this.#closed) return new OperatingError('EROFS', 'the log is closed');
     const { failure } = this.#checkpointer;

@@ -1,6 +1,7 @@
 /** Works out the state of each storage class and of the index, for the status and its health verdict. */
 import { formatCode } from '../../base/values/code.js';
 import { formatCompression } from '../../base/values/compression.js';
+import { isStoreAddress } from '../../disk/identity/disk-opener.js';
 import type { Membership } from '../../disk/identity/membership.js';
 import { isActive } from '../../durability/jobs/progress.js';
 import type { ClassRow } from '../../index/schema/class-rows.js';
@@ -21,6 +22,8 @@ export function describeClass({ settings }: Pool, row: ClassRow): ClassDescripti
 
 /** A durable change is on as many voters as acknowledge it, so one copy outlasts the loss of all the others. */
 export function indexSurvives(membership: Membership): number {
+  // The voter of a cluster's partition is etcd. Its log continues a checkpoint that is on m + 1 stores.
+  if (membership.members.some(({ voter, directory }) => voter && isStoreAddress(directory))) return membership.m;
   return votersOf(membership).acknowledgements - 1;
 }
 
@@ -39,7 +42,7 @@ export async function reportClasses(pool: Pool, observed: Observed): Promise<{ s
   const { membership } = pool.diskSet;
   const survives = indexSurvives(membership);
   const lacking = observed.voters.filter(({ state }) => state !== 'online').length;
-  const index = { survives, survives_now: Math.max(0, survives - lacking) };
+  const index = { survives, survives_now: Math.max(0, pool.log.external?.spareCopies ?? survives - lacking) };
   const lost = observed.disks.filter(isLost).map(({ report }) => report.number);
   const reports: ClassReport[] = [];
   const facts: ClassFacts[] = [];

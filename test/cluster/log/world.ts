@@ -62,16 +62,28 @@ export class World {
   constructor(seed: number, ignores: (condition: Condition) => boolean = () => false) {
     const random = (this.#random = seededRandom(seed));
     this.#keys = seed % 2 === 0 ? new PoolKeys(random.bytes(32)) : undefined;
-    const members = [1, 2, 3].map(
-      (number): Member => ({ number, id: newUuid(random), role: 'data', state: 'active', voter: false, zone: undefined, directory: `s3://${number}` }),
-    );
+    const members = [1, 2, 3].map((number): Member => ({
+      number,
+      id: newUuid(random),
+      role: 'data',
+      state: 'active',
+      voter: false,
+      zone: undefined,
+      directory: `s3://${number}`,
+    }));
     this.#membership = { epoch: 0, version: 1, poolId: newUuid(random), poolName: 'p', k: 2, m: 1, lastNumber: 4, members };
     const head = { poolId: this.#membership.poolId, point: storedPoint(originPoint), epoch: 0, logBytes: 0 };
     this.#etcd.transact([], [{ put: headKey(0), value: encodeRecord(head) }]);
     this.#etcd.ignores = ignores;
     this.#etcd.changed = (change) => this.#observe(change);
     for (let count = 0; count < 3; count++) {
-      const node = { replica: new MemoryWorkingReplica(), clock: this.#network, follower: undefined, faultsPerThousand: 0, stalledUntilMs: 0 };
+      const node = {
+        replica: new MemoryWorkingReplica(),
+        clock: this.#network,
+        follower: undefined,
+        faultsPerThousand: 0,
+        stalledUntilMs: 0,
+      };
       this.#nodes.push(node);
       this.#restart(node);
     }
@@ -147,7 +159,10 @@ export class World {
     if (!change.key.startsWith(batchPrefix(0))) return;
     if (change.deleted) return void this.counts.trims++;
     for (const record of decodeBatch(change, this.#ciphers().log)) {
-      this.#require(followsPoint(record, this.accepted.at(-1)?.point ?? originPoint), 'etcd accepted an entry that does not continue the log');
+      this.#require(
+        followsPoint(record, this.accepted.at(-1)?.point ?? originPoint),
+        'etcd accepted an entry that does not continue the log',
+      );
       const synced = record.kind === 'lead' || record.position <= (this.#synced.get(record.epoch) ?? 0);
       this.#require(synced, 'an entry reached etcd before its data was synced');
       this.accepted.push(record);
@@ -165,7 +180,10 @@ export class World {
     for (const { kind, payload } of this.accepted.slice(0, point.position))
       if (kind === 'data') for (const { key, value } of decodeWrites(payload)) expected.set(key.toString(), value?.toString('hex'));
     for (let number = 0; number < KEYS; number++)
-      this.#require(replica.get(Buffer.from(`k${number}`))?.toString('hex') === expected.get(`k${number}`), 'a replica differs from the log');
+      this.#require(
+        replica.get(Buffer.from(`k${number}`))?.toString('hex') === expected.get(`k${number}`),
+        'a replica differs from the log',
+      );
   }
 
   #ciphers(): Ciphers {
@@ -173,7 +191,14 @@ export class World {
     return { log: cipherFor('log', source), export: cipherFor('export', source) };
   }
 
-  #common(node: Node): { kv: ModelClient; partition: number; poolId: string; ciphers: Ciphers; clock: ProcessClock; log: (_: string, message: string) => void } {
+  #common(node: Node): {
+    kv: ModelClient;
+    partition: number;
+    poolId: string;
+    ciphers: Ciphers;
+    clock: ProcessClock;
+    log: (_: string, message: string) => void;
+  } {
     const { clock } = node;
     const kv = new ModelClient(this.#etcd, node, clock, this.#network, this.#random);
     const log = (_: string, message: string): void => void (this.counts.restores += Number(message.startsWith('restored')));
@@ -201,7 +226,9 @@ export class World {
     this.#kill(node);
     const { clock } = node;
     void this.#lead(node, revision)
-      .catch((thrown: unknown) => this.#require(asOperatingError(thrown).code !== 'EBADMSG', `a leader cannot open the log: ${String(thrown)}`))
+      .catch((thrown: unknown) =>
+        this.#require(asOperatingError(thrown).code !== 'EBADMSG', `a leader cannot open the log: ${String(thrown)}`),
+      )
       .then(() => node.clock === clock && this.#restart(node));
   }
 

@@ -53,7 +53,7 @@ t.test('an encrypted partition fails over to a follower, and its old leader chan
   await refused;
   await old.close().catch(String);
   t.ok((await getObject(next, 'secret-name'))?.equals(large));
-  t.match(await status(next), { health: 'good', problems: { length: 0 }, voters: [{ state: 'online' }] });
+  t.match(await status(next), { health: 'good', disks_may_fail: 1, problems: { length: 0 }, voters: [{ state: 'online' }] });
   t.match(await runJob<CheckResult>(next, 'check', { depth: 'frames' }), { total: 0, metadata: { damaged: 0, unverified: 0 } });
 
   const inEtcd = (await partition.kv.transact([], [{ get: 'a', end: 'z' }])).values.flat().map(({ value }) => value);

@@ -63,8 +63,11 @@ void t.test('a cluster is maintained, and recovered twice', { skip: lacksEtcd(),
     await first.ostraka(['index', 'snapshot', `${CLUSTER}.1`]);
     await first.ostraka(['index', 'export', `${CLUSTER}.1`, exported]);
     t.match(await first.json('check', `${CLUSTER}.1`, '--data'), { total: 0, health: 'good', metadata: { verified: { backup: 2 } } });
-    t.match(await first.json<StatusReport>('status', CLUSTER), { health: 'good', voters: [{ path: /^etcd:/, state: 'online' }] });
-    if (process.env.OSTRAKA_TEST_LOG === '1') console.error((await first.ostraka(['status', CLUSTER])).stdout);
+    t.match(await first.json<StatusReport>('status', CLUSTER), {
+      health: 'good',
+      disks_may_fail: 1,
+      voters: [{ path: /^etcd:/, state: 'online' }],
+    });
     t.match(await failure(first, 'disk', 'offline', CLUSTER, '1'), /Stop or start the store itself/);
     t.match(await failure(first, 'recover', CLUSTER, '--yes', ...key), /node is running/);
     t.match(await failure(second, 'recover', CLUSTER, ...etcd.arguments, ...disks, '--yes', ...key), /needs no recovery/);
@@ -73,14 +76,13 @@ void t.test('a cluster is maintained, and recovered twice', { skip: lacksEtcd(),
     t.match(await failure(second, 'destroy', CLUSTER, '--confirm', CLUSTER, ...stores), /belongs to cluster/);
   });
 
-  await t.test('a node restores its own replicas', async (t) => {
+  await t.test('a node restores the cluster', async (t) => {
     await first.ostraka(['stop', CLUSTER]);
     await etcd.wipe();
     t.match(await failure(first, 'recover', CLUSTER, '--key-file', firstKey), /wrong key/);
     t.match(await failure(first, 'recover', CLUSTER, ...key), /only the plan/);
     const { stdout } = await first.ostraka(['recover', CLUSTER, '--yes', ...key]);
-    if (process.env.OSTRAKA_TEST_LOG === '1') console.error(stdout);
-    t.match(stdout, /Partition 0: this machine's replica.*Partition 1: this machine's replica.*No file has lost data.*is restored/s);
+    t.match(stdout, /Partition 0: .*Partition 1: .*No file has lost data.*is restored/s);
     await start(first);
     t.ok(await readsAll(first));
   });

@@ -83,6 +83,16 @@ export class MemoryWorkingReplica implements ReadableReplica {
     this.#state.apply(entry);
   }
 
+  async resumeAt(point: LogPoint): Promise<void> {
+    this.#state.point = point;
+  }
+
+  clone(): MemoryWorkingReplica {
+    const copy = new MemoryWorkingReplica();
+    copy.#state.become(this.#state);
+    return copy;
+  }
+
   room(): undefined {
     return undefined;
   }
