@@ -8,6 +8,7 @@ import { checkNode, removeNode } from '../../cluster/registry/changes.js';
 import { readRegistry } from '../../cluster/registry/registry.js';
 import { reachDaemon } from '../../daemon/client/control-client.js';
 import { launchDaemon, SERVE } from '../../daemon/client/launch.js';
+import { refuseNodeMounts } from '../../daemon/client/node-mount-client.js';
 import { waitForExit } from '../../daemon/client/pool-status.js';
 import { changeDefinition, findDefinition, isPoolName, readDefinition } from '../../daemon/config/pool-definition.js';
 import { checkCertificate, DEFAULT_LISTEN, DEFAULT_REGION, isExposed, parseListen } from '../../daemon/config/s3-settings.js';
@@ -175,6 +176,7 @@ async function removeOther(context: Context, target: Target, node: string): Prom
 async function leave(context: Context, target: Target, force: boolean): Promise<void> {
   const { folders, output } = context;
   const { node } = must(target.own, 'this machine is a node');
+  await refuseNodeMounts(folders, target.name);
   try {
     await withEtcd(target, async (kv) => {
       const registry = await readRegistry(kv);

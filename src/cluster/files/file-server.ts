@@ -93,6 +93,8 @@ class Connection {
     } catch (thrown) {
       const { code, message } = asOperatingError(thrown);
       answer = { code, message };
+      // A failed write-back is reported once, so a repeated call would hide it.
+      if (name === 'flush' || name === 'fsync') return answer;
     }
     return this.options.confirm().then(
       () => answer,

@@ -4,9 +4,9 @@ import type { Socket } from 'node:net';
 import { serialize } from 'node:v8';
 import { Semaphore } from '../../base/async/semaphore.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
-import { Hold } from '../peers/hold.js';
+import { RETRY_MS_MAX, RETRY_MS_MIN } from '../peers/limits.js';
 import type { Peers } from '../peers/peers.js';
-import { FILE_CALLS_MAX } from './limits.js';
+import { FILE_CALLS_MAX, LEADER_WAIT_MS } from './limits.js';
 import { FILES_SERVICE, FILES_VERSION, receiveMessages, sendMessage, type Answer, type FileCalls, type Hello } from './protocol.js';
 
 /** Encodes a call. It copies the arguments, which may lie in the memory of a kernel request. */
@@ -51,7 +51,7 @@ export class Session {
 }
 
 export interface LeaderLinkOptions extends Omit<Hello, 'version'> {
-  readonly peers: Pick<Peers, 'attempt' | 'view' | 'clock'>;
+  readonly peers: Pick<Peers, 'attempt' | 'clock'>;
   readonly partition: number;
 }
 
@@ -62,6 +62,7 @@ export class LeaderLink {
   /** The kernel bounds the callers. */
   readonly #slots = new Semaphore(FILE_CALLS_MAX);
   #session: Session | undefined;
+  #closed = false;
   #connecting: Promise<Session> | undefined;
 
   constructor(options: LeaderLinkOptions) {
@@ -75,15 +76,18 @@ export class LeaderLink {
    */
   async run(attempt: (session: Session) => Promise<Answer>, repeatable: boolean): Promise<unknown> {
     const { peers, partition } = this.#options;
-    for (const hold = new Hold(peers.view, peers.clock); ;) {
+    const endMs = peers.clock.monotonicMs() + LEADER_WAIT_MS;
+    for (let pauseMs = RETRY_MS_MIN; ; pauseMs = Math.min(2 * pauseMs, RETRY_MS_MAX)) {
       const answer = await this.#slots.run(() => this.#connected().then(attempt, notConnected));
       if ('ok' in answer) return answer.ok;
       if ('code' in answer) throw new OperatingError(answer.code, answer.message);
       if (answer.ran && !repeatable) throw new OperatingError('EIO', `the change may not have taken effect: ${answer.again}`);
-      await hold.pause(partition, answer.again).catch((thrown: unknown) => {
-        // ENOTCONN would make the mount look dead.
-        throw new OperatingError('EIO', asOperatingError(thrown).message, { hint: asOperatingError(thrown).hint });
-      });
+      // ENOTCONN would make the mount look dead.
+      if (this.#closed || peers.clock.monotonicMs() >= endMs)
+        throw new OperatingError('EIO', `no leader of partition ${partition} answers: ${answer.again}`, {
+          hint: 'Run "ostraka cluster status" to see the nodes and the members of etcd.',
+        });
+      await peers.clock.sleep(pauseMs);
     }
   }
 
@@ -92,11 +96,14 @@ export class LeaderLink {
     return this.#slots.run(() => session.ask(call));
   }
 
+  /** Fails the calls that wait. */
   close(): void {
+    this.#closed = true;
     this.#session?.socket.destroy();
   }
 
   #connected(): Promise<Session> {
+    if (this.#closed) return Promise.reject(new OperatingError('ENOTCONN', 'the mount has ended'));
     if (this.#session?.ended === false) return Promise.resolve(this.#session);
     return (this.#connecting ??= this.#connect().finally(() => (this.#connecting = undefined)));
   }

@@ -1,8 +1,10 @@
 /** Reaches the process that serves a partition's mount on this node (../node/node-mount.ts). */
 import { systemClock } from '../../base/async/clock.js';
-import { ignoreFailure } from '../../base/errors.js';
+import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import { partitionName } from '../../cluster/api/partition-name.js';
 import { serviceSocket } from '../config/cluster-settings.js';
 import type { Folders } from '../config/folders.js';
+import { definedPools } from '../config/pool-definition.js';
 import { ControlClient } from './control-client.js';
 
 /** A mount's process that is stopped must not make the status of its partition hang. */
@@ -29,5 +31,16 @@ export async function nodeMountpoint(folders: Folders, pool: string, verb: 'stat
   } finally {
     late();
     client?.close();
+  }
+}
+
+/** @throws OperatingError EBUSY if a partition of the cluster is mounted on this node */
+export async function refuseNodeMounts(folders: Folders, cluster: string): Promise<void> {
+  const defined = await definedPools(folders);
+  for (let partition = 0; defined.includes(partitionName(cluster, partition)); partition++) {
+    const pool = partitionName(cluster, partition);
+    const mountpoint = await nodeMountpoint(folders, pool, 'status');
+    if (mountpoint !== null)
+      throw new OperatingError('EBUSY', `pool "${pool}" is mounted at ${mountpoint}`, { hint: `Run "ostraka unmount ${pool}" first.` });
   }
 }

@@ -7,6 +7,7 @@ import { ignoreFailure, isErrno, OperatingError, orElse } from '../../base/error
 import type { Log } from '../../base/log.js';
 import { connectEtcd } from '../../cluster/etcd/connect.js';
 import { LeaderLink } from '../../cluster/files/leader-link.js';
+import { FILES_SERVICE } from '../../cluster/files/protocol.js';
 import { RemoteNamespace } from '../../cluster/files/remote-namespace.js';
 import { Peers } from '../../cluster/peers/peers.js';
 import { watchCluster, type WatchedCluster } from '../../cluster/registry/watch-cluster.js';
@@ -85,6 +86,8 @@ export class NodeMount {
       new LeaderLink({ peers, partition: cluster.partition, node: cluster.node.name, readOnly, setId, devices }),
     );
     this.#closers.push(() => peers.close());
+    // This fails sooner than a call of the mount would, and says why.
+    await this.#patiently(async () => (await peers.connect(cluster.partition, FILES_SERVICE)).destroy());
     if (!(await this.#patiently(() => namespace.isWritable())) && !readOnly)
       this.readOnlyReason = `node "${view.leaderOf(cluster.partition)?.name ?? '?'}" leads it; the mount accepts changes whenever this node does`;
     await cleanStaleMount(mountpoint).catch(orElse(0));
@@ -149,7 +152,7 @@ export class NodeMount {
 
   async #unmount(lazy: boolean): Promise<void> {
     if (this.#open === undefined) throw new OperatingError('EBUSY', 'the mount is starting', { hint: 'Try again in a moment.' });
-    const { mount } = this.#open;
+    const { mount, namespace } = this.#open;
     try {
       return await mount.unmount();
     } catch (error) {
@@ -160,6 +163,7 @@ export class NodeMount {
     await within(this.#writeBack());
     this.#options.log('warn', 'files are still open, so the FUSE connection is aborted', { mountpoint: mount.mountpoint });
     mount.abort();
+    await namespace.close();
     await mount.closed;
   }
 }

@@ -67,9 +67,8 @@ class Partition {
 
   /** @param speed makes the mount's time go faster */
   mount(node: string, speed = 1): RemoteNamespace {
-    const view = { partitions: 1, leaderOf: () => undefined, changed: () => new Promise<void>(() => undefined), failure: undefined };
     const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() * speed };
-    const peers = { view, clock, attempt: () => connectLocally(this.path) };
+    const peers = { clock, attempt: () => connectLocally(this.path) };
     const namespace = new RemoteNamespace(new LeaderLink({ peers, partition: 0, node, readOnly: false, setId: false, devices: false }));
     this.t.teardown(() => namespace.close());
     return namespace;
@@ -130,7 +129,7 @@ void t.test('I5: a file that is open on another node keeps its data until that m
 
 void t.test('nothing is answered before the leadership is confirmed', async (t) => {
   const partition = await Partition.create(t);
-  const a = partition.mount('a', 1000);
+  const a = partition.mount('a', 10_000);
   const { attributes, handle } = await a.create(ROOT, 'file', 0o644, O_RDWR, root);
   await a.write(attributes.ino, handle, 0, pattern(100, 1), root);
   partition.confirm = () => Promise.reject(new OperatingError('ESTALE', 'another node leads'));

@@ -49,7 +49,7 @@ async function giveBack(rig: StoreRig): Promise<void> {
 }
 
 async function checkWhole(t: Test, rig: StoreRig): Promise<void> {
-  t.equal(await countEndangered(rig.index), 0);
+  t.equal(await countEndangered(rig.index, systemClock), 0);
   t.equal((await rig.shardsByDisk()).get(0), undefined, 'no shard is missing');
   t.same(await rig.differing(), []);
   for (const store of rig.pool.backend.stores.all.values()) t.same([...store.rewritten], [], 'I1: no key had two contents');

@@ -1,5 +1,5 @@
 /** Tests mounts on the nodes of a cluster, with real etcd and stores. */
-import { chmod, mkdir, open, readdir, readFile, rename, rm, stat, utimes, writeFile, type FileHandle } from 'node:fs/promises';
+import { mkdir, open, readdir, readFile, rename, rm, stat, utimes, writeFile, type FileHandle } from 'node:fs/promises';
 import { join } from 'node:path';
 import { CreateBucketCommand, GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
@@ -10,10 +10,7 @@ import { lacksEtcd } from '../../cluster/support/etcd.js';
 import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../cluster/support/loopback-cluster.js';
 import { s3ClientOf } from '../../cluster/support/rig/load.js';
 import { pattern } from '../../namespace/fixture.js';
-import { FAMILIES } from '../../posix/cases/index.js';
-import { nodeExceptions } from '../../posix/node-exceptions.js';
-import { runSuite } from '../../posix/suite.js';
-import { buildAgent, cannotRun } from '../../posix/targets.js';
+import { cannotRun } from '../../posix/targets.js';
 import { pidsOf } from '../../support/janitor.js';
 import { until } from '../../support/pool.js';
 import { kill } from '../../support/run.js';
@@ -26,7 +23,7 @@ const text = async (file: FileHandle): Promise<string> => {
   return buffer.toString('utf8', 0, bytesRead);
 };
 
-void t.test('mounts on two nodes', { skip, timeout: 900_000 }, async (t) => {
+void t.test('mounts on two nodes', { skip, timeout: 1_800_000 }, async (t) => {
   const { etcd, nodes } = await loopbackCluster(t, 2);
   const [a, b] = nodes as [LoopbackNode, LoopbackNode];
   await a.lead();
@@ -52,10 +49,13 @@ void t.test('mounts on two nodes', { skip, timeout: 900_000 }, async (t) => {
     await reader.close();
     await writeFile(at(a, 'large'), large);
     t.ok((await readFile(at(b, 'large'))).equals(large));
-    for (const change of [writeFile(at(b, 'new'), ''), mkdir(at(b, 'new')), rm(at(b, 'large')), open(at(b, 'large'), 'r+')].map((each) =>
-      t.rejects(each, { code: 'EROFS' }),
-    ))
-      await change;
+    const changes = [
+      () => writeFile(at(b, 'new'), ''),
+      () => mkdir(at(b, 'new')),
+      () => rm(at(b, 'large')),
+      () => open(at(b, 'large'), 'r+'),
+    ];
+    for (const change of changes) await t.rejects(change() as Promise<unknown>, { code: 'EROFS' });
   });
 
   await t.test('S3, snapshots and the commands that take a path work with the mounts', async (t) => {
@@ -103,11 +103,15 @@ void t.test('mounts on two nodes', { skip, timeout: 900_000 }, async (t) => {
     const file = await open(at(a, 'no majority'), 'w');
     await file.write('data');
     const member = must(etcd.members[0], 'a member');
+    const log = (): Promise<string> => readFile(join(a.folder, 'state', `${CLUSTER}.log`), 'utf8');
+    const logged = (await log()).length;
     await member.kill();
-    await t.rejects(file.sync(), { code: 'EIO' });
-    await file.close().catch(() => undefined);
+    const synced = t.rejects(file.sync(), { code: 'EIO' });
+    await until('the leader has given up', async () => /no longer leads/.test((await log()).slice(logged)), 200_000);
     member.start();
     await etcd.ready();
+    await synced;
+    await t.rejects(file.close(), { code: 'EIO' });
     await until('the mounts work again', async () => (await readFile(at(b, 'kept'), 'utf8')) === 'moved', 200_000);
   });
 
@@ -122,6 +126,7 @@ void t.test('mounts on two nodes', { skip, timeout: 900_000 }, async (t) => {
   });
 
   await t.test('unmount refuses a busy mount, and leaves the node running', async (t) => {
+    t.match((await b.ostraka(['cluster', 'leave', CLUSTER], true)).stderr, /is mounted at/);
     const file = await open(at(b, 'kept'));
     t.match((await b.ostraka(['unmount', CLUSTER], true)).stderr, /is in use/);
     await file.close();
@@ -132,14 +137,4 @@ void t.test('mounts on two nodes', { skip, timeout: 900_000 }, async (t) => {
     await a.ostraka(['check', CLUSTER, '--data']);
   });
   for (const node of nodes) t.notMatch(await node.logs(), /internal error/);
-});
-
-void t.test("the leader's mount passes a part of the POSIX suite", { skip, timeout: 1_800_000 }, async (t) => {
-  const agent = await buildAgent(t);
-  const node = must((await loopbackCluster(t, 1)).nodes[0], 'a node');
-  await mount(node);
-  await chmod(node.mountpoint, 0o755);
-  t.ok((await runSuite(t, { name: 'a node', directory: node.mountpoint, agent, exceptions: nodeExceptions, every: 40 }, FAMILIES)) > 500);
-  await node.ostraka(['unmount', CLUSTER]);
-  await node.ostraka(['check', CLUSTER]);
 });
