@@ -8,6 +8,8 @@ import { S3Error } from '../../frontend/s3/protocol/errors.js';
 export interface Place {
   /** Moves the request out of the count of strangers. */
   verify(): void;
+  /** Lets another stranger take the place, by calling `evict`. A slow body would otherwise keep new clients out. */
+  offer(evict: () => void): void;
   /** A second call does nothing. */
   leave(): void;
 }
@@ -27,6 +29,8 @@ class Count {
 export class InFlight {
   readonly #known = new Count();
   readonly #strangers = new Count();
+  /** The places on offer, oldest first, each with its address. */
+  readonly #offered = new Map<() => void, string>();
 
   constructor(
     private readonly limits: Limits,
@@ -36,20 +40,31 @@ export class InFlight {
   /** @throws S3Error SlowDown */
   enter(group: string, isKnown: boolean): Place {
     const first = isKnown ? this.#known : this.#strangers;
-    if ((first.byAddress.get(group) ?? 0) >= this.limits.address_requests) this.#refuse('address_requests');
-    if (first.total >= this.limits.requests) this.#refuse('requests');
+    if ((first.byAddress.get(group) ?? 0) >= this.limits.address_requests) this.#makeRoom('address_requests', isKnown, group);
+    if (first.total >= this.limits.requests) this.#makeRoom('requests', isKnown);
+    let take: (() => void) | undefined;
     let count: Count | undefined = first;
     const moveTo = (next: Count | undefined): void => {
       if (count === undefined) return;
+      if (take !== undefined) this.#offered.delete(take);
       count.add(group, -1);
       (count = next)?.add(group, 1);
     };
     first.add(group, 1);
-    return { verify: () => moveTo(this.#known), leave: () => moveTo(undefined) };
+    const offer = (evict: () => void): void => {
+      if (count !== this.#strangers || take !== undefined) return;
+      take = () => {
+        moveTo(undefined);
+        evict();
+      };
+      this.#offered.set(take, group);
+    };
+    return { verify: () => moveTo(this.#known), offer, leave: () => moveTo(undefined) };
   }
 
-  #refuse(limit: keyof Refusals): never {
+  #makeRoom(limit: keyof Refusals, isKnown: boolean, group?: string): void {
     this.refusals[limit]++;
+    for (const [take, owner] of isKnown ? [] : this.#offered) if (owner === (group ?? owner)) return take();
     throw new S3Error('SlowDown');
   }
 }

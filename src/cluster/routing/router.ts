@@ -40,15 +40,19 @@ function headersToForward({ rawHeaders, url = '' }: IncomingMessage, headers: Re
   return rawHeaders.filter((_, at) => rawHeaders[at - (at % 2)]?.toLowerCase() !== 'connection');
 }
 
-/** Reads a small body, or prepares the streaming of another. @throws S3Error */
-async function bodyOf({ connection, awaitsContinue }: Arrival, incoming: Incoming): Promise<ForwardedRequest['body']> {
+/**
+ * Reads a small body, or prepares the streaming of another.
+ * @param streams is called when that begins
+ * @throws S3Error
+ */
+async function bodyOf({ connection, awaitsContinue }: Arrival, incoming: Incoming, streams: () => void): Promise<ForwardedRequest['body']> {
   const { length, headers } = incoming;
   const coding = headers.get('transfer-encoding');
   // The leader must find the end of the body where the router has found it.
   if (coding !== undefined && (!/(^|,)\s*chunked$/i.test(coding) || headers.has('content-length')))
     throw new S3Error('NotImplemented', 'A Transfer-Encoding other than chunked is not implemented.');
   if (length > 0 && (awaitsContinue || length > (connection.verified ? SMALL_BODY_BYTES : UNVERIFIED_BODY_BYTES)))
-    return streamedBody(connection, incoming);
+    return streamedBody(connection, incoming, streams);
   const body = Buffer.allocUnsafe(length);
   // The body is charged to the connection here, and not a second time as it is parsed.
   connection.streaming = true;
@@ -63,12 +67,15 @@ async function bodyOf({ connection, awaitsContinue }: Arrival, incoming: Incomin
 }
 
 /** The leader applies its own deadline to a body that precedes its signature. */
-function streamedBody(connection: Connection, incoming: Incoming): StreamedBody {
+function streamedBody(connection: Connection, incoming: Incoming, streams: () => void): StreamedBody {
   return {
     chunked: incoming.length === Infinity,
     next: () => {
-      if (!connection.streaming) connection.allow(STALL_MS);
-      connection.streaming = true;
+      if (!connection.streaming) {
+        connection.streaming = true;
+        connection.allow(STALL_MS);
+        streams();
+      }
       return incoming.next();
     },
     free: (piece) => incoming.free(piece as Buffer),
@@ -121,8 +128,10 @@ class Router implements Responder {
       const { method = '', url = '' } = request;
       const own = await this.options.console?.(screenedRequest({ method, url, client, incoming, ticket, signed: undefined }));
       if (own !== undefined) return await outgoing.send(own);
-      const forwarded = await this.#describe(arrival, incoming, client);
-      place = this.#inFlight.enter(ticket.group, connection.verified && !connection.peer.isProxy);
+      // A stranger that is slow to send a small body holds no place.
+      if (connection.verified && !connection.peer.isProxy) place = this.#inFlight.enter(ticket.group, true);
+      const forwarded = await this.#describe(arrival, incoming, client, () => place?.offer(() => connection.close()));
+      place ??= this.#inFlight.enter(ticket.group, false);
       const signed = (keyId: string): void => {
         ticket.verify(keyId);
         place?.verify();
@@ -142,11 +151,18 @@ class Router implements Responder {
     }
   }
 
-  async #describe(arrival: Arrival, incoming: Incoming, client: Client): Promise<Omit<ForwardedRequest, 'signed'>> {
+  async #describe(arrival: Arrival, incoming: Incoming, client: Client, streams: () => void): Promise<Omit<ForwardedRequest, 'signed'>> {
     const { method = '', url = '' } = arrival.request;
     const partition = this.options.console === undefined ? this.#locate(method, url, incoming) : (): number => 0;
     const rawHeaders = headersToForward(arrival.request, incoming.headers);
-    return { method, url, rawHeaders, partition, envelope: { client, domain: this.#domain }, body: await bodyOf(arrival, incoming) };
+    return {
+      method,
+      url,
+      rawHeaders,
+      partition,
+      envelope: { client, domain: this.#domain },
+      body: await bodyOf(arrival, incoming, streams),
+    };
   }
 
   /** @throws S3Error */

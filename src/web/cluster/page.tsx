@@ -108,7 +108,14 @@ export function ClusterPage() {
             </Card>
             <Card title="Stores" description="As the leader of partition 0 sees them." flush>
               <Loaded load={status}>
-                {({ disks }) => <Table label="Stores" columns={STORE_COLUMNS} rows={disks} rowKey={({ id }) => id} />}
+                {({ disks }) => (
+                  <Table
+                    label="Stores"
+                    columns={STORE_COLUMNS}
+                    rows={disks.filter(({ role }) => role === 'data')}
+                    rowKey={({ id }) => id}
+                  />
+                )}
               </Loaded>
             </Card>
             <Card title="Members of etcd" flush>

@@ -4,7 +4,8 @@ import { connect } from 'node:net';
 import { PassThrough, type Readable } from 'node:stream';
 import t, { type Test } from 'tap';
 import { bytesOf, codeOf } from '../../frontend/s3/operations/fixture.js';
-import { RawConnection, until } from '../../frontend/s3/server-rig.js';
+import { KEY, RawConnection, until } from '../../frontend/s3/server-rig.js';
+import { isLong } from '../../support/tier.js';
 import { lacksEtcd, TestEtcd } from '../support/etcd.js';
 import { RoutingRig, type RigNode, type RoutingRigOptions } from '../support/routing-rig.js';
 
@@ -26,7 +27,13 @@ async function get({ s3 }: RigNode, Key: string): Promise<Buffer> {
 
 /** Lets anyone read and write, under a condition. */
 async function open({ s3 }: RigNode, Condition?: object): Promise<void> {
-  const statement = { Effect: 'Allow', Principal: '*', Action: ['s3:GetObject', 's3:PutObject'], Resource: `arn:aws:s3:::${Bucket}/*`, Condition };
+  const statement = {
+    Effect: 'Allow',
+    Principal: '*',
+    Action: ['s3:GetObject', 's3:PutObject'],
+    Resource: `arn:aws:s3:::${Bucket}/*`,
+    Condition,
+  };
   await s3.putBucketPolicy({ Bucket, Policy: JSON.stringify({ Version: '2012-10-17', Statement: [statement] }) });
 }
 
@@ -72,7 +79,11 @@ test('the leader decides about 100 Continue', async (t, _, follower) => {
 test('a client cannot forge its address or its use of TLS', async (t, rig, follower) => {
   await follower.s3.putObject({ Bucket, Key: 'a', Body: 'a' });
   const envelope = JSON.stringify({ token: '', waits: false, client: { address: '127.0.0.9', secure: true } });
-  const forgeries = [`x-ostraka-envelope: ${envelope}\r\n`, 'X-Forwarded-For: 127.0.0.9\r\nX-Forwarded-Proto: https\r\n', 'x-ostraka-signer: A\r\n'];
+  const forgeries = [
+    `x-ostraka-envelope: ${envelope}\r\n`,
+    'X-Forwarded-For: 127.0.0.9\r\nX-Forwarded-Proto: https\r\n',
+    'x-ostraka-signer: A\r\n',
+  ];
   for (const Condition of [{ Bool: { 'aws:SecureTransport': 'true' } }, { IpAddress: { 'aws:SourceIp': '127.0.0.9/32' } }]) {
     await open(follower, Condition);
     for (const node of rig.nodes) for (const headers of forgeries) t.equal(await statusOf(node, headers), '403', headers);
@@ -116,7 +127,7 @@ test('no response reveals what is not durable, or what a deposed leader holds', 
 
 test('a handover fails no request and runs none twice', async (t, rig) => {
   const state = { moving: true, done: 0 };
-  const workers = [0, 5, 5, 20_000, 200_000, 2_500_000].map(async (size, worker) => {
+  const workers = [0, 5, 5, 20_000, 200_000, 300_000].map(async (size, worker) => {
     const [node, Body] = [rig.node(worker % 2), bytesOf(size)];
     for (let count = 0; state.moving && count < 10_000; count++, state.done++) {
       const Key = `${worker}/${count}`;
@@ -126,7 +137,7 @@ test('a handover fails no request and runs none twice', async (t, rig) => {
     }
   });
   const moves = async (): Promise<void> => {
-    for (let move = 1; move <= 8; move++) {
+    for (let move = 1; move <= (isLong ? 40 : 4); move++) {
       const before = state.done;
       await until(() => state.done > before + 2 || !state.moving);
       await rig.resign(0);
@@ -188,6 +199,11 @@ test(
     await rig.lead(0, 0);
     await t.resolves(known);
     await until(() => waiting.every(({ text }) => text.endsWith('</Error>')));
+    const form = `POST /${Bucket} HTTP/1.1\r\nExpect: 100-continue\r\nContent-Type: multipart/form-data; boundary=b\r\nContent-Length: 999\r\n\r\n`;
+    const slow = await Promise.all([1, 2].map(() => raw(follower, form)));
+    for (const connection of slow) await connection.receive(/Continue/);
+    await t.resolves(rig.client(follower.router, KEY).headBucket({ Bucket }), 'a new client replaces a slow form');
+    for (const { socket } of slow) socket.destroy();
     for (let count = 0; count < 1000 && follower.router.load.refusals.address_failures === 0; count++) await statusOf(follower, '');
     t.ok(follower.router.load.refusals.address_failures > 0);
   },

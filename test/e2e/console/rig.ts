@@ -33,6 +33,36 @@ const chromiumPath = (process.env.PATH ?? '')
 /** The options of a test that needs the browser. */
 export const needsChromium = { skip: chromiumPath === undefined && 'chromium is not installed' };
 
+async function launch(t: Test): Promise<Browser> {
+  const browser = await chromium.launch({ executablePath: chromiumPath, args: CHROMIUM_FLAGS });
+  t.teardown(() => browser.close());
+  return browser;
+}
+
+async function watchedPage(t: Test, browser: Browser, options: BrowserContextOptions): Promise<Page> {
+  const context = await browser.newContext({ viewport: WIDE, locale: 'en-GB', reducedMotion: 'reduce', ...options });
+  t.teardown(() => context.close());
+  context.setDefaultTimeout(STEP_LIMIT_MS);
+  context.on('weberror', (error) => t.fail(`the page threw: ${error.error().stack ?? error.error().message}`));
+  context.on('console', (message) => {
+    if (/Content.Security.Policy/i.test(message.text())) t.fail(message.text());
+  });
+  const page = await context.newPage();
+  let ownHost: string | undefined;
+  page.on('request', (request) => {
+    const { protocol, host } = new URL(request.url());
+    if (!protocol.startsWith('http')) return;
+    if (request.isNavigationRequest() && request.frame() === page.mainFrame()) ownHost = host;
+    else if (host !== ownHost) t.fail(`the page asked another host: ${request.url()}`);
+  });
+  return page;
+}
+
+/** Returns a blank page in a browser of its own, for a test that has no `TestPool`. */
+export async function openBrowser(t: Test): Promise<Page> {
+  return watchedPage(t, await launch(t), {});
+}
+
 export class ConsoleRig {
   private constructor(
     readonly pool: TestPool,
@@ -41,13 +71,7 @@ export class ConsoleRig {
 
   /** Enables the console of a pool that is mounted or served, and starts the browser. */
   static async create(t: Test, pool: TestPool): Promise<ConsoleRig> {
-    const [browser] = await Promise.all([
-      chromium.launch({ executablePath: chromiumPath, args: CHROMIUM_FLAGS }).then((started) => {
-        t.teardown(() => started.close());
-        return started;
-      }),
-      pool.ostraka(['console', 'enable', pool.name, '--listen', '127.0.0.1:0']),
-    ]);
+    const [browser] = await Promise.all([launch(t), pool.ostraka(['console', 'enable', pool.name, '--listen', '127.0.0.1:0'])]);
     return new ConsoleRig(pool, browser);
   }
 
@@ -57,23 +81,8 @@ export class ConsoleRig {
   }
 
   /** Opens a blank page without cookies, which closes when `t` ends. */
-  async newPage(t: Test, options: BrowserContextOptions = {}): Promise<Page> {
-    const context = await this.browser.newContext({ viewport: WIDE, locale: 'en-GB', reducedMotion: 'reduce', ...options });
-    t.teardown(() => context.close());
-    context.setDefaultTimeout(STEP_LIMIT_MS);
-    context.on('weberror', (error) => t.fail(`the page threw: ${error.error().stack ?? error.error().message}`));
-    context.on('console', (message) => {
-      if (/Content.Security.Policy/i.test(message.text())) t.fail(message.text());
-    });
-    const page = await context.newPage();
-    let ownHost: string | undefined;
-    page.on('request', (request) => {
-      const { protocol, host } = new URL(request.url());
-      if (!protocol.startsWith('http')) return;
-      if (request.isNavigationRequest() && request.frame() === page.mainFrame()) ownHost = host;
-      else if (host !== ownHost) t.fail(`the page asked another host: ${request.url()}`);
-    });
-    return page;
+  newPage(t: Test, options: BrowserContextOptions = {}): Promise<Page> {
+    return watchedPage(t, this.browser, options);
   }
 
   /** Returns a page on which the operator is signed in. */

@@ -169,6 +169,8 @@ class Listener implements S3Server {
     if (this.#token !== undefined) {
       const connection = this.#connections.add(socket, ROUTER);
       if (connection === undefined) return;
+      // The router has bounded what strangers may hold.
+      connection.verified = true;
       serveHttp(this.#http, connection);
       socket.write(`${this.#token}\n`);
       return;

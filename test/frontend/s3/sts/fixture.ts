@@ -52,7 +52,7 @@ export async function replyOf(response: Response): Promise<StsReply> {
 }
 
 export async function callSts(
-  rig: AccessRig,
+  rig: Pick<AccessRig, 'url'>,
   client: S3,
   Action: string,
   more: Parameters = {},
