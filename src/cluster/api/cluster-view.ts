@@ -12,6 +12,8 @@ export interface ClusterView {
   readonly partitions: number;
   /** Returns the node that holds the partition's lease and serves it, if there is one. */
   leaderOf(partition: number): NodeAddress | undefined;
+  /** Returns true if a node holds the partition's lease, even if it does not serve yet. */
+  isTaken(partition: number): boolean;
   /** Resolves at the next change of a node or a leader, or when `signal` aborts. */
   changed(signal: AbortSignal): Promise<void>;
   /** Why etcd could not be reached at the last attempt. Undefined if it could. */

@@ -34,7 +34,7 @@ export class Hold {
     const { view, clock } = this;
     const nowMs = clock.monotonicMs();
     const passedMs = nowMs - (this.#countedMs ?? nowMs);
-    const hasLeader = view.leaderOf(partition) !== undefined;
+    const hasLeader = view.isTaken(partition);
     this.#countedMs = nowMs;
     this.#heldMs += passedMs;
     this.#noLeaderMs = hasLeader ? 0 : this.#noLeaderMs + passedMs;

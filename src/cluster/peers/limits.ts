@@ -13,9 +13,9 @@ export const FIRST_LINE_BYTES_MAX = 64;
 /** The listener logs at most one refused stranger in this time. */
 export const STRANGER_LOG_MS = 60_000;
 
-/** The wait for a partition without a leader. An election and the opening of the partition take less than half of it. */
+/** The wait for a partition without a leader. An election takes less than half of it. */
 export const NO_LEADER_MS = 20_000;
-/** The entire wait, which includes the time in which a leader finishes its requests. Common S3 clients give up after 60 s. */
+/** The entire wait, which includes the time in which a leader finishes its requests or starts. Common S3 clients give up after 60 s. */
 export const HOLD_MS = 50_000;
 /** The wait while etcd does not answer. It outlasts an election among etcd's members. */
 export const NO_ETCD_MS = 6000;

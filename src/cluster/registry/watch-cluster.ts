@@ -52,6 +52,10 @@ export class WatchedCluster implements ClusterView {
     return leader && node && { name: leader.node, host: node.host, port: node.port };
   }
 
+  isTaken(partition: number): boolean {
+    return this.#registry.leaders.has(partition);
+  }
+
   changed(signal: AbortSignal): Promise<void> {
     if (signal.aborted) return Promise.resolve();
     return new Promise((resolve) => {

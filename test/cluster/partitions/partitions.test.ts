@@ -1,5 +1,7 @@
 /** Tests what the partitions of a cluster share: the names of buckets, the accounts, and the sources of copies. */
 import { createHash } from 'node:crypto';
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { prefixEnd } from '../../../src/cluster/api/key-value.js';
 import { BUCKETS_PREFIX } from '../../../src/cluster/api/keys.js';
@@ -7,7 +9,7 @@ import { bytesOf, codeOf } from '../../frontend/s3/operations/fixture.js';
 import { KEY, until, USER } from '../../frontend/s3/server-rig.js';
 import { owner } from '../../namespace/objects/fixture.js';
 import { lacksEtcd, TestEtcd } from '../support/etcd.js';
-import { RoutingRig, type RoutingRigOptions } from '../support/routing-rig.js';
+import { RoutingRig, selfSigned, type RoutingRigOptions } from '../support/routing-rig.js';
 
 const skip = lacksEtcd();
 const etcd = skip === false ? await TestEtcd.start(t) : undefined;
@@ -46,19 +48,27 @@ test('buckets spread over the partitions, and are listed together', async (t, ri
 });
 
 test('a wrong copy of the map is harmless, and a name exists once', async (t, rig) => {
-  const nodes = await Promise.all([0, 1, 2].map((number) => rig.addNode(`wrong${number}`, { partitionOf: () => number, choose: () => number })));
+  const nodes = await Promise.all(
+    [0, 1, 2].map((number) => rig.addNode(`wrong${number}`, { partitionOf: () => number, choose: () => number })),
+  );
   for (const Bucket of ['one', 'two', 'three']) {
     await Promise.all(nodes.map(({ s3 }) => s3.createBucket({ Bucket })));
     for (const { s3, name } of nodes) await s3.putObject({ Bucket, Key: name, Body: bytesOf(100_000) });
     for (const { s3 } of nodes) t.equal((await s3.listObjectsV2({ Bucket })).KeyCount, 3);
   }
-  t.equal(counts(rig).reduce((sum, count) => sum + count), 3);
+  t.equal(
+    counts(rig).reduce((sum, count) => sum + count),
+    3,
+  );
   t.equal(await codeOf(rig.node(0).s3.listObjectsV2({ Bucket: 'absent' })), 'NoSuchBucket');
 });
 
 test('a new leader corrects its entries, and a deposed one changes none', async (t, rig) => {
   await create(rig, 1, 'kept');
-  const put = (name: string, partition: number): { put: string; value: Buffer } => ({ put: BUCKETS_PREFIX + name, value: Buffer.from(`${partition}`) });
+  const put = (name: string, partition: number): { put: string; value: Buffer } => ({
+    put: BUCKETS_PREFIX + name,
+    value: Buffer.from(`${partition}`),
+  });
   await rig.kv.transact([], [{ delete: `${BUCKETS_PREFIX}kept` }, put('left', 1), put('foreign', 2)]);
   await rig.depose(1);
   await t.rejects(create(rig, 1, 'late'), { code: 'ESTALE' });
@@ -81,10 +91,14 @@ test('a change of the accounts applies to the next request in every partition', 
   const { accounts } = rig.partition(0).store;
   const names = ['zero', 'one', 'two'];
   for (const [partition, name] of names.entries()) await create(rig, partition, name);
-  const outcomes = (buckets = names): Promise<string[]> => Promise.all(buckets.map((Bucket) => codeOf(rig.node(1).s3.listObjectsV2({ Bucket }))));
+  const outcomes = (buckets = names): Promise<string[]> =>
+    Promise.all(buckets.map((Bucket) => codeOf(rig.node(1).s3.listObjectsV2({ Bucket }))));
   for (const disabled of [true, false, true, false]) {
     await accounts.edit((edit) => edit.changeKey(KEY.id, { disabled }));
-    t.same(await outcomes(), names.map(() => (disabled ? 'InvalidAccessKeyId' : 'none')));
+    t.same(
+      await outcomes(),
+      names.map(() => (disabled ? 'InvalidAccessKeyId' : 'none')),
+    );
   }
   await t.rejects(rig.partition(1).store.accounts.addKey(USER, OTHER), { code: 'EROFS' });
   const deletion = rig.partition(0).front?.control({ verb: 'user-delete', name: USER.name }, () => Promise.resolve());
@@ -96,9 +110,10 @@ test('a change of the accounts applies to the next request in every partition', 
 test('a copy reads its source in another partition, with the rights of the caller', async (t, rig) => {
   const { s3, router } = rig.node(0);
   await Promise.all([create(rig, 1, 'from'), create(rig, 2, 'into')]);
-  const get = async (Key: string): Promise<Buffer> => Buffer.from((await (await s3.getObject({ Bucket: 'into', Key })).Body?.transformToByteArray()) ?? []);
+  const get = async (Key: string): Promise<Buffer> =>
+    Buffer.from((await (await s3.getObject({ Bucket: 'into', Key })).Body?.transformToByteArray()) ?? []);
   await s3.putBucketVersioning({ Bucket: 'from', VersioningConfiguration: { Status: 'Enabled' } });
-  const large = bytesOf(9_000_000);
+  const large = bytesOf(5_100_000);
   for (const Body of [Buffer.alloc(0), bytesOf(100), large]) {
     const { VersionId } = await s3.putObject({ Bucket: 'from', Key: 'a', Body, Metadata: { m: 'n' }, Tagging: 'k=v' });
     const copied = await s3.copyObject({ Bucket: 'into', Key: 'a', CopySource: 'from/a' });
@@ -110,7 +125,8 @@ test('a copy reads its source in another partition, with the rights of the calle
   const part = await s3.uploadPartCopy({ ...upload, PartNumber: 1, CopySource: 'from/a', CopySourceRange: 'bytes=5-4999999' });
   await s3.completeMultipartUpload({ ...upload, MultipartUpload: { Parts: [{ PartNumber: 1, ETag: part.CopyPartResult?.ETag }] } });
   t.ok((await get('b')).equals(large.subarray(5, 5_000_000)));
-  const copy = (CopySource: string, client = s3, Bucket = 'into'): Promise<string> => codeOf(client.copyObject({ Bucket, Key: 'c', CopySource }));
+  const copy = (CopySource: string, client = s3, Bucket = 'into'): Promise<string> =>
+    codeOf(client.copyObject({ Bucket, Key: 'c', CopySource }));
   t.same([await copy('from/absent'), await copy('absent/a')], ['NoSuchKey', 'NoSuchBucket']);
 
   await rig.partition(0).store.accounts.addKey({ ...USER, name: 'other' }, OTHER);
@@ -121,4 +137,17 @@ test('a copy reads its source in another partition, with the rights of the calle
   const statement = { Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: 'arn:aws:s3:::from/shared' };
   await s3.putBucketPolicy({ Bucket: 'from', Policy: JSON.stringify({ Version: '2012-10-17', Statement: [statement] }) });
   t.same([await copy('from/shared', other, 'theirs'), await copy('from/a', other, 'theirs')], ['none', 'AccessDenied']);
+});
+
+void t.test('a copy between partitions opens a customer key, over the TLS of a router', { skip }, async (t) => {
+  const [ca, file] = [await selfSigned(), join(t.testdir(), 'pem')];
+  await writeFile(file, ca);
+  const rig = await RoutingRig.open(t, etcd as TestEtcd, { partitions: 2, ca, router: { tls: { cert: file, key: file } } });
+  await Promise.all([create(rig, 0, 'from'), create(rig, 1, 'into')]);
+  const [{ s3 }, Body, key] = [rig.node(1), bytesOf(200_000), 'k'.repeat(32)];
+  await s3.putObject({ Bucket: 'from', Key: 'a', Body, SSECustomerAlgorithm: 'AES256', SSECustomerKey: key });
+  const copy = { Bucket: 'into', Key: 'a', CopySource: 'from/a' };
+  t.not(await codeOf(s3.copyObject(copy)), 'none');
+  await s3.copyObject({ ...copy, CopySourceSSECustomerAlgorithm: 'AES256', CopySourceSSECustomerKey: key });
+  t.ok(Body.equals((await (await s3.getObject({ Bucket: 'into', Key: 'a' })).Body?.transformToByteArray()) ?? Buffer.alloc(0)));
 });

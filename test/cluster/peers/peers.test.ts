@@ -1,17 +1,15 @@
 /** Tests the connections between nodes: who may connect, and when a stream ends. */
-import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { connect, createServer, type AddressInfo, type Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connect as connectTls, createServer as createTlsServer, type TLSSocket } from 'node:tls';
-import { promisify } from 'node:util';
 import t, { type Test } from 'tap';
 import { listenForPeers } from '../../../src/cluster/peers/peer-listener.js';
 import { Peers } from '../../../src/cluster/peers/peers.js';
 import { readLine } from '../../../src/cluster/peers/wire.js';
-import { JumpingClock, ManualView, SECRET } from '../support/routing-rig.js';
+import { JumpingClock, ManualView, SECRET, selfSigned } from '../support/routing-rig.js';
 
 const host = '127.0.0.1';
 
@@ -25,7 +23,14 @@ async function echoNode(t: Test): Promise<{ port: number; served: () => number; 
     socket.on('error', () => undefined).pipe(socket);
   }).listen(path);
   const socketOf = (partition: number, service: string): string | undefined => (partition === 0 && service === 'echo' ? path : undefined);
-  const listener = await listenForPeers({ host, port: 0, secret: SECRET, socketOf, clock: new JumpingClock(), log: (_, line) => logs.push(line) });
+  const listener = await listenForPeers({
+    host,
+    port: 0,
+    secret: SECRET,
+    socketOf,
+    clock: new JumpingClock(),
+    log: (_, line) => logs.push(line),
+  });
   t.teardown(async () => {
     await listener.close();
     echo.close();
@@ -70,10 +75,13 @@ t.test('a client without the secret reaches no service', async (t) => {
 });
 
 t.test('a server without the secret learns nothing', async (t) => {
-  const command = 'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout - -subj /CN=a -addext subjectAltName=IP:127.0.0.1';
-  const { stdout: pem } = await promisify(execFile)('openssl', command.split(' '));
+  const pem = await selfSigned();
   let received = '';
-  const serve = (socket: TLSSocket): void => void socket.on('error', () => undefined).on('data', (data) => (received += String(data))).write('ok\n');
+  const serve = (socket: TLSSocket): void =>
+    void socket
+      .on('error', () => undefined)
+      .on('data', (data) => (received += String(data)))
+      .write('ok\n');
   for (const options of [{ key: pem, cert: pem }, { pskCallback: () => Buffer.alloc(32, 8) }])
     await t.rejects(peersOf(t, await portOf(t, createTlsServer(options, serve))).peers.attempt(0, 'echo'), { code: 'ENOTCONN' });
   t.equal(received, '');

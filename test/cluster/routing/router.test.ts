@@ -5,7 +5,7 @@ import { PassThrough, type Readable } from 'node:stream';
 import t, { type Test } from 'tap';
 import { bytesOf, codeOf } from '../../frontend/s3/operations/fixture.js';
 import { KEY, RawConnection, until } from '../../frontend/s3/server-rig.js';
-import { isLong } from '../../support/tier.js';
+import { byTier } from '../../support/tier.js';
 import { lacksEtcd, TestEtcd } from '../support/etcd.js';
 import { RoutingRig, type RigNode, type RoutingRigOptions } from '../support/routing-rig.js';
 
@@ -137,7 +137,7 @@ test('a handover fails no request and runs none twice', async (t, rig) => {
     }
   });
   const moves = async (): Promise<void> => {
-    for (let move = 1; move <= (isLong ? 40 : 4); move++) {
+    for (let move = 1; move <= byTier(4, 40); move++) {
       const before = state.done;
       await until(() => state.done > before + 2 || !state.moving);
       await rig.resign(0);

@@ -12,9 +12,12 @@ import { run } from '../../support/run.js';
 import type { Credentials } from '../../support/s3-pool.js';
 import { TestEtcd } from './etcd.js';
 
+process.env.AWS_EC2_METADATA_DISABLED = 'true';
+process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED = 'true';
+
 export const NAME = 'near';
 export const NODES = ['one', 'two'] as const;
-export type NodeName = (typeof NODES)[number];
+type NodeName = (typeof NODES)[number];
 
 export class LoopbackCluster {
   readonly endpoints = { one: '', two: '' };

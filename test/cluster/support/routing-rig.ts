@@ -23,10 +23,17 @@ import type { PoolObjects } from '../../../src/namespace/objects/pool-objects.js
 import { KEY, USER } from '../../frontend/s3/server-rig.js';
 import { openPool, type Test } from '../../namespace/fixture.js';
 import { MemoryStorage } from '../../namespace/memory-storage.js';
+import { run } from '../../support/run.js';
 import type { TestEtcd } from './etcd.js';
 
 export const SECRET = Buffer.alloc(32, 7);
 const log = (): void => undefined;
+
+/** Returns a key and a self-signed certificate for the loopback address, in one PEM text. */
+export async function selfSigned(): Promise<string> {
+  const key = '-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout -';
+  return (await run('openssl', `req -x509 ${key} -subj /CN=a -addext subjectAltName=IP:127.0.0.1`.split(' '))).stdout;
+}
 
 export class ManualView implements ClusterView {
   failure: string | undefined;
@@ -37,6 +44,10 @@ export class ManualView implements ClusterView {
 
   leaderOf(partition: number): NodeAddress | undefined {
     return this.#leaders.get(partition);
+  }
+
+  isTaken(partition: number): boolean {
+    return this.leaderOf(partition) !== undefined;
   }
 
   set(partition: number, leader: NodeAddress | undefined): void {
@@ -78,6 +89,8 @@ export interface RigPartition {
 export interface RoutingRigOptions {
   readonly partitions?: number;
   readonly masterKey?: Buffer;
+  /** The certificate that the clients trust. */
+  readonly ca?: string;
   readonly router?: Partial<RouterOptions>;
 }
 
@@ -140,7 +153,15 @@ export class RoutingRig {
 
   client({ url }: S3Server, { id, secret }: typeof KEY, sessionToken?: string): S3 {
     const credentials = { accessKeyId: id, secretAccessKey: secret, ...(sessionToken !== undefined && { sessionToken }) };
-    const s3 = new S3({ endpoint: url, region: 'us-east-1', credentials, forcePathStyle: true, maxAttempts: 1, defaultsMode: 'legacy' });
+    const s3 = new S3({
+      endpoint: url,
+      region: 'us-east-1',
+      credentials,
+      forcePathStyle: true,
+      requestHandler: { httpsAgent: { ca: this.options.ca } },
+      maxAttempts: 1,
+      defaultsMode: 'legacy',
+    });
     this.#closing.push(() => s3.destroy());
     return s3;
   }

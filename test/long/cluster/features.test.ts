@@ -11,7 +11,6 @@ import { bytesOf, codeOf } from '../../frontend/s3/operations/fixture.js';
 import { assuming, callSts } from '../../frontend/s3/sts/fixture.js';
 
 const BUCKETS = ['salaries', 'invoices'] as const;
-const CUSTOMER_KEY = { SSECustomerAlgorithm: 'AES256', SSECustomerKey: 'k'.repeat(32) };
 const [PART, TAIL] = [bytesOf(5 << 20), bytesOf(1000)];
 
 async function get(s3: S3, Bucket: string, Key: string, more = {}): Promise<Buffer> {
@@ -99,13 +98,6 @@ t.test('the features of a pool work in a cluster', { skip: lacksEtcd() }, async 
   for (const check of checks) await check(t, leader, true);
   for (const pool of [NAME, `${NAME}.1`])
     t.match(JSON.stringify(await cluster.json('one', 'snapshot', 'diff', pool, 'before')), /\/parts"/);
-
-  await t.test('a copy between partitions with a customer key', async (t) => {
-    await leader.putObject({ Bucket: BUCKETS[0], Key: 'own', Body: PART, ...CUSTOMER_KEY });
-    const source = { CopySourceSSECustomerAlgorithm: 'AES256', CopySourceSSECustomerKey: CUSTOMER_KEY.SSECustomerKey };
-    await leader.copyObject({ Bucket: BUCKETS[1], Key: 'own', CopySource: `${BUCKETS[0]}/own`, ...source });
-    t.ok((await get(leader, BUCKETS[1], 'own')).equals(PART));
-  });
 
   await t.test('commands find the partition of a bucket', async (t) => {
     for (const bucket of BUCKETS) {
