@@ -4,6 +4,7 @@ import { CommanderError } from 'commander';
 import { isBug, onBug, reportIfBug } from '../base/bugs.js';
 import { asOperatingError, OperatingError } from '../base/errors.js';
 import '../base/async/limit-imports.js';
+import { mayHaveStraySockets } from '../base/async/stray-sockets.js';
 import { ownFolders } from '../daemon/config/folders.js';
 import { buildProgram } from './program.js';
 import { exitCodeOf, exitCodes } from './shared/exit-codes.js';
@@ -44,3 +45,7 @@ async function main(): Promise<void> {
 }
 
 await main();
+if (mayHaveStraySockets()) {
+  for (const stream of [process.stdout, process.stderr]) await new Promise((resolve) => stream.write('', resolve));
+  process.exit();
+}

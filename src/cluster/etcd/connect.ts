@@ -11,6 +11,7 @@ import { clusterPrefix, CONFIG_KEY } from '../api/keys.js';
 import { Endpoint, type Access } from './endpoint.js';
 import { Endpoints } from './endpoints.js';
 import { EtcdStore } from './etcd-store.js';
+import { expectStraySockets } from '../../base/async/stray-sockets.js';
 
 export interface EtcdOptions {
   readonly clock?: Clock;
@@ -62,6 +63,7 @@ async function readLogin({ user, passwordFile }: EtcdSettings): Promise<Access['
  * @throws OperatingError if the settings are invalid or a file cannot be read
  */
 export async function connectEtcd(settings: EtcdSettings, clusterName: string, options: EtcdOptions = {}): Promise<KeyValueStore> {
+  expectStraySockets();
   const { clock = systemClock, log } = options;
   const urls = [...new Set(settings.endpoints.map(checkedUrl))];
   if (urls.length === 0) refuse('EINVAL', 'give at least one etcd endpoint');
