@@ -29,7 +29,7 @@ t.test('a TypeError during write-back ends the daemon, and the next one has what
 
 t.test('a daemon that dies as soon as it has told the command that it is ready is replaced', async (t) => {
   const pool = await TestPool.create(t, { disks: 3 });
-  pool.env.NODE_OPTIONS = `--import=${new URL('./die-when-ready.js', import.meta.url).href}`;
+  pool.env.NODE_OPTIONS = `--import=${new URL('./ready-target.js', import.meta.url).href}`;
   await pool.mount();
   await until('the keeper reacts', async () => (await pool.daemonLog()).some((line) => line.includes('killed by signal 9; starting')));
   await until('the pool is mounted', async () => (await pool.status().catch(() => undefined))?.state === 'mounted');
