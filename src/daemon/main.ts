@@ -194,11 +194,12 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
   let daemon: Daemon;
   let lead: OfflineLead | undefined;
   keepMemory(systemClock);
-  nativeIo().goBefore(DAEMON_NICE_STEPS);
   const manager = serviceManagerOf(process.env, process.pid);
   try {
     keys = inheritedKeys(process.env);
     const definition = await readDefinition(folders, name);
+    // A cluster's processes must not starve a local member of etcd.
+    if (definition.cluster === undefined) nativeIo().goBefore(DAEMON_NICE_STEPS);
     await learnDescriptorLimit();
     checkDescriptorLimit(descriptorLimit(), definition.members.length);
     const mountOptions = parseMountOptions([options]);

@@ -1,7 +1,6 @@
 /** The life of a daemon process that is a node of a cluster. `main.ts` loads it for a pool that is a partition. */
 import { systemClock } from '../base/async/clock.js';
 import { asOperatingError, ignoreFailure } from '../base/errors.js';
-import { nativeIo } from '../base/native/native-io.js';
 import type { LaunchMessage } from './client/launch.js';
 import { ClusterNode, type NodeOptions } from './node/cluster-node.js';
 import { startWatchdog } from './process/liveness.js';
@@ -16,8 +15,6 @@ export interface NodeProcess {
 /** Resolves with the exit code when the node has stopped. @throws OperatingError if it cannot start */
 export async function runNode(options: NodeOptions, { manager, notifyLauncher }: NodeProcess): Promise<number> {
   const { keys, log } = options;
-  // Its daemons inherit the priority, and must not starve a local member of etcd.
-  nativeIo().stayBehind();
   const node = new ClusterNode(options);
   await node.start();
   let signalled = false;
