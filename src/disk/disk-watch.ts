@@ -28,8 +28,10 @@ import {
   DISK_SUSPICION_MS,
   LATE_RETRY_MS_MAX,
   LATE_STEADY_MS,
+  STORE_RETRY_MS,
   STORE_PROBE_INTERVAL_MS,
 } from './limits.js';
+import { isStoreAddress } from './identity/disk-opener.js';
 
 /** A probe may wait behind queued calls, each of which may take DISK_STALL_MS before the disk itself gives up. */
 const PROBE_LIMIT_MS = 2 * DISK_STALL_MS;
@@ -227,10 +229,11 @@ export class DiskWatch implements SetMember {
     this.#suspectUntilMs = this.#host.clock.monotonicMs() + DISK_SUSPICION_MS;
   }
 
-  #failed(error: OperatingError): void {
+  #failed(error: OperatingError, opening = false): void {
     this.#reason = error;
     const nowMs = this.#host.clock.monotonicMs();
     if (absentCodes.has(error.code)) this.#retryAtMs = nowMs;
+    else if (opening && isStoreAddress(this.directory)) this.#retryAtMs = nowMs + STORE_RETRY_MS;
     else {
       this.#retryAtMs = nowMs + this.#retryMs;
       this.#retryMs = Math.min(2 * this.#retryMs, error.code === 'ETIMEDOUT' ? LATE_RETRY_MS_MAX : DISK_RETRY_MS_MAX);
@@ -246,7 +249,7 @@ export class DiskWatch implements SetMember {
       disk = await this.#host.open(this.member, this.directory, failedBy === 'EROFS' && this.#host.wantsReadOnly);
       if (failedBy === 'ETIMEDOUT' || failedBy === 'EROFS') readOnly = !(await this.#try(disk, failedBy));
     } catch (thrown) {
-      this.#failed(asOperatingError(thrown, { disk: this.directory }));
+      this.#failed(asOperatingError(thrown, { disk: this.directory }), true);
       return;
     }
     if (this.#closed) {

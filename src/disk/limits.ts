@@ -16,6 +16,8 @@ export const DISK_STALL_CHECK_MS = 1_000;
 export const DISK_PROBE_INTERVAL_MS = 1_000;
 /** A disk that failed is retried after 1 s, 2 s, 4 s and so on up to this, so that a dying disk does not flap. */
 export const DISK_RETRY_MS_MAX = 30_000;
+/** A store that cannot be opened is tried this often, however long the outage lasts. The attempts hold up no read or write. */
+export const STORE_RETRY_MS = 3000;
 /** The retry delay after other failures returns to 1 s once the disk has stayed online this long. */
 export const DISK_STEADY_MS = 60_000;
 /** A probe that takes longer makes its disk suspect. A disk that is merely busy answers within this time. */
