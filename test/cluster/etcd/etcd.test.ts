@@ -8,6 +8,8 @@ import type { KeyChange, KeyValueStore } from '../../../src/cluster/api/key-valu
 import { leaderKey } from '../../../src/cluster/api/keys.js';
 import { connectEtcd } from '../../../src/cluster/etcd/connect.js';
 import { fencedLeadership } from '../../../src/cluster/etcd/fenced-leadership.js';
+import { fencedStores } from '../../../src/cluster/log/guarded-stores.js';
+import { MemoryStores } from '../../disk/object/memory-store.js';
 import { longOnly } from '../../support/tier.js';
 import { lacksEtcd, TestEtcd } from '../support/etcd.js';
 
@@ -52,11 +54,17 @@ t.test('transactions, watches, leases and leadership', { skip }, async (t) => {
   const leadership = fencedLeadership({ kv, partition: 0, revision: elected.revision, clock: systemClock });
   await Promise.all([leadership.confirm(), leadership.confirm(), leadership.transact([{ put: 'a/2', value }])]);
   t.match(await leadership.transact([], [{ key: 'a/2', createRevision: 0 }]), { succeeded: false });
+  const stores = new MemoryStores();
+  const store = await fencedStores(stores.connect, leadership, systemClock)('s3://store');
+  await store.create('record', [value]);
   t.equal(await lease.renew(), true);
   await lease.revoke();
   await lease.revoke();
   t.equal(await lease.renew(), false);
   await kv.transact([], [{ put: leaderKey(0), value }]);
+  await t.rejects(store.delete(['record']), { code: 'ESTALE' }, 'a deletion does not trust a recent confirmation');
+  await t.rejects(store.create('another', [value]), { code: 'ESTALE' });
+  t.same(stores.at('s3://store').keys(), ['record']);
   await t.rejects(leadership.transact([{ delete: 'a/2' }]), { code: 'ESTALE' });
   t.match(await leadership.lost, { code: 'ESTALE' });
   t.equal((await kv.transact([], [{ get: 'a/2' }])).values[0]?.length, 1);
