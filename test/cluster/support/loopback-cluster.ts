@@ -1,80 +1,88 @@
-/** An encrypted cluster on the loopback address, set up with the ordinary commands: two nodes, two partitions, one etcd and one store. */
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+/** A small cluster on the loopback address: one member of etcd, one server for all stores, and nodes that each have a folder. */
+import { chmod, mkdir, mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { S3 } from '@aws-sdk/client-s3';
 import type { ClusterReport } from '../../../src/cluster/api/cluster-report.js';
-import type { NewKeyReport } from '../../../src/daemon/control/account-report.js';
 import { environmentIn, freePort, killAllIn, TestStore } from '../../disk/s3/test-store.js';
 import { leaveNothing } from '../../support/janitor.js';
 import { mainProgram, until, type Teardown } from '../../support/pool.js';
-import { run } from '../../support/run.js';
-import type { Credentials } from '../../support/s3-pool.js';
+import { run, type RunResult } from '../../support/run.js';
 import { TestEtcd } from './etcd.js';
 
-process.env.AWS_EC2_METADATA_DISABLED = 'true';
-process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED = 'true';
+export const CLUSTER = 'near';
 
-export const NAME = 'near';
-export const NODES = ['one', 'two'] as const;
-type NodeName = (typeof NODES)[number];
+export class LoopbackNode {
+  readonly folder: string;
+  /** An empty directory. */
+  readonly mountpoint: string;
+  endpoint = '';
 
-export class LoopbackCluster {
-  readonly endpoints = { one: '', two: '' };
-  readonly #clients: S3[] = [];
+  constructor(
+    root: string,
+    readonly name: string,
+  ) {
+    this.folder = join(root, name);
+    this.mountpoint = join(this.folder, 'mnt');
+  }
 
-  private constructor(
-    private readonly root: string,
-    readonly etcd: TestEtcd,
-  ) {}
+  ostraka(args: readonly string[], mayFail = false): Promise<RunResult> {
+    return run(process.execPath, [mainProgram, ...args], { env: environmentIn(this.folder), limitMs: 300_000, mayFail });
+  }
 
-  static async start(t: Teardown): Promise<LoopbackCluster> {
-    const [etcd, store, root] = await Promise.all([TestEtcd.start(t), TestStore.create(t), mkdtemp(join(tmpdir(), 'ostraka-'))]);
-    const cluster = new LoopbackCluster(root, etcd);
-    leaveNothing(root);
-    t.teardown(async () => {
-      for (const client of cluster.#clients) client.destroy();
-      for (const node of NODES) await killAllIn(join(root, node));
-      await rm(root, { recursive: true, force: true, maxRetries: 5 });
-    });
-    const key = ['--key-file', join(root, 'key')];
-    await writeFile(join(root, 'key'), 'the key of the cluster under test', { mode: 0o600 });
-    const disks = ['a', 'b', 'c'].flatMap((zone) => ['--disk', store.address(zone), '--zone', zone]);
-    // A busy machine must not lose a lease.
-    const options = ['--code', '2+1', '--partitions', '2', '--lease', '30', '--encrypt', ...key];
-    await cluster.json('one', 'cluster', 'init', NAME, ...etcd.arguments, ...disks, ...options);
-    for (const node of NODES) {
-      const addresses = ['--advertise', `https://127.0.0.1:${await freePort()}`, '--listen', `127.0.0.1:${await freePort()}`];
-      cluster.endpoints[node] = `http://${addresses[3]}`;
-      await cluster.json(node, 'cluster', 'join', NAME, ...etcd.arguments, ...addresses, '--node', node, '--zone', `room-${node}`, ...key);
+  async json<T>(...args: readonly string[]): Promise<T> {
+    return JSON.parse((await this.ostraka([...args, '--json'])).stdout) as T;
+  }
+
+  report(): Promise<ClusterReport> {
+    return this.json('cluster', 'status', CLUSTER);
+  }
+
+  /** Makes this node the leader of a partition. */
+  async lead(partition = 0): Promise<void> {
+    await this.ostraka(['cluster', 'move', CLUSTER, '--partition', String(partition), '--to', this.name]);
+    await this.leads(partition);
+  }
+
+  leads(partition = 0): Promise<void> {
+    const leads = async (): Promise<boolean> => {
+      const found = (await this.report()).partitions[partition];
+      return found?.leader === this.name && found.ready;
+    };
+    return until(`${this.name} leads`, leads, 200_000);
+  }
+
+  async logs(): Promise<string> {
+    const files = (await readdir(join(this.folder, 'state'))).filter((file) => file.endsWith('.log'));
+    return (await Promise.all(files.map((file) => readFile(join(this.folder, 'state', file), 'utf8')))).join('');
+  }
+}
+
+export interface LoopbackCluster {
+  readonly etcd: TestEtcd;
+  readonly nodes: readonly LoopbackNode[];
+}
+
+export async function loopbackCluster(t: Teardown, count: number, initArguments: readonly string[] = []): Promise<LoopbackCluster> {
+  const root = await mkdtemp(join(tmpdir(), 'ostraka-near-'));
+  leaveNothing(root);
+  await chmod(root, 0o755);
+  const [etcd, store] = await Promise.all([TestEtcd.start(t), TestStore.create(t)]);
+  const nodes = Array.from({ length: count }, (_, index) => new LoopbackNode(root, `node${index + 1}`));
+  t.teardown(async () => {
+    for (const { folder, mountpoint } of nodes) {
+      await killAllIn(folder);
+      await run('umount', ['-il', mountpoint], { mayFail: true });
     }
-    await cluster.move('one');
-    return cluster;
+    await rm(root, { recursive: true, force: true, maxRetries: 5 });
+  });
+  for (const { mountpoint } of nodes) await mkdir(mountpoint, { recursive: true, mode: 0o755 });
+  const disks = ['a', 'b', 'c'].flatMap((zone) => ['--disk', store.address(zone), '--zone', zone]);
+  await nodes[0]?.ostraka(['cluster', 'init', CLUSTER, ...etcd.arguments, ...disks, '--code', '2+1', ...initArguments]);
+  for (const node of nodes) {
+    const listen = `127.0.0.1:${await freePort()}`;
+    const addresses = ['--advertise', `https://127.0.0.1:${await freePort()}`, '--listen', listen];
+    await node.ostraka(['cluster', 'join', CLUSTER, ...etcd.arguments, ...addresses, '--node', node.name]);
+    node.endpoint = `http://${listen}`;
   }
-
-  async json<T>(node: NodeName, ...args: readonly string[]): Promise<T> {
-    const options = { env: environmentIn(join(this.root, node)), limitMs: 400_000 };
-    return JSON.parse((await run(process.execPath, [mainProgram, ...args, '--json'], options)).stdout) as T;
-  }
-
-  /** Makes one node the leader of both partitions. */
-  async move(to: NodeName): Promise<void> {
-    await Promise.all(['0', '1'].map((partition) => this.json(to, 'cluster', 'move', NAME, '--partition', partition, '--to', to)));
-    const isMoved = async (): Promise<boolean> =>
-      (await this.json<ClusterReport>(to, 'cluster', 'status', NAME)).partitions.every(({ leader, ready }) => ready && leader === to);
-    await until(`${to} leads`, isMoved, 200_000);
-  }
-
-  async createKey(user: string, ...more: readonly string[]): Promise<Credentials> {
-    const key = await this.json<NewKeyReport>('two', 'key', 'create', NAME, user, ...more);
-    return { accessKeyId: key.access_key, secretAccessKey: key.secret_key };
-  }
-
-  /** The client makes one attempt for each request. */
-  client(node: NodeName, credentials: Credentials & { readonly sessionToken?: string }): S3 {
-    const settings = { region: 'us-east-1', forcePathStyle: true, maxAttempts: 1, defaultsMode: 'legacy' } as const;
-    const client = new S3({ ...settings, endpoint: this.endpoints[node], credentials: { ...credentials } });
-    this.#clients.push(client);
-    return client;
-  }
+  return { etcd, nodes };
 }

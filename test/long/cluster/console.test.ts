@@ -5,13 +5,13 @@ import type { ConsoleReport, LoginReport } from '../../../src/daemon/control/con
 import type { BucketReport } from '../../../src/daemon/control/s3-report.js';
 import { TOKEN_HEADER, type SignInAnswer } from '../../../src/frontend/console/api/messages.js';
 import { lacksEtcd } from '../../cluster/support/etcd.js';
-import { LoopbackCluster, NAME, NODES } from '../../cluster/support/loopback-cluster.js';
+import { EncryptedCluster, NAME, NODES } from '../../cluster/support/encrypted-cluster.js';
 import { checkAccessibility, needsChromium, openBrowser, screenshots, signedIn, visit } from '../../e2e/console/rig.js';
 import { bytesOf } from '../../frontend/s3/operations/fixture.js';
 import { until } from '../../support/pool.js';
 
 t.test('the console of a cluster', { skip: lacksEtcd() }, async (t) => {
-  const cluster = await LoopbackCluster.start(t);
+  const cluster = await EncryptedCluster.start(t);
   const enable = (node: (typeof NODES)[number]): Promise<ConsoleReport> =>
     cluster.json(node, 'console', 'enable', NAME, '--listen', '127.0.0.1:0');
   const [leader = '', follower = ''] = (await Promise.all(NODES.map(enable))).map(({ url }) => url ?? '');

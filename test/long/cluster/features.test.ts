@@ -6,7 +6,7 @@ import t, { type Test } from 'tap';
 import type { ShareReport } from '../../../src/daemon/control/access-protocol.js';
 import type { BucketReport } from '../../../src/daemon/control/s3-report.js';
 import { lacksEtcd } from '../../cluster/support/etcd.js';
-import { LoopbackCluster, NAME, NODES } from '../../cluster/support/loopback-cluster.js';
+import { EncryptedCluster, NAME, NODES } from '../../cluster/support/encrypted-cluster.js';
 import { bytesOf, codeOf } from '../../frontend/s3/operations/fixture.js';
 import { assuming, callSts } from '../../frontend/s3/sts/fixture.js';
 
@@ -80,7 +80,7 @@ async function underLoad(clients: readonly S3[], during: () => Promise<void>): P
 }
 
 t.test('the features of a pool work in a cluster', { skip: lacksEtcd() }, async (t) => {
-  const cluster = await LoopbackCluster.start(t);
+  const cluster = await EncryptedCluster.start(t);
   const admin = await cluster.createKey('admin', '--admin');
   const [leader, follower] = [cluster.client('one', admin), cluster.client('two', admin)];
   await follower.createBucket({ Bucket: BUCKETS[0], ObjectLockEnabledForBucket: true });
