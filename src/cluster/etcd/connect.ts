@@ -1,4 +1,5 @@
 /** Checks a machine's settings for etcd, reads its certificates and password, and creates the client. */
+import { Buffer } from 'node:buffer';
 import { readFile } from 'node:fs/promises';
 import { createSecureContext } from 'node:tls';
 import { systemClock, type Clock } from '../../base/async/clock.js';

@@ -1,4 +1,5 @@
 /** Implements `KeyValueStore` with etcd's v3 API. */
+import { Buffer } from 'node:buffer';
 import type * as rpc from 'etcd3';
 import { limitWait, type Clock } from '../../base/async/clock.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';

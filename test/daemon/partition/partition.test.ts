@@ -67,7 +67,7 @@ t.test('an encrypted partition fails over to a follower, and its old leader chan
   t.ok((await getObject(again, 'secret-name'))?.equals(large));
 });
 
-t.test('an empty node joins from a checkpoint, with a store missing', { skip }, async (t) => {
+t.test('an empty node joins from a checkpoint, with a store missing', long, async (t) => {
   const partition = await TestPartition.create(t, etcd, { logBytesMax: 200_000, zones: ['a', 'a', 'b', 'b', 'c', 'c'] });
   const pool = await partition.lead('a');
   for (let number = 0; number < 100; number++) await putObject(pool, `key-${number}`, randomBytes(3000));

@@ -7,7 +7,6 @@ import type { CheckResult } from '../../../src/daemon/jobs/check-job.js';
 import { planClusterRecovery, recoverCluster, type PartitionPlan } from '../../../src/daemon/partition/recover-cluster.js';
 import { lacksEtcd, TestEtcd } from '../../cluster/support/etcd.js';
 import { getObject, putObject, runJob, storeAddress, TestPartition, until } from '../../cluster/support/partition.js';
-import { longOnly } from '../../support/tier.js';
 
 const skip = lacksEtcd();
 const etcd = skip === false ? await TestEtcd.start(t) : (undefined as never);
@@ -58,7 +57,7 @@ t.test('the newest checkpoint is restored with a store missing, and the losses a
   await t.rejects(plan(partition, 'b'), { code: 'EALREADY' });
 });
 
-t.test("a node's newer replica loses nothing, and an interrupted recovery is repeated", { skip: skip || longOnly }, async (t) => {
+t.test("a node's newer replica loses nothing, and an interrupted recovery is repeated", { skip }, async (t) => {
   const partition = await TestPartition.create(t, etcd, { encrypted: true });
   await lose(partition);
   const follower = partition.follow('a');
@@ -78,7 +77,7 @@ t.test("a node's newer replica loses nothing, and an interrupted recovery is rep
   t.match(await runJob<CheckResult>(pool, 'check', { depth: 'frames' }), { total: 0 });
 });
 
-t.test('a recovery refuses to make up an index', { skip: skip || longOnly }, async (t) => {
+t.test('a recovery refuses to make up an index', { skip }, async (t) => {
   const partition = await TestPartition.create(t, etcd);
   await lose(partition);
   for (const store of partition.stores.all.values())
