@@ -34,7 +34,11 @@ const print = (head: readonly string[], rows: readonly (readonly string[])[]): b
 
 /** Returns MiB per second. */
 async function rateOf(client: BenchClient, verb: 'put' | 'get', round: number): Promise<number> {
-  const waiting = Array.from({ length: OBJECTS }, (_, index) => ({ key: `large-${index}`, number: round * OBJECTS + index, bytes: OBJECT_MIB * 2 ** 20 }));
+  const waiting = Array.from({ length: OBJECTS }, (_, index) => ({
+    key: `large-${index}`,
+    number: round * OBJECTS + index,
+    bytes: OBJECT_MIB * 2 ** 20,
+  }));
   const startMs = performance.now();
   await Promise.all(
     Array.from({ length: PARALLEL }, async () => {
@@ -60,7 +64,10 @@ async function compareRates(t: Teardown, rig: Rig): Promise<void> {
       for (const verb of ['put', 'get'] as const) subject[verb].push(await rateOf(subject.client, verb, round));
       subject.client.close();
     }
-  const cells = (rates: number[], base: number[] = []): string[] => [(median(rates) ?? 0).toFixed(0), ((median(rates) ?? 0) / (median(base) ?? 0)).toFixed(2)];
+  const cells = (rates: number[], base: number[] = []): string[] => [
+    (median(rates) ?? 0).toFixed(0),
+    ((median(rates) ?? 0) / (median(base) ?? 0)).toFixed(2),
+  ];
   print(
     [`${OBJECT_MIB} MiB objects, ${PARALLEL} at a time`, 'PUT MiB/s', 'ratio', 'GET MiB/s', 'ratio'],
     subjects.map(({ name, put, get }) => [name, ...cells(put, subjects[0]?.put), ...cells(get, subjects[0]?.get)]),
@@ -85,9 +92,12 @@ async function secondsUntilWrite(rig: Rig, lost: Host): Promise<number> {
 
 async function measureFailover(rig: Rig): Promise<void> {
   type Leader = Awaited<ReturnType<Rig['leader']>>;
-  const signal = (name: NodeJS.Signals) => async ({ node, daemons }: Leader) => { // prettier-ignore
-    for (const pid of [node, ...daemons]) kill(pid, name);
-  };
+  const signal =
+    (name: NodeJS.Signals) =>
+    async ({ node, daemons }: Leader) => {
+      // prettier-ignore
+      for (const pid of [node, ...daemons]) kill(pid, name);
+    };
   const faults: [string, (leader: Leader) => Promise<void>, (leader: Leader) => Promise<void>][] = [
     ['its processes are killed', ({ host }) => rig.killNode(host), ({ host }) => rig.startNode(host)],
     ['its processes are stopped', signal('SIGSTOP'), signal('SIGCONT')],

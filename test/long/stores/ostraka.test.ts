@@ -48,7 +48,12 @@ await t.test('stores beside local disks, of which the last hands its vote to a w
   await pool.kill9();
   await pool.mount();
   t.same(await rig.damagedFiles(), []);
-  t.match((await rig.status()).disks, [{ voter: false }, { voter: false, zone: 'far' }, { voter: false }, { role: 'witness', voter: true }]);
+  t.match((await rig.status()).disks, [
+    { voter: false },
+    { voter: false, zone: 'far' },
+    { voter: false },
+    { role: 'witness', voter: true },
+  ]);
 });
 
 await t.test('throttling, hangs and late requests lose nothing and strand nothing', async (t) => {
@@ -85,7 +90,8 @@ await t.test('throttling, hangs and late requests lose nothing and strand nothin
 });
 
 await t.test('a client notices new keys in the credentials file', async (t) => {
-  const profile = (secret: string): string => `[rotated]\naws_access_key_id=${store.credentials.accessKeyId}\naws_secret_access_key=${secret}\n`;
+  const profile = (secret: string): string =>
+    `[rotated]\naws_access_key_id=${store.credentials.accessKeyId}\naws_secret_access_key=${secret}\n`;
   await appendFile(credentialsFile, profile('outdated'));
   const client = await connectS3(store.address('rotated').replace(/profile=.*/, 'profile=rotated'));
   t.teardown(() => {

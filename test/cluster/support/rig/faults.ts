@@ -1,5 +1,6 @@
 /** Runs a cluster under load, causes faults, and checks the recorded history and the stores afterwards. */
 import { readdir, readFile, readlink } from 'node:fs/promises';
+import type { S3Client } from '@aws-sdk/client-s3';
 import type { Test } from 'tap';
 import { until } from '../../../support/pool.js';
 import { kill } from '../../../support/run.js';
@@ -30,7 +31,7 @@ export class Trial {
   readonly load: Load;
   /** The values of the keys with which `pauseLeader` tempts the old leader, and the objects that hold them. */
   readonly #baits = new Map<string, string>();
-  #baitObjects: readonly string[] = [];
+  readonly #baitObjects: string[] = [];
 
   private constructor(
     private readonly t: Test,
@@ -47,13 +48,17 @@ export class Trial {
     const { history } = trial;
     for (const bucket of rig.buckets)
       for (const key of ['read', 'overwritten', 'deleted']) {
-        const [path, value] = [`${bucket}/${key}`, history.newValue(BAIT_BYTES)];
-        // A second attempt would leave objects that may rightly be freed.
-        if ((await history.write(rig.client(rig.any()), path, value)) === undefined) throw new Error(JSON.stringify(history.outcomes));
-        trial.#baits.set(path, value);
+        let startMs = 0;
+        await history.insist(() => {
+          startMs = Date.now();
+          const value = history.newValue(BAIT_BYTES);
+          trial.#baits.set(`${bucket}/${key}`, value);
+          return history.write(rig.client(rig.any()), `${bucket}/${key}`, value);
+        });
+        // The objects of a failed attempt may rightly be freed.
+        for (const { kind, atMs, objects } of await rig.storeChanges())
+          if (kind === 'create' && atMs >= startMs) trial.#baitObjects.push(...objects.filter((object) => object.includes(' segments/')));
       }
-    const created = (await rig.storeChanges()).flatMap(({ kind, objects }) => (kind === 'create' ? objects : []));
-    trial.#baitObjects = created.filter((object) => object.includes(' segments/'));
     for (const client of rig.clients()) trial.load.through(client);
     await trial.#progress(rig.hosts);
     return trial;
@@ -97,8 +102,8 @@ export class Trial {
     const { rig, history } = this;
     const { host, node, daemons } = await rig.leader();
     const socket = await s3SocketOf(daemons[0] as number);
-    const direct = s3ClientOf(`http://${host.address}:${PORTS.s3}`, rig.credentials, socket);
-    const bucket = await this.#bucketOf(direct);
+    const connect = (): S3Client => s3ClientOf(`http://${host.address}:${PORTS.s3}`, rig.credentials, socket);
+    const bucket = await this.#bucketOf(connect());
     const [read, overwritten, deleted] = [`${bucket}/read`, `${bucket}/overwritten`, `${bucket}/deleted`];
     for (const pid of [node, ...daemons]) kill(pid, 'SIGSTOP');
     const stoppedMs = Date.now();
@@ -106,17 +111,17 @@ export class Trial {
     const elsewhere = rig.client(rig.others(host)[0] as Host);
     await history.insist(() => history.write(elsewhere, read, history.newValue(BAIT_BYTES)));
 
+    // The kernel shows a connection that nobody has accepted in state 02. A new client has no open connection to reuse.
+    const unaccepted = async (): Promise<number> =>
+      (await readFile(`/proc/${node}/net/unix`, 'utf8')).split('\n').filter((line) => line.includes(' 02 ') && line.endsWith(socket))
+        .length;
+    const [before, direct] = [await unaccepted(), connect()];
     const waiting = [
       history.get(direct, read),
       history.write(direct, overwritten, history.newValue(BAIT_BYTES)),
       history.write(direct, deleted, null),
     ];
-    await until(
-      'the requests wait',
-      async () => (await readFile(`/proc/${node}/net/unix`, 'utf8')).split(socket).length > waiting.length + 1,
-      60_000,
-      20,
-    );
+    await until('the requests wait', async () => (await unaccepted()) >= before + waiting.length, 60_000, 20);
     const resumedMs = Date.now();
     for (const pid of daemons) kill(pid, 'SIGCONT');
     const answers = await Promise.all(waiting);
@@ -143,13 +148,14 @@ export class Trial {
   /** Causes every kind of fault, one after the other. The last host is lost after the first has been replaced. */
   async sufferAll(): Promise<void> {
     await this.killLeader();
-    this.t.same(await this.pauseLeader(), { answered: [], changed: [], freed: [] }, 'the old leader does nothing');
-    await this.cutOffLeader(true);
-    await this.cutOffLeader(false);
     const { host } = await this.rig.leader();
     await this.destroy(host);
     const replacement = await this.rig.replace(host);
     await this.#progress(this.rig.hosts);
+    await this.rig.healthy();
+    this.t.same(await this.pauseLeader(), { answered: [], changed: [], freed: [] }, 'the old leader does nothing');
+    await this.cutOffLeader(true);
+    await this.cutOffLeader(false);
     await this.checkShards();
     await this.destroy(this.rig.others(replacement)[0] as Host);
   }
@@ -186,7 +192,7 @@ export class Trial {
   }
 
   /** Returns the bucket that a partition's daemon serves. */
-  async #bucketOf(direct: ReturnType<typeof s3ClientOf>): Promise<string> {
+  async #bucketOf(direct: S3Client): Promise<string> {
     const trial = new History();
     return trial.insist(async () => {
       for (const bucket of this.rig.buckets) if (typeof (await trial.get(direct, `${bucket}/deleted`)) === 'string') return bucket;

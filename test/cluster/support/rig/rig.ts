@@ -85,7 +85,12 @@ export class Rig {
     rig.credentials = { accessKeyId: key.access_key, secretAccessKey: key.secret_key };
     for (const { number } of partitions) {
       rig.buckets.push(`bucket${number}`);
-      await rig.client(rig.any()).send(new CreateBucketCommand({ Bucket: `bucket${number}` }));
+      const create = (): Promise<unknown> => rig.client(rig.any()).send(new CreateBucketCommand({ Bucket: `bucket${number}` }));
+      await until(
+        'the bucket exists',
+        () => create().then(Boolean, (error: unknown) => String(error).includes('BucketAlreadyOwnedByYou')),
+        WAIT_MS,
+      );
     }
     return rig;
   }
@@ -121,13 +126,15 @@ export class Rig {
     return hosts.map((host) => this.client(host));
   }
 
-  /** Waits until the nodes of these hosts are online, and lead all partitions. */
+  /** Waits until the nodes of these hosts are online, and share all partitions. */
   async settled(hosts: readonly Host[] = this.hosts): Promise<ClusterReport> {
     let report: ClusterReport | undefined;
     const isSettled = async (): Promise<boolean> => {
       const { nodes, partitions } = (report = await this.json<ClusterReport>(hosts[0] as Host, 'cluster', 'status', NAME));
       const serving = hosts.every((host) => nodes.some(({ name, online, endpoint }) => name === host.name && online && endpoint !== null));
-      if (serving && partitions.every(({ leader, ready }) => ready && hosts.some(({ name }) => name === leader))) return true;
+      // Leaders that are not spread yet are about to move.
+      const spread = new Set(partitions.map(({ leader }) => leader)).size >= Math.min(partitions.length, hosts.length);
+      if (serving && spread && partitions.every(({ leader, ready }) => ready && hosts.some(({ name }) => name === leader))) return true;
       throw new Error(JSON.stringify({ nodes, partitions }));
     };
     await until('the cluster has its leaders', isSettled, WAIT_MS);
