@@ -125,7 +125,8 @@ export class RemoteNamespace implements Namespace {
   /** If S3 has just created the name, ESTALE makes the kernel look it up again and check its permissions. */
   create(parent: Ino, name: string, mode: number, flags: number, caller: Caller): Promise<Created> {
     return this.#create(parent, name, mode, flags, caller).catch((error: unknown) => {
-      throw isErrno(error, 'EEXIST') && !createsExclusively(flags) ? new OperatingError('ESTALE', 'the name was created meanwhile') : error;
+      if (!isErrno(error, 'EEXIST') || createsExclusively(flags)) throw error;
+      throw new OperatingError('ESTALE', 'the name was created meanwhile');
     });
   }
 

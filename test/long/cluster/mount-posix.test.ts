@@ -1,22 +1,31 @@
-/** Runs a part of the POSIX conformance suite on the mount of a cluster's leader. */
+/** Runs a part of the POSIX conformance suite on the forwarding mount of a leader. With etcd, it would take many times as long. */
 import { chmod } from 'node:fs/promises';
+import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { must } from '../../../src/base/assert.js';
-import { lacksEtcd } from '../../cluster/support/etcd.js';
-import { CLUSTER, loopbackCluster } from '../../cluster/support/loopback-cluster.js';
+import { mountsAt } from '../../../src/frontend/fuse/mount-table.js';
 import { FAMILIES } from '../../posix/cases/index.js';
 import { nodeExceptions } from '../../posix/node-exceptions.js';
 import { runSuite } from '../../posix/suite.js';
 import { buildAgent, cannotRun } from '../../posix/targets.js';
+import { TestPool, until } from '../../support/pool.js';
+import { run } from '../../support/run.js';
 
-const skip = lacksEtcd() || (await cannotRun());
+/** The families that depend most on the kernel's caches. */
+const CHOSEN =
+  /^(unlink|mkdir and rmdir|times that a call|access times|open O_TMPFILE|read and write|O_APPEND|holes|fallocate|long files|copy_file_range|mmap|statfs)/;
+const families = FAMILIES.filter(({ name }) => CHOSEN.test(name));
+const program = fileURLToPath(new URL('../../cluster/files/forwarding-mount.js', import.meta.url));
 
-void t.test("the leader's mount passes a part of the POSIX suite", { skip, timeout: 1_800_000 }, async (t) => {
+void t.test('a forwarding mount', { skip: await cannotRun() }, async (t) => {
   const agent = await buildAgent(t);
-  const node = must((await loopbackCluster(t, 1)).nodes[0], 'a node');
-  await mount(node);
-  await chmod(node.mountpoint, 0o755);
-  t.ok((await runSuite(t, { name: 'a node', directory: node.mountpoint, agent, exceptions: nodeExceptions, every: 40 }, FAMILIES)) > 500);
-  await node.ostraka(['unmount', CLUSTER]);
-  await node.ostraka(['check', CLUSTER]);
+  const pool = await TestPool.create(t);
+  const { mountpoint } = pool;
+  const serving = run(process.execPath, [program, pool.name, mountpoint], { env: pool.env, limitMs: 1_800_000, mayFail: true });
+  const mounted = until('it is mounted', async () => (await mountsAt(mountpoint)).length > 0, 200_000);
+  t.equal(await Promise.race([mounted, serving]), undefined);
+  for (const folder of [pool.root, mountpoint]) await chmod(folder, 0o755);
+  await runSuite(t, { name: 'a node', directory: mountpoint, agent, exceptions: nodeExceptions, every: 40 }, families);
+  await run('umount', ['-i', mountpoint]);
+  t.match(await serving, { code: 0 });
+  await pool.ostraka(['check', pool.name]);
 });

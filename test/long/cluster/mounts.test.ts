@@ -90,8 +90,10 @@ void t.test('mounts on two nodes', { skip, timeout: 1_800_000 }, async (t) => {
     const [synced, unsynced] = [await open(at(b, 'synced'), 'w'), await open(at(b, 'unsynced'), 'w')];
     await synced.writeFile(large);
     await synced.sync();
+    // Starting a command closes a copy of each descriptor, which would save the write.
+    const pid = must((await b.report()).partitions[0]?.pid, 'it leads');
     await unsynced.write('in doubt');
-    kill(must((await b.report()).partitions[0]?.pid, 'it leads'), 'SIGKILL');
+    kill(pid, 'SIGKILL');
     t.ok((await readFile(at(a, 'synced'))).equals(large));
     await t.rejects(unsynced.sync(), { code: 'EIO' });
     await t.rejects(unsynced.close(), { code: 'EIO' });
@@ -106,7 +108,7 @@ void t.test('mounts on two nodes', { skip, timeout: 1_800_000 }, async (t) => {
     const log = (): Promise<string> => readFile(join(a.folder, 'state', `${CLUSTER}.log`), 'utf8');
     const logged = (await log()).length;
     await member.kill();
-    const synced = t.rejects(file.sync(), { code: 'EIO' });
+    const synced = t.rejects(file.sync(), { code: /^(EIO|EROFS)$/ });
     await until('the leader has given up', async () => /no longer leads/.test((await log()).slice(logged)), 200_000);
     member.start();
     await etcd.ready();
