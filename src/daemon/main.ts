@@ -204,7 +204,7 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
     checkDescriptorLimit(descriptorLimit(), definition.members.length);
     const mountOptions = parseMountOptions([options]);
     const progress = progressReporter(manager);
-    if (definition.cluster !== undefined && work === 'check')
+    if (definition.cluster !== undefined && (work === 'check' || work === 'index import'))
       lead = await (await import('./partition/lead-offline.js')).leadDefinedPartition(folders, definition, keys, log);
     else if (definition.cluster !== undefined) {
       const { cluster } = definition;

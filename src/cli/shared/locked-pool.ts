@@ -10,11 +10,11 @@ import { inspectDisks } from '../../daemon/members/inspect.js';
 import { PlannedOutages } from '../../daemon/members/planned-outages.js';
 import type { LocksBelow } from '../../daemon/requests/lock-requests.js';
 import type { OptionalFeature } from '../../disk/identity/features.js';
-import { unlockPool } from '../keys/unlock-pool.js';
+import { unlockToOpen } from '../keys/unlock-pool.js';
 import { beginAction } from './audited.js';
 import type { Context } from './context.js';
 import { taskPages } from './snapshot-pages.js';
-import { withPool } from './with-pool.js';
+import { withPool, type WithPoolOptions } from './with-pool.js';
 
 /** Returns true if the pool's disks record that it has had a lock. It does not open the pool. */
 export function hasUsedLocks(folders: Folders, name: string): Promise<boolean> {
@@ -41,7 +41,7 @@ async function hasUsed(folders: Folders, name: string, feature: OptionalFeature)
 export async function refuseLockedPool(context: Context, name: string, verb: string): Promise<void> {
   // A wrong key is an error of its own, and must not pass for a pool that cannot be opened.
   const definition = context.keyFile === undefined ? undefined : await findDefinition(context.folders, name);
-  if (definition !== undefined) await unlockPool(context, definition);
+  if (definition !== undefined) await unlockToOpen(context, definition);
   await refuseLocks(context, name, verb).catch(async (thrown: unknown) => {
     const error = asOperatingError(thrown);
     if (error.code === 'EPERM') await beginAction(context, name, verb.replace(' ', '-'))(error);
@@ -49,11 +49,14 @@ export async function refuseLockedPool(context: Context, name: string, verb: str
   });
 }
 
+/** An import needs a stopped cluster, so it must open the partition itself. */
+const inspecting = (verb: string): WithPoolOptions => ({ quiet: true, showsProgress: false, repairs: verb === 'index import' });
+
 async function refuseLocks(context: Context, name: string, verb: string): Promise<void> {
   if (await hasUsed(context.folders, name, 'snapshots')) await refuseHeldSnapshots(context, name, verb);
   if (!(await hasUsedLocks(context.folders, name))) return;
   const hint = 'Nothing was changed. To proceed although locked files may be lost, add --ignore-locks.';
-  const options = { quiet: true, showsProgress: false };
+  const options = inspecting(verb);
   const locks = (await withPool(context, name, verb, (client) => client.request({ verb: 'lock-pool' }), options).catch(
     (thrown: unknown) => {
       const { code, message } = asOperatingError(thrown);
@@ -77,7 +80,7 @@ async function heldSnapshots(client: ControlClient): Promise<ListedSnapshot[]> {
 async function refuseHeldSnapshots(context: Context, name: string, verb: string): Promise<void> {
   const isEncrypted = (await findDefinition(context.folders, name))?.encryption !== undefined;
   const hint = 'Nothing was changed. To proceed although held snapshots may be lost, add --ignore-locks.';
-  const held = await withPool(context, name, verb, heldSnapshots, { quiet: true, showsProgress: false }).catch((thrown: unknown) => {
+  const held = await withPool(context, name, verb, heldSnapshots, inspecting(verb)).catch((thrown: unknown) => {
     const { code, message } = asOperatingError(thrown);
     if (code === 'EBUSY') throw thrown;
     const problem = `pool "${name}" may have held snapshots, and cannot be opened to find out: ${message}`;
