@@ -1,11 +1,14 @@
 /** Runs a cluster under load, causes faults, and checks the recorded history and the stores afterwards. */
-import { readdir, readFile, readlink } from 'node:fs/promises';
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import type { S3Client } from '@aws-sdk/client-s3';
 import type { Test } from 'tap';
+import { partitionFolders, serviceSocket } from '../../../../src/daemon/config/cluster-settings.js';
+import { ownFolders } from '../../../../src/daemon/config/folders.js';
 import { until } from '../../../support/pool.js';
 import { kill } from '../../../support/run.js';
 import { History, Load, s3ClientOf } from './load.js';
-import { PORTS, Rig, type Host, type RigOptions } from './rig.js';
+import { NAME, PORTS, Rig, type Host, type RigOptions } from './rig.js';
 
 const BAIT_BYTES = 400_000;
 
@@ -17,13 +20,6 @@ export interface Resumed {
   readonly changed: readonly string[];
   /** The objects that it asked the stores to delete although they were needed. */
   readonly freed: readonly string[];
-}
-
-/** Returns the path of the Unix socket on which a partition's daemon serves S3. */
-async function s3SocketOf(pid: number): Promise<string> {
-  const own = await Promise.all((await readdir(`/proc/${pid}/fd`)).map((fd) => readlink(`/proc/${pid}/fd/${fd}`).catch(String)));
-  const sockets = (await readFile(`/proc/${pid}/net/unix`, 'utf8')).split('\n').map((line) => line.split(/ +/).slice(6));
-  return sockets.find(([inode = '', path = '']) => path.endsWith('s3.sock') && own.includes(`socket:[${inode}]`))?.[1] ?? '';
 }
 
 export class Trial {
@@ -101,7 +97,7 @@ export class Trial {
   async pauseLeader(): Promise<Resumed> {
     const { rig, history } = this;
     const { host, node, daemons } = await rig.leader();
-    const socket = await s3SocketOf(daemons[0] as number);
+    const socket = serviceSocket(partitionFolders({ ...ownFolders(), run: join(host.folder, 'run') }), NAME, 's3');
     const connect = (): S3Client => s3ClientOf(`http://${host.address}:${PORTS.s3}`, rig.credentials, socket);
     const bucket = await this.#bucketOf(connect());
     const [read, overwritten, deleted] = [`${bucket}/read`, `${bucket}/overwritten`, `${bucket}/deleted`];
