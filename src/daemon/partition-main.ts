@@ -106,7 +106,11 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
     progress: () => undefined,
   });
   await daemon.start();
-  process.on('SIGTERM', () => void daemon.stop(true).catch(ignoreFailure));
+  const handOver = async (): Promise<void> => {
+    await front.outlastSlowWrites();
+    await daemon.stop(true);
+  };
+  process.on('SIGTERM', () => void handOver().catch(ignoreFailure));
   await tellNode({ ready: true });
   try {
     await daemon.stopped;

@@ -20,3 +20,9 @@ export const CALL_RESENDS_MAX = 3;
 export const COPY_RANGE_BYTES = 4 * MiB;
 /** The copies that read from other partitions at one time, which bounds their ranges to 128 MiB. */
 export const COPIES_MAX = 16;
+
+/** A write that has run this long may not finish within the grace period of a handover. */
+export const SLOW_WRITE_MS = 5000;
+/** The longest that slow writes may put off a handover. With the grace period it stays below the five minutes that a service has to stop. */
+export const HANDOVER_DELAY_MS = 180_000;
+export const HANDOVER_POLL_MS = 50;

@@ -15,7 +15,7 @@ import { FILES_SERVICE } from '../../cluster/files/protocol.js';
 import { BucketClaims } from '../../cluster/partitions/bucket-claims.js';
 import { BucketMap, partitionIn } from '../../cluster/partitions/bucket-map.js';
 import { CALL_SERVICE, Caller, serveCalls, type CallServer } from '../../cluster/partitions/calls.js';
-import { ACCOUNTS_POLL_MS, COPIES_MAX } from '../../cluster/partitions/limits.js';
+import { ACCOUNTS_POLL_MS, COPIES_MAX, HANDOVER_DELAY_MS, HANDOVER_POLL_MS, SLOW_WRITE_MS } from '../../cluster/partitions/limits.js';
 import { remoteSource, sourceMethods, type SourceMethods } from '../../cluster/partitions/remote-source.js';
 import { CopiedAccounts, OwnedAccounts, type AccountsCopy } from '../../cluster/partitions/shared-accounts.js';
 import type { Peers } from '../../cluster/peers/peers.js';
@@ -149,6 +149,18 @@ export class PartitionFront {
   /** Undefined if the cluster has one partition. */
   get others(): OtherPartitions | undefined {
     return this.#others.length === 0 ? undefined : { buckets: () => this.#otherBuckets(), source: (name) => this.#source(name) };
+  }
+
+  /**
+   * Waits, for a bounded time, until the present writes have ended and no later one is slow. The server keeps serving meanwhile. A download
+   * need not be waited for, because the next leader continues it.
+   */
+  async outlastSlowWrites(): Promise<void> {
+    const askedMs = systemClock.monotonicMs();
+    for (let nowMs = askedMs; nowMs < askedMs + HANDOVER_DELAY_MS; nowMs = systemClock.monotonicMs()) {
+      if ((this.#s3?.oldestWriteMs ?? Infinity) > Math.max(askedMs, nowMs - SLOW_WRITE_MS)) return;
+      await systemClock.sleep(HANDOVER_POLL_MS);
+    }
   }
 
   /** Finishes the S3 requests in progress, for a bounded time. The routers hold new ones for the next leader. */

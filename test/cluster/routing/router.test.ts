@@ -161,6 +161,20 @@ test('a draining leader finishes an upload while new requests wait', async (t, r
   t.same([(await get(follower, 'slow')).length, (await get(follower, 'held')).length], [200_000, 500_000]);
 });
 
+test('an upload in progress puts a handover off, and other requests are served meanwhile', async (t, rig, follower) => {
+  const Body = new PassThrough();
+  const upload = follower.s3.putObject({ Bucket, Key: 'slow', Body, ContentLength: 200_000 });
+  Body.write(bytesOf(100_000));
+  await until(() => rig.partition(0).server?.load.requests === 1);
+  let mayHandOver = false;
+  const outlasted = rig.partition(0).front?.outlastSlowWrites().then(() => (mayHandOver = true));
+  await follower.s3.putObject({ Bucket, Key: 'quick', Body: 'quick' });
+  t.equal(mayHandOver, false);
+  Body.end(bytesOf(100_000));
+  await upload;
+  t.equal(await outlasted, true);
+});
+
 test('after the failure of a leader, a read continues and a write is not repeated', async (t, rig, follower) => {
   const content = bytesOf(1_000_000);
   const Body = Buffer.concat(Array.from({ length: 30 }, (_, index) => content.subarray(index)));

@@ -47,6 +47,8 @@ export interface S3Server {
   readonly load: Load;
   /** What the requests that have not ended yet have transferred so far. */
   readonly bytesInFlight: BodyBytes;
+  /** For the server of a partition: when the oldest write in progress began, on the monotonic clock. Infinity if there is none. */
+  readonly oldestWriteMs: number;
   /**
    * Stops listening, gives the requests in progress a few seconds, and then closes their connections. When it resolves, no request uses
    * the store.

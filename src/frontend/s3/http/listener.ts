@@ -100,6 +100,8 @@ class Listener implements S3Server {
   readonly #connections: Connections;
   readonly #handshakes: Handshakes | undefined;
   readonly #requests: Background;
+  /** When each write in progress began, oldest first. */
+  readonly #writes = new Map<Arrival, number>();
   #closed: Promise<void> | undefined;
 
   constructor(
@@ -137,6 +139,11 @@ class Listener implements S3Server {
 
   get bytesInFlight(): BodyBytes {
     return this.#dispatcher.bytesInFlight;
+  }
+
+  get oldestWriteMs(): number {
+    const [oldest = Infinity] = this.#writes.values();
+    return oldest;
   }
 
   async listen(): Promise<void> {
@@ -197,7 +204,13 @@ class Listener implements S3Server {
     // The farewell answers this request.
     if (envelope !== undefined && this.#dispatcher.closing) return;
     const arrival = { connection, request, response, envelope, awaitsContinue: expectsContinue || envelope?.waits === true };
-    this.#requests.track(connection.serve(request, () => this.#dispatcher.dispatch(arrival)));
+    const isTimed = envelope !== undefined && request.method !== 'GET';
+    this.#requests.track(connection.serve(request, () => (isTimed ? this.#dispatchWrite(arrival) : this.#dispatcher.dispatch(arrival))));
+  }
+
+  #dispatchWrite(arrival: Arrival): Promise<void> {
+    this.#writes.set(arrival, this.options.clock.monotonicMs());
+    return this.#dispatcher.dispatch(arrival).finally(() => this.#writes.delete(arrival));
   }
 
   /** Handles a failed connection, or bytes that Node's parser refuses. */
