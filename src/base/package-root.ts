@@ -1,5 +1,6 @@
 /** Finds the package's root: the nearest parent folder with a package.json. Built files may lie at any depth below it. */
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { must } from './assert.js';
@@ -15,6 +16,6 @@ function find(from: string): string | undefined {
 export const packageRoot: string = must(find(dirname(fileURLToPath(import.meta.url))), 'package.json not found above the program');
 
 /** Reads the installed version from the package's folder. */
-export function packageVersion(): string {
-  return (JSON.parse(readFileSync(join(packageRoot, 'package.json'), 'utf8')) as { version: string }).version;
+export async function packageVersion(): Promise<string> {
+  return (JSON.parse(await readFile(join(packageRoot, 'package.json'), 'utf8')) as { version: string }).version;
 }

@@ -80,7 +80,7 @@ Example:
 export async function buildProgram(context: Context, verb?: string): Promise<Command> {
   const command = new Command('ostraka')
     .description('Combines several ordinary disks into one file system that survives disk failures.')
-    .version(packageVersion())
+    .version(await packageVersion())
     .exitOverride()
     .showSuggestionAfterError()
     .configureOutput({

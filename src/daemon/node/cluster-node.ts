@@ -173,7 +173,7 @@ export class ClusterNode {
     await web.start();
     this.#parts = { web, kv, view, buckets, relay: new ControlRelay(peers), router };
     for (const partition of partitionsOf(view)) await this.#openControl(kv, partition);
-    this.#takeRoles(kv, view);
+    this.#takeRoles(kv, view, await packageVersion());
     this.#closers.push(
       repeatEvery(systemClock, MEMBER_CHECK_MS, () => this.#stopUnlessMember(view)),
       repeatEvery(systemClock, MEMBER_CHECK_MS, () => router.followCluster()),
@@ -211,9 +211,9 @@ export class ClusterNode {
     }
   }
 
-  #takeRoles(kv: KeyValueStore, view: WatchedCluster): void {
+  #takeRoles(kv: KeyValueStore, view: WatchedCluster, version: string): void {
     const { folders, cluster, keys, log } = this.#options;
-    const [self, version] = [cluster.node.name, packageVersion()];
+    const self = cluster.node.name;
     const presence = new Presence({
       kv,
       name: self,
