@@ -1,7 +1,7 @@
 /** Tests the linearizability checker with known histories, and against a search through all orders. */
 import t from 'tap';
 import { seededRandom, type Random } from '../../src/base/async/clock.js';
-import { findViolation, type Action, type Operation, type Value } from './support/linearizability.js';
+import { findViolation, type Action, type Operation, type Value } from '../support/cluster/linearizability.js';
 
 const UNKNOWN = Infinity;
 const get = (value: Value, startMs: number, endMs: number): Operation => ({ kind: 'get', value, startMs, endMs });

@@ -2,11 +2,11 @@
  * `npm run bench:cluster` measures how soon writes resume after the loss of the leader, and compares large PUTs and GETs with a pool on one
  * machine. All hosts share this machine's processors with each other and with the client.
  */
-import { lacksOwnNetwork } from '../../cluster/support/rig/own-network.js';
+import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
 import { Command, Option } from 'commander';
-import { lacksEtcd } from '../../cluster/support/etcd.js';
-import { History } from '../../cluster/support/rig/load.js';
-import { PORTS, Rig, type Host } from '../../cluster/support/rig/rig.js';
+import { lacksEtcd } from '../../support/cluster/etcd.js';
+import { History } from '../../support/cluster/rig/load.js';
+import { PORTS, Rig, type Host } from '../../support/cluster/rig/rig.js';
 import type { StoreKind } from '../../disk/s3/test-store.js';
 import { sleep, type Teardown } from '../../support/pool.js';
 import { kill } from '../../support/run.js';

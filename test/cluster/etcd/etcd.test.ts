@@ -11,7 +11,7 @@ import { fencedLeadership } from '../../../src/cluster/etcd/fenced-leadership.js
 import { fencedStores } from '../../../src/cluster/log/guarded-stores.js';
 import { MemoryStores } from '../../disk/object/memory-store.js';
 import { longOnly } from '../../support/tier.js';
-import { lacksEtcd, TestEtcd } from '../support/etcd.js';
+import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 
 const skip = lacksEtcd();
 const value = Buffer.from('value');

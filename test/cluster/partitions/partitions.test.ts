@@ -8,8 +8,8 @@ import { BUCKETS_PREFIX } from '../../../src/cluster/api/keys.js';
 import { bytesOf, codeOf } from '../../frontend/s3/operations/fixture.js';
 import { KEY, until, USER } from '../../frontend/s3/server-rig.js';
 import { owner } from '../../namespace/objects/fixture.js';
-import { lacksEtcd, TestEtcd } from '../support/etcd.js';
-import { RoutingRig, selfSigned, type RoutingRigOptions } from '../support/routing-rig.js';
+import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
+import { RoutingRig, selfSigned, type RoutingRigOptions } from '../../support/cluster/routing-rig.js';
 
 const skip = lacksEtcd();
 const etcd = skip === false ? await TestEtcd.start(t) : undefined;

@@ -9,7 +9,7 @@ import t, { type Test } from 'tap';
 import { listenForPeers } from '../../../src/cluster/peers/peer-listener.js';
 import { Peers } from '../../../src/cluster/peers/peers.js';
 import { readLine } from '../../../src/cluster/peers/wire.js';
-import { JumpingClock, ManualView, SECRET, selfSigned } from '../support/routing-rig.js';
+import { JumpingClock, ManualView, SECRET, selfSigned } from '../../support/cluster/routing-rig.js';
 
 const host = '127.0.0.1';
 

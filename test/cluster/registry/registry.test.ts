@@ -9,7 +9,7 @@ import { encodeRecord } from '../../../src/cluster/registry/records.js';
 import { readRegistry } from '../../../src/cluster/registry/registry.js';
 import { watchCluster } from '../../../src/cluster/registry/watch-cluster.js';
 import { until } from '../../support/pool.js';
-import { lacksEtcd, TestEtcd } from '../support/etcd.js';
+import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 
 const CONFIG = { name: 'big', partitions: 2, leaseSeconds: 300, encrypted: false };
 const ALIVE = { pid: 1, version: '1', endpoint: null, upToDate: [] };

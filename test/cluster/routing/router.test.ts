@@ -6,8 +6,8 @@ import t, { type Test } from 'tap';
 import { bytesOf, codeOf } from '../../frontend/s3/operations/fixture.js';
 import { KEY, RawConnection, until } from '../../frontend/s3/server-rig.js';
 import { byTier } from '../../support/tier.js';
-import { lacksEtcd, TestEtcd } from '../support/etcd.js';
-import { RoutingRig, type RigNode, type RoutingRigOptions } from '../support/routing-rig.js';
+import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
+import { RoutingRig, type RigNode, type RoutingRigOptions } from '../../support/cluster/routing-rig.js';
 
 const skip = lacksEtcd();
 const etcd = skip === false ? await TestEtcd.start(t) : undefined;

@@ -9,8 +9,8 @@ import { abandonPartition, createPartition } from '../../../src/daemon/partition
 import { readPartition } from '../../../src/daemon/partition/read-partition.js';
 import type { Pool } from '../../../src/daemon/pool/pool.js';
 import { reportPool } from '../../../src/daemon/requests/pool-report.js';
-import { lacksEtcd, TestEtcd } from '../../cluster/support/etcd.js';
-import { getObject, intercepted, putObject, runJob, storeAddress, TestPartition, until } from '../../cluster/support/partition.js';
+import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
+import { getObject, intercepted, putObject, runJob, storeAddress, TestPartition, until } from '../../support/cluster/partition.js';
 import { longOnly } from '../../support/tier.js';
 
 const skip = lacksEtcd();

@@ -5,8 +5,8 @@ import { GetBucketLocationCommand, GetObjectCommand, PutObjectCommand } from '@a
 import t from 'tap';
 import type { NewKeyReport } from '../../../src/daemon/control/account-report.js';
 import type { StatusReport } from '../../../src/daemon/control/status-report.js';
-import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../cluster/support/loopback-cluster.js';
-import { s3ClientOf } from '../../cluster/support/rig/load.js';
+import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
+import { s3ClientOf } from '../../support/cluster/rig/load.js';
 import { freePort } from '../../disk/s3/test-store.js';
 import { until } from '../../support/pool.js';
 

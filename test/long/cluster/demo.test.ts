@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
-import { s3ClientOf } from '../../cluster/support/rig/load.js';
+import { s3ClientOf } from '../../support/cluster/rig/load.js';
 import { environmentIn, killAllIn } from '../../disk/s3/test-store.js';
 import { leaveNothing, pidsOf } from '../../support/janitor.js';
 import { mainProgram, until } from '../../support/pool.js';

@@ -7,8 +7,8 @@ import { must } from '../../../src/base/assert.js';
 import { KiB, MiB } from '../../../src/base/limits.js';
 import { poolPaths } from '../../../src/daemon/config/folders.js';
 import type { Pool } from '../../../src/daemon/pool/pool.js';
-import { lacksEtcd, TestEtcd } from '../../cluster/support/etcd.js';
-import { getObject, intercepted, putObject, TestPartition, until } from '../../cluster/support/partition.js';
+import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
+import { getObject, intercepted, putObject, TestPartition, until } from '../../support/cluster/partition.js';
 
 const OBJECTS = 200_000;
 const WRITERS = 64;

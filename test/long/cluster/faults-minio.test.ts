@@ -1,8 +1,8 @@
 /** Every fault under load, in a cluster of two partitions with MinIO as its stores. */
-import { lacksOwnNetwork } from '../../cluster/support/rig/own-network.js';
+import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
 import t from 'tap';
-import { lacksEtcd } from '../../cluster/support/etcd.js';
-import { Trial } from '../../cluster/support/rig/faults.js';
+import { lacksEtcd } from '../../support/cluster/etcd.js';
+import { Trial } from '../../support/cluster/rig/faults.js';
 import { lacksS3Program } from '../../support/s3-programs.js';
 
 t.test('a cluster on MinIO survives every fault', { skip: lacksOwnNetwork || lacksEtcd() || lacksS3Program('minio') }, async (t) => {

@@ -5,8 +5,8 @@ import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
 import t, { type Test } from 'tap';
 import type { ShareReport } from '../../../src/daemon/control/access-protocol.js';
 import type { BucketReport } from '../../../src/daemon/control/s3-report.js';
-import { lacksEtcd } from '../../cluster/support/etcd.js';
-import { EncryptedCluster, NAME, NODES } from '../../cluster/support/encrypted-cluster.js';
+import { lacksEtcd } from '../../support/cluster/etcd.js';
+import { EncryptedCluster, NAME, NODES } from '../../support/cluster/encrypted-cluster.js';
 import { bytesOf, codeOf } from '../../frontend/s3/operations/fixture.js';
 import { assuming, callSts } from '../../frontend/s3/sts/fixture.js';
 

@@ -5,8 +5,8 @@ import { must } from '../../../src/base/assert.js';
 import { findRegistry } from '../../../src/cluster/registry/registry.js';
 import type { CheckResult } from '../../../src/daemon/jobs/check-job.js';
 import { planClusterRecovery, recoverCluster, type PartitionPlan } from '../../../src/daemon/partition/recover-cluster.js';
-import { lacksEtcd, TestEtcd } from '../../cluster/support/etcd.js';
-import { getObject, putObject, runJob, storeAddress, TestPartition, until } from '../../cluster/support/partition.js';
+import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
+import { getObject, putObject, runJob, storeAddress, TestPartition, until } from '../../support/cluster/partition.js';
 
 const skip = lacksEtcd();
 const etcd = skip === false ? await TestEtcd.start(t) : (undefined as never);

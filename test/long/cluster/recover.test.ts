@@ -7,9 +7,9 @@ import { CreateBucketCommand, GetObjectCommand, PutObjectCommand } from '@aws-sd
 import t from 'tap';
 import type { NewKeyReport } from '../../../src/daemon/control/account-report.js';
 import type { StatusReport } from '../../../src/daemon/control/status-report.js';
-import { lacksEtcd, TestEtcd } from '../../cluster/support/etcd.js';
-import { CLUSTER, LoopbackNode } from '../../cluster/support/loopback-cluster.js';
-import { s3ClientOf } from '../../cluster/support/rig/load.js';
+import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
+import { CLUSTER, LoopbackNode } from '../../support/cluster/loopback-cluster.js';
+import { s3ClientOf } from '../../support/cluster/rig/load.js';
 import { freePort, killAllIn, TestStore } from '../../disk/s3/test-store.js';
 import { leaveNothing } from '../../support/janitor.js';
 

@@ -1,8 +1,8 @@
 /** The short run of a cluster under load, which CI includes: the leader is killed, and the next one is stopped and resumed. */
-import { lacksOwnNetwork } from '../../cluster/support/rig/own-network.js';
+import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
 import t from 'tap';
-import { lacksEtcd } from '../../cluster/support/etcd.js';
-import { Trial } from '../../cluster/support/rig/faults.js';
+import { lacksEtcd } from '../../support/cluster/etcd.js';
+import { Trial } from '../../support/cluster/rig/faults.js';
 
 t.test('a cluster survives a killed and a stopped leader', { skip: lacksOwnNetwork || lacksEtcd() }, async (t) => {
   const trial = await Trial.start(t);

@@ -1,8 +1,8 @@
 /** Shows that the fault tests can fail: without fencing, a resumed leader makes the history non-linearizable. */
-import { lacksOwnNetwork } from '../../cluster/support/rig/own-network.js';
+import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
 import t from 'tap';
-import { lacksEtcd } from '../../cluster/support/etcd.js';
-import { Trial } from '../../cluster/support/rig/faults.js';
+import { lacksEtcd } from '../../support/cluster/etcd.js';
+import { Trial } from '../../support/cluster/rig/faults.js';
 
 t.test('the checker fails when fencing is removed', { skip: lacksOwnNetwork || lacksEtcd() }, async (t) => {
   const trial = await Trial.start(t, { imports: ['unfenced-target'] });

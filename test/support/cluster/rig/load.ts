@@ -3,8 +3,8 @@ import { createHash } from 'node:crypto';
 import { Agent } from 'node:http';
 import { DeleteObjectCommand, GetObjectCommand, PutObjectCommand, S3Client } from '@aws-sdk/client-s3';
 import { seededRandom, type Random } from '../../../../src/base/async/clock.js';
-import { sleep, until } from '../../../support/pool.js';
-import type { Credentials } from '../../../support/s3-pool.js';
+import { sleep, until } from '../../pool.js';
+import type { Credentials } from '../../s3-pool.js';
 import { findViolation, type Action, type Operation, type Value } from '../linearizability.js';
 
 /** The keys of each bucket that all clients compete for. */

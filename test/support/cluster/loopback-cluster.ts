@@ -4,9 +4,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ClusterReport } from '../../../src/cluster/api/cluster-report.js';
 import { environmentIn, freePort, killAllIn, TestStore } from '../../disk/s3/test-store.js';
-import { leaveNothing } from '../../support/janitor.js';
-import { mainProgram, until, type Teardown } from '../../support/pool.js';
-import { run, type RunResult } from '../../support/run.js';
+import { leaveNothing } from '../janitor.js';
+import { mainProgram, until, type Teardown } from '../pool.js';
+import { run, type RunResult } from '../run.js';
 import { TestEtcd } from './etcd.js';
 
 export const CLUSTER = 'near';

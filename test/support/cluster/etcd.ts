@@ -10,9 +10,9 @@ import { setTimeout } from 'node:timers/promises';
 import type { EtcdSettings } from '../../../src/cluster/api/etcd-settings.js';
 import type { KeyValueStore } from '../../../src/cluster/api/key-value.js';
 import { connectEtcd } from '../../../src/cluster/etcd/connect.js';
-import { leaveNothing } from '../../support/janitor.js';
-import type { Teardown } from '../../support/pool.js';
-import { run } from '../../support/run.js';
+import { leaveNothing } from '../janitor.js';
+import type { Teardown } from '../pool.js';
+import { run } from '../run.js';
 
 const { PATH = '', XDG_CACHE_HOME: cache = '' } = process.env;
 const folders = [...PATH.split(':'), join(cache || join(homedir(), '.cache'), 'ostraka', 'etcd', 'usr', 'bin')];

@@ -6,10 +6,10 @@ import { S3 } from '@aws-sdk/client-s3';
 import type { ClusterReport } from '../../../src/cluster/api/cluster-report.js';
 import type { NewKeyReport } from '../../../src/daemon/control/account-report.js';
 import { environmentIn, freePort, killAllIn, TestStore } from '../../disk/s3/test-store.js';
-import { leaveNothing } from '../../support/janitor.js';
-import { mainProgram, until, type Teardown } from '../../support/pool.js';
-import { run } from '../../support/run.js';
-import type { Credentials } from '../../support/s3-pool.js';
+import { leaveNothing } from '../janitor.js';
+import { mainProgram, until, type Teardown } from '../pool.js';
+import { run } from '../run.js';
+import type { Credentials } from '../s3-pool.js';
 import { TestEtcd } from './etcd.js';
 
 process.env.AWS_EC2_METADATA_DISABLED = 'true';

@@ -7,9 +7,9 @@ import type { ClusterReport } from '../../../../src/cluster/api/cluster-report.j
 import type { NewKeyReport } from '../../../../src/daemon/control/account-report.js';
 import type { StatusReport } from '../../../../src/daemon/control/status-report.js';
 import { environmentIn, killAllIn, TestStore, type StoreKind } from '../../../disk/s3/test-store.js';
-import { leaveNothing } from '../../../support/janitor.js';
-import { mainProgram, until, type Teardown } from '../../../support/pool.js';
-import { run } from '../../../support/run.js';
+import { leaveNothing } from '../../janitor.js';
+import { mainProgram, until, type Teardown } from '../../pool.js';
+import { run } from '../../run.js';
 import { TestEtcd, type EtcdMember } from '../etcd.js';
 import { s3ClientOf } from './load.js';
 import { Network, type NetworkHost } from './network.js';

@@ -23,7 +23,7 @@ import type { PoolObjects } from '../../../src/namespace/objects/pool-objects.js
 import { KEY, USER } from '../../frontend/s3/server-rig.js';
 import { openPool, type Test } from '../../namespace/fixture.js';
 import { MemoryStorage } from '../../namespace/memory-storage.js';
-import { run } from '../../support/run.js';
+import { run } from '../run.js';
 import type { TestEtcd } from './etcd.js';
 
 export const SECRET = Buffer.alloc(32, 7);

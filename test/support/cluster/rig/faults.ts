@@ -5,8 +5,8 @@ import type { S3Client } from '@aws-sdk/client-s3';
 import type { Test } from 'tap';
 import { partitionFolders, serviceSocket } from '../../../../src/daemon/config/cluster-settings.js';
 import { ownFolders } from '../../../../src/daemon/config/folders.js';
-import { until } from '../../../support/pool.js';
-import { kill } from '../../../support/run.js';
+import { until } from '../../pool.js';
+import { kill } from '../../run.js';
 import { History, Load, s3ClientOf } from './load.js';
 import { NAME, PORTS, Rig, type Host, type RigOptions } from './rig.js';
 

@@ -4,8 +4,8 @@
  */
 import { spawn } from 'node:child_process';
 import { readFile } from 'node:fs/promises';
-import { until } from '../../../support/pool.js';
-import { run } from '../../../support/run.js';
+import { until } from '../../pool.js';
+import { run } from '../../run.js';
 import { lacksOwnNetwork } from './own-network.js';
 
 let bridges = 0;

@@ -24,8 +24,8 @@ import type { Pool } from '../../../src/daemon/pool/pool.js';
 import type { Bucket } from '../../../src/namespace/api/object-store.js';
 import { MemoryStores, type MemoryStore } from '../../disk/object/memory-store.js';
 import { contentOfReader, md5 } from '../../namespace/objects/fixture.js';
-import { leaveNothing } from '../../support/janitor.js';
-import type { Teardown } from '../../support/pool.js';
+import { leaveNothing } from '../janitor.js';
+import type { Teardown } from '../pool.js';
 import { TestEtcd } from './etcd.js';
 
 export const storeAddress = (name: string): string => `s3://bucket/${name}?endpoint=http://127.0.0.1:1`;
