@@ -1,5 +1,4 @@
 /** Runs a cluster under load, causes faults, and checks the recorded history and the stores afterwards. */
-import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { S3Client } from '@aws-sdk/client-s3';
 import type { Test } from 'tap';
@@ -7,6 +6,7 @@ import { partitionFolders, serviceSocket } from '../../../../src/daemon/config/c
 import { ownFolders } from '../../../../src/daemon/config/folders.js';
 import { until } from '../../pool.js';
 import { kill } from '../../run.js';
+import { relayTo } from './daemon-relay.js';
 import { History, Load, s3ClientOf } from './load.js';
 import { NAME, PORTS, Rig, type Host, type RigOptions } from './rig.js';
 
@@ -98,8 +98,11 @@ export class Trial {
     const { rig, history } = this;
     const { host, node, daemons } = await rig.leader();
     const socket = serviceSocket(partitionFolders({ ...ownFolders(), run: join(host.folder, 'run') }), NAME, 's3');
-    const connect = (): S3Client => s3ClientOf(`http://${host.address}:${PORTS.s3}`, rig.credentials, socket);
-    const bucket = await this.#bucketOf(connect());
+    const relay = await relayTo(socket);
+    this.t.teardown(relay.close);
+    const direct = s3ClientOf(relay.endpoint, rig.credentials, false);
+    // This also proves that the daemon answers such requests while it leads.
+    const bucket = await this.#bucketOf(direct);
     const [read, overwritten, deleted] = [`${bucket}/read`, `${bucket}/overwritten`, `${bucket}/deleted`];
     for (const pid of [node, ...daemons]) kill(pid, 'SIGSTOP');
     const stoppedMs = Date.now();
@@ -107,17 +110,13 @@ export class Trial {
     const elsewhere = rig.client(rig.others(host)[0] as Host);
     await history.insist(() => history.write(elsewhere, read, history.newValue(BAIT_BYTES)));
 
-    // The kernel shows a connection that nobody has accepted in state 02. A new client has no open connection to reuse.
-    const unaccepted = async (): Promise<number> =>
-      (await readFile(`/proc/${node}/net/unix`, 'utf8')).split('\n').filter((line) => line.includes(' 02 ') && line.endsWith(socket))
-        .length;
-    const [before, direct] = [await unaccepted(), connect()];
+    const before = relay.sent();
     const waiting = [
       history.get(direct, read),
       history.write(direct, overwritten, history.newValue(BAIT_BYTES)),
       history.write(direct, deleted, null),
     ];
-    await until('the requests wait', async () => (await unaccepted()) >= before + waiting.length, 60_000, 20);
+    await until('the requests wait', async () => relay.sent() >= before + waiting.length, 60_000, 20);
     const resumedMs = Date.now();
     for (const pid of daemons) kill(pid, 'SIGCONT');
     const answers = await Promise.all(waiting);

@@ -22,10 +22,9 @@ function bodyOf(value: string): Buffer {
 
 const etagOf = (value: string): string => `"${createHash('md5').update(bodyOf(value)).digest('hex')}"`;
 
-/** @param socketPath bypasses the node, and leads to the daemon of a partition */
-export function s3ClientOf(endpoint: string, credentials: Credentials, socketPath?: string): S3Client {
+export function s3ClientOf(endpoint: string, credentials: Credentials, keepAlive = true): S3Client {
   process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED = 'true';
-  const httpAgent = new Agent({ keepAlive: true, timeout: 2000, ...(socketPath !== undefined && { socketPath }) });
+  const httpAgent = new Agent({ keepAlive, timeout: 2000 });
   const settings = { region: 'us-east-1', forcePathStyle: true, maxAttempts: 1, defaultsMode: 'legacy' } as const;
   return new S3Client({ ...settings, endpoint, credentials: { ...credentials }, requestHandler: { httpAgent } });
 }
