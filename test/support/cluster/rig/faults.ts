@@ -47,7 +47,8 @@ export class Trial {
         let startMs = 0;
         await history.insist(() => {
           startMs = Date.now();
-          const value = history.newValue(BAIT_BYTES);
+          // The index itself holds a small object, so the old leader could answer without the stores, which notice its successor.
+          const value = history.newValue(key === 'read' ? 100 : BAIT_BYTES);
           trial.#baits.set(`${bucket}/${key}`, value);
           return history.write(rig.client(rig.any()), `${bucket}/${key}`, value);
         });

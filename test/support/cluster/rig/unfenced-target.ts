@@ -1,10 +1,14 @@
-/** Loaded into the processes of a node. It removes fencing: a leader never confirms its leadership, and its transactions lose their guard. */
+/**
+ * Loaded into the processes of a node. It removes fencing: a leader never confirms its leadership, its transactions lose their guard, and
+ * its answers do not wait for etcd.
+ */
 import { systemClock } from '../../../../src/base/async/clock.js';
 import type { KeyValueStore } from '../../../../src/cluster/api/key-value.js';
 import { leaderKey } from '../../../../src/cluster/api/keys.js';
 import type { Leadership } from '../../../../src/cluster/api/leadership.js';
 import { EtcdStore } from '../../../../src/cluster/etcd/etcd-store.js';
 import { fencedLeadership } from '../../../../src/cluster/etcd/fenced-leadership.js';
+import { PartitionFront } from '../../../../src/daemon/partition/front.js';
 
 const sample = fencedLeadership({ kv: {} as KeyValueStore, partition: 0, revision: 0, clock: systemClock });
 sample.close();
@@ -12,6 +16,7 @@ const leadership = Object.getPrototypeOf(sample) as Leadership;
 /* eslint-disable @typescript-eslint/unbound-method -- They are called with their object below. */
 const { transact: guarded } = leadership;
 const { transact } = EtcdStore.prototype;
+const { serving } = PartitionFront.prototype;
 /* eslint-enable @typescript-eslint/unbound-method */
 
 /** The key of the guard, while a leadership passes a transaction on. Elections keep their conditions. */
@@ -23,6 +28,9 @@ leadership.transact = function (...request) {
   const outcome = guarded.apply(this, request);
   guard = undefined;
   return outcome;
+};
+PartitionFront.prototype.serving = function (...parameters) {
+  return { ...serving.apply(this, parameters), confirm: () => Promise.resolve() };
 };
 EtcdStore.prototype.transact = function (conditions, operations) {
   return transact.call(
