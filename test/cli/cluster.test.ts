@@ -11,7 +11,9 @@ t.test('the addresses of etcd', (t) => {
     'http://h3',
   ]);
   t.same(etcdSettingsOf({ etcd: ['h1'], etcdCa: '/ca' }), { endpoints: ['https://h1:2379'], caFile: '/ca' });
-  t.throws(() => etcdSettingsOf({ etcd: ['https://root:hunter2@h1'] }), { message: /^a URL for --etcd must not contain a user or a password$/ });
+  t.throws(() => etcdSettingsOf({ etcd: ['https://root:hunter2@h1'] }), {
+    message: /^a URL for --etcd must not contain a user or a password$/,
+  });
   t.throws(() => etcdSettingsOf({ etcd: ['http://h1', 'https://h2'] }), /mix http and https/);
   t.throws(() => etcdSettingsOf({ etcd: ['http://h1'], etcdCa: '/ca' }), /need URLs that begin with https/);
   t.throws(() => etcdSettingsOf({ etcd: ['h1/v3'] }), /not a valid value/);

@@ -53,7 +53,8 @@ t.test('every plan is balanced, and stays the same once it is carried out', (t) 
     const leaders = Array.from({ length: 1 + random.below(12) }, () => `-${running}`[random.below(running.length + 1)]).join('');
     const planned = plan({ leaders, running });
     const loads = running.split('').map((name) => planned.split(name).length - 1);
-    if (Math.max(...loads) - Math.min(...loads) > 1 || plan({ leaders: planned, running }) !== planned) wrong.push({ leaders, running, planned });
+    if (Math.max(...loads) - Math.min(...loads) > 1 || plan({ leaders: planned, running }) !== planned)
+      wrong.push({ leaders, running, planned });
   }
   t.same(wrong.slice(0, 3), []);
   t.end();

@@ -167,7 +167,10 @@ test('an upload in progress puts a handover off, and other requests are served m
   Body.write(bytesOf(100_000));
   await until(() => rig.partition(0).server?.load.requests === 1);
   let mayHandOver = false;
-  const outlasted = rig.partition(0).front?.outlastSlowWrites().then(() => (mayHandOver = true));
+  const outlasted = rig
+    .partition(0)
+    .front?.outlastSlowWrites()
+    .then(() => (mayHandOver = true));
   await follower.s3.putObject({ Bucket, Key: 'quick', Body: 'quick' });
   t.equal(mayHandOver, false);
   Body.end(bytesOf(100_000));

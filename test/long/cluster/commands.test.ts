@@ -17,7 +17,8 @@ const BODY = 'x'.repeat(300_000);
 
 const { etcd, nodes } = await loopbackCluster(t, 2, ['--partitions', '2']);
 const [one, two] = nodes as [LoopbackNode, LoopbackNode];
-const leaders = async (node = one): Promise<(string | null)[]> => (await node.report()).partitions.map(({ leader, ready }) => (ready ? leader : null));
+const leaders = async (node = one): Promise<(string | null)[]> =>
+  (await node.report()).partitions.map(({ leader, ready }) => (ready ? leader : null));
 const spread = (): Promise<void> => until('each node leads one', async () => (await leaders()).sort().join() === 'node1,node2', WAIT_MS);
 await spread();
 const key = await two.json<NewKeyReport>('key', 'create', CLUSTER, 'admin', '--admin');
@@ -42,13 +43,17 @@ t.test('ordinary commands work on every node', async (t) => {
     t.equal(scrubs.filter(({ job }) => job !== null).length, 1, 'only the leader scrubs');
   }
   t.match(await one.ostraka(['cluster', 'status', CLUSTER, '--check'], true), { code: 0, stdout: /near\.1 +node\d.* good/ });
-  t.match((await one.ostraka(['systemd', 'install', CLUSTER, '--serve', '--print'])).stdout, /serve near --foreground[^]*scrub near\.1 --watch --if-leader/);
+  t.match(
+    (await one.ostraka(['systemd', 'install', CLUSTER, '--serve', '--print'])).stdout,
+    /serve near --foreground[^]*scrub near\.1 --watch --if-leader/,
+  );
   t.match(await one.ostraka(['destroy', CLUSTER], true), { stderr: /belongs to a cluster/ });
   t.match(await one.ostraka(['serve', CLUSTER], true), { code: 4 });
 });
 
 t.test('a change of the stores reaches every partition', async (t) => {
-  const paths = async (pool: string) => (await one.json<StatusReport>('status', pool)).disks.flatMap(({ role, path }) => (role === 'data' ? path : []));
+  const paths = async (pool: string) =>
+    (await one.json<StatusReport>('status', pool)).disks.flatMap(({ role, path }) => (role === 'data' ? path : []));
   const [old = ''] = await paths(CLUSTER);
   t.match(await two.ostraka(['disk', 'add', CLUSTER, two.mountpoint], true), { code: 2, stderr: /must be S3 stores/ });
   await two.ostraka(['disk', 'replace', CLUSTER, old.replace('/partition-0', ''), old.replace('a/partition-0', 'd'), '--watch']);
@@ -104,7 +109,11 @@ t.test('without etcd requests are refused, and the cluster resumes when it retur
 
 t.test('a removed node stops, and can join again', async (t) => {
   await one.ostraka(['cluster', 'leave', CLUSTER, '--node', 'node2']);
-  await until('it has stopped', async () => (await two.logs()).includes('no longer node') && (await leaders()).join() === 'node1,node1', WAIT_MS);
+  await until(
+    'it has stopped',
+    async () => (await two.logs()).includes('no longer node') && (await leaders()).join() === 'node1,node1',
+    WAIT_MS,
+  );
   await until('it cannot start', async () => (await two.ostraka(['serve', CLUSTER], true)).code === 6, WAIT_MS);
   await two.ostraka(['cluster', 'leave', CLUSTER]);
   t.same(await readdir(join(two.folder, 'config')).then((names) => names.filter((name) => name.endsWith('.json'))), []);

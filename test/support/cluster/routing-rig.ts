@@ -119,7 +119,10 @@ export class RoutingRig {
       await rm(rig.folder, { recursive: true });
     });
     for (let number = 0; number < rig.view.partitions; number++) {
-      const pool = await openPool({ teardown: (close: () => unknown) => rig.#closing.push(close) }, { storage: new MemoryStorage(1 << 20) });
+      const pool = await openPool(
+        { teardown: (close: () => unknown) => rig.#closing.push(close) },
+        { storage: new MemoryStorage(1 << 20) },
+      );
       rig.partitions.push({ store: pool.namespace.objects, durable: Promise.resolve() });
     }
     await rig.partition(0).store.accounts.addKey(USER, KEY);
