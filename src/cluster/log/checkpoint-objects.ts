@@ -1,6 +1,6 @@
 /** Writes, reads, lists and deletes the objects of checkpoints in the stores. README.md gives their names and format. */
 import { Buffer } from 'node:buffer';
-import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../base/errors.js';
 import { checksum, CHECKSUM_BYTES, sameBytes } from '../../base/native/checksums.js';
 import type { ListedPage, ObjectClient } from '../../disk/object/object-client.js';
 import { decodeRecord, encodeRecord } from '../registry/records.js';
@@ -105,7 +105,8 @@ export async function* readCheckpoint(
   try {
     for (const address of stores) await connect(address).then((client) => clients.push(client), note);
     const asked = clients.map((client) => readManifest(client, name, signal).then(() => client));
-    let preferred = await Promise.any(asked).catch(() => undefined);
+    for (const each of asked) each.catch(ignoreFailure);
+    let preferred = await Promise.any(asked).catch(ignoreFailure);
     for (let part = 0; part < parts; part++) {
       let content: Buffer | undefined;
       for (const client of clients.toSorted((a, b) => Number(b === preferred) - Number(a === preferred))) {

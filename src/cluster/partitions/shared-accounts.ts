@@ -3,7 +3,7 @@
  * key before each request. Their copy is therefore current if the key's revision is the one that they got with it.
  */
 import { Mutex } from '../../base/async/mutex.js';
-import { OperatingError } from '../../base/errors.js';
+import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import type { AccountStore } from '../../namespace/accounts/account-store.js';
 import type { Tables } from '../../namespace/accounts/account-tables.js';
 import { partitionPrefix } from '../api/keys.js';
@@ -71,7 +71,7 @@ export class CopiedAccounts {
     await this.#reading;
     this.#nextRead = undefined;
     const read = readRevision(this.leadership);
-    this.#reading = Promise.allSettled([read]);
+    this.#reading = read.catch(ignoreFailure);
     return read;
   }
 

@@ -107,7 +107,8 @@ export class Forwarding {
       this.#release();
       if ((this.#redirected ?? partition) !== partition && this.#redirections++ < REDIRECTIONS_MAX) continue;
       await hold.pause(partition, outcome).catch((error: unknown) => {
-        throw error instanceof Unreachable ? unavailable(error.message, error.cause) : error;
+        if (error instanceof Unreachable) throw unavailable(error.message, error.cause);
+        throw error;
       });
     }
   }
@@ -159,7 +160,10 @@ export class Forwarding {
     const upload: { sent: boolean; failure?: unknown } = { sent: isSmall };
     try {
       for (;;) {
-        const head = await connection.readHead().catch((error: unknown) => Promise.reject(asOperatingError(upload.failure ?? error)));
+        const head = await connection.readHead().catch((error: unknown) => {
+          crashOnBug(error);
+          throw asOperatingError(upload.failure ?? error);
+        });
         const signer = valueOf(head, HOP_HEADERS.signer);
         if (signer !== undefined) signed(signer);
         if (head.status >= 200) {

@@ -192,7 +192,9 @@ class Router implements Responder {
     const { clock, log } = this.options;
     if (thrown.status >= 500 && thrown.cause !== undefined && clock.monotonicMs() - this.#loggedMs >= FAILURE_LOG_MS) {
       this.#loggedMs = clock.monotonicMs();
-      log('warn', `an S3 request was not forwarded. ${thrown.message}`, { reason: String(thrown.cause) });
+      log('warn', `an S3 request was not forwarded. ${thrown.message}`, {
+        reason: thrown.cause instanceof Error ? thrown.cause.message : thrown.cause,
+      });
     }
     if (outgoing.started) {
       connection.socket.destroy();

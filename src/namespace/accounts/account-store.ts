@@ -66,7 +66,8 @@ export class AccountStore extends TableView<Tables> implements Accounts {
 
   /** Returns the present rows, for another partition of a cluster. */
   copyTables(): Tables {
-    return Object.fromEntries(Object.entries(this.tables).map(([name, table]) => [name, new Map(table)])) as unknown as Tables;
+    const tables = Object.entries(this.tables) as [string, ReadonlyMap<string, unknown>][];
+    return Object.fromEntries(tables.map(([name, table]) => [name, new Map(table)])) as unknown as Tables;
   }
 
   /** Replaces the rows in memory with those of the partition that stores them. */

@@ -28,11 +28,11 @@ async function putDurably(pool: Pool, key: string, content: Uint8Array): Promise
 
 t.test('an encrypted partition fails over to a follower, and its old leader changes nothing', { skip }, async (t) => {
   const partition = await TestPartition.create(t, etcd, { encrypted: true });
-  let paused: Promise<void> | undefined;
+  const pause: { until?: Promise<void> } = {};
   let resume = (): void => undefined;
   const old = await partition.lead(
     'a',
-    intercepted(partition.kv, () => paused),
+    intercepted(partition.kv, () => pause.until),
   );
   const follower = partition.follow('b');
   await putDurably(old, 'secret-name', large);
@@ -41,7 +41,7 @@ t.test('an encrypted partition fails over to a follower, and its old leader chan
   await until('the follower has the log', () => follower.caughtUp && follower.position >= old.log.durablePosition);
   await follower.stop();
 
-  paused = new Promise((resolve) => (resume = resolve));
+  pause.until = new Promise((resolve) => (resume = resolve));
   const { objects } = old.namespace;
   const deleted = objects.delete(must(objects.buckets.get('photos'), 'it exists'), 'secret-name').then(() => old.index.durable());
   const refused = t.rejects(deleted, { code: 'EROFS' });

@@ -26,7 +26,7 @@ import { MemoryStores, type MemoryStore } from '../../disk/object/memory-store.j
 import { contentOfReader, md5 } from '../../namespace/objects/fixture.js';
 import { leaveNothing } from '../janitor.js';
 import type { Teardown } from '../pool.js';
-import { TestEtcd } from './etcd.js';
+import type { TestEtcd } from './etcd.js';
 
 export const storeAddress = (name: string): string => `s3://bucket/${name}?endpoint=http://127.0.0.1:1`;
 

@@ -148,7 +148,12 @@ export class RoutingRig {
     const watched = await watchBuckets({ kv, partitions: view.partitions, masterKey: this.options.masterKey, log });
     const address = { host: '127.0.0.1', port: 0, limits: { failures: 1_000_000 }, clock: systemClock, random: systemRandom, log };
     const router = await startRouter({ ...address, peers, buckets: buckets ?? watched, ...this.options.router });
-    this.#closing.push(() => Promise.all([router.close(), listener.close(), peers.close(), watched.close()]));
+    this.#closing.push(() => {
+      const closed = Promise.all([router.close(), listener.close()]);
+      peers.close();
+      watched.close();
+      return closed;
+    });
     const node = { name, host: '127.0.0.1', port: listener.port, router, peers, buckets: watched, s3: this.client(router, KEY) };
     this.nodes.push(node);
     return node;
