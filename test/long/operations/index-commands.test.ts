@@ -9,7 +9,6 @@ import { writeFileDurably } from '../../../src/daemon/jobs/backup-job.js';
 import { mainProgram, sleep, TestPool } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { pattern } from '../../namespace/fixture.js';
-import { longOnly } from '../../support/tier.js';
 
 t.test('what a killed export left goes with the next one to the same file', async (t) => {
   const folder = t.testdir({ 'photos.4194305.new': 'killed', 'photos.1.new': 'under way', 'photos.old.new': 'mine' });
@@ -80,7 +79,7 @@ t.test('an export taken while the pool is used is imported again', async (t) => 
   t.equal(snapshots.flat().length, 4, 'each import took a snapshot before, on m + 1 disks');
 });
 
-t.test('to standard output, and only of this pool', { skip: longOnly }, async (t) => {
+t.test('to standard output, and only of this pool', async (t) => {
   const pool = await TestPool.create(t, { disks: 3 });
   const other = await TestPool.create(t, { disks: 3, name: `other${process.pid}` });
   await pool.mount();
@@ -95,7 +94,7 @@ t.test('to standard output, and only of this pool', { skip: longOnly }, async (t
   t.match(foreign.stderr, /the index of another pool/);
 });
 
-t.test('to standard output: interrupted, or not read to its end', { skip: longOnly }, async (t) => {
+t.test('to standard output: interrupted, or not read to its end', async (t) => {
   const pool = await TestPool.create(t, { disks: 1 });
   await pool.mount();
   // More than a pipe holds, compressed.

@@ -8,8 +8,8 @@ import { MiB } from '../../../src/base/limits.js';
 import { exists } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';
-import { button, choose, dialog, download, drop, entry } from './files-page.js';
-import { checkAccessibility, ConsoleRig, needsChromium, screenshots, visit } from './rig.js';
+import { button, choose, dialog, download, drop, entry } from '../../e2e/console/files-page.js';
+import { checkAccessibility, ConsoleRig, needsChromium, screenshots, visit } from '../../e2e/console/rig.js';
 
 const SCRIPT = 'localStorage.ran=1';
 const HOSTILE_NAME = `<img src=x onerror=${SCRIPT}>.html`;

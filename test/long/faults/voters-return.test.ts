@@ -2,7 +2,6 @@
 import { open, readdir, readFile, rename, stat, writeFile } from 'node:fs/promises';
 import t from 'tap';
 import { exists, TestPool, until } from '../../support/pool.js';
-import { longOnly } from '../../support/tier.js';
 
 const skip = process.geteuid?.() !== 0 && 'needs root';
 
@@ -30,7 +29,7 @@ async function create(t: Parameters<typeof TestPool.create>[0]): Promise<TestPoo
   return pool;
 }
 
-t.test('the mount and its open files stay', { skip: longOnly || skip }, async (t) => {
+t.test('the mount and its open files stay', { skip }, async (t) => {
   const pool = await create(t);
   await move(pool, [0, 1], true);
   await pool.mount();
@@ -63,7 +62,7 @@ t.test('changes that only the returning voters hold are not hidden by the cache 
   t.same([await readFile(pool.at('old'), 'utf8'), await exists(pool.at('later'))], ['changed and longer', true]);
 });
 
-t.test('a mount by fuse-native is made again', { skip: longOnly || skip }, async (t) => {
+t.test('a mount by fuse-native is made again', { skip }, async (t) => {
   const pool = await create(t);
   await move(pool, [0, 1], true);
   await pool.mount('--binding', 'fuse-native');

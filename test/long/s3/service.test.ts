@@ -9,7 +9,6 @@ import type { StatusReport } from '../../../src/daemon/control/status-report.js'
 import { mainProgram, TestPool, until, type Teardown } from '../../support/pool.js';
 import { run, type RunResult } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';
-import { longOnly } from '../../support/tier.js';
 
 const put = (client: S3Client, Bucket: string, Key: string, Body: string): Promise<unknown> =>
   client.send(new PutObjectCommand({ Bucket, Key, Body }));
@@ -89,7 +88,7 @@ t.test('a served pool', async (t) => {
   t.match(await s3.status(), { state: 'unmounted', s3: { endpoint: null } });
 });
 
-t.test('a port that is taken at the start', { skip: longOnly }, async (t) => {
+t.test('a port that is taken at the start', async (t) => {
   const pool = await TestPool.create(t);
   const status = async (): Promise<StatusReport> => (await pool.json(['status', pool.name])) as StatusReport;
   const { listen, release } = await takePort(t);
@@ -116,7 +115,7 @@ t.test('a port that is taken at the start', { skip: longOnly }, async (t) => {
   await pool.unmount();
 });
 
-t.test('keys and buckets of a closed pool', { skip: longOnly }, async (t) => {
+t.test('keys and buckets of a closed pool', async (t) => {
   const pool = await TestPool.create(t);
   const { name } = pool;
   await pool.mount();
@@ -153,7 +152,7 @@ t.test('keys and buckets of a closed pool', { skip: longOnly }, async (t) => {
   await pool.unmount();
 });
 
-t.test('serve needs neither root nor FUSE', { skip: longOnly }, async (t) => {
+t.test('serve needs neither root nor FUSE', async (t) => {
   const uid = 4038;
   const s3 = S3Pool.around(t, await TestPool.create(t, { raw: true }), false);
   const { pool } = s3;

@@ -5,8 +5,7 @@
 import { mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { exists, sleep, TestPool, until } from '../support/pool.js';
-import { byTier, longOnly } from '../support/tier.js';
+import { exists, sleep, TestPool, until } from '../../support/pool.js';
 
 const content = Buffer.alloc(3 << 20, 'never lost ');
 
@@ -59,7 +58,7 @@ t.test('a disk is added; killed when its superblock appears', async (t) => {
   t.equal((await disks(pool)).length, 7);
 });
 
-t.test('a directory in a mounted pool becomes no disk, of this pool or of another', { skip: longOnly }, async (t) => {
+t.test('a directory in a mounted pool becomes no disk, of this pool or of another', async (t) => {
   const pool = await mounted(t);
   const inner = pool.at('inner');
   await mkdir(inner);
@@ -86,7 +85,7 @@ const moments = [
 ] as const;
 
 for (const [what, sign] of moments)
-  t.test(`a dead disk is replaced; killed when ${what}`, { skip: longOnly }, async (t) => {
+  t.test(`a dead disk is replaced; killed when ${what}`, async (t) => {
     const pool = await mounted(t);
     const [dead = ''] = pool.disks;
     const added = join(pool.root, 'disk6');
@@ -117,7 +116,7 @@ for (const [what, sign] of moments)
     for (const disk of pool.disks.slice(1, 3)) await rename(`${disk}.away`, disk);
   });
 
-for (const use of byTier(['mounted'], ['mounted', 'not mounted']))
+for (const use of ['mounted', 'not mounted'])
   t.test(`a disk that still works is replaced, ${use}: once that has been watched to its end, the old one can go`, async (t) => {
     const pool = await TestPool.create(t, { disks: 1 });
     await pool.mount();
@@ -138,7 +137,7 @@ for (const use of byTier(['mounted'], ['mounted', 'not mounted']))
     t.ok((await readFile(pool.at('file'))).equals(content));
   });
 
-t.test('a disk that still works is replaced, and nobody watches: it must stay', { skip: longOnly }, async (t) => {
+t.test('a disk that still works is replaced, and nobody watches: it must stay', async (t) => {
   const pool = await mounted(t);
   const added = join(pool.root, 'disk6');
   await mkdir(added);
@@ -162,13 +161,13 @@ t.test('a dead disk of a pool that is not mounted is removed: what it held is re
   t.ok((await readFile(pool.at('file'))).equals(content));
 });
 
-t.test('a witness is drained: it holds no data, and the drain of a disk is not waited for', { skip: longOnly }, async (t) => {
+t.test('a witness is drained: it holds no data, and the drain of a disk is not waited for', async (t) => {
   const pool = await TestPool.create(t, { disks: 2 });
   const { stdout } = await pool.ostraka(['disk', 'drain', pool.name, '3', '--watch']);
   t.match(stdout, /Disk 3 .* is a witness: it holds no data/);
 });
 
-t.test('a pool of eight disks coded 4+2: five voters in different zones', { skip: longOnly }, async (t) => {
+t.test('a pool of eight disks coded 4+2: five voters in different zones', async (t) => {
   const pool = await TestPool.create(t, { disks: 8, raw: true });
   const zones = pool.disks.map((disk, index) => `${disk}=shelf${Math.floor(index / 2)}`);
   await pool.init(['--code', '4+2', ...zones.flatMap((zone) => ['--zone', zone])]);

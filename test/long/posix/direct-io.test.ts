@@ -8,14 +8,13 @@ import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { constants, mkdir, open, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { Uuid } from '../../src/base/data/ids.js';
-import { KiB, MiB, RECORD_PREFIX_BYTES } from '../../src/base/limits.js';
-import { openNativeDisk } from '../../src/disk/device/native-disk.js';
-import { NativeStripeIo } from '../../src/disk/device/native-stripe.js';
-import { DIRECT_WRITE_OFFSET_MIN } from '../../src/namespace/write/write-back.js';
-import { TestPool, until, type FileSystem } from '../support/pool.js';
-import { run } from '../support/run.js';
-import { byTier, longOnly } from '../support/tier.js';
+import type { Uuid } from '../../../src/base/data/ids.js';
+import { KiB, MiB, RECORD_PREFIX_BYTES } from '../../../src/base/limits.js';
+import { openNativeDisk } from '../../../src/disk/device/native-disk.js';
+import { NativeStripeIo } from '../../../src/disk/device/native-stripe.js';
+import { DIRECT_WRITE_OFFSET_MIN } from '../../../src/namespace/write/write-back.js';
+import { TestPool, until, type FileSystem } from '../../support/pool.js';
+import { run } from '../../support/run.js';
 
 /** 2+1, on the least that XFS takes. */
 const DISKS = { disks: 3, loopBytes: 320 * MiB };
@@ -66,7 +65,7 @@ async function rot(pool: TestPool, bytes: Buffer): Promise<number> {
   return places.length;
 }
 
-for (const fileSystem of byTier<FileSystem[]>(['ext4'], ['ext4', 'xfs'])) {
+for (const fileSystem of ['ext4', 'xfs'] satisfies FileSystem[]) {
   t.test(`${fileSystem}: a long file and short ones beside it, over a power cut`, async (t) => {
     const pool = await TestPool.create(t, { ...DISKS, fileSystem });
     // A commit in the middle of a window stores its halves as short files are.
@@ -112,7 +111,7 @@ for (const fileSystem of byTier<FileSystem[]>(['ext4'], ['ext4', 'xfs'])) {
   });
 }
 
-for (const fileSystem of byTier<FileSystem[]>(['ext4'], ['ext4', 'xfs', 'btrfs'])) {
+for (const fileSystem of ['ext4', 'xfs', 'btrfs'] satisfies FileSystem[]) {
   t.test(`${fileSystem}: scrub finds and mends what has rotted below the page cache`, async (t) => {
     const pool = await TestPool.create(t, { ...DISKS, fileSystem });
     await pool.mount();
@@ -128,7 +127,7 @@ for (const fileSystem of byTier<FileSystem[]>(['ext4'], ['ext4', 'xfs', 'btrfs']
   });
 }
 
-t.test('a cold file that is read here and there comes into the page cache record by record', { skip: longOnly }, async (t) => {
+t.test('a cold file that is read here and there comes into the page cache record by record', async (t) => {
   const pool = await TestPool.create(t, DISKS);
   await pool.mount();
   const content = randomBytes(8 * MiB);
