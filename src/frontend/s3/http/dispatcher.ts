@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Clock } from '../../../base/async/clock.js';
-import { ignoreFailure } from '../../../base/errors.js';
+import { ignoreFailure, isErrno } from '../../../base/errors.js';
 import type { Handler, S3Response, S3Request } from '../api/exchange.js';
 import type { BodyBytes } from '../api/load.js';
 import type { S3ServerOptions } from '../api/server.js';
@@ -154,8 +154,8 @@ export class Dispatcher {
     const { partition } = this.options;
     if (partition === undefined) return ticket.refuse(asS3Error(thrown));
     const error = asClusterError(thrown);
-    // A 503 says nothing about the state of the partition.
-    if (error.status === 503 && error.s3Code !== 'SlowDown') return error;
+    // A 503 says nothing about the state of the partition. A read-only log usually lacks etcd, which the failed confirmation then names.
+    if (error.status === 503 && error.s3Code !== 'SlowDown' && !isErrno(error.cause, 'EROFS')) return error;
     // The router delays the answer, because it holds the client's connection.
     if (ticket.isFailure(error)) outgoing.addHeaders({ [HOP_HEADERS.failure]: 1 });
     return partition.confirm().then(() => error, unconfirmed);
