@@ -16,8 +16,8 @@ const INSTALLER = 'prebuild-install';
 /** The console's bundle contains these packages. */
 const BUNDLED = ['preact', 'uplot'];
 
-/** The files of an npm package that Node may load, and the folders that it never does. */
-const LOADED = /\.(js|cjs|mjs|json)$/;
+/** The files of an npm package that Node or gRPC may load, and the folders that it never does. */
+const LOADED = /\.(js|cjs|mjs|json|proto)$/;
 const NOT_LOADED =
   /(^|\/)(node_modules|tests?|docs|examples?|benchmarks?|coverage|\.[^/]+)(\/|$)|^(bin\.js|eslint\.config\.js|tsconfig\.json)$/;
 
