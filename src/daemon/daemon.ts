@@ -215,6 +215,12 @@ export class Daemon {
     return this.#pool?.readOnlyReason;
   }
 
+  /** Too few data disks are online to store or read a blob. */
+  get lacksDisks(): boolean {
+    const { diskSet } = must(this.#pool, 'the pool is open');
+    return diskSet.members().filter(({ member, disk }) => member.role === 'data' && disk !== undefined).length < diskSet.membership.k;
+  }
+
   /** Names the settings on which the pool's definition and its disks disagreed. */
   get settingsNotices(): readonly string[] {
     return this.#pool?.settingsStore.notices ?? [];

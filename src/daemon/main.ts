@@ -185,7 +185,8 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
   const lasting = work === undefined || work === SERVE;
   const folders = ownFolders();
   let keys: PoolKeys | undefined;
-  const log = concealedLog(await stderrLog(name, poolPaths(folders, name).log), () => keys !== undefined);
+  let isEncrypted = false;
+  const log = concealedLog(await stderrLog(name, poolPaths(folders, name).log), () => isEncrypted);
   const takeover = takeoverOf(process.env, process.pid);
   const stops = new StopRequests(takeover, log);
   const crash = (thrown: unknown): never => die(log, 'internal error', { error: thrown instanceof Error ? thrown.stack : String(thrown) });
@@ -198,6 +199,8 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
   try {
     keys = inheritedKeys(process.env);
     const definition = await readDefinition(folders, name);
+    // The mount of a cluster has no keys.
+    isEncrypted = keys !== undefined || (definition.cluster !== undefined && definition.encryption !== undefined);
     // A cluster's processes must not starve a local member of etcd.
     if (definition.cluster === undefined) nativeIo().goBefore(DAEMON_NICE_STEPS);
     await learnDescriptorLimit();

@@ -7,7 +7,7 @@
 import { once } from 'node:events';
 import * as v from 'valibot';
 import { must } from '../base/assert.js';
-import { systemClock } from '../base/async/clock.js';
+import { systemClock, type Cancel } from '../base/async/clock.js';
 import { learnDescriptorLimit } from '../base/async/descriptors.js';
 import { repeatEvery } from '../base/async/repeater.js';
 import { onBug } from '../base/bugs.js';
@@ -42,6 +42,8 @@ const EXIT_FAILED = 1;
 const EXIT_BUG = 70;
 /** How long a daemon whose node has died tries to give up its leadership, so that the others need not wait for the lease. */
 const RESIGN_MS = 1000;
+/** A daemon that has had too few stores for this long lets another node try. */
+const WITHOUT_STORES_MS = 20_000;
 
 /** The daemon serves S3 on a Unix socket. */
 const UNUSED_ADDRESS = { host: '127.0.0.1', port: 0 };
@@ -56,6 +58,15 @@ function tellNode(message: PartitionMessage): Promise<void> {
 function die(log: Log, why: string, code: number, detail?: Readonly<Record<string, unknown>>): never {
   log('error', `${why}: the daemon exits`, detail);
   return nativeIo().exitAtOnce(code);
+}
+
+/** The cause may lie on this machine, as wrong credentials do. If it does not, the nodes take turns ever more rarely (`node/partition-role.ts`). */
+function leaveWithoutStores(daemon: Daemon, hasSuccessor: () => boolean, log: Log): Cancel {
+  let lackedMs = 0;
+  return repeatEvery(systemClock, HEARTBEAT_MS, () => {
+    lackedMs = daemon.lacksDisks ? lackedMs + HEARTBEAT_MS : 0;
+    if (lackedMs >= WITHOUT_STORES_MS && hasSuccessor()) die(log, 'too few stores can be reached from this node', EXIT_FAILED);
+  });
 }
 
 async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolKeys | undefined): Promise<void> {
@@ -112,6 +123,10 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
   };
   process.on('SIGTERM', () => void handOver().catch(ignoreFailure));
   await tellNode({ ready: true });
+  const hasSuccessor = (): boolean =>
+    [...view.registry.alive].some(([other, { upToDate }]) => other !== node.name && upToDate.includes(partition));
+  const stopWatching = leaveWithoutStores(daemon, hasSuccessor, log);
+  void daemon.closing.then(stopWatching);
   try {
     await daemon.stopped;
   } finally {

@@ -3,6 +3,7 @@ import { resolve } from 'node:path';
 import { OperatingError } from '../../base/errors.js';
 import { reachDaemon } from '../../daemon/client/control-client.js';
 import { refuseOpenPool, refuseWaitingMount } from '../../daemon/client/pool-status.js';
+import { nodeNotRunning } from '../../daemon/config/cluster-settings.js';
 import { readDefinition } from '../../daemon/config/pool-definition.js';
 import { parseListen, type Listening } from '../../daemon/config/s3-settings.js';
 import type { ControlRequest } from '../../daemon/control/control-protocol.js';
@@ -34,6 +35,8 @@ export async function configureServer(
   const definition = await readDefinition(folders, name);
   let client = await reachDaemon(folders, definition);
   if (client === undefined) {
+    // Only a running node passes the shared settings on to its cluster.
+    if (definition.cluster !== undefined && verb === 's3' && settings !== undefined) throw nodeNotRunning(name, definition.cluster);
     await refuseWaitingMount(definition);
     await refuseOpenPool(definition);
     await audited(context, name, `${verb}-${settings === undefined ? 'disable' : 'enable'}`, { settings }, store);

@@ -18,6 +18,8 @@ export class WatchedCluster implements ClusterView {
   readonly #waiting = new Set<() => void>();
   readonly #stopReading: Cancel;
   #registry: Registry;
+  /** A node that was removed keeps its address here while it hands its partitions over. */
+  #addresses: Registry['nodes'];
   #failure: string | undefined;
   #reading: Promise<void> | undefined;
   #outdated = false;
@@ -25,6 +27,7 @@ export class WatchedCluster implements ClusterView {
   constructor(kv: KeyValueStore, clock: Clock, registry: Registry) {
     this.#kv = kv;
     this.#registry = registry;
+    this.#addresses = registry.nodes;
     this.#stopReading = repeatEvery(clock, READ_INTERVAL_MS, () => this.refresh());
     void this.#watch(clock);
   }
@@ -48,7 +51,7 @@ export class WatchedCluster implements ClusterView {
 
   leaderOf(partition: number): NodeAddress | undefined {
     const leader = this.#registry.leaders.get(partition);
-    const node = leader === undefined || leader.pid === null ? undefined : this.#registry.nodes.get(leader.node);
+    const node = leader === undefined || leader.pid === null ? undefined : this.#addresses.get(leader.node);
     return leader && node && { name: leader.node, host: node.host, port: node.port };
   }
 
@@ -86,6 +89,8 @@ export class WatchedCluster implements ClusterView {
       const before = this.#summary();
       try {
         this.#registry = await readRegistry(this.#kv);
+        const { alive, nodes } = this.#registry;
+        this.#addresses = new Map([...[...this.#addresses].filter(([name]) => alive.has(name)), ...nodes]);
         this.#failure = undefined;
       } catch (thrown) {
         this.#failure = asOperatingError(thrown).message;

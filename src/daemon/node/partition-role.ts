@@ -24,8 +24,10 @@ const DEFER_MS = 2000;
 const DEFER_BEHIND_MS = 4000;
 /** A leader hands a partition over for the sake of balance only when the plan has asked for that this long. */
 const SETTLE_MS = 3000;
-/** After its daemon has failed, a node leaves the partition to others for a time that doubles with each failure in a row. */
-const REST_MS = { first: 1000, max: 30_000 } as const;
+/** After its daemon has failed, a node leaves the partition to others for a time that grows with each failure in a row. */
+const REST_MS = { first: 1000, factor: 4, max: 600_000 } as const;
+/** It rests only this long before it may take a partition that has no leader. No working leader hands over to it until the rest ends. */
+const VACANT_REST_MS_MAX = 30_000;
 /** A daemon that served this long ends a series of failures. */
 const STABLE_MS = 60_000;
 
@@ -54,7 +56,7 @@ export class PartitionRole {
   #leads = false;
   #serves = false;
   #restMs = 0;
-  #restUntilMs = 0;
+  #failedMs = -Infinity;
   #failure: string | undefined;
 
   constructor(options: RoleOptions) {
@@ -74,12 +76,12 @@ export class PartitionRole {
 
   /** The node leads the partition or could take it over at once, and is willing to. */
   get upToDate(): boolean {
-    return this.#isWilling && (this.#leads || this.#options.replica.caughtUp);
+    return !this.#stopping && (this.#leads || (this.#options.replica.caughtUp && this.#hasRested(this.#restMs)));
   }
 
   /** Why the partition's daemon last failed on this node, or why the node cannot follow the log. */
   get failure(): string | undefined {
-    return this.#serves ? undefined : (this.#options.replica.failure ?? (this.#isWilling ? undefined : this.#failure));
+    return this.#serves ? undefined : (this.#options.replica.failure ?? (this.#hasRested(this.#restMs) ? undefined : this.#failure));
   }
 
   /** Hands the partition over if this node leads it, and stops following it. */
@@ -88,8 +90,8 @@ export class PartitionRole {
     return this.#running;
   }
 
-  get #isWilling(): boolean {
-    return !this.#stopping && systemClock.monotonicMs() >= this.#restUntilMs;
+  #hasRested(restMs: number): boolean {
+    return systemClock.monotonicMs() >= this.#failedMs + restMs;
   }
 
   async #run(): Promise<void> {
@@ -114,7 +116,7 @@ export class PartitionRole {
       if (session === undefined || view.failure !== undefined) continue;
       // An earlier process of this node left the key, or the answer to a campaign was lost.
       if (leader?.node === self) await resign(kv, partition, leader.revision).catch(ignoreFailure);
-      if (leader !== undefined || !this.#isWilling) continue;
+      if (leader !== undefined || !this.#hasRested(Math.min(this.#restMs, VACANT_REST_MS_MAX))) continue;
       if (planLeaders(view.registry)[partition] !== self && vacantMs < (replica.caughtUp ? DEFER_MS : DEFER_BEHIND_MS)) continue;
       const revision = await session.campaign(partition).catch(ignoreFailure);
       if (revision !== undefined) return { session, revision };
@@ -132,8 +134,8 @@ export class PartitionRole {
     else log('error', `this node no longer leads partition ${partition}: ${failure}`);
     if (failure === undefined || systemClock.monotonicMs() - startMs > STABLE_MS) this.#restMs = 0;
     if (failure !== undefined && !term.session.ended.aborted) {
-      this.#restMs = Math.min(REST_MS.max, Math.max(REST_MS.first, 2 * this.#restMs));
-      this.#restUntilMs = systemClock.monotonicMs() + this.#restMs;
+      this.#restMs = Math.min(REST_MS.max, Math.max(REST_MS.first, REST_MS.factor * this.#restMs));
+      this.#failedMs = systemClock.monotonicMs();
     }
     this.#failure = failure;
     await resign(kv, partition, term.revision).catch(ignoreFailure);
@@ -163,7 +165,7 @@ export class PartitionRole {
   async #supervise({ session, revision }: Term, daemon: LeaderProcess, over: AbortSignal): Promise<void> {
     const { partition, self, view } = this.#options;
     void daemon.started.then((started) => (this.#serves = started && !over.aborted));
-    for (let [published, unwantedMs] = [false, 0]; !over.aborted; await Promise.race([systemClock.sleep(STEP_MS), daemon.ended])) {
+    for (let [published, unwantedMs] = [false, 0]; !over.aborted; await systemClock.sleep(STEP_MS)) {
       if (!this.#serves) {
         if (this.#stopping) daemon.kill();
         continue;

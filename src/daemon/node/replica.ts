@@ -1,4 +1,5 @@
 /** A node's working replica of one partition while another node leads it. The partition's daemon opens the same replica. */
+import { once } from 'node:events';
 import { systemClock } from '../../base/async/clock.js';
 import { asOperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
@@ -26,7 +27,7 @@ export class Replica {
   #following: Following | undefined;
   #failure: string | undefined;
   #running: Promise<void> | undefined;
-  #release: (() => void) | undefined;
+  #released = new AbortController();
 
   constructor(options: ReplicaOptions) {
     this.#options = options;
@@ -42,35 +43,36 @@ export class Replica {
 
   /** Follows the log until `release`. It keeps trying if it cannot begin, as while the daemon of a killed node still has the replica. */
   follow(): void {
-    this.#running = this.#run(new Promise((resolve) => (this.#release = () => resolve(true))));
+    this.#released = new AbortController();
+    this.#running = this.#run(this.#released.signal);
   }
 
   /** Resolves when the replica is closed. */
   async release(): Promise<void> {
-    this.#release?.();
+    this.#released.abort();
     await this.#running;
   }
 
-  async #run(released: Promise<true>): Promise<void> {
+  async #run(released: AbortSignal): Promise<void> {
     const { pool, log } = this.#options;
-    do
+    while (!released.aborted)
       try {
         await this.#followUntil(released);
       } catch (thrown) {
         const { message } = asOperatingError(thrown);
         if (message !== this.#failure) log('warn', `the log of pool ${pool} cannot be followed: ${message}`);
         this.#failure = message;
+        await systemClock.sleep(RETRY_MS);
       }
-    while ((await Promise.race([released, systemClock.sleep(RETRY_MS)])) !== true);
   }
 
-  async #followUntil(released: Promise<true>): Promise<void> {
+  async #followUntil(released: AbortSignal): Promise<void> {
     const { folders, pool, follow } = this.#options;
     const lock = await takeLocalLock(folders, pool, 'replica');
     try {
       const following = await follow();
       [this.#following, this.#failure] = [following, undefined];
-      await released;
+      if (!released.aborted) await once(released, 'abort');
       this.#following = undefined;
       await following.stop();
     } finally {

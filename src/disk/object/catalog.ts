@@ -135,9 +135,10 @@ export class Catalog {
   async #write(contents: Contents): Promise<void> {
     const { generation, writer } = this.#sent;
     const current = parseCatalogKey(this.#keys.at(-1) ?? '');
+    // The first generation is the time, so that a late catalog of an erased disk cannot outrank that of the next disk in its place.
     // A failed attempt must not raise the generation, because the next writer can only outbid what it can see.
     if (current?.writer !== writer || current.generation !== generation)
-      await this.#send({ generation: (current?.generation ?? 0) + 1, sequence: 0, writer }, this.contents);
+      await this.#send({ generation: (current?.generation ?? this.#store.clock.now().seconds) + 1, sequence: 0, writer }, this.contents);
     await this.#send({ ...this.#sent, sequence: this.#sent.sequence + 1 }, contents);
     // The next change lists and deletes those that remain.
     await this.#store.delete(this.#keys.slice(0, -1)).catch(ignoreFailure);

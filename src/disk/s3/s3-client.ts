@@ -129,7 +129,7 @@ export class S3ObjectClient implements ObjectClient {
   async #put(key: string, content: readonly Uint8Array[], conditional: boolean): Promise<void> {
     const bytes = lengthOf(content);
     const checksum = checksumOf(content);
-    await this.#requests.run((attempt) => {
+    const answer = await this.#requests.run((attempt) => {
       // The SDK hashes a buffer with SHA-256 on the event loop. A stream is sent unsigned and uncopied, and the CRC protects it.
       const streamed = checksum !== undefined && bytes >= CONTINUE_BYTES_MIN;
       const command = new PutObjectCommand({
@@ -142,6 +142,9 @@ export class S3ObjectClient implements ObjectClient {
       });
       return this.#sdk.send(command, { abortSignal: attempt.signal });
     });
+    // A gateway's own page may have the status 200 too.
+    if (answer.ETag === undefined)
+      throw new OperatingError('EIO', 'the answer to a write is not that of an S3 store', { disk: this.address, path: key });
   }
 
   /** Whether an existing object has this content, as it has if an earlier attempt arrived. False if the object is gone again. */

@@ -45,6 +45,15 @@ t.test('the registry', { skip: lacksEtcd() }, async (t) => {
   await b.publish(0, first, 78);
   t.same((await readRegistry(kv)).leaders.get(0), { node: 'b', pid: null, revision: second }, 'an old leadership changes nothing');
 
+  await b.announce(ALIVE);
+  await b.publish(0, second, 78);
+  await view.refresh();
+  await removeNode(kv, await readRegistry(kv), 'b', systemRandom);
+  await view.refresh();
+  t.equal(view.leaderOf(0)?.port, 2, 'a removed leader can be reached until it has handed over');
+  await b.close();
+  await registerNode(kv, 'b', record(2));
+
   await preferNode(kv, 1, 'a');
   const { secret } = view;
   await removeNode(kv, await readRegistry(kv), 'a', systemRandom);
@@ -52,7 +61,6 @@ t.test('the registry', { skip: lacksEtcd() }, async (t) => {
   t.same([[...view.registry.nodes.keys()], view.registry.preferred.size], [['b'], 0]);
   t.notSame(view.secret, secret, 'a removed node no longer knows the secret');
 
-  await b.close();
   await kv.transact([], [{ put: CONFIG_KEY, value: encodeRecord({ ...view.registry.config, version: 2 }) }]);
   await t.rejects(readRegistry(kv), { code: 'ENOTSUP' });
 });

@@ -77,14 +77,21 @@ await t.test('a call ends when the store never answers or always throttles', asy
   }
 });
 
+await t.test("a gateway's own answer does not count as a write", async (t) => {
+  proxy.next(({ response }) => void response.end());
+  await t.rejects(client.create('unstored', [data]), { code: 'EIO', message: /not that of an S3 store/ });
+});
+
 await t.test('a PUT whose answer was lost succeeds, and a late one overwrites nothing', async (t) => {
   proxy.next(({ forward, response }) => forward().then(() => void response.destroy()));
   await client.create('lost', [data]);
   t.same(proxy.seen.slice(-3), ['PUT', 'PUT', 'GET']);
 
   const held: Exchange[] = [];
-  proxy.always = (exchange) => (held.length === 0 ? void held.push(exchange) : exchange.forward());
+  const forwarded: Promise<unknown>[] = [];
+  proxy.always = (exchange) => void (held.length === 0 ? held.push(exchange) : forwarded.push(exchange.forward()));
   await hasty.create('late', [data]);
+  await Promise.allSettled(forwarded);
   await client.delete(['late']);
   await client.create('late', [Buffer.from('newer')]);
   t.equal((await held[0]?.forward())?.status, 412);

@@ -7,8 +7,9 @@ import type { NewKeyReport } from '../../../src/daemon/control/account-report.js
 import type { StatusReport } from '../../../src/daemon/control/status-report.js';
 import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { s3ClientOf } from '../../support/cluster/rig/load.js';
-import { freePort } from '../../disk/s3/test-store.js';
-import { until } from '../../support/pool.js';
+import { environmentIn, freePort } from '../../disk/s3/test-store.js';
+import { mainProgram, until } from '../../support/pool.js';
+import { run } from '../../support/run.js';
 
 const WAIT_MS = 200_000;
 const POOLS = [CLUSTER, `${CLUSTER}.1`];
@@ -93,6 +94,11 @@ t.test('a restart and a stop hand the partitions over', async (t) => {
   t.ok(await readsAll(one));
   t.same(await leaders(two), ['node1', 'node1'], 'the status needs no running node');
   t.match(await two.ostraka(['bucket', 'list', CLUSTER], true), { code: 3, stderr: /node is not running[^]*ostraka serve near/ });
+  t.match(
+    await two.ostraka(['s3', 'enable', CLUSTER, '--block-public-access'], true),
+    { code: 3 },
+    'the other nodes would not learn of it',
+  );
   t.match(await one.ostraka(['cluster', 'move', CLUSTER, '--partition', '1', '--to', 'node2'], true), { stderr: /is not running/ });
   t.match(await one.ostraka(['cluster', 'status', CLUSTER, '--check'], true), { code: 7 });
   await two.ostraka(['serve', CLUSTER]);
@@ -105,6 +111,22 @@ t.test('without etcd requests are refused, and the cluster resumes when it retur
   t.match(await one.ostraka(['cluster', 'status', CLUSTER], true), { stdout: /offline/, stderr: /etcd/ });
   etcd.members[0]?.start();
   await until('the objects can be read', () => readsAll(two), WAIT_MS);
+});
+
+t.test('a node that cannot use the stores gives its partitions up', async (t) => {
+  await two.ostraka(['stop', CLUSTER]);
+  const env = { ...environmentIn(two.folder), AWS_SHARED_CREDENTIALS_FILE: join(two.folder, 'absent') };
+  await run(process.execPath, [mainProgram, 'serve', CLUSTER], { env, limitMs: WAIT_MS });
+  await until(
+    'it has tried and failed',
+    async () => /too few stores can be reached|no longer leads partition \d: [^"]*(store|disk|credentials)/.test(await two.logs()),
+    WAIT_MS,
+  );
+  await until('the objects can be read', () => readsAll(two), WAIT_MS);
+  await two.ostraka(['stop', CLUSTER]);
+  await two.ostraka(['serve', CLUSTER]);
+  await spread();
+  t.pass();
 });
 
 t.test('a removed node stops, and can join again', async (t) => {
