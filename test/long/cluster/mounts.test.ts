@@ -55,7 +55,7 @@ void t.test('mounts on two nodes', { skip, timeout: 1_800_000 }, async (t) => {
       () => rm(at(b, 'large')),
       () => open(at(b, 'large'), 'r+'),
     ];
-    for (const change of changes) await t.rejects(change(), { code: 'EROFS' });
+    for (const change of changes) await t.rejects<unknown>(change(), { code: 'EROFS' });
   });
 
   await t.test('S3, snapshots and the commands that take a path work with the mounts', async (t) => {
