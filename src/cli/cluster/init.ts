@@ -32,7 +32,7 @@ interface InitArguments extends EtcdArguments {
 const HELP = `
 The buckets must exist, and every node needs their credentials in its AWS
 credentials file. The number of partitions cannot be changed later. Each has one
-leader at a time, so choose at least as many as nodes that should share the work.
+leader at a time, so choose one for each node that should share the work.
 
 Example:
   ostraka cluster init big --etcd h1,h2,h3 --partitions 3 \\

@@ -12,7 +12,8 @@ import { waitInForeground } from './mount.js';
 const HELP = `
 The daemon serves S3 as "ostraka s3 enable" has configured it, and does the same
 background work as for a mount. "ostraka stop" ends it. A mounted pool serves S3
-too, and does not need this command. In a cluster, it starts this machine's node.
+too, and does not need this command. In a cluster, it starts this
+machine's node.
 
 Example:
   ostraka s3 enable photos
