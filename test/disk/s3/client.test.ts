@@ -89,7 +89,12 @@ await t.test('a PUT whose answer was lost succeeds, and a late one overwrites no
 
   const held: Exchange[] = [];
   const forwarded: Promise<unknown>[] = [];
-  proxy.always = (exchange) => void (held.length === 0 ? held.push(exchange) : forwarded.push(exchange.forward()));
+  proxy.always = (exchange) => {
+    if (held.length === 0) return void held.push(exchange);
+    const answer = exchange.forward();
+    forwarded.push(answer);
+    return answer;
+  };
   await hasty.create('late', [data]);
   await Promise.allSettled(forwarded);
   await client.delete(['late']);
