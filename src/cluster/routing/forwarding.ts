@@ -129,7 +129,8 @@ export class Forwarding {
       if (thrown instanceof S3Error) throw thrown;
       const { message } = asOperatingError(thrown);
       if (this.#mayRepeatRead()) return message;
-      throw unavailable('the connection to the leader was lost, and the request may have taken effect', message);
+      const etcd = this.peers.view.failure === undefined ? '' : 'etcd is unreachable or has no majority, ';
+      throw unavailable(`${etcd}the connection to the leader was lost, and the request may have taken effect`, message);
     }
     const other = valueOf(head, HOP_HEADERS.resend);
     if (other !== undefined && this.#streamed) throw unavailable('the bucket has moved to another partition', undefined);
