@@ -79,3 +79,6 @@ export const AWAITING_FILES_COUNTED = 50_000;
  * worst, and no longer adds a blob's shards on offline disks to its bad ones.
  */
 export const ENDANGERED_LOOKUPS_MAX = 10_000;
+
+/** After a lazy unmount, programs that still have files open get this long to finish. */
+export const LAZY_LIMIT_MS = 10_000;

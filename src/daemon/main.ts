@@ -24,6 +24,7 @@ import { daemonCommand, SERVE, type LaunchMessage } from './client/launch.js';
 import { startWatchdog } from './process/liveness.js';
 import { stderrLog } from './process/logger.js';
 import { keepMemory } from './process/memory-keeper.js';
+import { sendToParent } from './process/parent-channel.js';
 import { parseMountOptions } from './config/mount-options.js';
 import { readDefinition } from './config/pool-definition.js';
 import { reopenWhenWritable } from './reopen.js';
@@ -42,16 +43,8 @@ const START_STEP_LIMIT_MS = 10 * 60_000;
 
 const HAND_OVER_POLL_MS = 1000;
 
-/** Sends a message to the command that started the daemon. Resolves when it is sent, or at once if the channel is closed. */
-function notifyLauncher(message: LaunchMessage): Promise<void> {
-  return new Promise((resolve) => {
-    if (process.send === undefined || !process.connected) resolve();
-    else
-      process.send(message, () => {
-        resolve();
-      });
-  });
-}
+/** Sends a message to the command that started the daemon. */
+const notifyLauncher: (message: LaunchMessage) => Promise<void> = sendToParent;
 
 /** Exits at once. systemd or the keeper starts the next daemon, which takes over the mount if the kernel can resend unanswered requests. */
 function die(log: Log, why: string, detail?: Readonly<Record<string, unknown>>): never {

@@ -18,14 +18,13 @@ import type { NamespaceOptions } from '../namespace/options.js';
 import { controlFiles } from './control/control-files.js';
 import type { Folders } from './config/folders.js';
 import type { MountOptions } from './config/mount-options.js';
+import { LAZY_LIMIT_MS } from './limits.js';
 import type { Pool } from './pool/pool.js';
 import { changeDefinition, type PoolDefinition } from './config/pool-definition.js';
 import type { StatusReport } from './control/status-report.js';
 import { openMountState, takeGhosts, viewChanged, type RecoveredState, type Takeover } from './process/takeover.js';
 import { describeInode } from './requests/where.js';
 
-/** After a lazy unmount, programs that still have files open get this long to finish. */
-const LAZY_LIMIT_MS = 10_000;
 /** A daemon that has run this long has survived the requests that the kernel resent to it. */
 const SETTLED_MS = 1000;
 /** After this many daemons in a row died before `SETTLED_MS`, resent requests fail with EIO instead of being run again. */

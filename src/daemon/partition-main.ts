@@ -37,6 +37,7 @@ import { concealedLog } from './process/concealed-log.js';
 import { inheritedKeys } from './process/key-descriptor.js';
 import { stderrLog } from './process/logger.js';
 import { keepMemory } from './process/memory-keeper.js';
+import { sendToParent } from './process/parent-channel.js';
 
 const EXIT_FAILED = 1;
 const EXIT_BUG = 70;
@@ -48,12 +49,7 @@ const WITHOUT_STORES_MS = 20_000;
 /** The daemon serves S3 on a Unix socket. */
 const UNUSED_ADDRESS = { host: '127.0.0.1', port: 0 };
 
-function tellNode(message: PartitionMessage): Promise<void> {
-  return new Promise((resolve) => {
-    if (process.send === undefined || !process.connected) resolve();
-    else process.send(message, () => resolve());
-  });
-}
+const tellNode: (message: PartitionMessage) => Promise<void> = sendToParent;
 
 function die(log: Log, why: string, code: number, detail?: Readonly<Record<string, unknown>>): never {
   log('error', `${why}: the daemon exits`, detail);

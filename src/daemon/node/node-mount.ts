@@ -19,11 +19,10 @@ import { ensureFolder, type Folders } from '../config/folders.js';
 import type { MountOptions } from '../config/mount-options.js';
 import type { ControlRequest } from '../control/control-protocol.js';
 import { ControlServer } from '../control/control-server.js';
+import { LAZY_LIMIT_MS } from '../limits.js';
 import { takeLocalLock } from '../partition/local-lock.js';
 import { closeAll, type Closing } from '../pool/pool.js';
 
-/** After a lazy unmount, programs that still have files open get this long to finish. */
-const LAZY_LIMIT_MS = 10_000;
 /** The wait between attempts to reach etcd and a leader, when no command waits for the mount. */
 const RETRY_MS = 1000;
 
