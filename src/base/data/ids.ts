@@ -54,3 +54,15 @@ export function makeSegmentId(epoch: number, counter: number): SegmentId {
 export function segmentEpoch(segment: SegmentId): number {
   return Math.floor(segment / 2 ** 20);
 }
+
+/** Whether a parser that guesses types could take the text for a number. The XML parsers of some S3 clients then change it. */
+export function looksLikeNumber(text: string): boolean {
+  return /^(\d+(e\d*)?|0x[\da-f]+|0b[01]+|0o[0-7]+)$/i.test(text);
+}
+
+/** Returns random hexadecimal digits in upper case. The first is a letter, so no id that begins with them looks like a number. */
+export function randomIdText(random: Random, count: number): string {
+  const bytes = Buffer.from(random.bytes(count));
+  bytes[0] = 0xa0 + ((bytes[0] ?? 0) & 0x3f);
+  return bytes.toString('hex').toUpperCase();
+}

@@ -1,6 +1,7 @@
 /** The public S3 listener of a node. It has the listener of a single machine, but forwards each request in place of running it. */
 import { Buffer } from 'node:buffer';
 import type { IncomingMessage } from 'node:http';
+import { randomIdText } from '../../base/data/ids.js';
 import type { Client } from '../../frontend/s3/api/caller.js';
 import type { S3Response } from '../../frontend/s3/api/exchange.js';
 import type { BodyBytes, Limits } from '../../frontend/s3/api/load.js';
@@ -101,7 +102,7 @@ class Router implements Responder {
     limits: Limits,
   ) {
     this.#domain = options.domain?.toLowerCase();
-    this.#idPrefix = Buffer.from(options.random.bytes(4)).toString('hex').toUpperCase();
+    this.#idPrefix = randomIdText(options.random, 4);
     this.#inFlight = new InFlight(limits, admission.refusals);
   }
 

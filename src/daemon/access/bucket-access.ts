@@ -1,5 +1,6 @@
 /** Reports and changes the settings of a bucket that concern access. The operator is not subject to the bucket's policy. */
 import { OperatingError } from '../../base/errors.js';
+import { withoutByteOrderMark } from '../../base/values/text.js';
 import { isPublicGrant } from '../../frontend/s3/access/acl.js';
 import { PUBLIC_BLOCKS, type BucketRules } from '../../frontend/s3/access/bucket-rules.js';
 import { ACCESS_SETTINGS } from '../../frontend/s3/api/access-settings.js';
@@ -50,7 +51,8 @@ export function accessReport(context: AccessContext, bucket: Bucket): BucketAcce
  * @throws OperatingError EINVAL
  */
 export function settingsFor(context: AccessContext, bucket: Bucket, change: AccessChange): [string, string | undefined][] {
-  const { policy, private: isPrivate } = change;
+  const { private: isPrivate } = change;
+  const policy = change.policy && withoutByteOrderMark(change.policy);
   if (typeof policy === 'string' && isPublic(parsePolicy(policy, { kind: 'bucket', bucket: bucket.name }))) {
     const byServer = context.server?.block_public_access === true;
     if (byServer || (isPrivate ?? authoriserOf(context).rulesOf(bucket).blocks.has('BlockPublicPolicy')))

@@ -1,5 +1,6 @@
 /** Handles the requests of `ostraka key`. */
 import { systemRandom } from '../../base/async/clock.js';
+import { looksLikeNumber } from '../../base/data/ids.js';
 import { keyWithId, userNamed } from '../../namespace/accounts/references.js';
 import type { AccessKey, AccountEdit, Accounts } from '../../namespace/api/accounts.js';
 import type { AccountRequest } from '../control/account-protocol.js';
@@ -34,7 +35,8 @@ export function handleKeyRequest(accounts: Accounts, nowSeconds: number, request
 const report = (view: AccountEdit, key: AccessKey): KeyReport => keyReport({ view, nowSeconds: view.nowSeconds }, key);
 
 function randomText(characters: number): string {
-  return Array.from(systemRandom.bytes(characters), (byte) => KEY_ALPHABET[byte % KEY_ALPHABET.length]).join('');
+  const text = Array.from(systemRandom.bytes(characters), (byte) => KEY_ALPHABET[byte % KEY_ALPHABET.length]).join('');
+  return looksLikeNumber(text) ? randomText(characters) : text;
 }
 
 function createKey(edit: AccountEdit, user: string, expiresSeconds: number | undefined): NewKeyReport {

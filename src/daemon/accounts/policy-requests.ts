@@ -1,4 +1,5 @@
 /** Handles the requests of `ostraka policy` that store and attach policies. */
+import { withoutByteOrderMark } from '../../base/values/text.js';
 import { BUILT_IN_POLICIES } from '../../frontend/s3/policy/built-in.js';
 import { groupNamed, noSuch, referrers, roleNamed, userNamed } from '../../namespace/accounts/references.js';
 import type { AccountEdit, Accounts, AccountView } from '../../namespace/api/accounts.js';
@@ -28,7 +29,8 @@ export function handlePolicyRequest(accounts: Accounts, request: AccountRequest<
 }
 
 async function createPolicy(accounts: Accounts, request: AccountRequest<'policy-create'>): Promise<PolicyDetails> {
-  const { document, replace = false } = request;
+  const { replace = false } = request;
+  const document = withoutByteOrderMark(request.document);
   const name = policyName(request.name);
   // It is loaded on demand, because most daemons never parse a policy.
   const { parsePolicy } = await import('../../frontend/s3/policy/document.js');

@@ -1,6 +1,7 @@
 /** Records administrative actions. The daemon and the commands that need no daemon both use it, and append to the same files. */
 import { Buffer } from 'node:buffer';
 import { limitWait, systemRandom, type Clock } from '../../base/async/clock.js';
+import { randomIdText } from '../../base/data/ids.js';
 import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import type { OperatingError } from '../../base/errors.js';
 import { printableJson } from '../../base/printable.js';
@@ -31,7 +32,7 @@ export interface Failure {
 
 /** Gives an action its id. Nothing is written yet. */
 export function beginAdminAction(clock: Clock, caller: Caller, operation: string, details: Readonly<Record<string, unknown>>): Action {
-  const id = Buffer.from(systemRandom.bytes(8)).toString('hex').toUpperCase();
+  const id = randomIdText(systemRandom, 8);
   return { id, startedMs: clock.monotonicMs(), caller, operation, details: { ...details } };
 }
 

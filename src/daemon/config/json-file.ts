@@ -6,6 +6,7 @@ import { isUtf8, type Buffer } from 'node:buffer';
 import { constants, open } from 'node:fs/promises';
 import { OperatingError } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
+import { withoutByteOrderMark } from '../../base/values/text.js';
 
 /** The definition of the largest pool is far smaller. */
 const FILE_BYTES_MAX = 4 * MiB;
@@ -56,10 +57,9 @@ export function parseJsonFile(bytes: Buffer): JsonFile {
 function decode(bytes: Buffer): string {
   const start = bytes.toString('hex', 0, 2);
   const even = bytes.subarray(0, bytes.length - (bytes.length % 2));
-  const withoutMark = (text: string): string => text.replace(/^\uFEFF/, '');
-  if (/^(fffe|(?!00)..00)$/.test(start)) return withoutMark(even.toString('utf16le'));
-  if (/^(feff|00(?!00)..)$/.test(start)) return withoutMark(even.swap16().toString('utf16le'));
-  const text = withoutMark(bytes.toString('utf8'));
+  if (/^(fffe|(?!00)..00)$/.test(start)) return withoutByteOrderMark(even.toString('utf16le'));
+  if (/^(feff|00(?!00)..)$/.test(start)) return withoutByteOrderMark(even.swap16().toString('utf16le'));
+  const text = withoutByteOrderMark(bytes.toString('utf8'));
   // A path in another encoding would name a directory that does not exist.
   if (!isUtf8(bytes)) throw new OperatingError('EINVAL', `${placeAt(text, text.indexOf('\uFFFD'))}: the text is not UTF-8`);
   return text;

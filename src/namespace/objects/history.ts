@@ -121,7 +121,7 @@ export class History {
   /** Returns the id for a new current version or delete marker. If versioning is suspended, it removes the older null version. */
   async nextId(at: KeyChange): Promise<VersionId> {
     const { change, bucket, key } = at;
-    if (bucket.versioning === 'enabled') return change.newIno();
+    if (bucket.versioning === 'enabled') return change.newPublicId();
     const replaced = bucket.versioning && (await olderVersion(change, bucket.directory, key, 0));
     if (replaced !== undefined) await this.remove(at, replaced);
     return 0;

@@ -76,7 +76,7 @@ export class Multipart implements api.MultipartUploads {
     return changes.run(async (change, created) => {
       const lock = checkedLock(changes.checkBucket(bucket), upload.lock);
       // Inode numbers are never reused, so they serve as ids too.
-      const row = { ...upload, lock, bucket: bucket.directory, key, id: change.newIno(), created };
+      const row = { ...upload, lock, bucket: bucket.directory, key, id: change.newPublicId(), created };
       change.put(uploadKey(row.bucket, key, row.id), encodeUpload(row));
       return uploadOf(row);
     });

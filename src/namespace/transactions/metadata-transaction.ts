@@ -11,7 +11,7 @@
 import { assert, must } from '../../base/assert.js';
 import { each, when, type Awaitable } from '../../base/async/awaitable.js';
 import { OperatingError } from '../../base/errors.js';
-import type { BlobId } from '../../base/data/ids.js';
+import { looksLikeNumber, type BlobId } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import { KiB } from '../../base/limits.js';
 import type { Transaction, Range, Row, IndexStore } from '../../index/api/index-store.js';
@@ -237,6 +237,14 @@ export class MetadataTransaction implements Transaction {
     const { inodes, usedBytes, nextIno } = this.counters;
     this.counters = { inodes, usedBytes, nextIno: nextIno + 1 };
     return nextIno;
+  }
+
+  /** Returns an unused inode number as the id of a version or an upload. Clients see it in hexadecimal, which must not look like a number. */
+  newPublicId(): number {
+    for (;;) {
+      const id = this.newIno();
+      if (!looksLikeNumber(`00${id.toString(16)}`)) return id;
+    }
   }
 
   /** Adjusts the pool's counters. The caller must report every inode and byte that it adds or removes. */

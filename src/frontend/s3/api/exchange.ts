@@ -44,6 +44,8 @@ export interface S3Request {
   readonly key: string;
   /** The decoded parameters, without those of a presigned URL's signature. */
   readonly query: ReadonlyMap<string, string>;
+  /** The further values of the parameters that the query repeats. */
+  readonly repeats?: readonly (readonly [name: string, value: string])[] | undefined;
   /** Names are in lower case, and values have one character for each byte. The `x-amz-…` parameters of a presigned URL are included. */
   readonly headers: ReadonlyMap<string, string>;
   /** The scheme and host at which the client reached the server, and the bucket's path if that is not in the host name. */

@@ -6,7 +6,7 @@ import { isoTime } from '../../../base/values/moment.js';
 import type { Identity, Signature } from '../api/caller.js';
 import { S3Error } from '../protocol/errors.js';
 import { CLOCK_SKEW_SECONDS_MAX, PRESIGNED_SECONDS_MAX, SIGNING_KEYS_KEPT } from '../protocol/limits.js';
-import { percentEncode, percentEncodePath } from '../protocol/target.js';
+import { percentEncode, percentEncodePath, type Target } from '../protocol/target.js';
 import {
   expired,
   parseCompactTime,
@@ -92,12 +92,12 @@ const malformedHeader = malformedAs('AuthorizationHeaderMalformed', 'The authori
 const malformedQuery = malformedAs('AuthorizationQueryParametersError', 'Error parsing the X-Amz-Credential parameter');
 const malformedForm = malformedAs('InvalidArgument', 'Error parsing the x-amz-credential field');
 
-function canonicalQuery(query: ReadonlyMap<string, string>): string {
+function canonicalQuery({ query, repeats = [] }: Target): string {
   if (query.size === 0) return '';
-  return [...query]
+  return [...query, ...repeats]
     .filter(([name]) => name !== 'X-Amz-Signature')
     .map(([name, value]) => [percentEncode(name), percentEncode(value)] as const)
-    .sort(([a], [b]) => (a < b ? -1 : 1))
+    .sort(([a, first], [b, second]) => (a < b || (a === b && first < second) ? -1 : 1))
     .map(([name, value]) => `${name}=${value}`)
     .join('&');
 }
@@ -192,7 +192,7 @@ export class SignatureV4 {
     const token = tokenOf(request);
     // The global endpoint of STS is in us-east-1.
     const { identity, key, id, scope } = this.#signingKey(claim, token, this.service === 'sts' || findsRegion(request));
-    const rest = `${canonicalQuery(target.query)}\n${canonicalHeaders(headers, signedHeaders)}\n${signedHeaders}\n${payload}`;
+    const rest = `${canonicalQuery(target)}\n${canonicalHeaders(headers, signedHeaders)}\n${signedHeaders}\n${payload}`;
     const timeAndScope = `${claim.time}\n${scope}`;
     const canonical = (path: string): string => `${method}\n${path}\n${rest}`;
     const toSign = (path: string): string => stringToSign(timeAndScope, canonical(path));

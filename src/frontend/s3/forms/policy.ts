@@ -1,6 +1,7 @@
 /** Checks a POST form against its signed policy. */
 import { Buffer } from 'node:buffer';
 import { crashOnBug } from '../../../base/errors.js';
+import { withoutByteOrderMark } from '../../../base/values/text.js';
 import { S3Error } from '../protocol/errors.js';
 
 /** The sizes that the file may have. */
@@ -29,7 +30,7 @@ function decode(encoded: string): { expiration?: unknown; conditions?: unknown }
     .toString()
     .replace(/\\./g, (escape) => escapes[escape] ?? escape);
   try {
-    return (JSON.parse(text) as object | null) ?? {};
+    return (JSON.parse(withoutByteOrderMark(text)) as object | null) ?? {};
   } catch (error) {
     crashOnBug(error);
     throw invalid('it is not JSON in base64');

@@ -1,7 +1,7 @@
 /** Takes one request from its headers to its response: decodes the target, authenticates, runs the operation and reports failures. */
-import { Buffer } from 'node:buffer';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Clock } from '../../../base/async/clock.js';
+import { randomIdText } from '../../../base/data/ids.js';
 import { ignoreFailure, isErrno } from '../../../base/errors.js';
 import type { Handler, S3Response, S3Request } from '../api/exchange.js';
 import type { BodyBytes } from '../api/load.js';
@@ -66,7 +66,7 @@ export class Dispatcher {
     this.#authenticator = new Authenticator(options.store.accounts, options);
     this.#resources = { hasher, clock: this.clock, bufferedBytes: 0 };
     this.#domain = options.domain?.toLowerCase();
-    this.#idPrefix = Buffer.from(options.random.bytes(4)).toString('hex').toUpperCase();
+    this.#idPrefix = randomIdText(options.random, 4);
   }
 
   get bytesInFlight(): BodyBytes {
@@ -187,7 +187,8 @@ export class Dispatcher {
     const { identity, signature, query, headers, chunks } = this.#authenticator.authenticate(request);
     notes.identity = identity;
     const body = new VerifiedBody(this.#resources, incoming, headers, chunks);
-    return handler({ method, bucket, key, query, headers, bucketUrl, identity, signature, client, notes, body });
+    const { repeats } = request.target;
+    return handler({ method, bucket, key, query, repeats, headers, bucketUrl, identity, signature, client, notes, body });
   }
 
   /** The query is never logged, since it may hold a signature. */

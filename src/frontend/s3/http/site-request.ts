@@ -61,7 +61,7 @@ export function siteRequest(parts: Parts): SiteRequest {
 
 async function runS3(parts: Parts, identity: Identity, path: string): Promise<S3Response> {
   const { method, client, incoming, ticket, record, handler, resources, nowSeconds } = parts;
-  const { bucket, key, query } = (record.target = parseTarget(path, '', undefined));
+  const { bucket, key, query, repeats } = (record.target = parseTarget(path, '', undefined));
   const [{ headers }, { notes }] = [incoming, record];
   notes.identity = identity;
   parts.signed?.(identity.keyId);
@@ -69,5 +69,5 @@ async function runS3(parts: Parts, identity: Identity, path: string): Promise<S3
   // Policies see what the holder of the secret could have sent.
   const signature = { version: 'AWS4-HMAC-SHA256', type: 'REST-HEADER', seconds: nowSeconds } as const;
   const body = new VerifiedBody(resources, incoming, headers);
-  return handler({ method, bucket, key, query, headers, bucketUrl: `/${percentEncode(bucket)}`, identity, signature, client, notes, body });
+  return handler({ method, bucket, key, query, repeats, headers, bucketUrl: `/${percentEncode(bucket)}`, identity, signature, client, notes, body });
 }

@@ -3,6 +3,7 @@ import { Buffer } from 'node:buffer';
 import * as v from 'valibot';
 import { crashOnBug } from '../../../base/errors.js';
 import { DAY_MS, KEY_BYTES_MAX } from '../../../base/limits.js';
+import { withoutByteOrderMark } from '../../../base/values/text.js';
 import type { Bucket } from '../../../namespace/api/object-store.js';
 import { LIFECYCLE_SETTING } from '../api/lifecycle.js';
 import { S3Error } from '../protocol/errors.js';
@@ -152,7 +153,7 @@ export function validConfiguration(given: unknown, classes?: readonly string[]):
 export function parseConfiguration(json: string, classes?: readonly string[]): Configuration {
   let given: unknown;
   try {
-    given = JSON.parse(json);
+    given = JSON.parse(withoutByteOrderMark(json));
   } catch (error) {
     crashOnBug(error);
     throw new S3Error('MalformedXML', 'The lifecycle configuration is not valid JSON.');

@@ -4,10 +4,11 @@ import { ACCESS_SETTINGS } from '../api/access-settings.js';
 import type { S3Response } from '../api/exchange.js';
 import type { BucketSummary } from '../api/partition.js';
 import { accessDenied, decide, demand } from '../calls/access.js';
-import { choiceOf, integerOf, notImplemented, optionalDocument, type BucketCall, type Call } from '../calls/call.js';
+import { choiceOf, integerOf, invalidArgument, notImplemented, optionalDocument, type BucketCall, type Call } from '../calls/call.js';
 import { userXml, xmlTime } from '../calls/formats.js';
 import { PAGE_BUCKETS_MAX } from '../calls/limits.js';
 import { accessSettingsOfNewBucket } from '../permissions/bucket-settings.js';
+import { bucketOfToken, tokenAfter } from '../protocol/continuation.js';
 import { S3Error } from '../protocol/errors.js';
 import { BUCKET_TAGS_MAX } from '../protocol/limits.js';
 import { TAGS, tagsOfXml } from '../protocol/tags.js';
@@ -28,14 +29,17 @@ export async function listBuckets(call: Call): Promise<S3Response> {
   const user = identity?.user.name ?? '';
   const isShown = (owner: string): boolean => showsAll || (owner === user && identity?.session?.role === undefined);
   const limit = integerOf(query, 'max-buckets', 1, PAGE_BUCKETS_MAX) ?? PAGE_BUCKETS_MAX;
-  const [prefix, after = ''] = [query.get('prefix'), query.get('continuation-token')];
+  const [prefix, token = ''] = [query.get('prefix'), query.get('continuation-token')];
+  const after = bucketOfToken(token);
+  if (after === undefined) throw invalidArgument('continuation-token', token, 'is not from this server');
   const inRegion = (query.get('bucket-region') ?? region) === region ? await allBuckets(call) : [];
   const found = inRegion.filter((bucket) => isShown(bucket.owner) && bucket.name > after && bucket.name.startsWith(prefix ?? ''));
   const page = found.slice(0, limit);
   const entries = page.map(({ name, createdSeconds: seconds }) =>
     group('Bucket', element('Name', name), element('CreationDate', xmlTime({ seconds })), element('BucketRegion', region)),
   );
-  const next = element('ContinuationToken', found.length > limit ? page.at(-1)?.name : undefined);
+  const last = found.length > limit ? page.at(-1) : undefined;
+  const next = element('ContinuationToken', last && tokenAfter(last.name));
   const buckets = group('Buckets', entries.join(''));
   return { xml: xmlDocument('ListAllMyBucketsResult', userXml('Owner', user), buckets, next, element('Prefix', prefix)) };
 }

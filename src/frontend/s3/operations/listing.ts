@@ -1,19 +1,21 @@
 /** Lists the objects, the versions and the multipart uploads of a bucket. */
-import { Buffer, isUtf8 } from 'node:buffer';
 import type { Time } from '../../../base/async/clock.js';
 import type { Listing, ListOptions, ObjectSummary, ListedVersion } from '../../../namespace/api/object-store.js';
 import { versionIdText } from '../../../namespace/api/version-ids.js';
 import type { S3Response } from '../api/exchange.js';
 import { choiceOf, invalidArgument, pageSizeOf, type BucketCall } from '../calls/call.js';
 import { preciseXmlTime, urlEncoded, userXml, xmlTime } from '../calls/formats.js';
+import { keyOfToken, tokenAfter } from '../protocol/continuation.js';
 import { element, group, xmlDocument } from '../protocol/xml.js';
 import { versionOf } from '../versions/naming.js';
+import { listedMetadata } from './listed-metadata.js';
 import { parseUploadId, uploadIdText, uploadXml } from './uploads.js';
 
 /** The parameters that all listings have, and the elements that depend on them. */
 class Page {
   readonly #options: Omit<ListOptions, 'after'>;
   readonly #encoding: 'url' | undefined;
+  #metadata: ReadonlyMap<ObjectSummary, string> | undefined;
 
   constructor(
     private readonly call: BucketCall,
@@ -32,6 +34,11 @@ class Page {
     return this.call.store.list(this.call.bucket, this.options(after));
   }
 
+  /** Reads the metadata that `objects` adds, if the request asks for it. */
+  async describe(objects: readonly ObjectSummary[], byVersion = false): Promise<void> {
+    this.#metadata = await listedMetadata(this.call, objects, byVersion);
+  }
+
   /** Returns an element that holds a key, or a part of one. */
   key(name: string, key: string | undefined): string {
     return element(name, this.#encoding === undefined || key === undefined ? key : urlEncoded(key));
@@ -48,9 +55,11 @@ class Page {
   objects(name: string, objects: readonly ObjectSummary[], shared: string, timeText: (time: Time) => string = xmlTime): string {
     const { classes } = this.call.store;
     let xml = '';
-    for (const { key, modified, etag, size, storageClass } of objects) {
+    for (const object of objects) {
+      const { key, modified, etag, size, storageClass } = object;
       xml += `<${name}>${this.key('Key', key)}<LastModified>${timeText(modified)}</LastModified>`;
-      xml += `<ETag>&quot;${etag}&quot;</ETag><Size>${size}</Size>${shared}<StorageClass>${classes.nameOf(storageClass)}</StorageClass></${name}>`;
+      xml += `<ETag>&quot;${etag}&quot;</ETag><Size>${size}</Size>${shared}<StorageClass>${classes.nameOf(storageClass)}</StorageClass>`;
+      xml += `${this.#metadata?.get(object) ?? ''}</${name}>`;
     }
     return xml;
   }
@@ -78,15 +87,6 @@ export async function listObjects(call: BucketCall): Promise<S3Response> {
   return { xml };
 }
 
-const tokenAfter = (key: string): string => Buffer.from(key).toString('base64url');
-
-function keyOfToken(token: string): string {
-  const bytes = Buffer.from(token, 'base64url');
-  if (!isUtf8(bytes) || bytes.toString('base64url') !== token)
-    throw invalidArgument('continuation-token', token, 'is not from this server');
-  return bytes.toString();
-}
-
 export async function listObjectsV2(call: BucketCall): Promise<S3Response> {
   const { bucket, request } = call;
   const { query } = request;
@@ -94,7 +94,10 @@ export async function listObjectsV2(call: BucketCall): Promise<S3Response> {
   const page = new Page(call);
   const owner = choiceOf(query, 'fetch-owner', ['true', 'false']) === 'true' ? userXml('Owner', bucket.owner) : '';
   const [token, startAfter] = [query.get('continuation-token'), query.get('start-after')];
-  const { objects, prefixes, next } = await page.list(token ? keyOfToken(token) : (startAfter ?? ''));
+  const after = token ? keyOfToken(token) : (startAfter ?? '');
+  if (after === undefined) throw invalidArgument('continuation-token', token, 'is not from this server');
+  const { objects, prefixes, next } = await page.list(after);
+  await page.describe(objects);
   const xml = xmlDocument(
     'ListBucketResult',
     element('Name', bucket.name),
@@ -122,6 +125,8 @@ export async function listObjectVersions(call: BucketCall): Promise<S3Response> 
   const afterVersion = versionOf(bucket, versionMarker || undefined, 'version-id-marker');
   if (versionMarker !== '' && marker === '') throw invalidArgument('version-id-marker', versionMarker, 'requires a key-marker');
   const { versions, prefixes, next } = await store.versions.list(bucket, { ...page.options(marker), afterVersion });
+  const objects = versions.flatMap((item) => (item.isMarker ? [] : item));
+  await page.describe(objects, true);
   const owner = userXml('Owner', bucket.owner);
   const timeText = bucket.versioning === undefined ? xmlTime : preciseXmlTime;
   const xml = xmlDocument(

@@ -1,5 +1,7 @@
 /** Converts between the headers of an object and its stored metadata. */
-import type { Metadata } from '../../../namespace/api/object-store.js';
+import { posix } from 'node:path';
+import { lookup } from 'mime-types';
+import type { Metadata, ObjectInfo } from '../../../namespace/api/object-store.js';
 import { CONTENT_HEADERS_BYTES_MAX, USER_METADATA_BYTES_MAX } from '../calls/limits.js';
 import { S3Error } from '../protocol/errors.js';
 import { objectTags, TAGS, tagsOfHeader } from '../protocol/tags.js';
@@ -75,9 +77,15 @@ export function metadataOf(headers: ReadonlyMap<string, string>): Metadata {
   return withTags(describedBy(headers), tagsOfHeader(headers.get('x-amz-tagging')));
 }
 
+/** The type names no character set, because the content is unknown and a page may declare its own. */
+function typeOfKey(key: string): string {
+  const type = lookup(posix.extname(key));
+  return type === false || key.endsWith('/') ? 'binary/octet-stream' : type;
+}
+
 /** Returns the headers that describe an object. The mount can store anything, so `x-amz-missing-meta` counts what had to be left out. */
-export function metadataHeaders(metadata: Metadata): Record<string, string | number | undefined> {
-  const headers: Record<string, string | number | undefined> = { 'content-type': 'binary/octet-stream' };
+export function metadataHeaders({ key, metadata }: ObjectInfo): Record<string, string | number | undefined> {
+  const headers: Record<string, string | number | undefined> = { 'content-type': typeOfKey(key) };
   if (metadata.size === 0) return headers;
   const { valid, invalid } = sift(metadata);
   for (const [name, value] of valid) headers[name.startsWith(USER_ENTRY) ? USER_HEADER + name.slice(USER_ENTRY.length) : name] = value;

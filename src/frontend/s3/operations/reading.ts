@@ -82,7 +82,7 @@ function objectHeaders(call: BucketCall, info: ObjectInfo): Record<string, strin
   const { bucket, request } = call;
   const { query } = request;
   const may = (action: Action): boolean => decide(call, { action, ...objectNameOf(call), object: info }).allowed;
-  const headers = metadataHeaders(info.metadata);
+  const headers = metadataHeaders(info);
   if (headers[TAG_COUNT] !== undefined && !may(query.has('versionId') ? 's3:GetObjectVersionTagging' : 's3:GetObjectTagging'))
     headers[TAG_COUNT] = undefined;
   headers.etag = quoted(info.etag);

@@ -1,12 +1,14 @@
 /**
  * Finds the route of a request, has it authorised, and runs its operation. A route names every parameter and condition that its operation
- * understands. A request with another one is refused, so that an unknown sub-resource never runs as a plain PUT, DELETE or listing.
+ * understands. A request with another sub-resource or condition is refused, and any other parameter is ignored.
  */
 import type { S3Request, S3Response } from '../api/exchange.js';
 import { demand, demandOnObject, demandOnOpening, findBucket } from '../calls/access.js';
 import { notImplemented, type BucketCall, type Context } from '../calls/call.js';
 import { checkEncryption, withEncryptionHeaders } from '../encryption/headers.js';
 import { S3Error } from '../protocol/errors.js';
+import { isSubResource } from '../protocol/parameters.js';
+import { repeatedParameter } from '../protocol/target.js';
 import { namedVersion } from '../versions/naming.js';
 import { asksForLock, LOCK_HEADERS } from '../versions/object-locks.js';
 import { refuseAbsentFeatures } from './absent-features.js';
@@ -25,28 +27,30 @@ function hasGuard(headers: S3Request['headers'], name: string): boolean {
   return !LOCK_HEADERS.includes(name) || asksForLock(headers, name);
 }
 
-/** Amazon S3 leaves parameters that begin with `x-` to clients. A presigned URL may repeat the other two from its signed headers. */
-const NOT_FOR_OPERATIONS = /^(x-|content-(type|md5)$)/i;
-
-function routeOf({ method, bucket, key, query, headers }: S3Request): Route {
+/** Returns the route, and the request without the parameters that it ignores. Those must not satisfy the condition of a policy. */
+function routeOf(request: S3Request): [Route, S3Request] {
+  const { method, bucket, key, query, repeats = [], headers } = request;
   const target = `${method} ${bucket === '' ? '/' : key === '' ? '/bucket' : '/bucket/key'}`;
-  const names = [...query.keys()].filter((name) => !NOT_FOR_OPERATIONS.test(name));
-  const resource = names.find((name) => !name.endsWith(AS_COPY) && ROUTES.has(`${target}?${name}`));
+  const isRead = method === 'GET' || method === 'HEAD';
+  const resources = [...query.keys()].filter((name) => isSubResource(name, isRead && key !== ''));
+  const resource = resources.find((name) => ROUTES.has(`${target}?${name}`));
   const plain = resource === undefined ? target : `${target}?${resource}`;
   const found = (headers.has(COPY_SOURCE) ? ROUTES.get(plain + AS_COPY) : undefined) ?? ROUTES.get(plain);
-  const unknown = names.find((name) => name !== resource && found?.parameters?.includes(name) !== true);
-  if (unknown !== undefined) throw notImplemented(`${method} with the parameter "${unknown}"`);
+  const isUsed = (name: string): boolean => name === resource || found?.parameters?.includes(name) === true;
+  const lacking = resources.find((name) => !isUsed(name));
+  if (lacking !== undefined) throw notImplemented(`${method} with the parameter "${lacking}"`);
   if (found === undefined) throw new S3Error('MethodNotAllowed', undefined, { fields: { Method: method } });
-  const isRead = method === 'GET' || method === 'HEAD';
+  for (const [name] of repeats) if (isUsed(name)) throw repeatedParameter(name);
   const guard = isRead ? undefined : GUARDS.find((name) => hasGuard(headers, name) && found.guards?.includes(name) !== true);
   if (guard !== undefined) throw notImplemented(`This operation with the header ${guard}`);
-  return found;
+  const used = [...query].filter(([name]) => isUsed(name));
+  return [found, used.length === query.size ? request : { ...request, query: new Map(used) }];
 }
 
 /** Runs the operation that an authenticated request asks for. @throws OperatingError, which `asS3Error` translates */
-export async function route(context: Context, request: S3Request): Promise<S3Response> {
+export async function route(context: Context, received: S3Request): Promise<S3Response> {
   const { store, region, hashing, clock, random, encrypted, authoriser, others } = context;
-  const found = routeOf(request);
+  const [found, request] = routeOf(received);
   const { action, content } = found;
   request.notes.operation ??= found.name;
   const outer = { store, region, hashing, clock, random, encrypted, authoriser, others, request };

@@ -146,12 +146,11 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map(Object.entries<Route>(
   'DELETE /bucket?ownershipControls':
     onBucket('DeleteBucketOwnershipControls', 's3:PutBucketOwnershipControls', deleteSetting('ownership')),
 
-  // The last three have no effect. They arrive if a form's `success_action_redirect` is the bucket's URL.
-  'GET /bucket': onBucket('ListObjects', 's3:ListBucket', listObjects, listing('max-keys', 'marker', 'bucket', 'key', 'etag')),
-  'GET /bucket?list-type':
-    onBucket('ListObjectsV2', 's3:ListBucket', listObjectsV2, listing('max-keys', 'continuation-token', 'start-after', 'fetch-owner')),
-  'GET /bucket?versions':
-    onBucket('ListObjectVersions', 's3:ListBucketVersions', listObjectVersions, listing('max-keys', 'key-marker', 'version-id-marker')),
+  'GET /bucket': onBucket('ListObjects', 's3:ListBucket', listObjects, listing('max-keys', 'marker')),
+  'GET /bucket?list-type': onBucket('ListObjectsV2', 's3:ListBucket', listObjectsV2,
+    listing('max-keys', 'continuation-token', 'start-after', 'fetch-owner', 'metadata')),
+  'GET /bucket?versions': onBucket('ListObjectVersions', 's3:ListBucketVersions', listObjectVersions,
+    listing('max-keys', 'key-marker', 'version-id-marker', 'metadata')),
   'GET /bucket?uploads': onBucket('ListMultipartUploads', 's3:ListBucketMultipartUploads', listUploads,
     listing('max-uploads', 'key-marker', 'upload-id-marker')),
 

@@ -1,6 +1,7 @@
 /** Reads and sets the policy, the Block Public Access configuration and the ownership controls of a bucket. */
 import { Buffer, isUtf8 } from 'node:buffer';
 import { asOperatingError } from '../../../base/errors.js';
+import { withoutByteOrderMark } from '../../../base/values/text.js';
 import { encodeBucketAcl, isPublicGrant, type Acl } from '../access/acl.js';
 import { OWNERSHIPS, PUBLIC_BLOCKS, storedBlocks } from '../access/bucket-rules.js';
 import { POLICY_BODY_BYTES_MAX } from '../access/limits.js';
@@ -48,7 +49,7 @@ export async function putBucketPolicy(call: BucketCall): Promise<S3Response> {
   const { authoriser, store, bucket, request } = call;
   const bytes = await request.body.buffer(POLICY_BODY_BYTES_MAX);
   if (!isUtf8(bytes)) throw new S3Error('MalformedPolicy', 'The policy is not in UTF-8.');
-  const text = bytes.toString();
+  const text = withoutByteOrderMark(bytes.toString());
   if (isPublic(policyOf(text, bucket.name)) && authoriser.rulesOf(bucket).blocks.has('BlockPublicPolicy'))
     throw accessDenied(call, 'Block Public Access forbids a public policy');
   await store.buckets.configure(bucket, ACCESS_SETTINGS.policy, text);

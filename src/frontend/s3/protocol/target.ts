@@ -1,6 +1,7 @@
 /** Decodes the target of a request, which is its bucket, key and query, and encodes text as signatures need it. */
 import { Buffer, isUtf8 } from 'node:buffer';
 import { S3Error } from './errors.js';
+import { isReadBeforeRouting, isSubResource } from './parameters.js';
 
 export interface Target {
   /** The path as it was sent, with one character for each byte. */
@@ -12,7 +13,11 @@ export interface Target {
   readonly virtualHost: boolean;
   readonly key: string;
   readonly query: ReadonlyMap<string, string>;
+  /** The further values of repeated parameters. The router refuses them unless it ignores the parameter. */
+  readonly repeats?: readonly Parameter[];
 }
+
+export type Parameter = readonly [name: string, value: string];
 
 /** @param raw has one character for each byte */
 function percentDecode(raw: string): string {
@@ -42,17 +47,27 @@ export function asBytes(text: string): string {
   return Buffer.from(text).toString('latin1');
 }
 
-/** Decodes the query of a URL, or a form in the same encoding. @throws S3Error */
-export function parseQuery(raw: string): Map<string, string> {
+/** A signature does not cover the order of parameters, so neither of two values could be trusted. */
+export function repeatedParameter(name: string): S3Error {
+  return new S3Error('InvalidArgument', 'A query parameter is repeated.', { fields: { ArgumentName: name } });
+}
+
+/**
+ * Decodes the query of a URL, or a form in the same encoding.
+ * @param repeats receives the further values of a parameter that may be ignored
+ * @throws S3Error
+ */
+export function parseQuery(raw: string, repeats?: Parameter[]): Map<string, string> {
   const query = new Map<string, string>();
   if (raw === '') return query;
   for (const pair of raw.replaceAll('+', ' ').split('&')) {
     if (pair === '') continue;
     const equals = pair.indexOf('=');
     const name = percentDecode(equals < 0 ? pair : pair.slice(0, equals));
-    // A signature does not cover the order of parameters, so neither of two values could be trusted.
-    if (query.has(name)) throw new S3Error('InvalidArgument', 'A query parameter is repeated.', { fields: { ArgumentName: name } });
-    query.set(name, equals < 0 ? '' : percentDecode(pair.slice(equals + 1)));
+    const value = equals < 0 ? '' : percentDecode(pair.slice(equals + 1));
+    if (!query.has(name)) query.set(name, value);
+    else if (repeats === undefined || isReadBeforeRouting(name)) throw repeatedParameter(name);
+    else repeats.push([name, value]);
   }
   return query;
 }
@@ -75,19 +90,20 @@ export function parseTarget(url: string, host: string, domain: string | undefine
   if (!relative.startsWith('/')) throw new S3Error('InvalidURI');
   const mark = relative.indexOf('?');
   const rawPath = mark < 0 ? relative : relative.slice(0, mark);
-  const query = parseQuery(mark < 0 ? '' : relative.slice(mark + 1));
+  const repeats: Parameter[] = [];
+  const query = parseQuery(mark < 0 ? '' : relative.slice(mark + 1), repeats);
   const path = percentDecode(rawPath);
   const named = bucketOfHost(host, domain);
-  if (named !== '') return { rawPath, path, bucket: named, virtualHost: true, key: path.slice(1), query };
+  if (named !== '') return { rawPath, path, bucket: named, virtualHost: true, key: path.slice(1), query, repeats };
   const slash = path.indexOf('/', 1);
   const [bucket, key] = slash < 0 ? [path.slice(1), ''] : [path.slice(1, slash), path.slice(slash + 1)];
   if (bucket === '' && key !== '') throw new S3Error('InvalidURI', 'The path has a key but no bucket.');
-  return { rawPath, path, bucket, virtualHost: false, key, query };
+  return { rawPath, path, bucket, virtualHost: false, key, query, repeats };
 }
 
-/** Returns true for a CreateBucket. Parameters that begin with `x-` name no operation. */
+/** Returns true for a CreateBucket. */
 export function createsBucket(method: string, { bucket, key, query }: Target): boolean {
-  return method === 'PUT' && bucket !== '' && key === '' && [...query.keys()].every((name) => /^x-/i.test(name));
+  return method === 'PUT' && bucket !== '' && key === '' && ![...query.keys()].some((name) => isSubResource(name));
 }
 
 /** Decodes an `x-amz-copy-source` header. The key is never normalised, so it cannot name another bucket. */

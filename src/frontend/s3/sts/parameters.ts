@@ -1,5 +1,6 @@
 /** Validates the parameters of the STS operations. */
 import { asOperatingError } from '../../../base/errors.js';
+import { withoutByteOrderMark } from '../../../base/values/text.js';
 import type { AccountView } from '../../../namespace/api/accounts.js';
 import { policyText } from '../auth/keyring.js';
 import type { Claims } from '../auth/session-token.js';
@@ -33,7 +34,8 @@ export function durationOf(
 }
 
 export function sessionPoliciesOf(parameters: Parameters, accounts: AccountView): Pick<Claims, 'policy' | 'policyNames'> {
-  const policy = parameters.get('Policy');
+  const given = parameters.get('Policy');
+  const policy = given && withoutByteOrderMark(given);
   try {
     if (policy !== undefined) parsePolicy(policy, { kind: 'session' });
   } catch (error) {

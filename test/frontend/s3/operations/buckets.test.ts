@@ -21,7 +21,7 @@ t.test('buckets are created, listed in pages, tagged and deleted', async (t) => 
   t.equal(await codeOf(other.createBucket({ Bucket: 'first' })), 'BucketAlreadyExists');
   t.equal(await codeOf(s3.createBucket({ Bucket: 'No_Name' })), 'InvalidBucketName');
   t.same(await names(s3), ['first', 'photos', undefined]);
-  t.same(await names(admin, { Prefix: 'p', MaxBuckets: 1 }), ['photos', 'photos']);
+  t.same(await names(admin, { Prefix: 'p', MaxBuckets: 1 }), ['photos', 'next_cGhvdG9z']);
   t.same(await names(admin, { ContinuationToken: 'photos' }), ['private', undefined]);
 
   const first = { Bucket: 'first' };
@@ -134,8 +134,8 @@ t.test('what is not implemented is refused, and changes nothing', async (t) => {
   const requests: RawRequest[] = [];
   for (const method of ['GET', 'PUT', 'POST', 'DELETE'])
     for (const path of ['/photos', '/photos/safe'])
-      for (const name of ['torrent', 'analytics', 'renameObject', 'constructor']) requests.push({ method, path, query: { [name]: '' } });
-  for (const name of ['website', 'replication', 'partNumber', 'attributes'])
+      for (const name of ['torrent', 'annotation', 'renameObject', 'restore']) requests.push({ method, path, query: { [name]: '' } });
+  for (const name of ['website', 'analytics', 'replication', 'partNumber', 'attributes'])
     for (const path of ['/photos', '/photos/safe'])
       requests.push(...['PUT', 'DELETE'].map((method) => ({ method, path, query: { [name]: '' } })));
   for (const [name, value] of Object.entries({

@@ -24,7 +24,7 @@ export function codeOf(call: Promise<unknown>): Promise<string> {
 export interface RawRequest {
   readonly method: string;
   readonly path: string;
-  readonly query?: Record<string, string>;
+  readonly query?: Record<string, string | string[]>;
   readonly headers?: Record<string, string>;
 }
 
@@ -35,6 +35,7 @@ export class ServedRig {
     readonly s3: S3,
     readonly other: S3,
     readonly admin: S3,
+    readonly url: string,
   ) {}
 
   static async open(t: Test, region = 'us-east-1'): Promise<ServedRig> {
@@ -60,7 +61,7 @@ export class ServedRig {
       });
       return s3;
     };
-    return new ServedRig(objects, await client('main'), await client('other'), await client('admin'));
+    return new ServedRig(objects, await client('main'), await client('other'), await client('admin'), server.url);
   }
 
   async get(Key: string, options: Partial<GetObjectCommandInput> = {}): Promise<Buffer> {

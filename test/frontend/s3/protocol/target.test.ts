@@ -26,7 +26,7 @@ t.test('buckets and keys', async (t) => {
 t.test('invalid targets', async (t) => {
   for (const url of ['/b/%', '/b/%4g', '/b/%ff', '/b/%C0%AF', '/b/%ED%A0%80', '/b?x=%ff', '*', '//k'])
     t.throws(() => parseTarget(url, 'h', undefined), { name: 'OperatingError', s3Code: 'InvalidURI' }, url);
-  t.throws(() => parseTarget('/b?a=1&a=2', 'h', undefined), { name: 'OperatingError', s3Code: 'InvalidArgument' });
+  t.throws(() => parseTarget('/b?X-Amz-Expires=1&X-Amz-Expires=2', 'h', undefined), { name: 'OperatingError', s3Code: 'InvalidArgument' });
 });
 
 t.test("the store's errors", async (t) => {
