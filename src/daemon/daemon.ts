@@ -86,6 +86,8 @@ export class Daemon {
   #released = false;
   #stopReachabilityChecks: Cancel | undefined;
   #handingOver = false;
+  /** The mount is being suspended for the next daemon, or has been. */
+  #suspended = false;
   #handedOver: HandedOver | undefined;
   #closingResolve: () => void = () => undefined;
   #stoppedResolve: (closing: Promise<void>) => void = () => undefined;
@@ -139,6 +141,7 @@ export class Daemon {
     const pool = await (this.#session.takesOver || this.#isPartition ? open() : openWhenFree(folders, definition, open));
     this.#pool = pool;
     const store = pool.namespace.objects;
+    store.changes.isMountAway = () => mountpoint !== undefined && (this.#session.mount === undefined || this.#suspended);
     const audit = (this.#audit = new AuditLog({
       folder: paths.audit,
       cipher: cipherFor('audit', options.environment),
@@ -157,7 +160,7 @@ export class Daemon {
     this.#monitoring = new Monitoring({ ...shared, pool, s3, control, status: () => this.status(), mount: () => this.#session.mount });
     const record = audit.recordLifecycle.bind(audit);
     this.#lifecycle = new LifecycleService({ store, activity: pool.namespace.activity, clock: systemClock, log, record });
-    const snapshots = (this.#snapshots = new SnapshotRequests({ pool, clock: systemClock, log, checkRestore: () => this.#checkRestore() }));
+    const snapshots = (this.#snapshots = new SnapshotRequests({ pool, clock: systemClock, log }));
     const durable = (): Promise<void> => pool.index.durable();
     await front?.attach({ store, durable, control: (request) => this.#handle(request, new AbortController().signal, undefined) });
     if (definition.cluster !== undefined) await front?.serveMounts({ pool, status: () => this.status() }, definition.cluster.node.name);
@@ -302,11 +305,15 @@ export class Daemon {
     }
     this.#handingOver = true;
     try {
-      // A suspended mount cannot tell the kernel of changes through S3, or of a restore.
+      // The work in progress ends first, because the commit path refuses its changes once the mount is suspended.
       await Promise.all([this.#s3?.stop(), this.#monitoring?.stopServing(), this.#lifecycle?.stop(), this.#snapshots?.interrupt()]);
       await this.#session.probing;
+      this.#suspended = true;
+      // A transaction that has just passed that guard must commit before the mount sends its last notifications.
+      await this.#pool?.namespace.metadataStore.exclusively(() => undefined);
       this.#handedOver = { connection: await mount.suspend(), command };
     } catch (error) {
+      this.#suspended = false;
       if (!this.#isClosing()) await this.#startObjectChanges();
       throw error;
     } finally {
@@ -414,11 +421,7 @@ export class Daemon {
     if (pool === undefined || this.#closing !== undefined) throw new OperatingError('ECONNRESET', 'the daemon is shutting down');
     if (isSnapshotRequest(request)) return must(this.#snapshots, 'the pool is open').handle(request, connection);
     if (isMonitoringRequest(request)) return must(this.#monitoring, 'the pool is open').handle(request, caller);
-    if (isLifecycleRequest(request)) {
-      if (this.#cannotNotify)
-        throw new OperatingError('EBUSY', 'the daemon is starting or being replaced', { hint: 'Try again in a moment.' });
-      return must(this.#lifecycle, 'the pool is open').handle(request);
-    }
+    if (isLifecycleRequest(request)) return must(this.#lifecycle, 'the pool is open').handle(request);
     switch (request.verb) {
       case 'status':
         return this.status();
@@ -445,22 +448,6 @@ export class Daemon {
       default:
         return handlePoolRequest(pool, this.#session.mount?.mountpoint, this.#s3?.report ?? null, request);
     }
-  }
-
-  /** The mount is not there yet, or is being handed over, so the kernel would not learn of a change. */
-  get #cannotNotify(): boolean {
-    return this.handsOver || (this.#session.mount === undefined && this.#options.mountpoint !== undefined);
-  }
-
-  /** A restore changes files behind the kernel, so the mount must be able to notify it (I11). @throws OperatingError EBUSY */
-  #checkRestore(): void {
-    const { mount } = this.#session;
-    if (this.#cannotNotify)
-      throw new OperatingError('EBUSY', 'the daemon is starting or being replaced', { hint: 'Try again in a moment.' });
-    if (mount?.binding === 'fuse-native')
-      throw new OperatingError('EBUSY', 'nothing can be restored while the pool is mounted with the fuse-native binding', {
-        hint: 'Unmount the pool and run the command again, or mount it with the default binding.',
-      });
   }
 
   /** Returns the current path of the mount. */

@@ -55,8 +55,6 @@ export interface SnapshotRequestsOptions {
   readonly pool: Pool;
   readonly clock: Clock;
   readonly log: Log;
-  /** Throws if the mount could not follow a restore now. */
-  readonly checkRestore: () => void;
 }
 
 export class SnapshotRequests {
@@ -187,8 +185,7 @@ export class SnapshotRequests {
     request: Extract<SnapshotRequest, { verb: 'snapshot-restore' }>,
   ): PagedTask<RestoreFailure, RestoreProgress> {
     const { path, to, escaped = false } = request;
-    const { clock, log, checkRestore } = this.#options;
-    checkRestore();
+    const { clock, log } = this.#options;
     return new PagedTask<RestoreFailure, RestoreProgress>(clock, { files: 0, bytes: 0, unchanged: 0, failed: 0 }, async (task) => {
       this.#restores++;
       try {

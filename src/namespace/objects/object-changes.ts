@@ -1,6 +1,9 @@
-/** Runs the transactions of the object store. Each is durable, and known to the mount (I11), before the caller gets its result. */
+/**
+ * Runs the transactions that do not come from the mount. Each is durable, and known to the mount (I11), before the caller gets its result.
+ * A change that the kernel could not be told about is refused here, so no caller needs a guard of its own.
+ */
 import type { Time } from '../../base/async/clock.js';
-import { allSettled } from '../../base/errors.js';
+import { allSettled, OperatingError } from '../../base/errors.js';
 import type { OptionalFeature } from '../../disk/identity/features.js';
 import { encodeSetting, featureKey } from '../../index/schema/pool-rows.js';
 import type { Activity } from '../api/activity.js';
@@ -30,6 +33,8 @@ export class ObjectChanges implements ObjectChangeFeed {
   flushKernel: ObjectChangeFeed['flushKernel'];
   isMountedExclusively: ObjectChangeFeed['isMountedExclusively'];
   usesPaths = false;
+  /** Returns true while the pool has a mount that cannot notify the kernel: before it is connected, and while it is handed over. */
+  isMountAway: () => boolean = () => false;
   readonly #options: ObjectChangesOptions;
   /** The calls of `onOutdated` in progress. The requests in progress bound them. */
   readonly #notifying = new Set<Promise<void>>();
@@ -86,6 +91,9 @@ export class ObjectChanges implements ObjectChangeFeed {
         this.#notify(change);
       });
       const result = await body(change, now());
+      // The mount also lists the snapshots.
+      if (this.isMountAway() && (change.names.size + change.inodes.size > 0 || change.changesSnapshots))
+        throw new OperatingError('EBUSY', 'the daemon is starting or being replaced', { hint: 'Try again in a moment.' });
       this.beforeCommit?.(outdatedBy(change, () => true));
       return result;
     });

@@ -93,6 +93,7 @@ export class PoolSnapshots implements api.SnapshotStore {
     let told: Promise<void> | undefined;
     const snapshot = await this.#options.changes.first('snapshots', async (change) => {
       const changed = this.#put(change, body(change));
+      change.changesSnapshots = true;
       change.onCommit(() => {
         told = this.onChange?.(changed, what);
         told?.catch(ignoreFailure);

@@ -5,7 +5,7 @@
  */
 import { must } from '../../base/assert.js';
 import type { Clock, Time } from '../../base/async/clock.js';
-import { asOperatingError, ignoreFailure, refuse, type ErrnoName, isErrno } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError, refuse, type ErrnoName, isErrno } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { classOf, withClass } from '../../index/schema/class-rows.js';
 import { changedInode, INODE_HAD_NAMES, ROOT_INO, type InodeRow, hasName } from '../../index/schema/inode-row.js';
@@ -81,6 +81,11 @@ export class Restore {
   async run(path: readonly string[], to: readonly string[]): Promise<RestoreProgress> {
     for (const name of [...path, ...to]) checkName(name);
     if (to[0] === CONTROL_NAME && path[0] !== CONTROL_NAME) refuse('EINVAL', `nothing can be restored into /${CONTROL_NAME}`);
+    // The commit path would refuse the first name, but only after the attributes of some directories had changed.
+    if (this.parts.changes.isMountedExclusively === true)
+      throw new OperatingError('EBUSY', 'nothing can be restored while the pool is mounted with the fuse-native binding', {
+        hint: 'Unmount the pool and run the command again, or mount it with the default binding.',
+      });
     this.#inPlace = path.join('/') === to.join('/');
     const sources = await this.#walk(path);
     const source = must(sources.at(-1), 'a walk begins at the root');

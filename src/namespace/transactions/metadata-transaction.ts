@@ -104,6 +104,8 @@ export class MetadataTransaction implements Transaction {
   counters: Counters;
   readonly snapshots: SnapshotSet;
   snapshotTotals: SnapshotTotals;
+  /** True if the transaction creates or deletes a snapshot. */
+  changesSnapshots = false;
   readonly classes: ClassSet;
   /** Inodes that the transaction creates, moves, grows or removes are charged to these quotas at its end. */
   readonly quotas: QuotaChange;
