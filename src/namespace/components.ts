@@ -31,6 +31,7 @@ import { Unsaved } from './inodes/unsaved.js';
 import { Locker } from './locks/locker.js';
 import { PoolPaths } from './paths/pool-paths.js';
 import { PoolSnapshots } from './snapshots/pool-snapshots.js';
+import { LinkedLocks } from './transactions/linked-locks.js';
 import { lockGuard } from './transactions/lock-guard.js';
 import { WriteBack } from './write/write-back.js';
 import { Xattrs } from './tree/xattrs.js';
@@ -61,6 +62,7 @@ export interface Components {
   readonly activity: Activity;
   readonly objects: PoolObjects;
   readonly lockedFiles: LockedFiles;
+  readonly linkedLocks: LinkedLocks;
   readonly locker: Locker;
   readonly snapshots: PoolSnapshots;
   readonly paths: PoolPaths;
@@ -106,7 +108,8 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   });
   const fetcher = new Fetcher(storage, metadataStore.locations, pins, () => settings.readCacheBytesMax, clock);
   const reader = new Reader(metadataStore, new Manifests(index), fetcher, pins);
-  metadataStore.guardLocks = lockGuard(metadataStore, clock);
+  const linkedLocks = new LinkedLocks(index, clock);
+  metadataStore.guardLocks = lockGuard(metadataStore, linkedLocks, clock);
   const lockedFiles = new LockedFiles({ metadataStore, activeInodes, writeBack, committer, reader, clock, onInvalidate });
   const files = new Files({ index, activeInodes, writeBack, committer, reader, lockedFiles, now: () => fileClock.now(), settings });
   const directories = new Directories(metadataStore, activeInodes, fileClock);
@@ -123,7 +126,8 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     paths: new PoolPaths({ ...objects.contentOptions, changes: objects.changes, directories, snapshots, checkWritable }),
     classes: new PoolClasses({ ...rewriting, changes: objects.changes, stopped }),
     lockedFiles,
-    locker: new Locker({ ...common, lockedFiles, changes: objects.changes, writeBack, beforeFeature }),
+    linkedLocks,
+    locker: new Locker({ ...common, lockedFiles, linkedLocks, changes: objects.changes, writeBack, beforeFeature }),
     activity,
     metadataStore,
     pins,
@@ -140,7 +144,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     quotas: new QuotaKeeper({ metadataStore, clock, background, stopped }),
     scheduler,
     ranges: new Ranges({ ...common, writeBack, committer, lockedFiles, onPackable: (ino, bytes) => packer.noteCopied(ino, bytes) }),
-    renames: new Renames(metadataStore, activeInodes, directories, fileClock),
+    renames: new Renames(metadataStore, activeInodes, directories, linkedLocks, fileClock),
     attributes: new AttributeChanges(metadataStore, activeInodes, files, writeBack, fileClock),
     xattrs,
     takeover: new NamespaceTakeover(options, { metadataStore, activeInodes, files, writeBack }),

@@ -163,6 +163,9 @@ export const VIEWED_CONTENTS_MAX = 4096;
 export const FREED_BLOBS_MAX = 65_536;
 /** The directories whose names a diff remembers. */
 export const PATH_DIRECTORIES_MAX = 16_384;
+/** The directories that are remembered to hold no locked file with several names, between the search for one and their renames. */
+export const SEARCHED_DIRECTORIES_MAX = 1024;
+
 /** The changed files whose names one search of all entries finds, at about 40 bytes each. */
 export const DIFF_SEARCHED_FILES_MAX = 262_144;
 /** The files with several names that a restore remembers, at about 100 bytes each. Further ones become separate copies that share blobs. */

@@ -128,6 +128,7 @@ export class PoolNamespace implements Namespace {
     this.#components.background.run('cleanup after the previous daemon', cleared);
     if (this.metadataStore.countsChanges) this.#components.background.run('removal of ended uploads', this.objects.uploads.resume());
     this.#components.snapshots.resume();
+    this.#components.background.run('survey of locks', this.#components.linkedLocks.start());
     this.packer.start();
     if (this.metadataStore.features.has('classes')) this.classes.resume();
     if (this.metadataStore.quotas.size > 0) this.quotas.resume();

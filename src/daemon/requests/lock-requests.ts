@@ -44,7 +44,7 @@ export async function handleLockRequest(pool: Pool, request: LockRequest): Promi
   }
 }
 
-async function report({ namespace, index }: Pool, ino: number): Promise<LockReport> {
+async function report({ namespace }: Pool, ino: number): Promise<LockReport> {
   const row = await namespace.metadataStore.inode(ino);
   if (row === undefined) throw new OperatingError('ENOENT', 'the file was removed, or is one of those in .ostraka, which have no locks');
   const { retention, legalHold, immutable, appendOnly } = lockOf(row);
@@ -54,7 +54,7 @@ async function report({ namespace, index }: Pool, ino: number): Promise<LockRepo
     legal_hold: legalHold,
     immutable,
     append_only: appendOnly,
-    ...locksBelow(isDirectory(row.mode) ? await lockedBelowUntilMs(index, ino) : 0),
+    ...locksBelow(isDirectory(row.mode) ? await namespace.locker.lockedBelowUntilMs(ino) : 0),
   };
 }
 

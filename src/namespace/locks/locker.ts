@@ -13,7 +13,9 @@ import type { Ino } from '../api/namespace.js';
 import type { FlushKernel, LockedFiles } from '../files/locked-files.js';
 import type { ObjectChanges } from '../objects/object-changes.js';
 import { nameOf } from '../transactions/entry-names.js';
+import type { LinkedLocks } from '../transactions/linked-locks.js';
 import { changeLock } from '../transactions/lock-changes.js';
+import { lockedBelowUntilMs } from '../transactions/locked-entries.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { WriteBack } from '../write/write-back.js';
@@ -22,6 +24,7 @@ import { NameSearch, type Place } from './name-search.js';
 export interface LockerOptions {
   readonly metadataStore: MetadataStore;
   readonly lockedFiles: LockedFiles;
+  readonly linkedLocks: LinkedLocks;
   readonly changes: ObjectChanges;
   readonly writeBack: Pick<WriteBack, 'room'>;
   readonly clock: Pick<Clock, 'now' | 'yield'>;
@@ -65,6 +68,12 @@ export class Locker {
   constructor(options: LockerOptions) {
     this.#options = options;
     this.#names = new NameSearch(options.metadataStore.index, options.clock);
+  }
+
+  /** Returns the latest end of a lock on anything that has a name below a directory, or 0. */
+  async lockedBelowUntilMs(directory: Ino): Promise<number> {
+    const { metadataStore, linkedLocks } = this.#options;
+    return Math.max(await lockedBelowUntilMs(metadataStore.index, directory), await linkedLocks.below(directory, true));
   }
 
   /**
@@ -188,7 +197,7 @@ async function apply(
     throw error;
   }
   if (isBusy) return 'busy';
-  // The hint selects the name whose directories cannot be renamed. An earlier lock keeps its choice.
+  // The hint selects the name that the locked entries record. An earlier lock keeps its choice.
   const keepsHint = place === undefined || isDirectory(row.mode) || (hasLock(row) && (await nameOf(change, row)) !== undefined);
   changeLock(change, keepsHint ? row : changedInode(row, place), wanted, now);
   return 'changed';

@@ -26,6 +26,7 @@ import {
 import { isDirectory, S_IFDIR } from '../api/modes.js';
 import { S3_ACL_XATTR } from '../api/object-store.js';
 import { nameOf } from './entry-names.js';
+import { unrecordedUntilMs, type LinkedLocks } from './linked-locks.js';
 import { isAllowed, isExempt } from './lock-changes.js';
 import { checkNothingLockedBelow, LockedEntries } from './locked-entries.js';
 import type { MetadataTransaction, WrittenKey } from './metadata-transaction.js';
@@ -40,8 +41,15 @@ interface Committed {
 }
 
 /** Returns the function that judges a finished transaction. That throws a LockError to refuse it. */
-export function lockGuard(committed: Committed, clock: Pick<Clock, 'now'>): (change: MetadataTransaction) => Awaitable<void> {
-  return (change) => (isExempt(change, 'repair') ? undefined : new Judgement(change, committed, toMs(clock.now())).run());
+export function lockGuard(
+  committed: Committed,
+  linked: LinkedLocks,
+  clock: Pick<Clock, 'now'>,
+): (change: MetadataTransaction) => Awaitable<void> {
+  return (change) => {
+    if (!isExempt(change, 'repair')) return new Judgement(change, committed, linked, toMs(clock.now())).run();
+    change.onCommit(() => linked.changed());
+  };
 }
 
 class Judgement {
@@ -53,6 +61,7 @@ class Judgement {
   constructor(
     private readonly change: MetadataTransaction,
     private readonly committed: Committed,
+    private readonly linked: LinkedLocks,
     private readonly nowMs: number,
   ) {}
 
@@ -148,9 +157,16 @@ class Judgement {
       // An outdated hint would keep an unrelated directory from being renamed.
       if ((await nameOf(change, row)) === undefined) change.putInode(changedInode(row, { parent: NO_DIRECTORY, cookie: 0 }));
     }
+    for (const ino of this.#outdated)
+      if (change.inodes.has(ino) && unrecordedUntilMs(await committed.inode(ino)) !== unrecordedUntilMs(change.inodes.get(ino)))
+        change.onCommit(() => this.linked.changed());
     await new LockedEntries(change, (ino) => committed.inode(ino)).update(this.#outdated);
     // This comes last, because a transaction may take the last locked file out of a directory and then remove that.
-    for (const ino of this.#moved) await checkNothingLockedBelow(change, ino, this.nowMs);
+    for (const ino of this.#moved) {
+      await checkNothingLockedBelow(change, ino, this.nowMs);
+      if (((await change.inode(ino))?.size ?? 0) > 0 && (await this.linked.below(ino)) > 0)
+        throw new LockError('the directory holds locked files');
+    }
   }
 }
 

@@ -33,12 +33,16 @@ export function checkNothingLockedBelow(from: Scanner, directory: number, nowMs:
   });
 }
 
+/** Returns the end of the inode's own lock, or 0. */
+export function ownLockUntilMs(row: InodeRow): number {
+  return (row.flags & (INODE_LEGAL_HOLD | INODE_IMMUTABLE | INODE_APPEND_ONLY)) === 0 ? fileLockedUntilMs(row) : NO_END;
+}
+
 /** Returns the row that the inode must have, given the rows below it. */
 export async function lockedEntryOf(from: Scanner, row: InodeRow | undefined): Promise<LockedEntry | undefined> {
   if (row === undefined || row.links === 0) return undefined;
   const { ino, flags } = row;
-  const ownMs = (flags & (INODE_LEGAL_HOLD | INODE_IMMUTABLE | INODE_APPEND_ONLY)) === 0 ? fileLockedUntilMs(row) : NO_END;
-  const untilMs = Math.max(ownMs, isDirectory(row.mode) ? await lockedBelowUntilMs(from, ino) : 0);
+  const untilMs = Math.max(ownLockUntilMs(row), isDirectory(row.mode) ? await lockedBelowUntilMs(from, ino) : 0);
   // A bucket's default retention on a file of the mount forbids no rename, but it counts for the pool.
   if (untilMs === 0 && row.lockedUntilMs !== 0) return { directory: NO_DIRECTORY, untilMs: row.lockedUntilMs, ino };
   const directory = ino === ROOT_INO || (flags & INODE_HIDDEN) !== 0 ? NO_DIRECTORY : row.parent;

@@ -8,6 +8,7 @@ import { changedInode, type InodeRow } from '../../index/schema/inode-row.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { Directories } from './directories.js';
 import { checkEmpty, checkName, directory, entry, grown, target } from './directories.js';
+import type { LinkedLocks } from '../transactions/linked-locks.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import { isDirectory, S_IFDIR } from '../api/modes.js';
 import type { Ino, RenameFlags } from '../api/namespace.js';
@@ -35,12 +36,14 @@ export class Renames {
   readonly #metadataStore: MetadataStore;
   readonly #activeInodes: ActiveInodes;
   readonly #directories: Directories;
+  readonly #linkedLocks: LinkedLocks;
   readonly #clock: Clock;
 
-  constructor(metadataStore: MetadataStore, activeInodes: ActiveInodes, directories: Directories, clock: Clock) {
+  constructor(metadataStore: MetadataStore, activeInodes: ActiveInodes, directories: Directories, linkedLocks: LinkedLocks, clock: Clock) {
     this.#metadataStore = metadataStore;
     this.#activeInodes = activeInodes;
     this.#directories = directories;
+    this.#linkedLocks = linkedLocks;
     this.#clock = clock;
   }
 
@@ -52,6 +55,17 @@ export class Renames {
     checkName(from.name);
     checkName(to.name);
     if (flags.noReplace && flags.exchange) refuse('EINVAL', 'noreplace and exchange exclude each other');
+    if (!this.#metadataStore.hasLocks) return this.#rename(from, to, flags);
+    const searched = when(this.#search(from), () => (flags.exchange ? this.#search(to) : undefined));
+    return when(searched, () => this.#rename(from, to, flags));
+  }
+
+  /** The lock guard searches a directory's tree for locked files. If that is done in advance, other changes need not wait for it. */
+  #search({ parent, name }: Side): Awaitable<unknown> {
+    return when(this.#metadataStore.dirent(parent, name), (found) => found?.type === S_IFDIR && this.#linkedLocks.below(found.ino));
+  }
+
+  #rename(from: Side, to: Side, flags: RenameFlags): Awaitable<Committed<readonly Ino[]>> {
     const now = this.#clock.now();
     return this.#metadataStore.change((change) =>
       when(this.#entries(change, from, to, flags), (entries) => {
