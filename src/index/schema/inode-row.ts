@@ -44,6 +44,8 @@ export const INODE_APPEND_ONLY = 128;
  * mount may still change the file, because that keeps the version.
  */
 export const INODE_SOFT_RETENTION = 256;
+/** Flag: when the file became an older version, the directories between it and its bucket were no more private than new ones. */
+export const INODE_ORDINARY_PATH = 512;
 /** These eight bits of the flags hold the number of the inode's storage class. */
 export const INODE_CLASS_SHIFT = 12;
 export const INODE_CLASS_MASK = 0xff << INODE_CLASS_SHIFT;

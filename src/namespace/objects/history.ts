@@ -8,7 +8,7 @@
 import type { Time } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
 import type { IndexStore } from '../../index/api/index-store.js';
-import { changedInode, INODE_HIDDEN, type InodeRow } from '../../index/schema/inode-row.js';
+import { changedInode, INODE_HIDDEN, INODE_ORDINARY_PATH, type InodeRow } from '../../index/schema/inode-row.js';
 import { objectKey } from '../../index/schema/object-rows.js';
 import {
   decodeVersion,
@@ -27,6 +27,7 @@ import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { allowDespiteLock } from '../transactions/lock-changes.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { Directories } from '../tree/directories.js';
+import { isOrdinaryPath } from '../tree/private-paths.js';
 import { readMetadata, writeMetadata } from './metadata.js';
 import { withBindingRetention } from './versioning-rules.js';
 
@@ -51,6 +52,14 @@ export async function olderVersion(from: RowReader, bucket: Ino, key: string, ve
 export async function newestOlder(from: RowReader, bucket: Ino, key: string): Promise<VersionRow | undefined> {
   const [first, second] = (await from.scan(versionRange(bucket, key, 2))).map(decodeVersion);
   return second !== undefined && second.order > (first?.order ?? 0) ? second : first;
+}
+
+/** Returns false if the version, or the newest older one of its key, was in directories that may have kept users out. */
+export async function hadOrdinaryPath({ change, bucket, key }: KeyChange, row: InodeRow): Promise<boolean> {
+  // The newest content of a deleted file follows the null version and a delete marker.
+  const rows = (await change.scan(versionRange(bucket.directory, key, 3))).map(decodeVersion).sort((a, b) => b.order - a.order);
+  const newest = await change.inode(rows.find(({ ino }) => ino !== 0)?.ino ?? 0);
+  return (row.flags & (newest ?? row).flags & INODE_ORDINARY_PATH) !== 0;
 }
 
 /** Returns the inode of an older version that is no delete marker. */
@@ -94,10 +103,11 @@ export class History {
   ) {}
 
   /** Makes a file without a name the newest older version of the key. Lifecycle rules count its age from the new time of change. */
-  keep({ change, now, bucket, key }: KeyChange, row: InodeRow): void {
+  async keep({ change, now, bucket, key }: KeyChange, row: InodeRow): Promise<void> {
     const { ino, version } = row;
+    const path = (await isOrdinaryPath(change, row.parent, bucket.directory)) ? INODE_ORDINARY_PATH : 0;
     // The inode keeps its `parent`, from which a quota that is set later learns whether it must count the version.
-    change.putInode(changedInode(row, { links: 1, cookie: 0, flags: row.flags | INODE_HIDDEN, ctime: now }));
+    change.putInode(changedInode(row, { links: 1, cookie: 0, flags: (row.flags & ~INODE_ORDINARY_PATH) | path | INODE_HIDDEN, ctime: now }));
     putVersion(change, {
       bucket: bucket.directory,
       key,
@@ -115,7 +125,7 @@ export class History {
   async retire(at: KeyChange, row: InodeRow): Promise<void> {
     if (!isKept(at.bucket, row)) return this.directories.dropLink(at.change, row, at.now);
     allowDespiteLock(at.change, row.ino, 'versioning');
-    this.keep(at, row);
+    await this.keep(at, row);
   }
 
   /** Returns the id for a new current version or delete marker. If versioning is suspended, it removes the older null version. */

@@ -13,6 +13,7 @@ import {
   INODE_HAS_XATTRS,
   INODE_HIDDEN,
   INODE_CLASS_MASK,
+  INODE_ORDINARY_PATH,
 } from '../../index/schema/inode-row.js';
 import { encodeObject, objectKey, storedEtag } from '../../index/schema/object-rows.js';
 import { versionRange } from '../../index/schema/version-rows.js';
@@ -32,10 +33,12 @@ import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { allowDespiteLock, changeLock, mayRemoveDirectory } from '../transactions/lock-changes.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { defaultAclOf, type Directories, directory, fresh, grown, target as targetOf } from '../tree/directories.js';
+import { admitsOnly, directoriesUpTo, madePrivate } from '../tree/private-paths.js';
 import type { Xattrs } from '../tree/xattrs.js';
 import {
   deleteVersion,
   fileOfDirectory,
+  hadOrdinaryPath,
   inodeOfVersion,
   isKept,
   newestOlder,
@@ -120,6 +123,20 @@ async function makeDirectories({ change, now }: KeyChange, { names, parents }: W
   return parent;
 }
 
+/** Closes the directories that this transaction has added to a path, of which `last` is the deepest. */
+async function makeNewPrivate(change: MetadataTransaction, { parents, entry }: Walk, last: Ino): Promise<void> {
+  const made = entry === undefined ? await directoriesUpTo(change, last, must(parents.at(-1), 'a walk begins at the bucket')) : [];
+  for (const row of made ?? []) change.putInode(await madePrivate(change, row));
+}
+
+/** Keeps other users from a version whose directories are gone. New directories do that if they can, and otherwise the file's mode. */
+async function keptPrivate({ change, bucket }: KeyChange, path: Walk, parent: Ino, row: InodeRow): Promise<InodeRow> {
+  // All escaped keys share their directories.
+  if (path.names[0] !== ESCAPED_KEYS_DIRECTORY) await makeNewPrivate(change, path, parent);
+  const above = (await directoriesUpTo(change, parent, bucket.directory)) ?? [];
+  return above.some((each) => admitsOnly(each, row.uid)) ? row : madePrivate(change, row);
+}
+
 /** Where a new version goes. */
 interface Target {
   readonly path: Walk;
@@ -170,8 +187,9 @@ export class KeyTree {
       { flags: copy.flags & (INODE_HAS_XATTRS | INODE_CLASS_MASK), lockedUntilMs: 0, ctime: at.now },
     );
     const row = withSoftRetention(unlocked, at.bucket, at.now);
+    const isOrdinary = await hadOrdinaryPath(at, copy);
     const target = await this.#vacate(at, canBeDirectory(row));
-    return this.#publish(at, target, changedInode(row, { version: await this.history.nextId(at) }));
+    return this.#publish(at, target, changedInode(row, { version: await this.history.nextId(at) }), isOrdinary);
   }
 
   async delete(at: KeyChange, options: DeleteOptions): Promise<Deleted> {
@@ -225,7 +243,8 @@ export class KeyTree {
     allowDespiteLock(change, row.ino, 'versioning');
     // A deletion must succeed in a full quota, although the version may need new directories.
     change.quotas.enforced = false;
-    await this.#publish(at, await this.#vacate(at, canBeDirectory(row)), changedInode(row, { flags: row.flags & ~INODE_HIDDEN }));
+    const current = changedInode(row, { flags: row.flags & ~(INODE_HIDDEN | INODE_ORDINARY_PATH) });
+    await this.#publish(at, await this.#vacate(at, canBeDirectory(row)), current, (row.flags & INODE_ORDINARY_PATH) !== 0);
   }
 
   /** Changes the lock of a version of the key. */
@@ -239,7 +258,7 @@ export class KeyTree {
       const file = await fileOfDirectory(change, change, row);
       await this.#unname(at, found);
       await this.#prune(at, found);
-      changeLock(change, await this.#publish(at, await this.#vacate(at, false), file), lock, now);
+      changeLock(change, await this.#publish(at, await this.#vacate(at, false), file, true), lock, now);
     }
   }
 
@@ -276,21 +295,26 @@ export class KeyTree {
 
   async #retire(at: KeyChange, row: InodeRow): Promise<void> {
     if (!isDirectory(row.mode)) await this.history.retire(at, row);
-    else if (isKept(at.bucket, row)) this.history.keep(at, await fileOfDirectory(at.change, at.change, row));
+    else if (isKept(at.bucket, row)) await this.history.keep(at, await fileOfDirectory(at.change, at.change, row));
   }
 
-  /** Gives a complete file its name, or replaces it by a directory. */
-  async #publish(at: KeyChange, { path, isDir }: Target, row: InodeRow): Promise<InodeRow> {
+  /**
+   * Gives a complete file its name, or replaces it by a directory.
+   * @param isOrdinary false if the file's earlier directories may have kept users out
+   */
+  async #publish(at: KeyChange, { path, isDir }: Target, row: InodeRow, isOrdinary: boolean): Promise<InodeRow> {
     const { change, bucket, now } = at;
     const owner = bucket.files ?? row;
     if (!isDir)
-      return this.#putFile(at, path, owner, async (parent) =>
-        changedInode(row, { links: 1, quota: change.quotas.effective((await directory(change, parent)).quota) }),
-      );
+      return this.#putFile(at, path, owner, async (parent) => {
+        const file = isOrdinary || parent === row.parent ? row : await keptPrivate(at, path, parent, row);
+        return changedInode(file, { links: 1, quota: change.quotas.effective((await directory(change, parent)).quota) });
+      });
     const checksum = await change.get(objectKey(row.ino));
     const object = { etag: row.etag, metadata: await readMetadata(change, row), version: row.version, modified: row.mtime };
     const made = await this.#putDirectory(at, path, owner, object);
     if (checksum !== undefined) change.put(objectKey(made.ino), checksum);
+    if (!isOrdinary || (row.mode & 0o044) !== 0o044) await makeNewPrivate(change, path, made.ino);
     await this.directories.dropLink(change, changedInode(row, { links: 1 }), now);
     return made;
   }

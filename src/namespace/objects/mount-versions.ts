@@ -207,7 +207,7 @@ export class MountVersions implements VersionKeeper {
     const active = this.#options.activeInodes.get(row.ino);
     const keeps = active?.writesVersion !== true && !this.#isBlank(before);
     if (keeps && isKept(at.bucket, before))
-      this.#history.keep(at, await withAttributesOf(change, await this.#copyOf(change, before), active?.endedVersion));
+      await this.#history.keep(at, await withAttributesOf(change, await this.#copyOf(change, before), active?.endedVersion));
     await this.#becomesCurrent(at, keeps ? withoutSoftRetention(row) : row);
     change.onCommit(() => {
       if (keeps) this.#newFiles.delete(row.ino);
@@ -282,8 +282,8 @@ export class MountVersions implements VersionKeeper {
     const target = names.find((name) => name.after?.ino === row.ino)?.place;
     const isTraceless = target === undefined ? this.#isBlank(row) : this.#isTemporary(row, place, target, now);
     if (!isTraceless && isKept(at.bucket, row)) {
-      if (isDirectory(row.mode)) this.#history.keep(at, await fileOfDirectory(change, metadataStore.index, row));
-      else this.#history.keep(at, target === undefined ? row : await this.#copyOf(change, row));
+      if (isDirectory(row.mode)) await this.#history.keep(at, await fileOfDirectory(change, metadataStore.index, row));
+      else await this.#history.keep(at, target === undefined ? row : await this.#copyOf(change, row));
     }
     if (after?.type === S_IFREG && isRegular(row.mode)) return;
     if (!isTraceless || ((await newestOlder(change, at.bucket.directory, key))?.ino ?? 0) !== 0) await this.#history.addMarker(at);

@@ -1,0 +1,73 @@
+/** Tests that a version which becomes current again is not open to users whom its directories kept out. */
+import t from 'tap';
+import { must } from '../../../src/base/assert.js';
+import { ACCESS_ACL, decodeAcl, encodeAcl, modeWithAcl } from '../../../src/namespace/api/acl.js';
+import { checkRows } from '../check.js';
+import { root, type Test } from '../fixture.js';
+import { VersionRig } from './version-fixture.js';
+
+const KEY = 'ann/notes/diary';
+/** The mode 755, but user 7 has no access. */
+const WITHOUT_ONE = encodeAcl(
+  [
+    [0x01, 7],
+    [0x02, 0],
+    [0x04, 5],
+    [0x10, 5],
+    [0x20, 5],
+  ].map(([tag = 0, permissions = 0]) => ({ tag, permissions, id: 7 })),
+);
+
+async function modes(rig: VersionRig): Promise<string> {
+  const found = [];
+  for (const path of ['ann', 'ann/notes', KEY]) found.push((await rig.namespace.getattr(await rig.s3.existing(path))).mode & 0o777);
+  await checkRows(rig.s3.pool.index);
+  return found.map((mode) => mode.toString(8)).join(' ');
+}
+
+/** Writes two versions, calls `close` with the top directory between them, and removes the tree. */
+async function removedTree(test: Test, close: (rig: VersionRig, ino: number) => unknown): Promise<VersionRig> {
+  const rig = await VersionRig.open(test, { state: 'enabled', objectLock: true });
+  await rig.write(KEY, 'first');
+  await rig.write(KEY, 'second');
+  await close(rig, await rig.s3.existing('ann'));
+  await rig.unlink(KEY);
+  for (const path of ['ann/notes', 'ann']) await rig.namespace.rmdir(...(await rig.place(path)));
+  return rig;
+}
+
+const chmod = (rig: VersionRig, ino: number) => rig.namespace.setattr(ino, { mode: 0o700 }, root);
+const ways: Record<string, (rig: VersionRig, ids: number[]) => Promise<unknown>> = {
+  'a restore': ({ store, bucket }, ids) => store.versions.restore(bucket, KEY, must(ids[1], 'the second')),
+  'a restore of a version from before the change': ({ store, bucket }, ids) => store.versions.restore(bucket, KEY, must(ids[2], 'the first')),
+  'deleting the marker': ({ store, bucket }, ids) => store.delete(bucket, KEY, { version: ids[0] }),
+};
+
+for (const [way, bringBack] of Object.entries(ways))
+  void t.test(way, async (test) => {
+    const after = async (close: Parameters<typeof removedTree>[1], meanwhile?: (rig: VersionRig) => Promise<unknown>): Promise<string> => {
+      const rig = await removedTree(test, close);
+      await meanwhile?.(rig);
+      await bringBack(rig, await rig.ids(KEY));
+      return modes(rig);
+    };
+    test.equal(await after(() => undefined), '755 755 644', 'open directories come back open');
+    test.equal(await after(chmod), '700 700 644');
+    test.equal(await after((rig, ino) => rig.namespace.setxattr(ino, ACCESS_ACL, WITHOUT_ONE, 0, root)), '700 700 644', 'an ACL');
+    test.equal(await after(chmod, (rig) => rig.s3.put('ann/notes/other')), '755 755 600', 'open directories have taken their place');
+  });
+
+void t.test('a locked version with an ACL loses its permissions too', async (test) => {
+  const rig = await removedTree(test, async (made, ino) => {
+    await made.namespace.setxattr(await made.s3.existing(KEY), ACCESS_ACL, WITHOUT_ONE, 0, root);
+    await chmod(made, ino);
+  });
+  const { store, bucket, namespace } = rig;
+  const [marker, newest] = await rig.ids(KEY);
+  await store.versions.lock(bucket, KEY, { legalHold: true }, newest);
+  await rig.s3.put('ann/notes/other');
+  await store.delete(bucket, KEY, { version: marker });
+  test.equal(await modes(rig), '755 755 700');
+  test.equal(modeWithAcl(0, decodeAcl(must(await namespace.getxattr(await rig.s3.existing(KEY), ACCESS_ACL), 'the ACL'))), 0o700);
+  test.equal(await rig.read(KEY), 'second');
+});
