@@ -166,6 +166,8 @@ export const PATH_DIRECTORIES_MAX = 16_384;
 /** The directories that are remembered to hold no locked file with several names, between the search for one and their renames. */
 export const SEARCHED_DIRECTORIES_MAX = 1024;
 
+/** The renames that a diff keeps in memory to order them, at about 500 bytes each. Further ones are listed as removed and added. */
+export const DIFF_MOVES_MAX = 262_144;
 /** The changed files whose names one search of all entries finds, at about 40 bytes each. */
 export const DIFF_SEARCHED_FILES_MAX = 262_144;
 /** The files with several names that a restore remembers, at about 100 bytes each. Further ones become separate copies that share blobs. */

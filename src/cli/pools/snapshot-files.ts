@@ -23,10 +23,12 @@ const FAILURES_KEPT_MAX = 1000;
 
 const DIFF_HELP = `
 Each line starts with added, changed, removed or renamed. Paths start at the
-pool's root, and a directory's ends with a slash. The lines are not sorted.
+pool's root, and a directory's ends with a slash. Applied in order, the lines
+turn the earlier tree into the later one. A swap goes through a temporary name.
 
 "changed" covers contents and attributes. A file that was renamed and changed
-has two lines. The files in a renamed directory have none.
+has two lines. The files in a renamed directory have none. A changed file with
+hard links has a line for each name.
 
 Examples:
   ostraka snapshot diff photos monday

@@ -25,14 +25,17 @@ export interface SnapshotTree {
   listxattr(ino: Ino): Promise<string[]>;
 }
 
-/** One line of a diff. A file that was renamed and changed has two. The contents of a renamed directory have none. */
+/**
+ * One line of a diff. Applied in order, the lines turn the earlier tree into the later one. A file that was renamed and changed has two. The
+ * contents of a renamed directory have none.
+ */
 export interface Difference {
   readonly change: 'added' | 'changed' | 'removed' | 'renamed';
   /** File type bits of the mode (S_IFMT). */
   readonly type: number;
-  /** The path in the later state; for a removed file, in the earlier one. */
+  /** The path once the lines before this one are applied. For an added or changed file, that is its path in the later state. */
   readonly path: readonly string[];
-  /** The earlier path of a renamed file. */
+  /** The path that a renamed file leaves. */
   readonly from?: readonly string[];
 }
 

@@ -1,138 +1,172 @@
 /**
- * Lists what changed between two states of the tree. It reads the table of changes between their snapshots and the directories that are new,
- * so its cost follows what changed. Only a changed file whose row does not lead to a name needs a search of all entries.
+ * Lists the steps that turn one state of the tree into another: removals, then moves, then additions and changes. It reads the table of
+ * changes between their snapshots and the directories that are new or gone, so its cost follows what changed. Only a changed file with
+ * several names, or one whose row does not lead to a name, needs a search of all entries.
  */
+import { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
-import { refuse } from '../../base/errors.js';
 import { pages } from '../../index/kv/pages.js';
-import { ROOT_INO, type InodeRow } from '../../index/schema/inode-row.js';
-import { changeRange, parseChangeKey, savedRowKey } from '../../index/schema/snapshot-rows.js';
+import { ROOT_INO } from '../../index/schema/inode-row.js';
+import { changeKey, changeRange, parseChangeKey, savedRowKey } from '../../index/schema/snapshot-rows.js';
 import { parseNumberKey, TABLES } from '../../index/schema/tables.js';
-import { fileType, isDirectory, S_IFDIR } from '../api/modes.js';
+import { fileType, S_IFDIR } from '../api/modes.js';
 import type { Ino } from '../api/namespace.js';
 import type { Difference } from '../api/snapshots.js';
 import { DIFF_SEARCHED_FILES_MAX } from '../limits.js';
-import { nameOf } from '../transactions/entry-names.js';
 import { hasChanged } from './comparison.js';
+import { lostPath, MoveOrder, type Lines } from './move-order.js';
+import { hintedName, Moves } from './moves.js';
 import { SavedState, type Source } from './saved-state.js';
 import { nameInKey, StatePaths, type Entry, type Name } from './state-paths.js';
-
-type Lines = AsyncGenerator<Difference, void, undefined>;
 
 /** The changes that are examined between two yields. Each takes about ten reads. */
 const STEP_ROWS = 32;
 
+/** A name that leads to different inodes in the two states. */
+interface Changed {
+  readonly parent: Ino;
+  readonly old: Entry | undefined;
+  readonly now: Entry | undefined;
+}
+
 /** @param to the later snapshot, or Infinity for the live tree; `view` must not change meanwhile */
-export function differences(view: Source, clock: Pick<Clock, 'yield'>, from: number, to: number): Lines {
+export function differences(view: Source, clock: Pick<Clock, 'yield'>, from: number, to: number, movesMax?: number): Lines {
   const side = (id: number): StatePaths => new StatePaths(new SavedState(view, id, clock), clock);
-  return new Differences(view, clock, side(from), side(to)).all();
+  return new Differences(view, clock, new Moves(side(from), side(to), movesMax)).all();
 }
 
-async function pathIn(side: StatePaths, name: Name): Promise<string[]> {
-  return (await side.pathOf(name)) ?? refuse('EIO', `the path of directory ${name.parent} cannot be found; run "ostraka check"`);
+async function line(change: Difference['change'], side: StatePaths, name: Name, type: number): Promise<Difference> {
+  return { change, type, path: (await side.pathOf(name)) ?? lostPath(name.parent) };
 }
-
-async function hintedName({ state }: StatePaths, row: InodeRow): Promise<Name | undefined> {
-  const name = await nameOf(state, row);
-  return name === undefined ? undefined : { parent: row.parent, name };
-}
-
-const isSame = (a: Name, b: Name): boolean => a.parent === b.parent && a.name === b.name;
 
 class Differences {
-  /** Changed files whose names are still to be searched for. */
-  readonly #searched = new Set<Ino>();
+  readonly #order: MoveOrder;
+  /** The changed files whose names are still to be searched for, with the number of those names. */
+  readonly #searched = new Map<Ino, number>();
   #steps = 0;
 
   constructor(
     private readonly view: Source,
     private readonly clock: Pick<Clock, 'yield'>,
-    private readonly before: StatePaths,
-    private readonly after: StatePaths,
-  ) {}
+    private readonly moves: Moves,
+  ) {
+    this.#order = new MoveOrder(moves);
+  }
 
   async *all(): Lines {
-    const { view, before, after } = this;
-    const first = before.state.id;
-    for await (const rows of pages(view, changeRange(first, after.state.id, STEP_ROWS), this.clock))
-      for (const row of rows) {
-        const { id, key } = parseChangeKey(row.key);
-        if (key[0] !== TABLES.dirent && key[0] !== TABLES.inode) continue;
-        // A row that changed after several snapshots is listed under each of them.
-        if (id > first && (await view.scan({ start: savedRowKey(key, first), end: savedRowKey(key, id), limit: 1 })).length > 0) continue;
-        yield* key[0] === TABLES.dirent ? this.#name(nameInKey(key)) : this.#inode(parseNumberKey(key));
-        if (this.#searched.size >= DIFF_SEARCHED_FILES_MAX) yield* this.#search();
-      }
+    const { moves } = this;
+    for await (const { old } of this.#names()) if (old !== undefined) await moves.examine(old);
+    await this.#order.prepare(() => this.#pause());
+    // The entries of a directory that is removed or added are listed with it.
+    for await (const name of this.#names())
+      if (name.old !== undefined && !this.#isReplaced(name) && (await moves.survives(name.parent))) yield* this.#removed(name.old);
+    for await (const move of this.#order.lines()) {
+      yield move;
+      await this.#pause();
+    }
+    for await (const name of this.#names()) {
+      if (name.now === undefined || !(await moves.survives(name.parent))) continue;
+      if (this.#isReplaced(name)) yield line('changed', moves.after, name.now, name.now.type);
+      else yield* this.#added(name.now);
+    }
+    for await (const key of this.#keys(TABLES.inode)) {
+      yield* this.#inode(parseNumberKey(key));
+      if (this.#searched.size >= DIFF_SEARCHED_FILES_MAX) yield* this.#search();
+    }
     if (this.#searched.size > 0) yield* this.#search();
   }
 
-  async *#name(name: Name): Lines {
-    const { before, after } = this;
-    // The entries of a new directory are listed with it.
-    if (name.parent >= before.state.id) return;
-    const [old, now] = [await before.state.dirent(name.parent, name.name), await after.state.dirent(name.parent, name.name)];
-    if (old?.ino === now?.ino) return;
-    const renamed = old && (await this.#renameOf(old.ino));
-    const isMoved = renamed !== undefined && isSame(renamed.from ?? name, name);
-    if (old !== undefined && isMoved)
-      yield { change: 'renamed', type: old.type, path: await pathIn(after, renamed.to), from: await pathIn(before, name) };
-    // Editors, rsync and S3 replace a file with a new one.
-    else if (old?.type === now?.type && now !== undefined && now.type !== S_IFDIR && now.ino >= before.state.id)
-      return yield { change: 'changed', type: now.type, path: await pathIn(after, name) };
-    else if (old !== undefined) yield { change: 'removed', type: old.type, path: await pathIn(before, name) };
-    if (now !== undefined) yield* this.#added({ ...name, ...now });
+  async #pause(): Promise<void> {
+    if (++this.#steps % STEP_ROWS === 0) await this.clock.yield();
   }
 
-  /** Lists a new name, and the contents of a new directory. */
-  async *#added(first: Entry): Lines {
-    const { before, after } = this;
-    const walks: AsyncGenerator<Entry, void, undefined>[] = [];
-    for (let entry: Entry | undefined = first; entry !== undefined || walks.length > 0;) {
-      if (entry !== undefined) {
-        const renamed = await this.#renameOf(entry.ino);
-        if (renamed === undefined || !isSame(renamed.to, entry))
-          yield { change: 'added', type: entry.type, path: await pathIn(after, entry) };
-        if (entry.type === S_IFDIR && entry.ino >= before.state.id) walks.push(after.entries(entry.ino));
-        if (++this.#steps % STEP_ROWS === 0) await this.clock.yield();
-      }
-      entry = (await walks.at(-1)?.next())?.value ?? undefined;
-      if (entry === undefined) walks.pop();
+  /** Yields the keys of a table that were written between the two states. */
+  async *#keys(table: number): AsyncGenerator<Buffer, void, undefined> {
+    const { view, moves } = this;
+    const first = moves.before.state.id;
+    for (let from = first; ;) {
+      const [next] = await view.scan(changeRange(from, moves.after.state.id, 1));
+      if (next === undefined) return;
+      const { id } = parseChangeKey(next.key);
+      const range = { start: changeKey(id, Buffer.of(table)), end: changeKey(id, Buffer.of(table + 1)), limit: STEP_ROWS };
+      for await (const rows of pages(view, range, this.clock))
+        for (const { key } of rows.map((row) => parseChangeKey(row.key)))
+          // A row that changed after several snapshots is listed under each of them.
+          if (id === first || (await view.scan({ start: savedRowKey(key, first), end: savedRowKey(key, id), limit: 1 })).length === 0)
+            yield key;
+      from = id + 1;
+      await this.#pause();
     }
   }
 
-  /**
-   * Returns the new name of an inode that is in both states and has lost a name. For a file with several names, only a move of the name in
-   * its row is recognised; `from` is undefined if the inode had only one.
-   */
-  async #renameOf(ino: Ino): Promise<{ from: Name | undefined; to: Name } | undefined> {
-    const { before, after } = this;
-    const old = await before.state.inode(ino);
-    const now = old && (await after.state.inode(ino));
-    const to = now && (await hintedName(after, now));
-    if (old === undefined || now === undefined || to === undefined) return undefined;
-    if ((await before.state.dirent(to.parent, to.name))?.ino === ino) return undefined;
-    if (isDirectory(old.mode) || (old.links === 1 && now.links === 1)) return { from: undefined, to };
-    const from = await hintedName(before, old);
-    return from === undefined || (await after.state.dirent(from.parent, from.name))?.ino === ino ? undefined : { from, to };
+  async *#names(): AsyncGenerator<Changed, void, undefined> {
+    const { before, after } = this.moves;
+    for await (const key of this.#keys(TABLES.dirent)) {
+      const name = nameInKey(key);
+      if (name.parent >= before.state.id) continue;
+      const [old, now] = [await before.state.dirent(name.parent, name.name), await after.state.dirent(name.parent, name.name)];
+      if (old?.ino !== now?.ino) yield { parent: name.parent, old: old && { ...name, ...old }, now: now && { ...name, ...now } };
+    }
+  }
+
+  /** Editors, rsync and S3 replace a file with a new one, which counts as a change. */
+  #isReplaced({ old, now }: Changed): boolean {
+    if (old === undefined || now?.type !== old.type || now.type === S_IFDIR) return false;
+    return now.ino >= this.moves.before.state.id && this.moves.at('from', old) === undefined;
+  }
+
+  /** Yields an entry and all below it, except what is moved. A directory comes twice: before its contents, and after them. */
+  async *#walk(end: 'from' | 'to', first: Entry): AsyncGenerator<{ entry: Entry; isFirst: boolean; isLast: boolean }, void, undefined> {
+    const side = end === 'from' ? this.moves.before : this.moves.after;
+    const walks: { directory: Entry; entries: AsyncGenerator<Entry, void, undefined> }[] = [];
+    for (let entry: Entry | undefined = first; entry !== undefined || walks.length > 0; await this.#pause()) {
+      if (entry !== undefined && this.moves.at(end, entry) === undefined) {
+        yield { entry, isFirst: true, isLast: entry.type !== S_IFDIR };
+        if (entry.type === S_IFDIR) walks.push({ directory: entry, entries: side.entries(entry.ino) });
+      }
+      entry = (await walks.at(-1)?.entries.next())?.value ?? undefined;
+      const ended = entry === undefined ? walks.pop() : undefined;
+      if (ended !== undefined) yield { entry: ended.directory, isFirst: false, isLast: true };
+    }
+  }
+
+  async *#removed(first: Entry): Lines {
+    for await (const { entry, isLast } of this.#walk('from', first))
+      if (isLast && !this.#order.remains.has(entry.ino)) yield line('removed', this.moves.before, entry, entry.type);
+  }
+
+  async *#added(first: Entry): Lines {
+    for await (const { entry, isFirst } of this.#walk('to', first))
+      if (isFirst && !this.#order.hasAdded(entry.ino)) yield line('added', this.moves.after, entry, entry.type);
   }
 
   async *#inode(ino: Ino): Lines {
-    const { before, after } = this;
+    const { before, after } = this.moves;
     const old = await before.state.inode(ino);
     const row = old && (await after.state.inode(ino));
     if (old === undefined || row === undefined || !(await hasChanged({ state: before.state, row: old }, { state: after.state, row })))
       return;
     const type = fileType(row.mode);
     if (ino === ROOT_INO) return yield { change: 'changed', type, path: [] };
-    const name = type === S_IFDIR ? await after.directory(ino) : await hintedName(after, row);
-    if (name === undefined) this.#searched.add(ino);
-    else yield { change: 'changed', type, path: await pathIn(after, name) };
+    const name = type === S_IFDIR ? await after.directory(ino) : row.links > 1 ? undefined : await hintedName(after, row);
+    if (name === undefined) this.#searched.set(ino, type === S_IFDIR ? 1 : row.links);
+    else yield* this.#changed({ ...name, ino }, type);
+  }
+
+  /** A name that was listed as added needs no further line. */
+  async *#changed(entry: Name & { readonly ino: Ino }, type: number): Lines {
+    const { moves } = this;
+    const isKept = (await moves.before.state.dirent(entry.parent, entry.name))?.ino === entry.ino && (await moves.survives(entry.parent));
+    if (isKept || moves.at('to', entry) !== undefined) yield line('changed', moves.after, entry, type);
   }
 
   async *#search(): Lines {
-    for await (const entry of this.after.entries(undefined)) {
-      if (this.#searched.delete(entry.ino)) yield { change: 'changed', type: entry.type, path: await pathIn(this.after, entry) };
-      if (this.#searched.size === 0) return;
+    for await (const entry of this.moves.after.entries(undefined)) {
+      const left = this.#searched.get(entry.ino);
+      if (left === undefined) continue;
+      yield* this.#changed(entry, entry.type);
+      if (left > 1) this.#searched.set(entry.ino, left - 1);
+      else if (this.#searched.delete(entry.ino) && this.#searched.size === 0) return;
     }
     this.#searched.clear();
   }

@@ -3,38 +3,14 @@ import assert from 'node:assert/strict';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { seededRandom } from '../../../src/base/async/clock.js';
-import { isDirectory } from '../../../src/namespace/api/modes.js';
 import type { PoolNamespace } from '../../../src/namespace/pool-namespace.js';
 import { lateIndex } from '../../index/late-index.js';
 import { byTier } from '../../support/tier.js';
 import { checkRows } from '../check.js';
 import { collect, indexAfter, openPool, ROOT, rowsByTable, type Test } from '../fixture.js';
+import { checkDiff } from './applied-diff.js';
 import { RandomChanges } from './random-changes.js';
-import { asCopied, readLive, readSnapshot, readTree, type File, type Tree } from './trees.js';
-
-/** Requires that the lines of a diff lead from one tree to the other, and that they name nothing that has stayed the same. */
-async function checkDiff({ snapshots }: PoolNamespace, names: [string, string | undefined], before: Tree, after: Tree): Promise<void> {
-  const lines: { change: string; path: string; from: string | undefined }[] = [];
-  for await (const { change, path, from } of snapshots.diff(must(snapshots.get(names[0]), 'from'), snapshots.get(names[1] ?? '')))
-    lines.push({ change, path: path.map((name) => `/${name}`).join(''), from: from?.map((name) => `/${name}`).join('') });
-  const paths = (change: string) => lines.filter((line) => line.change === change).map(({ path }) => path);
-  const renames = lines.filter(({ from }) => from !== undefined).sort((a, b) => (b.from?.length ?? 0) - (a.from?.length ?? 0));
-  const moved = (path: string): string => {
-    const { from = '', path: to = '' } = renames.find((line) => `${path}/`.startsWith(`${line.from ?? ''}/`)) ?? {};
-    return to + path.slice(from.length);
-  };
-  const removed = new Set(paths('removed'));
-  const kept = [...before].filter(([path]) => !removed.delete(path)).map(([path, file]) => [moved(path), file] as const);
-  assert.deepEqual([...removed], []);
-  assert.deepEqual([...kept.map(([path]) => path), ...paths('added')].sort(), [...after.keys()].sort());
-  const shown = ({ attributes: { mode, uid }, content, xattrs }: File) => JSON.stringify([mode, uid, xattrs, isDirectory(mode) || content]);
-  const changed = new Set(paths('changed').map((path) => must(after.get(path), path).attributes.ino));
-  for (const [path, old] of kept) {
-    const now = must(after.get(path), path);
-    if (shown(old) !== shown(now)) assert.ok(changed.has(now.attributes.ino), `${path} has changed`);
-    if (JSON.stringify(old) === JSON.stringify(now)) assert.ok(!changed.has(now.attributes.ino), `${path} has not changed`);
-  }
-}
+import { asCopied, readLive, readSnapshot, readTree, type Tree } from './trees.js';
 
 async function history(test: Test, seed: number): Promise<number> {
   const random = seededRandom(seed);
@@ -82,7 +58,7 @@ async function history(test: Test, seed: number): Promise<number> {
   const live = await readLive(namespace);
   for (const [at, from] of names.entries())
     for (const to of [...names.slice(at, at + 3), undefined])
-      await checkDiff(namespace, [from, to], must(expected.get(from), from), expected.get(to ?? '') ?? live);
+      await checkDiff(snapshots.diff(must(snapshots.get(from), from), snapshots.get(to ?? '')), must(expected.get(from), from), expected.get(to ?? '') ?? live);
   for (const name of names.slice(0, 2)) {
     await snapshots.restore(must(snapshots.get(name), name), [], [name]);
     const copy = await readLive(namespace, must(await namespace.lookup(ROOT, name), name).ino);
