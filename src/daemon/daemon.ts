@@ -193,7 +193,7 @@ export class Daemon {
 
   /** These start after the mount, because their changes must reach the kernel's cache (I11). */
   async #startObjectChanges(): Promise<void> {
-    if (!this.#options.mountOptions.readOnly) this.#lifecycle?.start();
+    if (!this.#options.mountOptions.readOnly && this.#pool?.undecided === false) this.#lifecycle?.start();
     await this.#s3?.start();
     await this.#monitoring?.startServing();
   }

@@ -45,6 +45,14 @@ export const SERVICE_STATUS_CHARACTERS_MAX = 300;
 
 /** How often the daemon checks whether an index backup is due. */
 export const BACKUP_POLL_MS = 600_000;
+/** How often it checks whether moves of data call for an earlier one. */
+export const RENEWAL_POLL_MS = 5000;
+/** Blobs are kept for an index backup for this long, or until they take this share of the free space. A new backup then releases them. */
+export const KEPT_BLOBS_MS = 3_600_000;
+export const KEPT_FREE_SHARE = 0.25;
+/** After such a backup, the next waits for this long, and for this multiple of its duration. Only a write that needs the space does not. */
+export const RENEWAL_PAUSE_MS = 30_000;
+export const RENEWAL_PAUSE_FACTOR = 20;
 
 /** A status request waits this long for a disk. A busy hard disk answers sooner, and a disk that hangs is taken offline much later. */
 export const PROBE_WAIT_MS = 5000;
@@ -70,8 +78,6 @@ export const AUDIT_BYTES_MAX = 1024 * GiB;
 /** A failed conversion is tried again after this time, or when the disks change. A cancelled one starts again after the longer time. */
 export const CONVERT_RETRY_SECONDS = 600;
 export const CONVERT_CANCELLED_SECONDS = 24 * 3600;
-/** A conversion of this much data is followed by an index backup. Smaller ones, as lifecycle rules cause, would push out the older backups. */
-export const CONVERT_BACKUP_BYTES_MIN = 2 ** 30;
 /** The status counts at most this much of the queue of conversions, which takes a fraction of a second. */
 export const AWAITING_FILES_COUNTED = 50_000;
 /**

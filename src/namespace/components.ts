@@ -14,6 +14,7 @@ import { FileClock } from './api/file-clock.js';
 import { PoolClasses } from './classes/pool-classes.js';
 import { Files } from './files/files.js';
 import { NamespaceTakeover } from './files/takeover.js';
+import { KeptBlobs } from './content/kept-blobs.js';
 import { MetadataStore } from './transactions/metadata-store.js';
 import { Manifests } from './read/manifest.js';
 import { ChunkMemory } from './inodes/memory.js';
@@ -42,6 +43,7 @@ const WINDOWS_KEPT = 1;
 export interface Components {
   readonly metadataStore: MetadataStore;
   readonly pins: Pins;
+  readonly kept: KeptBlobs;
   readonly background: Background;
   readonly quotas: QuotaKeeper;
   readonly space: Space;
@@ -96,7 +98,8 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const fileClock = new FileClock(clock);
   const common = { metadataStore, storage, writer, space, clock: fileClock, epoch, background, unsaved };
   const writeBack = new WriteBack({ ...common, memory, log, onInvalidate });
-  const rewriting = { ...common, activeInodes, pins, newWriteBackId: () => writeBack.newWriteBackId() };
+  const kept = new KeptBlobs({ ...common, backedUpBelow: options.backedUpBelow ?? 0 });
+  const rewriting = { ...common, activeInodes, pins, kept, newWriteBackId: () => writeBack.newWriteBackId() };
   const packer = new Packer(rewriting);
   const committer = new Committer({
     ...common,
@@ -131,6 +134,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     activity,
     metadataStore,
     pins,
+    kept,
     background,
     space,
     budget,

@@ -1,5 +1,6 @@
 /** The dependencies and options of a namespace. */
 import type { Clock, Random } from '../base/async/clock.js';
+import type { BlobId } from '../base/data/ids.js';
 import type { SlotTable } from '../base/data/slot-table.js';
 import type { Log } from '../base/log.js';
 import type { OptionalFeature } from '../disk/identity/features.js';
@@ -18,6 +19,8 @@ export interface NamespaceOptions {
   readonly settings: NamespaceSettings;
   /** The epoch of this leadership. Write-backs and orphans of earlier epochs belong to dead daemons. */
   readonly epoch: number;
+  /** An existing copy of the index may refer to the blobs below this id, so a rewrite keeps them (I14). The default is none. */
+  readonly backedUpBelow?: BlobId;
   /** If true, every change fails with EROFS and nothing is cleaned up. */
   readonly readOnly: boolean;
   /** Called when the kernel's cached content and attributes of an inode are no longer valid. */

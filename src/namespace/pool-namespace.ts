@@ -61,6 +61,7 @@ export class PoolNamespace implements Namespace {
   /** The durability services change rows through the store, and respect the readers' pins. */
   readonly metadataStore: MetadataStore;
   readonly pins: Pins;
+  readonly kept: Components['kept'];
   readonly packer: Packer;
   /** Callers use it to wait until quota counting has finished; `setQuota` and `clearQuota` change quotas. */
   readonly quotas: QuotaKeeper;
@@ -92,6 +93,7 @@ export class PoolNamespace implements Namespace {
       locker: this.locker,
       classes: this.classes,
       pins: this.pins,
+      kept: this.kept,
       packer: this.packer,
       quotas: this.quotas,
       space: this.space,

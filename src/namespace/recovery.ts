@@ -19,6 +19,7 @@ import type { MetadataStore } from './transactions/metadata-store.js';
 import { S_IFDIR } from './api/modes.js';
 import type { Ino } from './api/namespace.js';
 import type { ActiveInodes } from './inodes/active-inodes.js';
+import { KEPT_WRITE_BACK } from './content/kept-blobs.js';
 import { abortWriteBack } from './content/staged-blobs.js';
 import { exemptFromLocks } from './transactions/lock-changes.js';
 
@@ -131,6 +132,7 @@ export async function clearDeadSessions(
     if (stopped()) break;
     if (!isDead(() => decodeWriteBack(value).session)) continue;
     const writeBackId = parseNumberKey(key);
+    if (writeBackId === KEPT_WRITE_BACK) continue;
     if (await end(`write-back ${writeBackId}`, abortWriteBack(metadataStore, writeBackId, clock))) writeBacks++;
     await clock.yield();
   }

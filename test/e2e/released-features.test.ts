@@ -4,7 +4,6 @@
  * encrypted pool also has a store, whose objects are in `store/`. Never regenerate them with a later version.
  */
 import { lstat, readdir, readFile, readlink, rm, writeFile } from 'node:fs/promises';
-import { constants } from 'node:os';
 import { join, relative } from 'node:path';
 import * as aws from '@aws-sdk/client-s3';
 import t, { type Test } from 'tap';
@@ -96,7 +95,7 @@ async function expectFiles(t: Test, pool: TestPool): Promise<void> {
   t.equal((await run('getfattr', ['--only-values', '-n', 'user.note', pool.at('docs/medium')])).stdout, 'kept');
   t.match((await run('getfacl', ['-n', pool.at('docs/medium'), pool.at('docs')])).stdout, /^user:4321:r--$[^]*^default:group:8765:r-x$/m);
   for (const name of ['tax', 'held', 'immutable']) await t.rejects(rm(pool.at('records', name)), { code: 'EPERM' }, name);
-  await t.rejects(writeFile(pool.at('limited/excess'), Buffer.alloc(11 * 2 ** 20, 1), { flush: true }), { errno: -constants.errno.EDQUOT });
+  await t.rejects(writeFile(pool.at('limited/excess'), Buffer.alloc(11 * 2 ** 20, 1), { flush: true }), /EDQUOT|error -122/);
 }
 
 async function contentOf(client: aws.S3Client, input: aws.GetObjectCommandInput): Promise<Buffer> {

@@ -23,7 +23,7 @@ import { checkDescriptorLimit } from '../../storage/segments/descriptor-budget.j
 import { unlockToOpen } from '../keys/unlock-pool.js';
 import { audited } from '../shared/audited.js';
 import type { Context } from '../shared/context.js';
-import { hasUsedLocks } from '../shared/locked-pool.js';
+import { hasUsed } from '../shared/locked-pool.js';
 import { typedPaths, type Output } from '../shared/output.js';
 import { progressView, type ProgressView } from '../shared/progress.js';
 
@@ -41,12 +41,13 @@ A pool accepts changes only with a majority of its voters. First try to bring
 back the missing disks, which loses nothing. "ostraka status NAME" lists them.
 
 If they are permanently lost, recover continues from the most up-to-date voter
-that remains. If no voter remains, --from-snapshot restores an index backup.
+that remains, or from an index backup if that is newer. If no voter remains,
+--from-snapshot restores an index backup.
 
 Without --yes, the command only reports what may be lost. With --yes, it creates
 new voters, reads all disks to locate the data, and lists the files whose data
-is gone. It frees nothing: data that belongs to no file is kept until you run it
-with --discard-unknown.
+is gone. The pool then frees no older data and lets nothing expire, until you
+accept the result with --discard-unknown.
 
 Example:
   ostraka recover photos
@@ -68,7 +69,7 @@ export function addRecover(
     .description("make a pool writable again after the permanent loss of most of its voters, or of a cluster's etcd")
     .argument('<NAME>', 'the pool; it must not be mounted')
     .option('--from-snapshot <FILE|latest>', 'restore this index backup or export, or the newest backup on the disks')
-    .option('--discard-unknown', 'delete the data that an earlier recovery kept because it belongs to no file')
+    .option('--discard-unknown', 'accept an earlier recovery, and delete the data that it kept')
     .option('--yes', 'make the change; without this option, only show the plan')
     .option('--json', 'print JSON')
     .addHelpText('after', HELP)
@@ -76,7 +77,8 @@ export function addRecover(
       if (await recoverCluster(name, options)) return;
       if (options.discardUnknown === true) {
         const definition = await takePool(folders, name, 'recover');
-        if (await hasUsedLocks(folders, name)) output.warning('this data may include the content of locked files that the index has lost.');
+        if (await hasUsed(folders, name, 'locks'))
+          output.warning('this data may include the content of locked files that the index has lost.');
         if (options.yes !== true) throw needsConfirmation('Data that belongs to no file would be deleted permanently.');
         const kept = await withAccess(context, definition, (access) =>
           audited(context, name, 'discard-unknown', {}, () => discardUnknownData({ ...access, progress: quiet })),
@@ -141,7 +143,10 @@ async function recoverWith(context: Context, access: Access, source: RecoverySou
   const recovery = new Recovery({ ...access, source, progress: stepPrinter(output, view) });
   const plan = await recovery.plan();
   printPlan(output, plan);
-  if (await hasUsedLocks(folders, name)) output.warning('locks that were set after that position are lost, and so are newer locked files.');
+  for (const warning of plan.warnings) output.warning(`${warning}.`);
+  if (await hasUsed(folders, name, 'locks'))
+    output.warning('locks that were set after that position are lost, and so are newer locked files.');
+  if (await hasUsed(folders, name, 'snapshots')) output.warning('snapshots and holds that were made after that position are lost.');
   if (!yes) {
     await recovery.forget();
     output.result(recoveryDocument(name, plan, undefined));
@@ -162,7 +167,7 @@ async function recoverWith(context: Context, access: Access, source: RecoverySou
 
 /** @param report undefined if the plan was not carried out */
 function recoveryDocument(pool: string, plan: RecoveryPlan, report: RecoveryReport | undefined): unknown {
-  const { from, about, rows, voters, newVoters, givenUp, givenUpPaths } = plan;
+  const { from, about, rows, voters, newVoters, givenUp, givenUpPaths, warnings } = plan;
   const { created, position, epoch } = about;
   return {
     pool,
@@ -176,6 +181,7 @@ function recoveryDocument(pool: string, plan: RecoveryPlan, report: RecoveryRepo
       newVoters,
       discardedChanges: givenUp,
       affectedFiles: typedPaths(givenUpPaths),
+      warnings,
     },
     result: report === undefined ? null : { ...report, lostFiles: typedPaths(report.lostFiles) },
   };
@@ -219,7 +225,7 @@ function printPlan(output: Output, { from, about, rows, voters, newVoters, given
     output.line('The available disks become the new voters. If the missing disks return, connect them together with the others.');
     output.line('Never mount the pool from those disks alone: they would continue the old history.');
   }
-  output.line('Data that belongs to no file is kept.');
+  output.line('Data that belongs to no file is kept, and nothing expires, until you accept the result with --discard-unknown.');
 }
 
 /** @param listPath receives the names of the lost files. An encrypted pool has no such file (I13), so all names are printed. */
@@ -231,6 +237,7 @@ async function printReport(output: Output, name: string, report: RecoveryReport,
     `Restored ${plural(report.rows, 'row')}. Found ${plural(report.blobs, 'blob')} and ${plural(report.records, 'record')} on the disks; ${plural(report.movedShards, 'shard')} had moved.`,
   );
   await printLosses(output, name, report, listPath);
+  output.line(`Until you accept this state, deleting older files frees no space: ostraka recover ${name} --discard-unknown --yes`);
 }
 
 /** Prints what a recovery could not restore. */

@@ -16,12 +16,8 @@ import type { Context } from './context.js';
 import { taskPages } from './snapshot-pages.js';
 import { withPool, type WithPoolOptions } from './with-pool.js';
 
-/** Returns true if the pool's disks record that it has had a lock. It does not open the pool. */
-export function hasUsedLocks(folders: Folders, name: string): Promise<boolean> {
-  return hasUsed(folders, name, 'locks');
-}
-
-async function hasUsed(folders: Folders, name: string, feature: OptionalFeature): Promise<boolean> {
+/** Returns true if the pool's disks record that it has used the feature. It does not open the pool. */
+export async function hasUsed(folders: Folders, name: string, feature: OptionalFeature): Promise<boolean> {
   const definition = await findDefinition(folders, name);
   if (definition === undefined) return false;
   const outages = await PlannedOutages.load(folders, definition);
@@ -54,7 +50,7 @@ const inspecting = (verb: string): WithPoolOptions => ({ quiet: true, showsProgr
 
 async function refuseLocks(context: Context, name: string, verb: string): Promise<void> {
   if (await hasUsed(context.folders, name, 'snapshots')) await refuseHeldSnapshots(context, name, verb);
-  if (!(await hasUsedLocks(context.folders, name))) return;
+  if (!(await hasUsed(context.folders, name, 'locks'))) return;
   const hint = 'Nothing was changed. To proceed although locked files may be lost, add --ignore-locks.';
   const options = inspecting(verb);
   const locks = (await withPool(context, name, verb, (client) => client.request({ verb: 'lock-pool' }), options).catch(

@@ -141,6 +141,10 @@ class EtcdLog implements QuorumLog, ExternalLog {
     return this.#options.leadership.confirm();
   }
 
+  renewCheckpoint(): Promise<void> {
+    return this.#checkpointer.take();
+  }
+
   checkpoint(): Promise<void> {
     return this.#checkpointer.take({ alone: true });
   }

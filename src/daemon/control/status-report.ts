@@ -230,6 +230,8 @@ export interface StatusReport extends ClassFields {
   readonly code: string;
   /** A daemon of an earlier version omits it. */
   readonly encrypted?: boolean;
+  /** The index was restored and is not accepted yet, so no older data is freed. Only an open pool reports it. */
+  readonly recovery_undecided?: boolean;
   readonly mountpoint: string | null;
   /** While the pool is not mounted: the verb of the command that has it open, or null. */
   readonly work: string | null;

@@ -1,7 +1,7 @@
 /**
- * The jobs that back up and export the index of an open pool. A backup is written when the newest one is old enough, on request, and before
- * a repair or an import. Both jobs read a view of the index at one log position, so commits continue while they run. The backup job's kind
- * is `snapshot`.
+ * The jobs that back up and export the index of an open pool. A backup is written when the newest one is old enough, on request, before a
+ * repair or an import, and after data has moved (backup-renewal.ts). Both jobs read a view of the index at one log position, so commits
+ * continue while they run. The backup job's kind is `snapshot`.
  */
 import { open, readdir, rm, stat } from 'node:fs/promises';
 import { basename, dirname, isAbsolute, join } from 'node:path';
@@ -14,10 +14,21 @@ import { formatCode } from '../../base/values/code.js';
 import type { Disk } from '../../disk/device/disk.js';
 import { takesWrites, type DiskSet } from '../../disk/disk-set.js';
 import { JobEnded, type JobContext, type JobKind, type JobOptions } from '../../durability/jobs/job.js';
-import { expireBackups, listBackups, readBackup, backupDate, backupName, BackupWriter } from '../../durability/recover/index-backups.js';
+import { aboutBackup, backupCopies } from '../../durability/recover/backup-order.js';
+import {
+  backupDate,
+  backupName,
+  BackupWriter,
+  expireBackups,
+  listBackups,
+  readBackup,
+  removeBackups,
+} from '../../durability/recover/index-backups.js';
+import { undecidedEpoch } from '../../durability/recover/older-index.js';
 import type { ExportAbout } from '../../index/export-format.js';
 import { exportRows } from '../../index/export.js';
 import type { IndexStore, IndexView } from '../../index/api/index-store.js';
+import type { KeptBlobs } from '../../namespace/content/kept-blobs.js';
 import { renameDurably } from '../config/folders.js';
 import type { JobRunner } from './jobs.js';
 import type { Settings } from '../config/settings.js';
@@ -25,6 +36,7 @@ import { BACKUP_POLL_MS } from '../limits.js';
 
 export interface BackupJobsOptions {
   readonly index: IndexStore;
+  readonly kept: Pick<KeptBlobs, 'viewForBackup'>;
   readonly diskSet: DiskSet;
   readonly clock: Clock;
   readonly log: Log;
@@ -58,8 +70,14 @@ export function aboutView(view: IndexView, { membership }: DiskSet, clock: Pick<
 }
 
 export class BackupJobs {
+  /** The stamp (kept-blobs.ts) of the newest backup of this daemon that got all its copies, or 0. */
+  completeStamp = 0;
   readonly #options: BackupJobsOptions;
   readonly #writer = new BackupWriter();
+  /** The last backup of `renew`, and when the first one that it has replaced was written. */
+  #renewed: { readonly name: string; readonly sinceMs: number } | undefined;
+  /** Why the last backup failed, or lacks a copy. */
+  #refusal: OperatingError | undefined;
   #timer: Cancel | undefined;
   #stopped = false;
 
@@ -121,33 +139,91 @@ export class BackupJobs {
     return there.sort((a, b) => Number(a.member.voter) - Number(b.member.voter)).flatMap(({ disk }) => disk ?? []);
   }
 
+  /** The number of copies that a backup can have now. */
+  #copiesWanted(): number {
+    return Math.min(this.#options.diskSet.membership.m + 1, this.#candidates().length);
+  }
+
+  /** Whether the newest backup has fewer copies on the active disks than a new one would get. */
+  async lacksCopies(): Promise<boolean> {
+    const { diskSet, clock } = this.#options;
+    const disks = diskSet.members().flatMap(({ disk }) => disk ?? []);
+    const copies = await backupCopies(disks, clock.now().seconds, this.cipher);
+    const [newest] = copies;
+    const active = this.#candidates();
+    return (
+      newest !== undefined && copies.filter(({ name, disk }) => name === newest.name && active.includes(disk)).length < this.#copiesWanted()
+    );
+  }
+
   /**
    * Writes a backup now.
    * @throws OperatingError if no disk could store it
    */
   async take(context?: JobContext): Promise<BackupResult> {
-    const { index, diskSet, clock, log, settings } = this.#options;
-    const view = index.view();
+    const result = await this.#write(new Counted(context, this.#options.clock), false);
+    await this.#expire(this.#options.settings().snapshotKeep, result.name);
+    return result;
+  }
+
+  /**
+   * Writes a complete backup outside the schedule. It replaces the previous one of its kind until the schedule's interval has passed, so that
+   * these backups do not push out the daily ones.
+   * @param checkRunning throws to end the work
+   * @throws OperatingError
+   */
+  async renew(checkRunning: () => void): Promise<void> {
+    const { clock, settings } = this.#options;
+    const before = this.completeStamp;
+    const write = (): Promise<BackupResult> => this.#write(new Counted(undefined, clock, checkRunning), true);
+    let result = await write().catch(ignoreFailure);
+    checkRunning();
+    if (result === undefined || this.completeStamp === before) {
+      if (this.#refusal?.code !== 'ENOSPC') throw this.#incomplete();
+      // The oldest backups are worth less than a pool that can free its space.
+      await this.#expire(result === undefined ? 1 : 2, result?.name);
+      result = await write().catch(ignoreFailure);
+      if (result === undefined || this.completeStamp === before) throw this.#incomplete();
+    }
+    const { name } = result;
+    const previous = this.#renewed;
+    const replaces = previous !== undefined && clock.monotonicMs() - previous.sinceMs < settings().snapshotIntervalMs;
+    this.#renewed = { name, sinceMs: replaces ? previous.sinceMs : clock.monotonicMs() };
+    await this.#expire(settings().snapshotKeep, name, replaces && previous.name !== name ? previous.name : undefined);
+  }
+
+  #incomplete(): OperatingError {
+    return this.#refusal ?? new OperatingError('EIO', 'too few disks can store an index backup');
+  }
+
+  async #write(counted: Counted, urgent: boolean): Promise<BackupResult> {
+    const { index, kept, diskSet, clock, log } = this.#options;
+    const { view, stamp } = await kept.viewForBackup();
+    this.#refusal = undefined;
     try {
       const about = aboutView(view, diskSet, clock);
+      const name = backupName(clock.now().seconds, view.position);
       // A backup must not contain changes that a power cut could undo.
       await index.durable(view.position);
-      const name = backupName(clock.now().seconds, view.position);
-      const counted = new Counted(context, clock);
       const disks = await this.#writer.write({
         disks: this.#candidates(),
         copies: diskSet.membership.m + 1,
         name,
+        urgent,
         pieces: counted.pieces(exportRows(view, about, (rows) => counted.pause(rows), this.cipher)),
         onFailure: (disk, error) => {
+          this.#refusal = error;
           log('warn', `the index backup could not be written to a disk: ${error.message}`, { disk: disk.directory });
         },
       });
       if (disks.length <= diskSet.membership.m)
         log('warn', `the index backup is on only ${disks.length} of ${diskSet.membership.m + 1} disks`);
-      await this.#expire(settings().snapshotKeep);
+      if (disks.length >= this.#copiesWanted()) this.completeStamp = Math.max(this.completeStamp, stamp);
       log('info', 'wrote an index backup', { name, rows: counted.rows, bytes: counted.bytes });
       return { name, position: view.position, rows: counted.rows, bytes: counted.bytes, disks: disks.map(({ directory }) => directory) };
+    } catch (error) {
+      if (error instanceof OperatingError) this.#refusal ??= error;
+      throw error;
     } finally {
       view.close();
     }
@@ -161,10 +237,21 @@ export class BackupJobs {
     await this.#writer.write({ disks: [to], copies: 1, name, pieces: readBackup(from, name), onFailure });
   }
 
-  async #expire(keep: number): Promise<void> {
+  /**
+   * @param written stays even if the clock was set back
+   * @param replaced goes in any case
+   */
+  async #expire(keep: number, written: string | undefined, replaced?: string): Promise<void> {
+    const { index, clock } = this.#options;
+    const undecided = await undecidedEpoch(index);
     for (const disk of this.#candidates())
       try {
-        await expireBackups(disk, keep, this.#options.clock.now().seconds);
+        const now = clock.now().seconds;
+        if ((await listBackups(disk, now)).some(({ name }) => name === replaced)) await removeBackups(disk, [replaced ?? '']);
+        // A backup from before a recovery may be newer than the restored index (I14).
+        const isSpared = async (name: string): Promise<boolean> =>
+          name === written || (undecided > 0 && ((await aboutBackup(disk, name, this.cipher))?.epoch ?? 0) <= undecided);
+        await expireBackups(disk, keep, now, isSpared);
       } catch (error) {
         this.#options.log('warn', `old index backups could not be deleted: ${asOperatingError(error).message}`, { disk: disk.directory });
       }
@@ -209,13 +296,18 @@ class Counted {
   readonly #context: JobContext | undefined;
   readonly #clock: Pick<Clock, 'yield'>;
 
-  constructor(context: JobContext | undefined, clock: Pick<Clock, 'yield'>) {
+  constructor(
+    context: JobContext | undefined,
+    clock: Pick<Clock, 'yield'>,
+    private readonly checkRunning?: () => void,
+  ) {
     this.#context = context;
     this.#clock = clock;
   }
 
   async pause(rows: number): Promise<void> {
     this.rows = rows;
+    this.checkRunning?.();
     if (this.#context !== undefined) {
       this.#context.progress.doneItems = rows;
       this.#context.progress.message = 'rows of the index';

@@ -26,6 +26,7 @@ import { tableRange, TABLES } from '../../index/schema/tables.js';
 import type { ReadableReplica } from '../../index/kv/readable-replica.js';
 import type { PoolNamespace } from '../../namespace/pool-namespace.js';
 import type { DamageReport, Storage } from '../../storage/api/storage.js';
+import { BackupRenewal, type RenewalOptions } from './backup-renewal.js';
 import { pathsOfBlobs } from './blob-paths.js';
 import { ConversionStarter } from './conversion-starter.js';
 import type { JobRunner } from './jobs.js';
@@ -50,7 +51,7 @@ const DAMAGED_BLOBS_MAX = 4096;
 /** The errors that concern one record, such as a bad sector. Other errors concern the whole disk, and take it offline. */
 const BAD_RECORD: ReadonlySet<string> = new Set(['EBADMSG', 'ENODATA', 'EIO']);
 
-export interface ServicesOptions {
+export interface ServicesOptions extends Pick<RenewalOptions, 'backups' | 'external'> {
   readonly index: IndexStore;
   readonly working: Pick<ReadableReplica, 'trouble'>;
   readonly storage: Storage;
@@ -73,6 +74,7 @@ export interface Trouble {
 export class Services {
   /** How many bad shards were found in this session, by disk. Those that scrub found count under undefined. */
   readonly badShards = new Map<number | undefined, number>();
+  readonly renewal: BackupRenewal;
   readonly #options: ServicesOptions;
   readonly #collector: Collector;
   readonly #compactor: Compactor;
@@ -125,7 +127,10 @@ export class Services {
     jobs.register(this.#drain);
     jobs.register(new Rebalance(movers));
     jobs.register(new Convert(options));
-    this.#conversion = new ConversionStarter(namespace.classes, jobs, options.clock, () => this.#wake());
+    // A kept blob may have been all that a drain could not place.
+    this.renewal = new BackupRenewal({ ...options, onReleased: () => (this.#drainWanted ||= jobs.status('drain').state === 'failed') });
+    const hurry = (): void => this.renewal.hurry();
+    this.#conversion = new ConversionStarter(namespace.classes, jobs, options.clock, hurry, () => this.#wake());
     jobs.register(new FullScrub(this.#newScrub(), options.metadata));
     diskSet.onChange((_, disk) => {
       // Records that were freed while a disk was offline are still on it.
@@ -170,7 +175,9 @@ export class Services {
 
   start(): void {
     this.#collector.start();
-    this.#options.namespace.space.reclaimer = () => this.#collector.reclaim();
+    this.#options.namespace.space.reclaimer = async () =>
+      (await this.#collector.reclaim()) || ((await this.renewal.releaseNow()) && this.#collector.reclaim());
+    this.renewal.start();
     this.#compactor.start();
     this.#options.metadata.start();
     this.#loop = this.#run();
@@ -209,7 +216,7 @@ export class Services {
   async stop(): Promise<void> {
     this.#stopped = true;
     this.#wake();
-    await Promise.all([this.#options.jobs.stop(), this.#options.metadata.stop()]);
+    await Promise.all([this.#options.jobs.stop(), this.#options.metadata.stop(), this.renewal.stop()]);
     await this.#compactor.stop();
     await this.#collector.stop();
     await this.#loop;
@@ -229,6 +236,8 @@ export class Services {
     const { trouble } = this.#options.working;
     if (trouble !== undefined) found.push({ service: 'writing the working replica', error: trouble });
     if (this.#compactor.failure !== undefined) found.push({ service: 'compaction', error: this.#compactor.failure });
+    if (this.renewal.failure !== undefined)
+      found.push({ service: 'the index backup that must precede freeing the old copies of moved data', error: this.renewal.failure });
     return found;
   }
 

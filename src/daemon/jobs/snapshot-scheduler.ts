@@ -19,6 +19,8 @@ const scheduleKey = (): Buffer => settingKey('snapshot-schedule');
 export interface SnapshotSchedulerOptions {
   readonly index: Pick<IndexStore, 'get' | 'transact' | 'durable'>;
   readonly store: Pick<SnapshotStore, 'all' | 'get' | 'create' | 'delete'>;
+  /** If true, the schedule takes snapshots but deletes none. */
+  readonly keepsAll?: boolean;
   readonly clock: Pick<Clock, 'now' | 'after'>;
   readonly log: Log;
 }
@@ -105,6 +107,7 @@ export class SnapshotScheduler {
 
   async #prune(schedule: Schedule): Promise<void> {
     const { store, clock, log } = this.#options;
+    if (this.#options.keepsAll === true) return;
     for (const { id, name } of expired(schedule, store.all(), clock.now().seconds)) {
       // The operator may have deleted it meanwhile, and used the name again.
       if (this.#stopped || store.get(name)?.id !== id) continue;

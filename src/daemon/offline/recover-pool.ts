@@ -25,14 +25,8 @@ import type { Disk } from '../../disk/device/disk.js';
 import { isActive } from '../../durability/jobs/progress.js';
 import { relocate, type RelocateReport } from '../../durability/recover/relocate.js';
 import { discardUnknown, finishRestore, isRestoring, restoreRows } from '../../durability/recover/restore.js';
-import {
-  listBackups,
-  newestFirst,
-  readBackup,
-  BACKUP_DIRECTORY,
-  backupBytes,
-  type BackupFile,
-} from '../../durability/recover/index-backups.js';
+import { backupCopies, isLater, type BackupCopy, type IndexPoint } from '../../durability/recover/backup-order.js';
+import { readBackup, BACKUP_DIRECTORY, backupBytes } from '../../durability/recover/index-backups.js';
 import { ExportReader, exportRows } from '../../index/export.js';
 import type { ExportAbout } from '../../index/export-format.js';
 import { featuresOf } from '../../index/schema/pool-rows.js';
@@ -49,8 +43,8 @@ import { highestEpoch, RecoveryDisks } from './recovery-disks.js';
 import { isStoreAddress } from '../../disk/identity/disk-opener.js';
 
 /**
- * survivor: the most up-to-date index on a remaining voter; latest: the newest intact index backup on the disks; file: a backup or an
- * export in a file; import: the same as file, but it may replace a healthy index.
+ * survivor: the most up-to-date index on a remaining voter, or an index backup that is newer; latest: the newest intact index backup on the
+ * disks; file: a backup or an export in a file; import: the same as file, but it may replace a healthy index.
  */
 export type RecoverySource = { readonly kind: 'survivor' | 'latest' } | { readonly kind: 'file' | 'import'; readonly path: string };
 
@@ -81,10 +75,15 @@ export interface RecoveryPlan {
   readonly givenUpPaths: readonly string[];
   /** Whether new voters are created, and the old logs moved aside. */
   readonly newVoters: boolean;
+  /** Describes the newer states of the index that are not used. */
+  readonly warnings: readonly string[];
 }
 
 /** The part of the plan that comes from examining the voters. */
-type Examined = Pick<RecoveryPlan, 'voters' | 'newVoters'> & Partial<Pick<RecoveryPlan, 'from' | 'givenUp' | 'givenUpPaths'>>;
+interface Examined extends Pick<RecoveryPlan, 'voters' | 'newVoters'>, Partial<Pick<RecoveryPlan, 'from' | 'givenUp' | 'givenUpPaths'>> {
+  /** How far the index of the remaining voters is, unless it is partly restored. */
+  readonly survivor?: IndexPoint | undefined;
+}
 
 export interface RecoveryReport extends RelocateReport {
   readonly rows: number;
@@ -124,16 +123,20 @@ export class Recovery {
    * or damaged
    */
   async plan(): Promise<RecoveryPlan> {
-    const { source, folders } = this.#options;
+    const { folders } = this.#options;
     await ensureFolder(folders.state, false);
     await this.#refuseOutages();
     const opened = await this.#examineVoters();
-    const from = source.kind === 'latest' ? await this.#stageLatest() : (opened.from ?? `the file ${this.#path}`);
+    const warnings: string[] = [];
+    const backup = await this.#chooseBackup(opened.survivor, warnings);
+    const from = backup ?? opened.from ?? `the file ${this.#path}`;
     const { about, rows } = await this.#verify();
     if (about.poolId !== this.#options.definition.poolId)
       throw new OperatingError('EINVAL', `this is the index of another pool ("${about.poolName}", ${about.poolId})`, { path: this.#path });
-    const { voters, newVoters, givenUp = 0, givenUpPaths = [] } = opened;
-    this.#plan = { from, about, rows, voters, newVoters, givenUp, givenUpPaths };
+    warnings.push(...(await this.#newerStates(about, opened.survivor)));
+    const { voters, newVoters } = opened;
+    const { givenUp = 0, givenUpPaths = [] } = backup === undefined ? opened : {};
+    this.#plan = { from, about, rows, voters, newVoters, givenUp, givenUpPaths, warnings };
     return this.#plan;
   }
 
@@ -199,7 +202,8 @@ export class Recovery {
           hint: 'Mount it. To replace its index with an export, use "ostraka index import".',
         });
       const newVoters = !pool.log.writable;
-      if (source.kind !== 'survivor') return { voters, newVoters };
+      const survivor = interrupted ? undefined : pool.log.head;
+      if (source.kind !== 'survivor') return { voters, newVoters, survivor };
       if (interrupted) return { from: await this.#resumeSource(), voters, newVoters };
       progress('Copying the most up-to-date index…');
       const view = pool.index.view();
@@ -217,7 +221,7 @@ export class Recovery {
         view.close();
       }
       const givenUpPaths = await cut.paths(pool.index, this.#environment.clock);
-      return { from: 'the most up-to-date remaining voter', voters, newVoters, givenUp: cut.changes, givenUpPaths };
+      return { from: 'the most up-to-date remaining voter', voters, newVoters, survivor, givenUp: cut.changes, givenUpPaths };
     } finally {
       await pool.close();
     }
@@ -238,30 +242,70 @@ export class Recovery {
     });
   }
 
-  /** Copies the newest intact backup to the state directory. An interrupted recovery starts again from that copy. */
-  async #stageLatest(): Promise<string> {
-    const { progress } = this.#options;
-    const { clock } = this.#environment;
-    progress('Looking for the newest index backup on the disks…');
-    const now = clock.now().seconds;
+  /** Calls `use` with all copies of backups on the disks, newest first. */
+  async #withBackups<T>(use: (copies: readonly BackupCopy[]) => Promise<T>): Promise<T> {
+    this.#options.progress('Looking for the newest index backup on the disks…');
     const diskSet = await this.#disks.open(await this.#disks.membership());
     try {
-      const found: { file: BackupFile; disk: Disk }[] = [];
-      for (const { disk } of diskSet.members())
-        if (disk !== undefined) for (const file of await listBackups(disk, now)) found.push({ file, disk });
-      const order = newestFirst(now);
-      found.sort((a, b) => order(a.file, b.file));
-      for (const { file, disk } of found)
-        if (await this.#isUsable(disk, file.name)) {
-          await this.#stage(disk, file.name);
-          return `the index backup ${file.name} on ${disk.directory}`;
-        }
-      throw new OperatingError('ENOENT', `no usable index backup is on the disks (${found.length} found)`, {
-        hint: 'Bring back more disks of the pool, or give a file: --from-snapshot FILE.',
-      });
+      const disks = diskSet.members().flatMap(({ disk }) => disk ?? []);
+      return await use(await backupCopies(disks, this.#environment.clock.now().seconds, cipherFor('export', this.#environment)));
     } finally {
       await diskSet.close();
     }
+  }
+
+  /**
+   * Copies the first intact backup to the state directory, and describes it. An interrupted recovery starts again from that copy.
+   * @param warnings receives the names of the newer backups that cannot be used
+   */
+  async #stageFirst(copies: readonly BackupCopy[], warnings: string[]): Promise<string | undefined> {
+    const unusable = new Set<string>();
+    let from: string | undefined;
+    for (const { name, disk } of copies) {
+      unusable.add(name);
+      if (!(await this.#isUsable(disk, name))) continue;
+      await this.#stage(disk, name);
+      unusable.delete(name);
+      from = `the index backup ${name} on ${disk.directory}`;
+      break;
+    }
+    for (const name of unusable)
+      warnings.push(`the newer index backup ${name} cannot be used; files whose data has moved since may be lost`);
+    return from;
+  }
+
+  /** Returns the description of the index backup that is the source, if one is. A remaining voter may be older than a backup. */
+  async #chooseBackup(survivor: IndexPoint | undefined, warnings: string[]): Promise<string | undefined> {
+    const { kind } = this.#options.source;
+    if (kind === 'survivor' && survivor !== undefined)
+      return this.#withBackups((copies) =>
+        this.#stageFirst(
+          copies.filter(({ about }) => about !== undefined && isLater(about, survivor)),
+          warnings,
+        ),
+      );
+    if (kind !== 'latest') return undefined;
+    return this.#withBackups(async (copies) => {
+      const from = await this.#stageFirst(copies, warnings);
+      if (from !== undefined) return from;
+      throw new OperatingError('ENOENT', `no usable index backup is on the disks (${copies.length} found)`, {
+        hint: 'Bring back more disks of the pool, or give a file: --from-snapshot FILE.',
+      });
+    });
+  }
+
+  /** Names the states of the index that are newer than the source that the operator chose. */
+  async #newerStates(about: ExportAbout, survivor: IndexPoint | undefined): Promise<string[]> {
+    const { kind } = this.#options.source;
+    if (kind !== 'latest' && kind !== 'file') return [];
+    const found: string[] = [];
+    if (survivor !== undefined && isLater(survivor, about))
+      found.push('a remaining voter has a newer index; to recover that, leave out --from-snapshot');
+    if (kind === 'latest') return found;
+    const newer = await this.#withBackups(async (copies) => copies.find((copy) => copy.about !== undefined && isLater(copy.about, about)));
+    if (newer !== undefined)
+      found.push(`the disks hold the newer index backup ${newer.name}; to recover that, give --from-snapshot latest`);
+    return found;
   }
 
   /** Verifies a backup in place, so that a damaged or crafted file is never copied to the system disk. */
@@ -338,12 +382,12 @@ export class Recovery {
     try {
       const { index, storage, diskSet, log: quorum } = pool;
       if (!quorum.writable) throw new OperatingError('EROFS', `the pool is still read-only: ${quorum.readOnlyReason ?? ''}`);
-      if (source.kind === 'import' && !newVoters && !(await isRestoring(index))) await this.#backUpFirst(pool);
+      // The source may be the oldest backup, which the next one replaces.
+      const reader = await this.#reader();
+      // This lets the operator undo the import.
+      if (source.kind === 'import' && !newVoters && !(await isRestoring(index))) await backUp(pool, clock);
       const planned = must(this.#plan, 'it was planned').rows;
-      const rows = await restoreRows(
-        { index, clock, progress: (done) => progress('Restoring rows', { done, total: planned }) },
-        await this.#reader(),
-      );
+      const rows = await restoreRows({ index, clock, progress: (done) => progress('Restoring rows', { done, total: planned }) }, reader);
       // No release serves the index before `finishRestore`.
       await new OptionalFeatures(diskSet, this.#options.log).require(await featuresOf(index));
       const found = await relocate({
@@ -360,14 +404,13 @@ export class Recovery {
       await pool.close();
     }
   }
+}
 
-  /** Backs up the current index, so that the import can be undone. */
-  async #backUpFirst(pool: Pool): Promise<void> {
-    await pool.jobs.start('snapshot');
-    while (isActive(pool.jobs.status('snapshot'))) await this.#environment.clock.sleep(20);
-    const { state, message } = pool.jobs.status('snapshot');
-    if (state !== 'done') throw new OperatingError('EIO', `the current index could not be backed up: ${message ?? state}`);
-  }
+async function backUp({ jobs }: Pool, clock: Clock): Promise<void> {
+  await jobs.start('snapshot');
+  while (isActive(jobs.status('snapshot'))) await clock.sleep(20);
+  const { state, message } = jobs.status('snapshot');
+  if (state !== 'done') throw new OperatingError('EIO', `the current index could not be backed up: ${message ?? state}`);
 }
 
 /** Returns the paths of the files that use these blobs, sorted. */
@@ -384,6 +427,9 @@ export async function discardUnknownData(options: Omit<RecoveryOptions, 'source'
   const { folders, definition, keys, log, progress, environment = nativeEnvironment(folders, definition, log, { keys }) } = options;
   const pool = await openPool({ environment, definition, readOnly: true, log, progress, onInvalidate: () => undefined });
   try {
+    // The newest backup may still be one from before the recovery, whose data is about to be freed. A full pool must get its space anyway.
+    if (pool.log.writable && pool.undecided)
+      await backUp(pool, environment.clock).catch((error: unknown) => log('warn', asOperatingError(error).message));
     return await discardUnknown(pool.index);
   } finally {
     await pool.close();

@@ -11,7 +11,7 @@ import { must } from '../../base/assert.js';
 import { cipherFor } from '../../base/crypto/message-cipher.js';
 import { DecodeError } from '../../base/data/bytes.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
-import type { DiskNumber } from '../../base/data/ids.js';
+import { makeBlobId, type DiskNumber } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
@@ -22,6 +22,7 @@ import { PoolKeySlots } from '../../disk/pool-key-slots.js';
 import { TrafficMeter } from '../../disk/traffic-meter.js';
 import { blobsThatNeed, namesDisk } from '../../durability/survey/disk-use.js';
 import { MetadataAudit } from '../../durability/metadata/metadata-audit.js';
+import { undecidedEpoch } from '../../durability/recover/older-index.js';
 import { isRestoring } from '../../durability/recover/restore.js';
 import { recordEndangered } from '../../durability/survey/survey.js';
 import type { IndexStore } from '../../index/api/index-store.js';
@@ -156,6 +157,7 @@ class PoolOpener {
     }
     const settingsStore = await PoolSettings.open({ index, definition, log, changeDefinition: environment.changeDefinition });
     const settings = effectiveSettings(settingsStore.stored);
+    const undecided = (await undecidedEpoch(index)) > 0;
     const lastStop = await takeCleanStop(index, readOnly);
     const offlineDisks = new OfflineDisks(index, quorum.epoch, clock, log);
     await offlineDisks.recover((disk) => diskSet.disk(disk) !== undefined);
@@ -180,6 +182,7 @@ class PoolOpener {
       clock,
       log,
       settings: inForce,
+      kept: namespace.kept,
       cipher: cipherFor('export', this.#options.environment),
     });
     const backUp = (): Promise<unknown> => backups.take();
@@ -188,7 +191,8 @@ class PoolOpener {
     const check = new CheckJob({ ...common, metadataStore: namespace.metadataStore, metadata, backUp, quiet: readOnly });
     for (const kind of [check.kind, ...backups.kinds]) jobs.register(kind);
     if (!unwritable) {
-      const services = new Services({ ...common, namespace, jobs, metadata, strandedPossible: lastStop !== 'clean' });
+      const { external } = quorum;
+      const services = new Services({ ...common, namespace, jobs, metadata, backups, external, strandedPossible: lastStop !== 'clean' });
       wiring.services = services;
       this.#closing.push(() => services.stop());
       services.start();
@@ -206,7 +210,7 @@ class PoolOpener {
     this.#closing.push(() => contents.stop());
     this.#closing.push(() => environment.replicas.hurry?.());
     const parts = { diskSet, log: quorum, index, storage, namespace, jobs, contents, services, members, check, settings, damage };
-    wiring.pool = new Pool({ ...parts, settingsStore, traffic, outages, keySlots }, this.#closing);
+    wiring.pool = new Pool({ ...parts, settingsStore, traffic, outages, keySlots, undecided }, this.#closing);
     return wiring.pool;
   }
 
@@ -404,6 +408,8 @@ class PoolOpener {
       log,
       settings: new LiveSettings(inForce),
       epoch: quorum.epoch,
+      // An external log takes its checkpoints without notice.
+      backedUpBelow: quorum.external === undefined && quorum.writable ? makeBlobId(quorum.epoch, 0) : Infinity,
       readOnly,
       onInvalidate: this.#options.onInvalidate,
       beforeFeature: (feature) => features.require([feature]),

@@ -41,6 +41,7 @@ export async function handleClassRequest(pool: Pool, request: ClassRequest): Pro
       return define(pool, members, request);
     case 'class-remove':
       refuseIfRulesName(pool, parseClassName(request.name));
+      await pool.services?.renewal.releaseNow();
       await namespace.classes.remove(parseClassName(request.name));
       return {};
     case 'class-set':

@@ -152,6 +152,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     s3: options.s3?.report ?? null,
     snapshots: options.snapshots ?? null,
     encrypted: pool.keySlots !== undefined,
+    recovery_undecided: pool.undecided,
     audit: { dropped_lines: options.audit?.dropped ?? 0 },
   };
 }
@@ -328,7 +329,12 @@ function notes(
     found.push(
       `The audit log has dropped ${plural(audit.dropped, 'line')} since the daemon started. The system disk was full, slow or failing.`,
     );
-  if (keptUnknown)
+  if (pool.undecided)
+    found.push(
+      'The index was restored from an earlier state, and may lack newer files, locks and holds. No data from before that is freed, and ' +
+        'nothing expires, until you accept it. If nothing is missing, unmount the pool and run "ostraka recover --discard-unknown".',
+    );
+  else if (keptUnknown)
     found.push(
       'Recovery kept data that belongs to no file. If no files are missing, unmount the pool and delete it with "ostraka recover --discard-unknown".',
     );

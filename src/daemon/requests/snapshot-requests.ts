@@ -72,7 +72,7 @@ export class SnapshotRequests {
     const { pool, clock, log } = options;
     this.#options = options;
     this.#store = pool.namespace.snapshots;
-    this.scheduler = new SnapshotScheduler({ index: pool.index, store: this.#store, clock, log });
+    this.scheduler = new SnapshotScheduler({ index: pool.index, store: this.#store, keepsAll: pool.undecided, clock, log });
   }
 
   get isRestoring(): boolean {

@@ -5,7 +5,15 @@
 import { OPTIONAL_FEATURES } from '../../disk/identity/features.js';
 import { encodeDeletedUser, encodeUser, parseAccountKey } from '../../index/schema/account-rows.js';
 import { decodeInode } from '../../index/schema/inode-row.js';
-import { cleanStopKey, encodeSetting, keepUnknownKey, parseSettingKey, restoringKey, featureKey } from '../../index/schema/pool-rows.js';
+import {
+  cleanStopKey,
+  encodeSetting,
+  keepUnknownKey,
+  parseSettingKey,
+  restoredKey,
+  restoringKey,
+  featureKey,
+} from '../../index/schema/pool-rows.js';
 import { inodeKey, parseGarbageKey, parseStagedBlobKey, TABLES, parseNumberKey } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
 import { lostUser } from '../../namespace/accounts/account-store.js';
@@ -158,6 +166,7 @@ function setting(key: Buffer): Remedy | undefined {
     return rewritten(key, 'the marker of the feature is written again', async () => encodeSetting('yes'));
   if (key.equals(cleanStopKey()))
     return dropped(key, 'the clean-stop marker is removed, and the next mount searches the disks for unused records');
+  if (key.equals(restoredKey())) return rewritten(key, 'the marker of a recovery is written again', async () => encodeSetting('0'));
   if (key.equals(keepUnknownKey()))
     return rewritten(key, 'all data that belongs to no file is kept until you run "ostraka recover --discard-unknown"', async () =>
       encodeSetting(String(Number.MAX_SAFE_INTEGER)),

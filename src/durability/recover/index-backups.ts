@@ -1,8 +1,8 @@
 /**
  * Writes, lists, reads and expires index backups. A backup is an export of the index (src/index/README.md), stored as a dated file in
  * `snapshots/` on m+1 data disks, so that a copy survives the loss of any m disks. It contains the small data that is stored in rows, but
- * no blobs. It pins nothing: blobs that were freed after the backup are gone, and a recovery names their files. A backup gets its final
- * name only when it is complete and synced.
+ * no blobs. Data that users have deleted since is gone, and a recovery names its files; data that was only moved stays (I14). A backup
+ * gets its final name only when it is complete and synced.
  */
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { DAY_SECONDS, MiB } from '../../base/limits.js';
@@ -14,6 +14,8 @@ const NAME = /^INDEX-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z-(\d{1,16})\.ostraka
 const UNFINISHED = '.new';
 /** A disk needs this much free space, or an eighth of its size if that is less, to take a backup. */
 const FREE_BYTES_MIN = 64 * MiB;
+/** The same for a backup that lets a full pool free space. */
+const URGENT_FREE_BYTES_MIN = 1 * MiB;
 
 /** An index backup on a disk. */
 export interface BackupFile {
@@ -101,6 +103,8 @@ export interface WriteBackupOptions {
   readonly disks: readonly Disk[];
   readonly copies: number;
   readonly name: string;
+  /** The backup may use the reserve of nearly full disks. */
+  readonly urgent?: boolean;
   /** The export. It is consumed once for all copies. */
   readonly pieces: AsyncIterable<Uint8Array>;
   /** Called for each disk on which a copy could not be written. */
@@ -131,7 +135,7 @@ export class BackupWriter {
 }
 
 async function writeCopies(
-  { disks, copies, name, pieces, onFailure }: WriteBackupOptions,
+  { disks, copies, name, urgent = false, pieces, onFailure }: WriteBackupOptions,
   temporary: string,
   beingWritten: ReadonlySet<string>,
 ): Promise<Disk[]> {
@@ -146,7 +150,7 @@ async function writeCopies(
   };
   for (const disk of disks) {
     if (writing.length === copies) break;
-    const file = await attempt(disk, () => begin(disk, temporary, beingWritten));
+    const file = await attempt(disk, () => begin(disk, temporary, beingWritten, urgent ? URGENT_FREE_BYTES_MIN : FREE_BYTES_MIN));
     if (file !== undefined) writing.push({ disk, file });
   }
   const abandon = async ({ disk, file }: Writing): Promise<void> => {
@@ -187,9 +191,9 @@ async function survivors(
 }
 
 /** Creates the temporary file, and removes those that earlier attempts left behind. */
-async function begin(disk: Disk, temporary: string, beingWritten: ReadonlySet<string>): Promise<DiskFile> {
+async function begin(disk: Disk, temporary: string, beingWritten: ReadonlySet<string>, freeBytesMin: number): Promise<DiskFile> {
   const { freeBytes, totalBytes } = await disk.capacity();
-  if (freeBytes < Math.min(FREE_BYTES_MIN, totalBytes / 8))
+  if (freeBytes < Math.min(freeBytesMin, totalBytes / 8))
     throw new OperatingError('ENOSPC', 'not enough free space for an index backup', { disk: disk.directory });
   await disk.makeDirectory(BACKUP_DIRECTORY);
   await disk.syncDirectory('');
@@ -211,10 +215,16 @@ async function finish(disk: Disk, file: DiskFile, temporary: string, path: strin
 /**
  * Removes all but the newest `keep` backups from a disk. The caller must first make a newer backup durable.
  * @param now seconds since 1970
+ * @param isSpared protects a backup whatever its date
  */
-export async function expireBackups(disk: Disk, keep: number, now: number): Promise<number> {
-  const old = (await listBackups(disk, now)).slice(keep);
-  for (const { name } of old) await disk.unlink(`${BACKUP_DIRECTORY}/${name}`);
-  if (old.length > 0) await disk.syncDirectory(BACKUP_DIRECTORY);
+export async function expireBackups(disk: Disk, keep: number, now: number, isSpared?: (name: string) => Promise<boolean>): Promise<number> {
+  const old: string[] = [];
+  for (const { name } of (await listBackups(disk, now)).slice(keep)) if ((await isSpared?.(name)) !== true) old.push(name);
+  await removeBackups(disk, old);
   return old.length;
+}
+
+export async function removeBackups(disk: Disk, names: readonly string[]): Promise<void> {
+  for (const name of names) await disk.unlink(`${BACKUP_DIRECTORY}/${name}`);
+  if (names.length > 0) await disk.syncDirectory(BACKUP_DIRECTORY);
 }

@@ -9,7 +9,8 @@ import type { Location, ShardPlace } from '../../base/data/location.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import type { IndexStore } from '../../index/api/index-store.js';
 import { decodeLocationRow, encodeEndangered, encodeLocationRow } from '../../index/schema/blob-rows.js';
-import { blobKey, endangeredKey, freeRangeOfBlob } from '../../index/schema/tables.js';
+import { blobKey, endangeredKey, freeKey, freeRangeOfBlob } from '../../index/schema/tables.js';
+import { keptKey, usesOf } from '../../namespace/content/kept-blobs.js';
 import { decodeLocation, disputedShards, encodeLocation, MISSING, samePlace } from '../../storage/format/location-codec.js';
 import { belongsTo } from '../../storage/format/record.js';
 import type { ScannedShard, Storage } from '../../storage/api/storage.js';
@@ -139,6 +140,17 @@ async function put(index: IndexStore, location: Location, unreadable: readonly n
   });
 }
 
+/** A backup lists the blobs that were kept for the one before it, and then freed. No file misses them. Returns true for such a blob. */
+async function forgetIfKept(index: IndexStore, location: Location): Promise<boolean> {
+  const { blob } = location;
+  if ((await index.get(keptKey(blob))) === undefined || (await usesOf(index, blob)) > 0) return false;
+  await index.transact(async (tx) => {
+    for (const key of [keptKey(blob), blobKey(blob), endangeredKey(blob)]) tx.delete(key);
+    tx.put(freeKey(blob, 0), encodeLocationRow(encodeLocation(location)));
+  });
+  return true;
+}
+
 type Found = Pick<RelocateReport, 'blobs' | 'endangeredBlobs' | 'lostBlobs' | 'lostBlobCount' | 'waitingBlobs'>;
 
 /** Checks that every shard is where its row says. Shards on offline disks cannot be checked, and keep their places. */
@@ -161,6 +173,7 @@ async function blobPass({ index, storage, diskSet, clock }: RelocateOptions, pro
     const now = { ...location, shards };
     if (damage.length > 0 || shards.some((place, shard) => place !== location.shards[shard])) await put(index, now, unreadable);
     const left = shards.filter(({ disk }, shard) => disk !== 0 && !unreadable.includes(shard));
+    if (left.length < location.k && (await forgetIfKept(index, now))) continue;
     if (left.length < shards.length) found.endangeredBlobs++;
     if (left.length < location.k) {
       found.lostBlobCount++;

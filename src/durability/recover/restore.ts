@@ -20,6 +20,7 @@ import {
   settingsRevisionOf,
 } from '../../index/schema/pool-rows.js';
 import { parseFreeKey, TABLES } from '../../index/schema/tables.js';
+import { markRestored, NUMBERING, restoreNumbering } from './older-index.js';
 
 /** Rows that describe only the moment of the export, and are not restored. */
 const TRANSIENT: readonly Buffer[] = [cleanStopKey(), restoringKey()];
@@ -49,6 +50,7 @@ export async function restoreRows({ index, clock, progress }: RestoreOptions, re
   let count = 0;
   let waiting: Row[] = [];
   let bytes = 0;
+  const numbering: Row[] = [];
   const settings: Row[] = [];
   const put = async (): Promise<void> => {
     const rows = waiting;
@@ -67,14 +69,19 @@ export async function restoreRows({ index, clock, progress }: RestoreOptions, re
         settings.push(row);
         continue;
       }
+      if (NUMBERING.some((key) => key.equals(row.key))) {
+        numbering.push(row);
+        continue;
+      }
       waiting.push(row);
       bytes += row.key.length + row.value.length;
       if (bytes >= CHANGE_STEP_BYTES || waiting.length >= CHANGE_STEP_ROWS * 4) await put();
     }
   await put();
+  await index.transact((tx) => restoreNumbering(tx, numbering));
   await restoreSettings(index, settings);
   await index.durable();
-  return count + settings.length;
+  return count + settings.length + numbering.length;
 }
 
 /** A restore takes the files back in time, but not the settings: the export's replace the pool's only if they are newer. */
@@ -95,27 +102,24 @@ function wanted({ key }: Row): boolean {
 }
 
 async function clear(index: IndexStore, clock: Pick<Clock, 'yield'>): Promise<void> {
-  const mark = restoringKey();
+  const kept = [restoringKey(), ...NUMBERING];
   for await (const rows of pages(index, { start: Buffer.from([0]), end: Buffer.from([0xff]), limit: CHANGE_STEP_ROWS }, clock))
     await index.transact(async (tx) => {
-      for (const row of rows) if (!row.key.equals(mark) && !isOperatorSetting(row)) tx.delete(row.key);
+      for (const row of rows) if (!kept.some((key) => key.equals(row.key)) && !isOperatorSetting(row)) tx.delete(row.key);
     });
 }
 
-/**
- * Removes the marker, so that the pool can be served. Records of blobs from before `epoch` that have no row are kept until the operator
- * discards them.
- */
+/** Removes the marker, so that the pool can be served under the rules of older-index.ts. Every kind of recovery must end here. */
 export async function finishRestore(index: IndexStore, epoch: number): Promise<void> {
   const { position } = await index.transact(async (tx) => {
     tx.delete(restoringKey());
-    tx.put(keepUnknownKey(), encodeSetting(String(epoch)));
+    await markRestored(tx, epoch);
   });
   await index.durable(position);
 }
 
 /**
- * Lets the next search for stranded records free the data that a recovery kept. The index still records that there was a recovery, because
+ * Accepts a restored index, which may then free the data that the recovery kept. The index still records that there was a recovery, because
  * an offline disk may hold shards that the rows need. Resolves with true if data was being kept.
  */
 export async function discardUnknown(index: IndexStore): Promise<boolean> {

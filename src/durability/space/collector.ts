@@ -6,9 +6,12 @@
  * A free row is acted on only when the transaction that wrote it is durable: rows found at log position P wait until the log is durable up
  * to P. After a crash between freeing the space and deleting the row, the space is freed again, which is harmless. If a disk refuses to
  * free the space, the row stays and is retried. The daemon starts one collector for each writable pool.
+ *
+ * While a recovery is undecided, a blob from before it is not freed, because a newer index may still use it (I14).
  */
 import { must } from '../../base/assert.js';
 import { asOperatingError, type OperatingError } from '../../base/errors.js';
+import { EPOCH_MAX, makeBlobId } from '../../base/data/ids.js';
 import type { Clock } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { BACKGROUND_INTERVAL_MS, CHANGE_STEP_ROWS } from '../../base/limits.js';
@@ -17,15 +20,16 @@ import type { Range, Row } from '../../index/api/index-store.js';
 import { Semaphore } from '../../base/async/semaphore.js';
 import { keyAfter } from '../../index/kv/keys.js';
 import { pages } from '../../index/kv/pages.js';
-import { parseFreeKey, parseGarbageKey, tableRange, TABLES } from '../../index/schema/tables.js';
+import { freeKey, parseFreeKey, parseGarbageKey, tableRange, TABLES } from '../../index/schema/tables.js';
 import { decodeNumber } from '../../index/schema/work-rows.js';
 import { dropGarbage } from '../../namespace/content/content.js';
 import type { PoolNamespace } from '../../namespace/pool-namespace.js';
-import { decodeLocation } from '../../storage/format/location-codec.js';
+import { blobEpoch, decodeLocation } from '../../storage/format/location-codec.js';
 import type { Storage } from '../../storage/api/storage.js';
 import { Repeater } from '../../base/async/repeater.js';
 import type { Log } from '../../base/log.js';
 import { COLLECT_FOUND_MAX, COLLECT_FREES_MAX, COLLECT_RETRY_MS_MAX, COLLECT_RETRY_MS_MIN, COLLECT_WAITING_MAX } from '../limits.js';
+import { undecidedEpoch } from '../recover/older-index.js';
 
 export interface CollectorOptions {
   readonly namespace: Pick<PoolNamespace, 'metadataStore' | 'pins'>;
@@ -72,6 +76,8 @@ export class Collector {
    * so a new search would never find rows that can be freed.
    */
   #found: Found | undefined;
+  /** Until this time the search skips the blobs from before an undecided recovery, because very many of their rows wait. */
+  #skipsUntilMs = -Infinity;
   #contents = 0;
   #freedBlobs = 0;
   #freedBytes = 0;
@@ -130,8 +136,10 @@ export class Collector {
     await this.#dropContents();
     const { index } = this.#options.namespace.metadataStore;
     if (urgent) this.#found = undefined;
-    for (let start: Buffer | undefined; !this.#repeater.stopped;) {
-      this.#found ??= await this.#find(start);
+    const undecided = await undecidedEpoch(index);
+    const skips = !urgent && undecided > 0 && this.#options.clock.monotonicMs() < this.#skipsUntilMs;
+    for (let start = skips ? freeKey(makeBlobId(Math.min(undecided, EPOCH_MAX), 0), 0) : undefined; !this.#repeater.stopped;) {
+      this.#found ??= await this.#find(start, undecided);
       const { rows, position } = this.#found;
       if (index.durablePosition < position) {
         // The log is flushed within the commit interval, so the space is not delayed for longer than that.
@@ -145,18 +153,29 @@ export class Collector {
     }
   }
 
-  /** Returns free rows from `start`, and the position up to which the log must be durable before they are freed. */
-  async #find(start: Buffer | undefined): Promise<Found> {
+  /**
+   * Returns free rows from `start`, and the position up to which the log must be durable before they are freed.
+   * @param undecided the deleted blobs of epochs before this one stay
+   */
+  async #find(start: Buffer | undefined, undecided: number): Promise<Found> {
     const { metadataStore } = this.#options.namespace;
     const { index } = metadataStore;
     const table = tableRange(TABLES.free, CHANGE_STEP_ROWS);
     // Each page is read under the store's lock, so that readers already know of every change whose rows it contains.
     const locked = { scan: (range: Range) => metadataStore.exclusively(() => index.scan(range)) };
     const rows: Row[] = [];
+    const mayGo = ({ key }: Row): boolean => {
+      const { blob, serial } = parseFreeKey(key);
+      // Any index finds a shard that has left its place.
+      return serial > 0 || blobEpoch(blob) >= undecided;
+    };
+    let seen = 0;
     for await (const some of pages(locked, start === undefined ? table : { ...table, start }, this.#options.clock)) {
-      rows.push(...some);
+      rows.push(...some.filter(mayGo));
+      seen += some.length;
       if (rows.length >= COLLECT_FOUND_MAX) break;
     }
+    if (seen - rows.length >= COLLECT_FOUND_MAX) this.#skipsUntilMs = this.#options.clock.monotonicMs() + COLLECT_RETRY_MS_MAX;
     return { rows, position: rows.length === 0 ? 0 : index.headPosition };
   }
 

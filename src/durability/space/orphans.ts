@@ -9,18 +9,17 @@
  * The search fails closed: any error of the index stops it, and a record whose rows are damaged stays. The daemon runs it after a start,
  * and it first makes the index durable.
  */
-import { DecodeError } from '../../base/data/bytes.js';
 import type { Clock } from '../../base/async/clock.js';
 import type { Location } from '../../base/data/location.js';
 import type { Log } from '../../base/log.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import type { IndexStore } from '../../index/api/index-store.js';
-import { decodeSetting, keepUnknownKey } from '../../index/schema/pool-rows.js';
 import { blobKey, freeRangeOfBlob } from '../../index/schema/tables.js';
 import type { PoolNamespace } from '../../namespace/pool-namespace.js';
 import { blobEpoch, missingShards } from '../../storage/format/location-codec.js';
 import type { FoundRecord, Storage } from '../../storage/api/storage.js';
 import { COLLECT_BLOBS_MAX } from '../limits.js';
+import { keptEpoch } from '../recover/older-index.js';
 import { locationIn } from '../survey/rows.js';
 import { rowLocation } from '../survey/survey.js';
 
@@ -41,18 +40,6 @@ export interface StrandedOptions {
   readonly stopped: () => boolean;
 }
 
-/**
- * Returns the epoch before which blobs without a row are kept: 0 if the operator discarded them, undefined if there was no recovery.
- * @throws DecodeError
- */
-async function keptEpoch(index: Pick<IndexStore, 'get'>): Promise<number | undefined> {
-  const row = await index.get(keepUnknownKey());
-  if (row === undefined) return undefined;
-  const epoch = Number(decodeSetting(row));
-  if (!Number.isSafeInteger(epoch)) throw new DecodeError('the index row that protects the data kept by a recovery is damaged');
-  return epoch;
-}
-
 /** Whether a recovery is still keeping blobs that have no row. */
 export async function keepsUnknown(index: Pick<IndexStore, 'get'>): Promise<boolean> {
   return ((await keptEpoch(index)) ?? 0) > 0;
@@ -68,7 +55,7 @@ export async function isKnown(index: IndexStore, storage: Pick<Storage, 'current
   const free = await index.scan(freeRangeOfBlob(record.blob, COLLECT_BLOBS_MAX));
   const rows = [...(row === undefined ? [] : [row]), ...free.map(({ value }) => value)].map(locationIn);
   // After a recovery, the record may be all that is left of a file.
-  if (rows.length === 0 && blobEpoch(record.blob) < ((await keptEpoch(index)) ?? 0)) return true;
+  if (row === undefined && blobEpoch(record.blob) < ((await keptEpoch(index)) ?? 0)) return true;
   return rows.some((location) => location === undefined || names(location) || names(storage.current(location)));
 }
 

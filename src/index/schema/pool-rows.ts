@@ -77,6 +77,16 @@ export const restoringKey = (): Buffer => settingKey('.restoring');
 /** This marker holds an epoch after a recovery. Records of unknown blobs from earlier epochs are kept until the operator discards them. */
 export const keepUnknownKey = (): Buffer => settingKey('.keep-unknown');
 
+/** This marker holds the epoch of the last recovery or import. */
+export const restoredKey = (): Buffer => settingKey('.restored');
+
+/** Returns that epoch, or 0 if the marker is absent or damaged. */
+export async function restoredEpoch(index: Pick<IndexStore, 'get'>): Promise<number> {
+  const value = await index.get(restoredKey());
+  const text = value && settingText(value);
+  return text !== undefined && /^\d{1,7}$/.test(text) ? Number(text) : 0;
+}
+
 /** Returns the key that records a disk as offline. Blobs stored since then may lack a shard because of it (I2). */
 export const diskOutKey = (disk: DiskNumber): Buffer => keyOf(TABLES.diskOut).number(disk).end();
 export const diskOutRange = (limit: number): Range => tableRange(TABLES.diskOut, limit);

@@ -3,7 +3,7 @@
  * copied once, so copies, versions and snapshots still share it.
  *
  * The new blob is staged first. Bounded steps then replace each extent whose row has not changed, so a concurrent write wins. An old blob
- * is freed like any other, after the loss of its last reference is durable (I5). A crash at any point loses and strands nothing (I10).
+ * is freed like any other (I5), once no index backup needs it (I14). A crash at any point loses and strands nothing (I10).
  */
 import { Buffer } from 'node:buffer';
 import { must } from '../../base/assert.js';
@@ -14,6 +14,7 @@ import { OperatingError } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { encodeExtent } from '../../index/schema/extent-row.js';
 import type { Storage } from '../../storage/api/storage.js';
+import type { KeptBlobs } from '../content/kept-blobs.js';
 import type { BlobWriter } from '../content/blob-writer.js';
 import type { Span } from '../content/saved-ranges.js';
 import { abortWriteBack, stageBlob } from '../content/staged-blobs.js';
@@ -27,6 +28,7 @@ export interface RewriterOptions {
   readonly metadataStore: MetadataStore;
   readonly storage: Storage;
   readonly writer: BlobWriter;
+  readonly kept: KeptBlobs;
   readonly activeInodes: ActiveInodes;
   readonly pins: Pins;
   readonly clock: Clock;
@@ -150,7 +152,7 @@ export class BlobRewriter {
       if ((await change.get(key))?.equals(value) !== true) continue;
       change.put(key, encodeExtent({ ...extent, blob, blobOffset }));
       change.addReferences(blob, 1);
-      change.addReferences(extent.blob, -1);
+      await this.options.kept.leave(change, extent.blob);
       change.onCommit(() => {
         const active = this.options.activeInodes.get(ino);
         if (active !== undefined) active.contentVersion++;

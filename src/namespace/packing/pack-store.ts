@@ -13,6 +13,7 @@ import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Row } from '../../index/api/index-store.js';
 import { encodeExtent } from '../../index/schema/extent-row.js';
 import { extentKey, packableKey, parseExtentKey } from '../../index/schema/tables.js';
+import type { KeptBlobs } from '../content/kept-blobs.js';
 import type { BlobWriter } from '../content/blob-writer.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
@@ -57,6 +58,7 @@ interface Piece {
 export interface PackStoreOptions {
   readonly metadataStore: MetadataStore;
   readonly writer: BlobWriter;
+  readonly kept: KeptBlobs;
   readonly activeInodes: ActiveInodes;
   readonly clock: Clock;
   readonly epoch: number;
@@ -158,7 +160,7 @@ export class PackStore {
         piece = { ino, generation, offset, bytes: data.length, blobOffset };
       }
       if (last === true) change.delete(packableKey(ino));
-      if (from !== undefined) change.addReferences(from, -1);
+      if (from !== undefined) await this.#options.kept.leave(change, from);
       change.onCommit(() => {
         const active = this.#options.activeInodes.get(ino);
         if (active !== undefined) active.contentVersion++;

@@ -17,6 +17,7 @@ import { extentKey } from '../../index/schema/tables.js';
 import type { Background } from '../../base/async/background.js';
 import { repeatEvery } from '../../base/async/repeater.js';
 import type { Pins } from '../../base/data/pins.js';
+import type { KeptBlobs } from '../content/kept-blobs.js';
 import type { BlobWriter } from '../content/blob-writer.js';
 import { FreshFiles, type FreshFile } from './fresh-files.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
@@ -47,6 +48,7 @@ export interface PackerOptions {
   readonly metadataStore: MetadataStore;
   readonly storage: Storage;
   readonly writer: BlobWriter;
+  readonly kept: KeptBlobs;
   readonly activeInodes: ActiveInodes;
   readonly clock: Clock;
   readonly background: Background;

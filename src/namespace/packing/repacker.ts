@@ -1,7 +1,7 @@
 /**
  * Cleans up after deletions and random writes. One slow scan of all extents finds sparse packs and fragmented files, and their live data is
- * rewritten into new blobs (pack-store.ts). An old blob is freed when its last reference goes, as usual (I5). File contents never change,
- * and an extent that changes meanwhile is left alone.
+ * rewritten into new blobs (pack-store.ts). An old blob is freed as usual (I5), once no index backup needs it (I14). File contents never
+ * change, and an extent that changes meanwhile is left alone.
  */
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
@@ -13,11 +13,11 @@ import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Row } from '../../index/api/index-store.js';
 import { compareKeys, keyAfter } from '../../index/kv/keys.js';
 import { pages } from '../../index/kv/pages.js';
-import { referencesOf } from '../../index/schema/blob-rows.js';
 import type { Extent } from '../../index/schema/extent-row.js';
-import { extentKey, extentRange, referencesKey, tableRange, TABLES } from '../../index/schema/tables.js';
+import { extentKey, extentRange, tableRange, TABLES } from '../../index/schema/tables.js';
 import type { Storage } from '../../storage/api/storage.js';
 import { extentOfRow } from '../content/content.js';
+import { usesOf } from '../content/kept-blobs.js';
 import { Fragments, type FragmentedFile } from './fragments.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import { packedRow, type Packed, type PackStore } from './pack-store.js';
@@ -230,7 +230,7 @@ export class Repacker {
       let shared = known.get(blob);
       if (shared === undefined) {
         const use = uses.get(blob) ?? { extents: 1, bytes: extent.bytes };
-        const references = referencesOf(await metadataStore.index.get(referencesKey(blob)));
+        const references = await usesOf(metadataStore.index, blob);
         const location = await metadataStore.locations.find(blob);
         const blobBytes = location === undefined ? 0 : contentBytesOf(location);
         shared = blobBytes > PACK_BYTES_MAX ? references > use.extents : references >= 2 * use.extents && 2 * use.bytes >= blobBytes;

@@ -8,8 +8,7 @@ import type { BlobId } from '../../base/data/ids.js';
 import { contentBytesOf } from '../../base/data/location.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Extent } from '../../index/schema/extent-row.js';
-import { referencesOf } from '../../index/schema/blob-rows.js';
-import { referencesKey } from '../../index/schema/tables.js';
+import { usesOf } from '../content/kept-blobs.js';
 import { PACK_EXTENTS_MAX, REPACK_BLOBS_MAX, REPACK_LIVE_SHARE } from '../limits.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 
@@ -66,6 +65,6 @@ export class SparsePacks {
     const { index, locations } = this.#metadataStore;
     const location = await locations.find(blob);
     if (location === undefined || liveBytes >= contentBytesOf(location) * REPACK_LIVE_SHARE) return false;
-    return referencesOf(await index.get(referencesKey(blob))) === extents;
+    return (await usesOf(index, blob)) === extents;
   }
 }

@@ -26,7 +26,7 @@ import { Mutex } from '../../base/async/mutex.js';
 import { INDEX_WAITERS_MAX } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
 import type { OptionalFeature } from '../../disk/identity/features.js';
-import { featuresOf } from '../../index/schema/pool-rows.js';
+import { featuresOf, restoredEpoch } from '../../index/schema/pool-rows.js';
 import type { Storage } from '../../storage/api/storage.js';
 import { MetadataTransaction, ABSENT, direntName } from './metadata-transaction.js';
 import { ClassSet } from './class-set.js';
@@ -38,6 +38,8 @@ import { Quotas } from './quotas.js';
 import { SnapshotSet } from './snapshot-set.js';
 
 const NO_COUNTERS: Counters = { inodes: 0, usedBytes: 0, nextIno: 1 };
+/** An ETag has room for a change count of 48 bits, and an epoch has 20. */
+const CHANGES_PER_EPOCH = 2 ** 28;
 
 /** Keeps the versions of the files that a transaction changes; see `objects/mount-versions.ts`. */
 export interface VersionKeeper {
@@ -66,6 +68,8 @@ export class MetadataStore {
   guardLocks: (change: MetadataTransaction) => Awaitable<void> = () => undefined;
   /** Estimates the references dropped from blobs that are still in use, and so how sparse packs may be. The repacker resets it. */
   partialDrops = 0;
+  /** The least change count that a change of content gives. A recovery raises it, so that no ETag denotes two contents (I14). */
+  changesMin = 0;
   readonly #inodes = new LRUCache<number, InodeRow>({ max: INODE_CACHE_MAX });
   readonly #dirents = new LRUCache<string, DirentRow | typeof ABSENT>({ max: INODE_CACHE_MAX });
   readonly #names = new KnownNames();
@@ -92,6 +96,7 @@ export class MetadataStore {
    */
   async load(): Promise<string | undefined> {
     for (const feature of await featuresOf(this.index)) this.features.add(feature);
+    this.changesMin = (await restoredEpoch(this.index)) * CHANGES_PER_EPOCH;
     const snapshotDamage = await this.snapshots.load();
     const classDamage = await this.classes.load(this.index);
     const row = await this.index.get(countersKey());

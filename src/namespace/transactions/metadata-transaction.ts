@@ -89,6 +89,7 @@ export interface CommittedState {
   readonly classes: ClassSet;
   readonly index: Pick<IndexStore, 'get' | 'scan'>;
   readonly countsChanges: boolean;
+  readonly changesMin: number;
   readonly hasLocks: boolean;
   partialDrops: number;
   cachedInode(ino: number): InodeRow | undefined;
@@ -216,7 +217,7 @@ export class MetadataTransaction implements Transaction {
     if (!this.#metadataStore.countsChanges) return row;
     this.dropObjectRows(row);
     const draft = draftOf(row);
-    draft.changes++;
+    draft.changes = Math.max(row.changes + 1, this.#metadataStore.changesMin);
     draft.etag = '';
     return draft;
   }

@@ -145,6 +145,8 @@ export interface ExternalLog {
   confirm(): Promise<void>;
   /** Writes the index to the disks now, and trims the whole log. */
   checkpoint(): Promise<void>;
+  /** Resolves when the newest checkpoint shows everything that was committed before the call (I14). */
+  renewCheckpoint(): Promise<void>;
 }
 
 export interface QuorumLog {

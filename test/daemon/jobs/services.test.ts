@@ -54,6 +54,8 @@ async function running(test: Tap, strandedPossible: boolean): Promise<Running> {
       clock,
       log,
     }),
+    backups: { completeStamp: 0, renew: unused, lacksCopies: () => Promise.resolve(false) },
+    external: undefined,
     clock,
     log,
     strandedPossible,
