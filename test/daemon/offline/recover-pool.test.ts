@@ -348,7 +348,7 @@ t.test(
       'some disks have it',
     );
     const soon = systemClock.now().seconds + 3600;
-    const about = { poolId: 'f'.repeat(32), poolName: 'other', code: '4+2', position: 1, epoch: 1, created: '' };
+    const about = { poolId: 'f'.repeat(32), poolName: 'other', code: '4+2', position: 1, epoch: 2, created: '' };
     const noRows = { scan: () => Promise.resolve([]) };
     await writeFileDurably(
       join(folder, backupName(soon, 1)),
