@@ -43,6 +43,7 @@ const verbs = new Map<string, () => Promise<Add>>([
   ['bucket', async () => (await import('./s3/bucket.js')).addBucket],
   ['versions', async () => (await import('./s3/versions.js')).addVersions],
   ['lifecycle', async () => (await import('./lifecycle/lifecycle.js')).addLifecycle],
+  ['upload', async () => (await import('./lifecycle/upload.js')).addUpload],
   ['share', async () => (await import('./s3/share.js')).addShare],
   ['audit', async () => (await import('./s3/audit.js')).addAudit],
   ['settings', async () => (await import('./pools/settings.js')).addSettings],

@@ -39,6 +39,8 @@ import { openPool, type PoolOptions } from './pool/open-pool.js';
 import { keepGhosts, removeMountState, type RecoveredState } from './process/takeover.js';
 import { isSnapshotRequest, SnapshotRequests } from './requests/snapshot-requests.js';
 import { sampleTraffic } from './requests/traffic-request.js';
+import { newPoolSettings } from './config/settings.js';
+import { summariseUploads } from './control/s3-report.js';
 import { isLifecycleRequest } from './control/lifecycle-protocol.js';
 import { LifecycleService } from './lifecycle/lifecycle-service.js';
 import { isMonitoringRequest, Monitoring } from './monitoring.js';
@@ -136,7 +138,7 @@ export class Daemon {
       ...(mountpoint !== undefined && { mountState: (recovered: RecoveredState) => this.#session.openState(recovered) }),
       membershipChanged: (membership) => warnUnlessWritten(log, followMembership(folders, definition.name, membership)),
     };
-    const open = (): Promise<Pool> => openPool(options);
+    const open = (): Promise<Pool> => openPool({ ...options, firstSettings: newPoolSettings });
     // `openWhenFree` would refuse a waiting mount, but in a takeover that mount is waiting for this daemon. A partition has a lease.
     const pool = await (this.#session.takesOver || this.#isPartition ? open() : openWhenFree(folders, definition, open));
     this.#pool = pool;
@@ -159,7 +161,8 @@ export class Daemon {
     };
     this.#monitoring = new Monitoring({ ...shared, pool, s3, control, status: () => this.status(), mount: () => this.#session.mount });
     const record = audit.recordLifecycle.bind(audit);
-    this.#lifecycle = new LifecycleService({ store, activity: pool.namespace.activity, clock: systemClock, log, record });
+    const uploadExpiryDays = (): number => pool.settings.uploadExpiryDays;
+    this.#lifecycle = new LifecycleService({ store, activity: pool.namespace.activity, clock: systemClock, log, record, uploadExpiryDays });
     const snapshots = (this.#snapshots = new SnapshotRequests({ pool, clock: systemClock, log }));
     const durable = (): Promise<void> => pool.index.durable();
     await front?.attach({ store, durable, control: (request) => this.#handle(request, new AbortController().signal, undefined) });
@@ -249,7 +252,8 @@ export class Daemon {
       endsBecause: this.#session.endsBecause,
       frontEnd: this.#session.mount === undefined ? null : reportFrontEnd(this.#session.mount, loopDelay()),
     });
-    return { ...(this.#monitoring?.events.annotate(report) ?? report), console: this.#monitoring?.web.report ?? null };
+    const uploads = summariseUploads((await pool.namespace.objects.uploads.totals()).values());
+    return { ...(this.#monitoring?.events.annotate(report) ?? report), uploads, console: this.#monitoring?.web.report ?? null };
   }
 
   /** Sends a request through the mount, and hangs as long as that request does. Resolves at once if nothing is mounted. */

@@ -145,7 +145,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     fetcher,
     files,
     directories,
-    quotas: new QuotaKeeper({ metadataStore, clock, background, stopped }),
+    quotas: new QuotaKeeper({ metadataStore, clock, background, stopped, assignParts: () => objects.uploads.assignQuotas() }),
     scheduler,
     ranges: new Ranges({ ...common, writeBack, committer, lockedFiles, onPackable: (ino, bytes) => packer.noteCopied(ino, bytes) }),
     renames: new Renames(metadataStore, activeInodes, directories, linkedLocks, fileClock),

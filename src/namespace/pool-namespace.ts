@@ -8,7 +8,6 @@ import { asOperatingError, refuse } from '../base/errors.js';
 import type { Location } from '../base/data/location.js';
 import { type Committed, readOnlyError } from '../index/api/index-store.js';
 import { type InodeRow, ROOT_INO } from '../index/schema/inode-row.js';
-import type { QuotaRow } from '../index/schema/quota-row.js';
 import type { Counters } from '../index/schema/work-rows.js';
 import type { StoredBlob } from '../storage/api/storage.js';
 import type { Activity } from './api/activity.js';
@@ -17,6 +16,7 @@ import { classOf } from '../index/schema/class-rows.js';
 import { isBlobDeleted } from './content/deleted-blobs.js';
 import { type NamespaceTakeover } from './files/takeover.js';
 import { type MetadataStore } from './transactions/metadata-store.js';
+import type { Quota } from './transactions/quotas.js';
 import { fileType, isDirectory, opensForWrite, PERMISSION_BITS, S_IFDIR, S_IFREG } from './api/modes.js';
 import type {
   AllocateMode,
@@ -204,7 +204,7 @@ export class PoolNamespace implements Namespace {
    * Returns the quota of an inode and the enclosing ones, innermost first.
    * @throws OperatingError ESTALE
    */
-  async quotasAround(ino: Ino): Promise<[number, QuotaRow][]> {
+  async quotasAround(ino: Ino): Promise<[number, Quota][]> {
     const { quotas } = this.metadataStore;
     return quotas.chain((await this.#components.activeInodes.row(ino)).quota).filter(([, { state }]) => state !== 'clearing');
   }

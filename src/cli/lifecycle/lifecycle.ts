@@ -1,7 +1,7 @@
 /** `ostraka lifecycle`: shows, sets, removes and applies the lifecycle rules of buckets. */
 import type { Command } from 'commander';
 import { systemClock } from '../../base/async/clock.js';
-import { OperatingError } from '../../base/errors.js';
+import { isErrno, OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { formatMoment, parseEnd } from '../../base/values/moment.js';
 import type { ControlClient } from '../../daemon/client/control-client.js';
@@ -36,6 +36,7 @@ exist already. They take effect within a minute: try --dry-run first.
 const RUN_HELP = `
 A mounted or served pool applies its rules by itself, once a day. This command
 applies them now, and lists each action. A locked version is never removed.
+It also aborts the uploads that have expired by the setting upload-expiry.
 `;
 
 type DryRun = Extract<LifecycleRequest, { verb: 'lifecycle-run' }>['dryRun'];
@@ -131,6 +132,16 @@ async function bucketsOf(client: ControlClient, bucket: string | undefined): Pro
   return bucket === undefined ? ((await client.request({ verb: 'lifecycle-list' })) as string[]) : [bucket];
 }
 
+/** A daemon of an older release refuses `withUploads`, and expires no uploads without a rule. */
+async function bucketsToRun(client: ControlClient, bucket: string | undefined): Promise<string[]> {
+  const all = bucket === undefined ? await client.request({ verb: 'lifecycle-list', withUploads: true }).catch(unlessUnknown) : undefined;
+  return (all as string[] | undefined) ?? bucketsOf(client, bucket);
+}
+
+function unlessUnknown(error: unknown): undefined {
+  if (!isErrno(error, 'EPROTO')) throw error;
+}
+
 async function show(output: Output, client: ControlClient, pool: string, name: string | undefined): Promise<void> {
   const buckets: LifecycleReport[] = [];
   for (const bucket of await bucketsOf(client, name))
@@ -175,7 +186,7 @@ async function run(output: Output, client: ControlClient, name: string | undefin
   const totals = noTotals();
   let count = 0;
   try {
-    for (const bucket of await bucketsOf(client, name))
+    for (const bucket of await bucketsToRun(client, name))
       for (let request: LifecycleRequest | undefined = { verb: 'lifecycle-run', bucket, dryRun }; request !== undefined;) {
         const step = (await client.request(request)) as LifecycleStep;
         if (step.actions.length > 0) view.end();

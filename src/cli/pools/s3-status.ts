@@ -1,6 +1,8 @@
-/** Describes the S3 server, its limits and its load for `ostraka status`. */
+/** Describes the S3 server, its limits, its load and the unfinished uploads for `ostraka status`. */
 import { plural } from '../../base/plural.js';
-import type { S3Report } from '../../daemon/control/s3-report.js';
+import { formatMoment } from '../../base/values/moment.js';
+import { formatBytes } from '../../base/values/size.js';
+import type { S3Report, UploadsSummary } from '../../daemon/control/s3-report.js';
 import { LIMIT_NAMES, resolveLimits } from '../../frontend/s3/api/load.js';
 
 const list = (counts: readonly (readonly [string, number])[]): string =>
@@ -18,4 +20,11 @@ export function s3Fields({ endpoint, listen, limits, trusted_proxies: proxies, l
   const refusals = Object.entries(load.refusals).filter(([, count]) => count > 0);
   if (refusals.length > 0) fields.push(['s3 refused', list(refusals)]);
   return fields;
+}
+
+/** Returns the label and the text of one line, if there are uploads. */
+export function uploadFields({ uploads }: { readonly uploads?: UploadsSummary }): [string, string][] {
+  const { count = 0, bytes = 0, oldest_at: oldest = null } = uploads ?? {};
+  if (oldest === null) return [];
+  return [['uploads', `${count} unfinished, holding ${formatBytes(bytes)}; the oldest was started at ${formatMoment(oldest * 1000)}`]];
 }

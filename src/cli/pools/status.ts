@@ -17,7 +17,7 @@ import { RELEASED_JOB_FIELDS } from '../shared/json.js';
 import { allPools } from './list.js';
 import { formatLevel, type Output } from '../shared/output.js';
 import { describeJob, formatSince, lastRunText, nowSeconds } from '../shared/watch-job.js';
-import { s3Fields } from './s3-status.js';
+import { s3Fields, uploadFields } from './s3-status.js';
 import { scheduleText } from './snapshot-schedule.js';
 
 const HELP = `
@@ -104,6 +104,7 @@ function print(output: Output, report: StatusReport): void {
       ],
       ...compressionFields(report),
       ...snapshotFields(report),
+      ...uploadFields(report),
       ...classFields(report),
       ['objects', String(report.objects)],
       ['endangered', endangeredText(output, report)],

@@ -6,7 +6,8 @@ import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import type { ControlClient } from '../../daemon/client/control-client.js';
 import { requestStatus } from '../../daemon/client/pool-status.js';
 import { readDefinition } from '../../daemon/config/pool-definition.js';
-import type { BucketReport, BucketAccessReport } from '../../daemon/control/s3-report.js';
+import type { BucketReport, BucketAccessReport, UploadsSummary } from '../../daemon/control/s3-report.js';
+import { uploadFields } from '../pools/s3-status.js';
 import type { Context } from '../shared/context.js';
 import { allPages } from '../shared/pages.js';
 import { withPool } from '../shared/with-pool.js';
@@ -111,16 +112,16 @@ export function addBucket(program: Command, context: Context): void {
 
 function addShow(buckets: Command, context: Context): void {
   const { output } = context;
-  poolCommand(buckets, 'show', "show a bucket's policy, ACL, ownership and Block Public Access", ['backups'])
+  poolCommand(buckets, 'show', "show a bucket's policy, ACL, ownership, Block Public Access and uploads", ['backups'])
     .argument('<BUCKET>', 'the name of the bucket')
     .action(async (pool: string, name: string) => {
       const answer = await withPool(context, pool, 'bucket show', (client) => client.request({ verb: 'bucket-show', name }), {
         quiet: true,
       });
-      const bucket = answer as BucketReport & BucketAccessReport;
+      const bucket = answer as BucketReport & BucketAccessReport & { readonly uploads?: UploadsSummary };
       const [versioning = '-', lock = '-'] = versioningCells(bucket);
       const fields = { bucket: name, directory: bucket.path ?? '?', owner: bucket.owner ?? '-', versioning, lock };
-      for (const [label, text] of Object.entries(fields)) output.field(label, text);
+      for (const [label, text] of [...Object.entries(fields), ...uploadFields(bucket)]) output.field(label, text);
       printAccess(output, bucket);
       output.result({ pool, ...bucket });
     });

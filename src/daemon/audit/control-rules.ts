@@ -127,6 +127,8 @@ const RULES: Rules = {
   'lifecycle-set': { fields: ['bucket', 'remove'], answer: ['rules'] },
   'lifecycle-run': { fields: ['bucket'], when: ({ dryRun }) => dryRun === undefined, hasSteps: true },
   'lifecycle-step': STEP,
+  'upload-list': UNRECORDED,
+  'upload-abort': { fields: ['bucket', 'key', 'id'] },
   'share-locate': UNRECORDED,
   share: { fields: ['bucket', 'key', 'seconds', 'user', 'endpoint'], answer: ['access_key', 'user'] },
   'version-locate': UNRECORDED,

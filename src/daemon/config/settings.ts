@@ -1,7 +1,7 @@
 /** The settings of a pool: their names, units, bounds and defaults. pool/pool-settings.ts stores the values. */
 import * as v from 'valibot';
 import { OperatingError } from '../../base/errors.js';
-import { MiB, GiB } from '../../base/limits.js';
+import { DAY_MS, MiB, GiB } from '../../base/limits.js';
 import { integer } from '../../base/data/schemas.js';
 import { COMPRESSION_LEVEL_MAX, formatCompression, parseCompression } from '../../base/values/compression.js';
 import { parseDuration } from '../../base/values/duration.js';
@@ -19,6 +19,7 @@ const HOUR_MS = 3_600_000;
 const BACKUP_INTERVAL_MS_MIN = HOUR_MS / 6;
 const BACKUP_INTERVAL_MS_MAX = 24 * 365 * HOUR_MS;
 const BACKUP_KEEP_MAX = 1000;
+const UPLOAD_EXPIRY_DAYS_MAX = 3650;
 
 /** The settings as stored, where a missing one has its default. Unknown keys from a newer version are refused, not dropped. */
 export const settingsSchema = v.strictObject({
@@ -32,6 +33,8 @@ export const settingsSchema = v.strictObject({
   auditBytes: v.optional(v.union([v.literal(0), integer(AUDIT_BYTES_MIN, AUDIT_BYTES_MAX)])),
   /** The zstd level, or 0 for no compression. */
   compressionLevel: v.optional(integer(0, COMPRESSION_LEVEL_MAX)),
+  /** 0 means that multipart uploads expire only by lifecycle rules. */
+  uploadExpiryDays: v.optional(integer(0, UPLOAD_EXPIRY_DAYS_MAX)),
 });
 
 export type StoredSettings = v.InferOutput<typeof settingsSchema>;
@@ -48,7 +51,11 @@ export const defaultSettings: Settings = {
   snapshotKeep: 7,
   auditBytes: AUDIT_BYTES_DEFAULT,
   compressionLevel: 0,
+  uploadExpiryDays: 0,
 };
+
+/** What a new pool starts with. These are no defaults, because an upgrade must not begin to delete anything in an existing pool. */
+export const newPoolSettings: StoredSettings = { uploadExpiryDays: 7 };
 
 export function effectiveSettings(stored: StoredSettings): Settings {
   return { ...defaultSettings, ...stored };
@@ -193,6 +200,18 @@ export const settingKeys: readonly SettingKey[] = [
     live: true,
     parse: (text) => ({ compressionLevel: parseCompression(text) }),
     format: ({ compressionLevel }) => formatCompression(compressionLevel),
+  },
+  {
+    key: 'upload-expiry',
+    field: 'uploadExpiryDays',
+    summary: 'how long an unfinished multipart upload is kept after its last part (a new pool has 7d)',
+    values: `whole days from 1d to ${UPLOAD_EXPIRY_DAYS_MAX}d, such as 3d or 2w, or off`,
+    live: true,
+    parse(text) {
+      const ms = durationMs(text) ?? 0;
+      return checked(this, text, plainText(text).toLowerCase() === 'off' ? 0 : ms > 0 ? ms / DAY_MS : undefined);
+    },
+    format: ({ uploadExpiryDays }) => (uploadExpiryDays === 0 ? 'off' : `${uploadExpiryDays}d`),
   },
 ];
 

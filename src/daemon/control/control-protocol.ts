@@ -10,7 +10,7 @@ import { DEFAULT_RETENTION_MAX } from '../../namespace/limits.js';
 import { s3SettingsSchema } from '../config/s3-settings.js';
 import { settingsSchema } from '../config/settings.js';
 import { accessRequestSchemas, auditSearchSchema } from './access-protocol.js';
-import { lifecycleRequestSchemas } from './lifecycle-protocol.js';
+import { lifecycleRequestSchemas, uploadRequestSchemas } from './lifecycle-protocol.js';
 import { accountRequestSchemas, ownerFields } from './account-protocol.js';
 import { classRequestSchemas } from './class-protocol.js';
 import { consoleRequestSchemas } from './console-protocol.js';
@@ -133,6 +133,7 @@ export const requestSchema = v.variant('verb', [
   ...classRequestSchemas,
   ...consoleRequestSchemas,
   ...lifecycleRequestSchemas,
+  ...uploadRequestSchemas,
   ...encryptionRequestSchemas,
   ...eventRequestSchemas,
   /** Creates a bucket. `directory` is an existing one: its inode number, or its path from the root of the pool. → BucketReport */

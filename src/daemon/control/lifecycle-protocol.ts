@@ -1,4 +1,7 @@
-/** The control requests of `ostraka lifecycle`, and their answers, whose field names are stable. Rules travel as the AWS CLI's JSON. */
+/**
+ * The control requests of `ostraka lifecycle` and `ostraka upload`, and their answers, whose field names are stable. Rules travel as the AWS
+ * CLI's JSON, and times are seconds since 1970.
+ */
 import * as v from 'valibot';
 import { integer } from '../../base/data/schemas.js';
 import type { Rule } from '../../frontend/s3/lifecycle/configuration.js';
@@ -12,8 +15,8 @@ const change = { document: v.optional(v.string()), merge: v.optional(v.boolean()
 const run = { bucket, dryRun: v.optional(v.strictObject({ ...change, atMs: v.optional(integer(0)) })) };
 
 export const lifecycleRequestSchemas = [
-  /** Returns the names of the buckets that have rules. → string[] */
-  v.strictObject({ verb: v.literal('lifecycle-list') }),
+  /** Returns the names of the buckets that have rules, and with `withUploads` of those whose uploads can expire. → string[] */
+  v.strictObject({ verb: v.literal('lifecycle-list'), withUploads: v.optional(v.literal(true)) }),
   /** → LifecycleReport */
   v.strictObject({ verb: v.literal('lifecycle-show'), bucket }),
   /** Stores `document`, or removes the rule `remove`. With neither, it removes all rules. → LifecycleReport */
@@ -89,4 +92,34 @@ const TOTAL_OF = {
 export function addStep(totals: LifecycleTotals, { actions, examined }: LifecycleStep): void {
   totals.examined += examined;
   for (const { action, error } of actions) totals[error === null ? TOTAL_OF[action] : 'failed']++;
+}
+
+const uploadCursor = v.strictObject({ key: v.string(), id: v.optional(integer(0)) });
+
+export const uploadRequestSchemas = [
+  /** Lists the unfinished multipart uploads of a bucket. → UploadPage */
+  v.strictObject({ verb: v.literal('upload-list'), bucket, prefix: v.string(), from: v.optional(uploadCursor) }),
+  /** Aborts one, unless it has been active within `idleMs`, which gives EBUSY. → UploadReport */
+  v.strictObject({ verb: v.literal('upload-abort'), bucket, key: v.string(), id: v.string(), idleMs: v.optional(integer(0)) }),
+] as const;
+
+export type UploadRequest = v.InferOutput<(typeof uploadRequestSchemas)[number]>;
+
+export interface UploadReport {
+  readonly bucket: string;
+  readonly key: string;
+  readonly id: string;
+  /** The user who started it, or null for an anonymous request. */
+  readonly initiator: string | null;
+  readonly started_at: number;
+  /** When it was started or last received a part. While a part is arriving, that is now. */
+  readonly active_at: number;
+  readonly parts: number;
+  readonly bytes: number;
+}
+
+export interface UploadPage {
+  readonly items: readonly UploadReport[];
+  /** The value of `from` for the next page, or null after the last page. */
+  readonly next: v.InferOutput<typeof uploadCursor> | null;
 }

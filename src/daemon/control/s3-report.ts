@@ -4,6 +4,7 @@ import { resolveLimits, type Limits, type Load } from '../../frontend/s3/api/loa
 import type { Bypass } from '../../frontend/s3/api/object-lock.js';
 import type { S3Server } from '../../frontend/s3/api/server.js';
 import type { Retention } from '../../namespace/api/locks.js';
+import type { UploadTotals } from '../../namespace/api/object-store.js';
 import { formatListen, type S3Settings } from '../config/s3-settings.js';
 
 export interface S3Report {
@@ -80,6 +81,24 @@ export interface BucketAccessReport {
   readonly ownership: string | null;
   /** The Block Public Access settings that are on, for the bucket or for the server. */
   readonly public_access_blocks: readonly string[];
+}
+
+/** The unfinished uploads of a pool or a bucket. */
+export interface UploadsSummary {
+  readonly count: number;
+  readonly bytes: number;
+  /** When the oldest was started, or null if there is none. */
+  readonly oldest_at: number | null;
+}
+
+export function summariseUploads(buckets: Iterable<UploadTotals | undefined>): UploadsSummary {
+  let [count, bytes, oldestMs] = [0, 0, Infinity];
+  for (const totals of buckets) {
+    count += totals?.count ?? 0;
+    bytes += totals?.bytes ?? 0;
+    oldestMs = Math.min(oldestMs, totals?.oldestMs ?? Infinity);
+  }
+  return { count, bytes, oldest_at: count === 0 ? null : Math.floor(oldestMs / 1000) };
 }
 
 export interface ObjectPlace {

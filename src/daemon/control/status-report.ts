@@ -11,7 +11,7 @@ import type { ClassesStatus } from './class-protocol.js';
 import type { CompressionReport } from './compression-report.js';
 import type { ConsoleReport } from './console-protocol.js';
 import type { FrontEndReport } from './front-end-report.js';
-import type { S3Report } from './s3-report.js';
+import type { S3Report, UploadsSummary } from './s3-report.js';
 import type { SnapshotsStatus } from './snapshot-report.js';
 
 /**
@@ -267,6 +267,8 @@ export interface StatusReport extends ClassFields {
   readonly console?: ConsoleReport | null;
   /** Null while the pool is closed. Older daemons omit this. */
   readonly snapshots?: SnapshotsStatus | null;
+  /** The unfinished multipart uploads. It is absent while the pool is closed. */
+  readonly uploads?: UploadsSummary;
   /** The count begins when the daemon starts. Null while the pool is closed. Older daemons omit this. */
   readonly audit?: { readonly dropped_lines: number } | null;
   /** Present if the pool is a partition of a cluster. `node` is the one that was asked. */

@@ -1,7 +1,7 @@
-/** Changes and applies the lifecycle rules of a bucket for the operator and the scheduler. It is loaded only in a pool that has rules. */
+/** Changes and applies the lifecycle rules of a bucket for the operator and the scheduler. It is loaded only when a pass needs it. */
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { configurationOf, parseConfiguration, validConfiguration, type Configuration } from '../../frontend/s3/lifecycle/configuration.js';
-import { passStep, START, type Action, type Cursor } from '../../frontend/s3/lifecycle/pass.js';
+import { passStep, START, type Action, type Cursor, type Pass } from '../../frontend/s3/lifecycle/pass.js';
 import { uploadIdText } from '../../frontend/s3/operations/uploads.js';
 import { shownVersion } from '../../frontend/s3/versions/naming.js';
 import type { Bucket, ObjectStore } from '../../namespace/api/object-store.js';
@@ -49,11 +49,12 @@ function reportOf(bucket: Bucket, { action, key, id, size, due, error }: Action)
 export async function applyRules(
   store: ObjectStore,
   bucket: Bucket,
-  { nowMs, dryRun }: { readonly nowMs: number; readonly dryRun?: RuleChange | undefined },
+  { nowMs, uploadExpiryDays, dryRun }: Pick<Pass, 'nowMs' | 'uploadExpiryDays'> & { readonly dryRun?: RuleChange | undefined },
   cursor: Cursor = START,
 ): Promise<LifecycleStep> {
-  const configuration = dryRun?.document === undefined ? storedConfiguration(bucket) : changedConfiguration(store, bucket, dryRun);
-  if (configuration === undefined) return { actions: [], examined: 0, done: true };
-  const { actions, examined, next } = await passStep({ store, bucket, configuration, nowMs, dryRun: dryRun !== undefined }, cursor);
+  const rules = dryRun?.document === undefined ? storedConfiguration(bucket) : changedConfiguration(store, bucket, dryRun);
+  if (rules === undefined && uploadExpiryDays === 0) return { actions: [], examined: 0, done: true };
+  const pass = { store, bucket, configuration: rules ?? { Rules: [] }, uploadExpiryDays, nowMs, dryRun: dryRun !== undefined };
+  const { actions, examined, next } = await passStep(pass, cursor);
   return { actions: actions.map((action) => reportOf(bucket, action)), examined, next, done: next === undefined };
 }

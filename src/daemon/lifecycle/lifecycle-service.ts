@@ -1,6 +1,7 @@
 /**
- * Applies each bucket's lifecycle rules once for each day in UTC, and again when they change. It also answers `ostraka lifecycle`. The
- * buckets take their steps in rotation, so that a large one delays no other. Progress is kept only in memory: a new daemon starts again.
+ * Applies each bucket's lifecycle rules once for each day in UTC, and again when they change. The same pass expires idle uploads. The
+ * service also answers `ostraka lifecycle`. The buckets take their steps in rotation, so that a large one delays no other.
+ * Progress is kept only in memory: a new daemon starts again.
  */
 import { DAY_MS } from '../../base/limits.js';
 import type { Cancel, Clock } from '../../base/async/clock.js';
@@ -30,12 +31,14 @@ export interface LifecycleOptions {
   readonly activity: Pick<Activity, 'lastMs' | 'inFlight'>;
   readonly clock: Clock;
   readonly log: Log;
+  /** Returns the pool's setting `upload-expiry`, or 0. */
+  readonly uploadExpiryDays: () => number;
   /** Receives each action for the audit log. */
   readonly record: (action: LifecycleAction) => void;
 }
 
 interface Progress {
-  /** The bucket's directory and rules. Another value needs a new pass. */
+  /** The bucket's directory, its rules and the pool's setting. Another value needs a new pass. */
   readonly subject: string;
   readonly startedMs: number;
   readonly totals: LifecycleTotals;
@@ -52,6 +55,8 @@ export class LifecycleService {
   readonly #lock = new Mutex();
   readonly #passes = new Map<string, Progress>();
   readonly #lastPasses = new Map<string, Progress>();
+  /** Why the last round could not find the buckets with old uploads. */
+  #scanFailure: OperatingError | undefined;
   #cancel: Cancel | undefined;
   /** Changes when the service is started or stopped, which ends a round. */
   #run = 0;
@@ -62,7 +67,7 @@ export class LifecycleService {
 
   /** The first error in the last pass over any bucket. */
   get failure(): OperatingError | undefined {
-    return [...this.#lastPasses.values()].find(({ failure }) => failure !== undefined)?.failure;
+    return [...this.#lastPasses.values()].find(({ failure }) => failure !== undefined)?.failure ?? this.#scanFailure;
   }
 
   start(): void {
@@ -81,11 +86,30 @@ export class LifecycleService {
     return this.#options.store.buckets.all().flatMap(({ name, settings }) => (settings.has(LIFECYCLE_SETTING) ? name : []));
   }
 
+  /** Returns the buckets that have rules, or an upload that was started before `cutoffMs` and can expire. */
+  async #withWork(cutoffMs: number): Promise<string[]> {
+    const { store, uploadExpiryDays } = this.#options;
+    const uploads = uploadExpiryDays() > 0 ? await store.uploads.totals() : undefined;
+    const hasWork = ({ settings, directory }: Bucket): boolean =>
+      settings.has(LIFECYCLE_SETTING) || (uploads?.get(directory)?.oldestMs ?? Infinity) < cutoffMs;
+    return store.buckets.all().flatMap((bucket) => (hasWork(bucket) ? bucket.name : []));
+  }
+
   /** Completes the passes that are due. */
   async round(): Promise<void> {
-    const { clock, activity } = this.#options;
+    const { clock, activity, uploadExpiryDays } = this.#options;
     const run = this.#run;
-    let names = this.#withRules();
+    // The lock makes `stop` wait for the scan.
+    let names = await this.#lock.enqueue(async () => {
+      try {
+        const due = await this.#withWork(toMs(clock.now()) - uploadExpiryDays() * DAY_MS);
+        this.#scanFailure = undefined;
+        return due;
+      } catch (error) {
+        this.#scanFailure = asOperatingError(error);
+        return this.#withRules();
+      }
+    });
     for (const passes of [this.#passes, this.#lastPasses]) for (const name of passes.keys()) if (!names.includes(name)) passes.delete(name);
     while (names.length > 0) {
       const unfinished: string[] = [];
@@ -106,12 +130,11 @@ export class LifecycleService {
 
   /** Takes a step if the bucket needs one. Returns true if more follow. */
   async #advance(name: string): Promise<boolean> {
-    const { store, clock, log } = this.#options;
+    const { store, clock, log, uploadExpiryDays } = this.#options;
     const bucket = store.buckets.get(name);
-    const setting = bucket?.settings.get(LIFECYCLE_SETTING);
-    if (bucket === undefined || setting === undefined) return false;
+    if (bucket === undefined) return false;
     const nowMs = toMs(clock.now());
-    const subject = `${bucket.directory} ${setting}`;
+    const subject = `${bucket.directory} ${uploadExpiryDays()} ${bucket.settings.get(LIFECYCLE_SETTING) ?? ''}`;
     let pass = this.#passes.get(name);
     if (pass?.subject !== subject || isOutdated(pass, nowMs)) {
       pass = { subject, totals: noTotals(), startedMs: nowMs, next: undefined, endedMs: undefined, failure: undefined };
@@ -137,13 +160,14 @@ export class LifecycleService {
 
   async #step(bucket: Bucket, dryRun: DryRun, cursor: LifecycleStep['next']): Promise<LifecycleStep> {
     const { store, clock, record } = this.#options;
-    const step = await (await loadRules()).applyRules(store, bucket, { nowMs: dryRun?.atMs ?? toMs(clock.now()), dryRun }, cursor);
+    const pass = { nowMs: dryRun?.atMs ?? toMs(clock.now()), uploadExpiryDays: this.#options.uploadExpiryDays(), dryRun };
+    const step = await (await loadRules()).applyRules(store, bucket, pass, cursor);
     if (dryRun === undefined) for (const action of step.actions) record(action);
     return step;
   }
 
   async handle(request: LifecycleRequest): Promise<LifecycleReport | LifecycleStep | string[]> {
-    if (request.verb === 'lifecycle-list') return this.#withRules();
+    if (request.verb === 'lifecycle-list') return request.withUploads === true ? this.#withWork(Infinity) : this.#withRules();
     const { store } = this.#options;
     const { changedConfiguration, storedConfiguration } = await loadRules();
     return this.#lock.enqueue(async () => {

@@ -48,7 +48,7 @@ import { MembershipChanger } from '../members/membership-changer.js';
 import { Services } from '../jobs/services.js';
 import { BackupJobs } from '../jobs/backup-job.js';
 import type { RecoveredState } from '../process/takeover.js';
-import { effectiveSettings, LiveSettings, type Settings } from '../config/settings.js';
+import { effectiveSettings, LiveSettings, type Settings, type StoredSettings } from '../config/settings.js';
 import { closeAll, Pool, type Closing } from './pool.js';
 import { OptionalFeatures } from './optional-features.js';
 
@@ -64,6 +64,8 @@ export interface PoolOptions {
   /** See `StorageOptions.salvage`. Only for a read-only pool, which copies no such data into new blobs. */
   readonly salvage?: boolean;
   readonly log: Log;
+  /** See `PoolSettingsOptions`. */
+  readonly firstSettings?: StoredSettings;
   /** Called before each step that may be slow. */
   readonly progress: (text: string) => void;
   /** Called when the kernel's cached state of an inode is no longer valid. */
@@ -140,7 +142,7 @@ class PoolOpener {
   }
 
   async open(): Promise<Pool> {
-    const { definition, environment, log, readOnly } = this.#options;
+    const { definition, environment, log, readOnly, firstSettings } = this.#options;
     const { clock } = environment;
     const disks = await this.#openDisks();
     const { diskSet, traffic, outages } = disks;
@@ -155,7 +157,13 @@ class PoolOpener {
       await recordEndangered(index, doubtful);
       log('info', `${plural(doubtful.size, 'blob lacks', 'blobs lack')} shards that were not synced`, { blobs: doubtful.size });
     }
-    const settingsStore = await PoolSettings.open({ index, definition, log, changeDefinition: environment.changeDefinition });
+    const settingsStore = await PoolSettings.open({
+      index,
+      definition,
+      log,
+      firstSettings,
+      changeDefinition: environment.changeDefinition,
+    });
     const settings = effectiveSettings(settingsStore.stored);
     const undecided = (await undecidedEpoch(index)) > 0;
     const lastStop = await takeCleanStop(index, readOnly);

@@ -25,6 +25,7 @@ import {
   settingsRevisionKey,
   settingsRevisionOf,
 } from '../../index/schema/pool-rows.js';
+import { tableRange, TABLES } from '../../index/schema/tables.js';
 import type { PoolDefinition } from '../config/pool-definition.js';
 import { effectiveSettings, settingKeys, type StoredSettings } from '../config/settings.js';
 
@@ -34,6 +35,8 @@ export interface PoolSettingsOptions {
   readonly index: IndexStore;
   readonly definition: PoolDefinition;
   readonly log: Log;
+  /** What a pool gets when it is opened for the first time, unless its definition has other values. */
+  readonly firstSettings?: StoredSettings | undefined;
   /** Changes the pool's definition on this machine. Undefined in simulation. */
   readonly changeDefinition: ((change: (definition: PoolDefinition) => PoolDefinition) => Promise<unknown>) | undefined;
 }
@@ -56,8 +59,11 @@ export class PoolSettings {
 
   /** Merges the definition's settings with those on the disks, and stores the result on both sides if the index is writable. */
   static async open(options: PoolSettingsOptions): Promise<PoolSettings> {
-    const { index, definition, log } = options;
-    const { merged, notices } = merge(await readRows(index, log), definition);
+    const { index, definition, log, firstSettings } = options;
+    const { merged: known, notices } = merge(await readRows(index, log), definition);
+    // The root directory is written after the settings, so a crash during the first opening cannot lose them.
+    const isNew = firstSettings !== undefined && (await index.scan(tableRange(TABLES.inode, 1))).length === 0;
+    const merged = isNew ? { revision: Math.max(1, known.revision), settings: { ...firstSettings, ...known.settings } } : known;
     for (const notice of notices) log('warn', notice);
     const settings = new PoolSettings(options, merged, notices);
     if (index.writable && merged.revision > 0) {

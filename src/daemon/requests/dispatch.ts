@@ -94,6 +94,9 @@ export async function handlePoolRequest(
     case 'bucket-set':
     case 'bucket-delete':
       return handleS3Request(pool, accessContext(pool, s3), request);
+    case 'upload-list':
+    case 'upload-abort':
+      return (await import('../lifecycle/upload-requests.js')).handleUploadRequest(pool.namespace.objects, systemClock, request);
     case 'share-locate':
     case 'share':
     case 'policy-test':

@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { systemClock } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
-import type { QuotaRow } from '../../index/schema/quota-row.js';
+import { usageOf, type Quota } from '../../namespace/transactions/quotas.js';
 import type { ControlRequest } from '../control/control-protocol.js';
 import { directoryPaths } from '../jobs/inode-paths.js';
 import type { Pool } from '../pool/pool.js';
@@ -65,7 +65,7 @@ async function list(pool: Pool, mountpoint: string | undefined, from: number): P
   return { quotas: await reports(pool, mountpoint, page), next: behind[PAGE_QUOTAS]?.[0] ?? null };
 }
 
-async function reports(pool: Pool, mountpoint: string | undefined, rows: readonly [number, QuotaRow][]): Promise<QuotaReport[]> {
+async function reports(pool: Pool, mountpoint: string | undefined, rows: readonly [number, Quota][]): Promise<QuotaReport[]> {
   const paths = await directoryPaths(
     pool.index,
     systemClock,
@@ -78,9 +78,9 @@ async function reports(pool: Pool, mountpoint: string | undefined, rows: readonl
       path: below === '' ? (mountpoint ?? '/') : `${mountpoint ?? ''}/${below}`,
       directory: quota,
       state: row.state === 'active' ? 'active' : 'counting',
-      bytes_used: row.usedBytes,
+      bytes_used: usageOf(row).bytes,
       bytes_limit: row.bytesMax ?? null,
-      inodes_used: row.usedInodes,
+      inodes_used: usageOf(row).inodes,
       inodes_limit: row.inodesMax ?? null,
     };
   });

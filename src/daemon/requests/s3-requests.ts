@@ -13,7 +13,7 @@ import type { AccessContext } from '../access/authoriser.js';
 import type * as BucketAccess from '../access/bucket-access.js';
 import { defaultOwner } from '../accounts/user-requests.js';
 import type { ControlRequest, VersioningRequest } from '../control/control-protocol.js';
-import { type BucketReport, pageOf } from '../control/s3-report.js';
+import { type BucketReport, pageOf, summariseUploads } from '../control/s3-report.js';
 import { directoryPaths } from '../jobs/inode-paths.js';
 import type { Pool } from '../pool/pool.js';
 
@@ -36,7 +36,8 @@ export async function handleS3Request(pool: Pool, access: AccessContext, request
     }
     case 'bucket-show': {
       const bucket = bucketNamed(pool.namespace.objects, request.name);
-      return { ...(await bucketReport(pool, access, bucket)), ...(await bucketAccess()).accessReport(access, bucket) };
+      const uploads = summariseUploads([(await pool.namespace.objects.uploads.totals()).get(bucket.directory)]);
+      return { ...(await bucketReport(pool, access, bucket)), ...(await bucketAccess()).accessReport(access, bucket), uploads };
     }
     case 'bucket-set':
       return bucketReport(pool, access, await setBucket(access, request));

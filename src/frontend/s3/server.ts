@@ -5,13 +5,28 @@ import type { S3Server, S3ServerOptions } from './api/server.js';
 import { Hasher } from './hashing/hasher.js';
 import { listen } from './http/listener.js';
 import { route } from './operations/router.js';
+import { asS3Error, type S3Error } from './protocol/errors.js';
 import { runSts } from './sts/operations.js';
+
+/** Returns true if the error says that an object, an upload or a bucket is or is not there. */
+function tellsOfState({ status, s3Code }: S3Error): boolean {
+  return status === 409 || status === 412 || s3Code === 'NoSuchKey' || s3Code === 'NoSuchUpload';
+}
 
 export function s3Handler(options: S3ServerOptions, hashing: Hasher): Handler {
   const { store, region, clock, random, encrypted = false, others } = options;
   const context = { store, region, hashing, clock, random, encrypted, others, authoriser: new Authoriser(store.accounts, options) };
   const sts = { accounts: store.accounts, authoriser: context.authoriser, clock, random };
-  return (request) => (request.service === 'sts' ? runSts(sts, request) : route(context, request));
+  /** A read may see a commit that a power cut would undo. A client acts on the refusal of a write, so that waits for the disks. */
+  const refuseWrite = async (thrown: unknown): Promise<never> => {
+    if (tellsOfState(asS3Error(thrown))) await store.settled();
+    throw thrown;
+  };
+  return (request) => {
+    if (request.service === 'sts') return runSts(sts, request);
+    const response = route(context, request);
+    return request.method === 'GET' || request.method === 'HEAD' ? response : response.catch(refuseWrite);
+  };
 }
 
 /** @throws OperatingError if the certificate or the address cannot be used */

@@ -1,6 +1,6 @@
 /**
  * The interface that the S3 front end uses: the files of the namespace, addressed by bucket and key. Every change is durable, and known to
- * the mount, when its promise resolves (I11). The store checks no permissions.
+ * the mount, when its promise resolves (I11). So is the state for which a change is refused. The store checks no permissions.
  *
  * Keys are well-formed strings of 1 to KEY_BYTES_MAX bytes in UTF-8, and are ordered by those bytes. A method fails with an `ObjectError`,
  * or with another `OperatingError`: EDQUOT, ENOSPC, EROFS, EIO, or EAGAIN if too many requests are in progress. A `LockError` (EPERM) means
@@ -188,6 +188,8 @@ export interface DeleteOptions {
   readonly bypassGovernance?: boolean | undefined;
   /** Nothing is removed unless `version` is a delete marker whose removal makes no version current. */
   readonly onlyIdleMarker?: true;
+  /** Nothing is removed unless `version` is noncurrent, and at least this many noncurrent versions are newer. It is at least 1. */
+  readonly newerVersionsMin?: number | undefined;
   /** The current version is not deleted while the mount has it open for writing, or has uncommitted changes of it. */
   readonly sparesWriters?: true;
 }
@@ -277,6 +279,27 @@ export interface Part extends ObjectPart {
   readonly ino: Ino;
 }
 
+export interface PartName {
+  /** The id of the upload. */
+  readonly upload: number;
+  readonly number: number;
+}
+
+export interface UploadUsage {
+  readonly parts: number;
+  readonly bytes: number;
+  /** When the upload was started or last received a part, in milliseconds since 1970. It is Infinity while a request is using it. */
+  readonly activeMs: number;
+}
+
+/** The unfinished uploads of one bucket. */
+export interface UploadTotals {
+  readonly count: number;
+  readonly bytes: number;
+  /** When the oldest was started, in milliseconds since 1970. */
+  readonly oldestMs: number;
+}
+
 export interface UploadListing {
   readonly uploads: readonly Upload[];
   readonly prefixes: readonly string[];
@@ -306,7 +329,12 @@ export interface MultipartUploads {
     options: Omit<PutOptions, 'metadata' | 'lock'>,
     trailer?: Uint8Array,
   ): Promise<ObjectSummary>;
-  abort(bucket: Bucket, name: UploadName): Promise<void>;
+  /** @param check runs inside the transaction, and throws to prevent it */
+  abort(bucket: Bucket, name: UploadName, check?: (usage: UploadUsage) => void): Promise<void>;
+  /** Reads all parts of an upload. */
+  usage(upload: Upload): Promise<UploadUsage>;
+  /** Returns the totals by the directories of the buckets that have uploads. With very many parts, the figures may be some minutes old. */
+  totals(): Promise<ReadonlyMap<Ino, UploadTotals>>;
 }
 
 export interface NewBucket {
@@ -389,6 +417,8 @@ export interface ObjectStore {
   readonly uploads: MultipartUploads;
   readonly versions: Versions;
   readonly classes: ClassNames;
+  /** Waits until all that the caller has seen is durable. An answer that rests on a read, such as a failed condition, needs this. */
+  settled(): Promise<void>;
   /** Returns a version, by default the current one. The result is undefined for a delete marker too; see `Versions.marker`. */
   head(bucket: Bucket, key: string, version?: VersionId): Promise<ObjectInfo | undefined>;
   open(bucket: Bucket, key: string, version?: VersionId): Promise<ObjectReader | undefined>;
@@ -396,8 +426,9 @@ export interface ObjectStore {
   /**
    * @param bytes the final size if it is known; a lack of space or quota is then reported at once
    * @param storageClass the default is the class of the key's directory
+   * @param part given if the draft is for `putPart`
    */
-  draft(bucket: Bucket, key: string, bytes: number | undefined, storageClass?: number): Promise<Draft>;
+  draft(bucket: Bucket, key: string, bytes: number | undefined, storageClass?: number, part?: PartName): Promise<Draft>;
   /** Makes the draft the key's content with one transaction (I3). */
   put(bucket: Bucket, key: string, draft: Draft, options: PutOptions): Promise<ObjectSummary>;
   /**

@@ -53,6 +53,8 @@ export class ActiveInode {
   handles: readonly OpenFile[] = [];
   /** The number of callers that keep the inode without having it open. */
   holds = 0;
+  /** The number of those that are readers of the object store. */
+  readers = 0;
   /** True while the unsaved data of an earlier daemon is written again. Nothing is committed until all of it is there. */
   restoring = false;
   /** True for an O_TMPFILE inode that has not had a name yet and may be given one. */

@@ -181,8 +181,11 @@ export class ActiveInodes {
 
   /** Handles an inode that loses its last name in this transaction. `row` must have no links. */
   unlinked(change: MetadataTransaction, row: InodeRow): Awaitable<void> {
-    if (!this.#activeInodes.has(row.ino)) return this.remove(change, row);
-    change.putInode(row);
+    const active = this.#activeInodes.get(row.ino);
+    if (active === undefined) return this.remove(change, row);
+    // A download or a copy cannot add to the file, and must not keep another file from taking its place in the quota.
+    const isOnlyRead = active.readers > 0 && active.readers === active.holds && active.handles.length === 0 && active.top === undefined;
+    change.putInode(isOnlyRead ? changedInode(row, { quota: 0 }) : row);
     change.put(orphanKey(row.ino), encodeNumber(this.#epoch));
     change.onCommit(() => {
       // The last user may have released the inode during this commit, while it still had a name.

@@ -61,6 +61,8 @@ export class ContentDraft implements Draft {
   storageClass = 0;
   /** The same, if the client has chosen it. */
   chosenClass: number | undefined;
+  /** Is called when the draft is first closed. */
+  onClose: (() => void) | undefined;
   readonly #options: DraftOptions;
   readonly #expectedBytes: number;
   /** Holds the inode, once there is one. */
@@ -280,6 +282,8 @@ export class ContentDraft implements Draft {
 
   async close(): Promise<void> {
     const { buffers, activeInodes } = this.#options;
+    this.onClose?.();
+    this.onClose = undefined;
     await this.#storing;
     const [active, buffer, pooled] = [this.#active, this.#buffer, this.#pooled];
     [this.#active, this.#buffer, this.#pooled] = [undefined, undefined, false];

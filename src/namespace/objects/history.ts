@@ -7,7 +7,9 @@
  */
 import type { Time } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
+import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { IndexStore } from '../../index/api/index-store.js';
+import { pages } from '../../index/kv/pages.js';
 import { changedInode, INODE_HIDDEN, INODE_ORDINARY_PATH, type InodeRow } from '../../index/schema/inode-row.js';
 import { objectKey } from '../../index/schema/object-rows.js';
 import {
@@ -62,6 +64,19 @@ export async function hadOrdinaryPath({ change, bucket, key }: KeyChange, row: I
   return (row.flags & (newest ?? row).flags & INODE_ORDINARY_PATH) !== 0;
 }
 
+/** Returns true if at least `count` older versions of the key are newer than this one. Delete markers do not count. */
+export async function hasNewerVersions({ change, bucket, key }: KeyChange, version: VersionId, count: number): Promise<boolean> {
+  const { order = Infinity } = (await olderVersion(change, bucket.directory, key, version)) ?? {};
+  let newer = 0;
+  // The rows are sorted from the newest to the oldest, except for the null version, which is first.
+  for await (const rows of pages(change, versionRange(bucket.directory, key, Math.min(count + 1, CHANGE_STEP_ROWS))))
+    for (const row of rows.map(decodeVersion)) {
+      if (row.order > order && row.ino !== 0) newer++;
+      if (newer >= count || (row.order <= order && row.version !== 0)) return newer >= count;
+    }
+  return false;
+}
+
 /** Returns the inode of an older version that is no delete marker. */
 export async function inodeOfVersion(from: Pick<MetadataTransaction, 'inode'>, { ino }: VersionRow): Promise<InodeRow> {
   return (await from.inode(ino)) ?? refuse('EIO', `a version points to inode ${ino}, which does not exist`);
@@ -107,7 +122,9 @@ export class History {
     const { ino, version } = row;
     const path = (await isOrdinaryPath(change, row.parent, bucket.directory)) ? INODE_ORDINARY_PATH : 0;
     // The inode keeps its `parent`, from which a quota that is set later learns whether it must count the version.
-    change.putInode(changedInode(row, { links: 1, cookie: 0, flags: (row.flags & ~INODE_ORDINARY_PATH) | path | INODE_HIDDEN, ctime: now }));
+    change.putInode(
+      changedInode(row, { links: 1, cookie: 0, flags: (row.flags & ~INODE_ORDINARY_PATH) | path | INODE_HIDDEN, ctime: now }),
+    );
     putVersion(change, {
       bucket: bucket.directory,
       key,

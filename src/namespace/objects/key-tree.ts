@@ -39,6 +39,7 @@ import {
   deleteVersion,
   fileOfDirectory,
   hadOrdinaryPath,
+  hasNewerVersions,
   inodeOfVersion,
   isKept,
   newestOlder,
@@ -196,6 +197,10 @@ export class KeyTree {
     const { versioning } = at.bucket;
     const { version } = options;
     at.change.skipVersioning();
+    // A deletion must succeed in a full quota, although it may keep a directory's object as a file, or make directories for a version.
+    at.change.quotas.enforced = false;
+    if (options.newerVersionsMin !== undefined && !(await hasNewerVersions(at, version ?? 0, options.newerVersionsMin)))
+      return { existed: false, marker: undefined };
     if (options.onlyIdleMarker === true && !(await this.#isIdleMarker(at, version))) return { existed: false, marker: undefined };
     if (version !== undefined && (versioning !== undefined || version !== 0)) return this.#deleteVersion(at, version, options);
     const found = (await this.#find(at, options.precondition)).filter((each) => each !== undefined);
@@ -241,8 +246,6 @@ export class KeyTree {
     const row = await inodeOfVersion(change, newest);
     deleteVersion(change, newest);
     allowDespiteLock(change, row.ino, 'versioning');
-    // A deletion must succeed in a full quota, although the version may need new directories.
-    change.quotas.enforced = false;
     const current = changedInode(row, { flags: row.flags & ~(INODE_HIDDEN | INODE_ORDINARY_PATH) });
     await this.#publish(at, await this.#vacate(at, canBeDirectory(row)), current, (row.flags & INODE_ORDINARY_PATH) !== 0);
   }

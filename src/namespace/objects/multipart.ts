@@ -4,7 +4,7 @@
  * row by a marker. The parts are then removed in steps, which continue after a crash (I10).
  */
 import type { Background } from '../../base/async/background.js';
-import type { Time } from '../../base/async/clock.js';
+import type { Clock, Time } from '../../base/async/clock.js';
 import { ignoreFailure } from '../../base/errors.js';
 import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { IndexStore } from '../../index/api/index-store.js';
@@ -23,10 +23,13 @@ import {
   partRange,
   uploadKey,
   uploadRange,
+  type PartRow,
   type UploadRow,
 } from '../../index/schema/object-rows.js';
 import { parseNumberKey, tableRange, TABLES } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
+import { toMs } from '../api/locks.js';
+import type { Ino } from '../api/namespace.js';
 import { ObjectError } from '../api/object-store.js';
 import type * as api from '../api/object-store.js';
 import { PARTS_REMOVED_AT_A_TIME } from '../limits.js';
@@ -39,12 +42,11 @@ import { keyBytes, toText } from './keys.js';
 import { collect, inBytes } from './listing.js';
 import { checkMetadata } from './metadata.js';
 import type { ObjectChanges } from './object-changes.js';
+import { partsOf, UPLOAD_ROWS, UploadCensus } from './upload-census.js';
 import { checkedLock } from './versioning-rules.js';
 
-/** The uploads that are read at a time. Each row holds the metadata of its object. */
-const UPLOAD_ROWS = 32;
-
 export interface MultipartOptions extends DraftOptions {
+  readonly clock: Clock;
   readonly changes: ObjectChanges;
   readonly tree: KeyTree;
   readonly directories: Directories;
@@ -56,9 +58,75 @@ const uploadOf = (row: UploadRow): api.Upload => ({ ...row, key: toText(row.key)
 
 export class Multipart implements api.MultipartUploads {
   readonly #options: MultipartOptions;
+  readonly #census: UploadCensus;
+  /** Counts the requests that are sending a part or completing, for each upload that has one. */
+  readonly #users = new Map<number, number>();
 
   constructor(options: MultipartOptions) {
     this.#options = options;
+    this.#census = new UploadCensus(options);
+  }
+
+  /** Marks an upload as active, until the caller calls the result. */
+  use(id: number): () => void {
+    const add = (count: number): void => {
+      const users = (this.#users.get(id) ?? 0) + count;
+      if (users > 0) this.#users.set(id, users);
+      else this.#users.delete(id);
+    };
+    add(1);
+    return () => add(-1);
+  }
+
+  totals(): Promise<ReadonlyMap<Ino, api.UploadTotals>> {
+    return this.#census.totals();
+  }
+
+  async usage({ id, created }: Pick<api.Upload, 'id' | 'created'>): Promise<api.UploadUsage> {
+    const { parts, bytes, newestMs } = await partsOf(this.#options, id);
+    return { parts, bytes, activeMs: this.#users.has(id) ? Infinity : Math.max(toMs(created), newestMs) };
+  }
+
+  /** Returns 0 if there is no such part. */
+  async bytesOfPart({ upload, number }: api.PartName): Promise<number> {
+    const key = partKey(upload, number);
+    const value = await this.#options.metadataStore.index.get(key);
+    return value === undefined ? 0 : decodePart({ key, value }).size;
+  }
+
+  /** Assigns all parts to the quotas of their keys. Parts are in no directory, so the counting of a new quota does not find them. */
+  async assignQuotas(): Promise<void> {
+    const { metadataStore, clock, stopped } = this.#options;
+    const { index } = metadataStore;
+    if (metadataStore.quotas.size === 0) return;
+    const assign = async (change: MetadataTransaction, upload: UploadRow, parts: readonly PartRow[]): Promise<void> => {
+      change.skipVersioning();
+      change.quotas.enforced = false;
+      const quota = change.quotas.effective(await quotaOfKey(change, upload.bucket, upload.key));
+      for (const { ino } of parts) {
+        const row = await change.inode(ino);
+        if (row?.links === 1 && row.quota !== quota) change.putInode(changedInode(row, { quota }));
+      }
+    };
+    for await (const uploads of pages(index, tableRange(TABLES.upload, UPLOAD_ROWS), clock))
+      for (const row of uploads)
+        try {
+          const upload = decodeUpload(row);
+          for await (const parts of pages(index, partRange(upload.id, CHANGE_STEP_ROWS), clock)) {
+            if (stopped()) return;
+            await metadataStore.change((change) => assign(change, upload, parts.map(decodePart)));
+          }
+        } catch (error) {
+          metadataStore.skipDamaged('an upload', error);
+        }
+  }
+
+  /** Works like `ObjectChanges.run`, for a transaction that changes the totals. */
+  #run<T>(body: (change: MetadataTransaction, now: Time) => Promise<T>): Promise<T> {
+    return this.#options.changes.run((change, now) => {
+      change.onCommit(() => this.#census.outdate());
+      return body(change, now);
+    });
   }
 
   /** Removes the parts of uploads that an earlier daemon ended. */
@@ -73,7 +141,7 @@ export class Multipart implements api.MultipartUploads {
     const key = keyBytes(upload.key);
     checkMetadata(upload.metadata);
     await writeBack.room();
-    return changes.run(async (change, created) => {
+    return this.#run(async (change, created) => {
       const lock = checkedLock(changes.checkBucket(bucket), upload.lock);
       // Inode numbers are never reused, so they serve as ids too.
       const row = { ...upload, lock, bucket: bucket.directory, key, id: change.newPublicId(), created };
@@ -132,7 +200,7 @@ export class Multipart implements api.MultipartUploads {
     { number, etag, checksum }: Pick<api.Part, 'number' | 'etag' | 'checksum'>,
   ): Promise<api.Part> {
     const content = await sealed(draft);
-    return this.#options.changes.run(async (change, modified) => {
+    return this.#run(async (change, modified) => {
       const upload = await this.#row(change, bucket, name);
       const key = partKey(upload.id, number);
       const value = await change.get(key);
@@ -168,6 +236,7 @@ export class Multipart implements api.MultipartUploads {
   ): Promise<api.ObjectSummary> {
     const { changes, tree } = this.#options;
     const draft = new ContentDraft(this.#options, undefined);
+    draft.onClose = this.use(name.id);
     try {
       if (this.#options.metadataStore.classes.areUsed) draft.storageClass = (await this.get(bucket, name)).storageClass ?? 0;
       for (const { ino, number, size } of parts)
@@ -183,11 +252,10 @@ export class Multipart implements api.MultipartUploads {
         );
       if (trailer !== undefined) await draft.write(trailer);
       await draft.seal();
-      const summary = await changes.run(async (change, now) => {
+      const summary = await this.#run(async (change, now) => {
         const upload = await this.#row(change, bucket, name);
         const { key, metadata, lock, id, storageClass } = upload;
-        // The parts already count in the quota, and are removed next.
-        change.quotas.enforced = false;
+        if (change.quotas.any) await this.#exemptParts(change, id);
         const at = { change, now, bucket: changes.checkBucket(bucket), key };
         const row = await tree.put(at, () => draft.take(change), false, { ...options, metadata, lock, storageClass }, id);
         change.put(objectPartsKey(row.ino), encodeObjectParts(parts));
@@ -201,16 +269,30 @@ export class Multipart implements api.MultipartUploads {
     }
   }
 
-  async abort(bucket: api.Bucket, name: api.UploadName): Promise<void> {
-    await this.#options.changes.run(async (change) => {
-      end(change, await this.#row(change, bucket, name));
+  /** The object takes the place of the parts in the quota, although they are removed only after this transaction. */
+  async #exemptParts(change: MetadataTransaction, id: number): Promise<void> {
+    const { metadataStore, clock } = this.#options;
+    for await (const rows of pages(change, partRange(id, CHANGE_STEP_ROWS), clock))
+      for (const { ino } of rows.map(decodePart)) {
+        const row = await change.inode(ino);
+        if (row === undefined) continue;
+        change.quotas.join(row);
+        change.onCommit(() => metadataStore.quotas.joinedParts.add(ino));
+      }
+  }
+
+  async abort(bucket: api.Bucket, name: api.UploadName, check?: (usage: api.UploadUsage) => void): Promise<void> {
+    await this.#run(async (change) => {
+      const upload = await this.#row(change, bucket, name);
+      check?.(await this.usage(upload));
+      end(change, upload);
     });
     await this.#ended(name.id);
   }
 
   /** Aborts some uploads of a bucket. Returns false if it had none. */
   async abortSome(bucket: api.Bucket): Promise<boolean> {
-    const ids = await this.#options.changes.run(async (change) => {
+    const ids = await this.#run(async (change) => {
       const uploads = (await change.scan(uploadRange(bucket.directory, UPLOAD_ROWS))).map(decodeUpload);
       for (const upload of uploads) end(change, upload);
       return uploads.map(({ id }) => id);
@@ -243,7 +325,10 @@ export class Multipart implements api.MultipartUploads {
 
   async #dropPart(change: MetadataTransaction, ino: number, now: Time): Promise<void> {
     const row = await change.inode(ino);
-    if (row !== undefined) await this.#options.directories.dropLink(change, row, now);
+    const { directories, metadataStore } = this.#options;
+    change.onCommit(() => metadataStore.quotas.joinedParts.delete(ino));
+    // The request that stored the part may still hold its inode, which must not stay in the quota meanwhile.
+    if (row !== undefined) await directories.dropLink(change, changedInode(row, { quota: 0 }), now);
   }
 }
 

@@ -3,7 +3,7 @@
  * A change that the kernel could not be told about is refused here, so no caller needs a guard of its own.
  */
 import type { Time } from '../../base/async/clock.js';
-import { allSettled, OperatingError } from '../../base/errors.js';
+import { allSettled, asOperatingError, OperatingError } from '../../base/errors.js';
 import type { OptionalFeature } from '../../disk/identity/features.js';
 import { encodeSetting, featureKey } from '../../index/schema/pool-rows.js';
 import type { Activity } from '../api/activity.js';
@@ -75,7 +75,11 @@ export class ObjectChanges implements ObjectChangeFeed {
 
   async run<T>(body: Body<T>): Promise<T> {
     return this.#options.activity.during(async () => {
-      const value = await this.commit(body);
+      const progress = { hasRead: false };
+      const value = await this.commit((change, now) => {
+        progress.hasRead = true;
+        return body(change, now);
+      }).catch((error: unknown) => (progress.hasRead ? this.refuse(error) : Promise.reject(asOperatingError(error))));
       // A result may rest on earlier changes, as when a key is already deleted. The wait therefore covers those too.
       await this.settled();
       return value;
@@ -104,6 +108,13 @@ export class ObjectChanges implements ObjectChangeFeed {
   async settled(): Promise<void> {
     for (const result of await allSettled([this.#options.metadataStore.index.durable(), ...this.#notifying]))
       if (result.status === 'rejected') throw result.reason;
+  }
+
+  /** Throws a refusal once the state that it rests on is durable, as when a key exists already. */
+  async refuse(thrown: unknown): Promise<never> {
+    const error = asOperatingError(thrown);
+    await this.settled();
+    throw error;
   }
 
   #notify(change: MetadataTransaction): void {

@@ -66,6 +66,7 @@ export class OpenObject implements ObjectReader {
     if ((info.customerKey?.storedBytes ?? info.size) === 0) return;
     this.#active = options.activeInodes.get(row.ino) ?? options.activeInodes.adopt(row);
     this.#active.holds++;
+    this.#active.readers++;
   }
 
   /** @throws ObjectError ObjectChanged unless `now` has the content that was opened */
@@ -170,6 +171,7 @@ export class OpenObject implements ObjectReader {
     if (active === undefined) return;
     this.#active = undefined;
     active.holds--;
+    active.readers--;
     // If the removal of a deleted file fails, `ActiveInodes` tries it again later.
     await this.#options.activeInodes.settle(active)?.catch(ignoreFailure);
   }

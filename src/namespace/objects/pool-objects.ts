@@ -22,8 +22,8 @@ import type { Xattrs } from '../tree/xattrs.js';
 import { BucketStore } from './bucket-store.js';
 import { ContentDraft, sealed, type DraftOptions } from './content-draft.js';
 import { DraftBuffers } from './draft-buffers.js';
-import { History, isKept } from './history.js';
-import { classOfKey, findObject, quotaOfKey, summaryOf } from './key-lookup.js';
+import { History } from './history.js';
+import { classOfKey, quotaOfKey, summaryOf } from './key-lookup.js';
 import { KeyTree } from './key-tree.js';
 import { KeyWalker } from './key-walker.js';
 import { keyBytes } from './keys.js';
@@ -90,11 +90,16 @@ export class PoolObjects implements api.ObjectStore {
           metadataStore.skipDamaged('a bucket', error);
         }
     await this.accounts.load();
+    await metadataStore.loadParts(clock);
     if (metadataStore.buckets.size > 0) metadataStore.features.add('s3');
   }
 
   close(): void {
     this.#options.buffers.close();
+  }
+
+  settled(): Promise<void> {
+    return this.changes.settled();
   }
 
   head(bucket: api.Bucket, key: string, version?: api.VersionId): Promise<api.ObjectInfo | undefined> {
@@ -140,7 +145,7 @@ export class PoolObjects implements api.ObjectStore {
     return listObjects(new KeyWalker(metadataStore, clock, this.changes.checkBucket(bucket).directory), options);
   }
 
-  async draft(bucket: api.Bucket, text: string, bytes: number | undefined, chosenClass?: number): Promise<api.Draft> {
+  async draft(bucket: api.Bucket, text: string, bytes: number | undefined, chosenClass?: number, part?: api.PartName): Promise<api.Draft> {
     const { metadataStore, writeBack, checkWritable } = this.#options;
     const key = keyBytes(text);
     checkWritable();
@@ -149,11 +154,18 @@ export class PoolObjects implements api.ObjectStore {
     if (bytes !== undefined && metadataStore.quotas.size > 0)
       await metadataStore.exclusively(async () => {
         const quota = await quotaOfKey(metadataStore, bucket.directory, key);
-        const current = (await findObject(metadataStore, bucket.directory, key))?.row;
-        const replaced = current === undefined || isKept(bucket, current) ? 0 : current.allocatedBytes;
+        const replaced = await (part === undefined ? this.#replacedBytes(bucket, key) : this.uploads.bytesOfPart(part));
         if (bytes - replaced > metadataStore.quotas.room(quota).bytes) throw overQuota(quota, 'no more bytes');
       });
-    return Object.assign(new ContentDraft(this.#options, bytes), { storageClass, chosenClass });
+    const onClose = part && this.uploads.use(part.upload);
+    return Object.assign(new ContentDraft(this.#options, bytes), { storageClass, chosenClass, onClose });
+  }
+
+  /** Returns the bytes that a new version of the key frees. Unless versioning is enabled, it replaces the null version. */
+  async #replacedBytes(bucket: api.Bucket, key: string): Promise<number> {
+    const { metadataStore } = this.#options;
+    if (bucket.versioning === 'enabled') return 0;
+    return (await findVersion(metadataStore, metadataStore.index, bucket, key, 0))?.allocatedBytes ?? 0;
   }
 
   async put(bucket: api.Bucket, text: string, draft: api.Draft, options: api.PutOptions): Promise<api.ObjectSummary> {
@@ -178,7 +190,7 @@ export class PoolObjects implements api.ObjectStore {
   ): Promise<boolean> {
     const key = keyBytes(text);
     checkMetadata(changes);
-    await this.#options.writeBack.room();
+    if ([...changes.values()].some((value) => value !== undefined)) await this.#options.writeBack.room();
     return this.changes.run(async (change, ctime) => {
       change.skipVersioning();
       const row = await findVersion(change, change, this.changes.checkBucket(bucket), key, version);

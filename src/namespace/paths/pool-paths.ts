@@ -114,9 +114,9 @@ export class PoolPaths implements PathStore {
   }
 
   async draft(path: Path, bytes: number, overwrite: boolean): Promise<Draft> {
-    const { metadataStore, writeBack, clock } = this.options;
+    const { metadataStore, writeBack, clock, changes } = this.options;
     this.#beginChange(path);
-    const storageClass = await metadataStore.exclusively(async () => {
+    const check = async (): Promise<number> => {
       const found = await walkTo(metadataStore, path);
       checkVacant(found, overwrite);
       const old = found.entry && (await metadataStore.inode(found.entry.ino));
@@ -125,7 +125,8 @@ export class PoolPaths implements PathStore {
       const above = (await metadataStore.inode(lastOf(found.parents))) ?? { quota: 0, flags: 0 };
       if (bytes - (old?.allocatedBytes ?? 0) > metadataStore.quotas.room(above.quota).bytes) throw overQuota(above.quota, 'no more bytes');
       return classOf(above);
-    });
+    };
+    const storageClass = await Promise.resolve(metadataStore.exclusively(check)).catch((error: unknown) => changes.refuse(error));
     await writeBack.room(bytes, bytes > 0 ? storageClass : undefined);
     return Object.assign(new ContentDraft(this.options, bytes), { storageClass });
   }

@@ -9,21 +9,24 @@
 import { LRUCache } from 'lru-cache';
 import { must } from '../../base/assert.js';
 import { when, type Awaitable } from '../../base/async/awaitable.js';
+import type { Clock } from '../../base/async/clock.js';
 import { DecodeError } from '../../base/data/bytes.js';
 import { asOperatingError } from '../../base/errors.js';
 import type { Location } from '../../base/data/location.js';
 import { type Committed, type IndexStore, readOnlyError } from '../../index/api/index-store.js';
+import { pages } from '../../index/kv/pages.js';
 import type { BucketRow } from '../../index/schema/bucket-rows.js';
 import type { DirentRow } from '../../index/schema/dirent-row.js';
 import { decodeDirent } from '../../index/schema/dirent-row.js';
 import type { InodeRow } from '../../index/schema/inode-row.js';
 import { decodeInode } from '../../index/schema/inode-row.js';
+import { decodePart } from '../../index/schema/object-rows.js';
 import { decodeQuota } from '../../index/schema/quota-row.js';
 import { countersKey, direntKey, inodeKey, parseNumberKey, tableRange, TABLES } from '../../index/schema/tables.js';
 import type { Counters } from '../../index/schema/work-rows.js';
 import { decodeCounters } from '../../index/schema/work-rows.js';
 import { Mutex } from '../../base/async/mutex.js';
-import { INDEX_WAITERS_MAX } from '../../base/limits.js';
+import { CHANGE_STEP_ROWS, INDEX_WAITERS_MAX } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
 import type { OptionalFeature } from '../../disk/identity/features.js';
 import { featuresOf, restoredEpoch } from '../../index/schema/pool-rows.js';
@@ -120,6 +123,20 @@ export class MetadataStore {
         damage = `a quota cannot be read: ${error.message}`;
       }
     return damage;
+  }
+
+  /** Exempts the parts of multipart uploads from the limits on inodes. It follows `load`, and precedes any change. */
+  async loadParts(clock: Pick<Clock, 'yield'>): Promise<void> {
+    if (this.quotas.size === 0) return;
+    for await (const rows of pages(this.index, tableRange(TABLES.part, CHANGE_STEP_ROWS), clock))
+      for (const row of rows)
+        try {
+          const { ino } = decodePart(row);
+          const value = await this.index.get(inodeKey(ino));
+          if (value !== undefined) this.quotas.loadPart(decodeInode(ino, value));
+        } catch (error) {
+          this.skipDamaged('a part of an upload', error);
+        }
   }
 
   /** True if the pool uses the S3 API. See `InodeRow.changes`. */

@@ -386,8 +386,8 @@ export class MetadataTransaction implements Transaction {
   #charge(ino: number, before: InodeRow | undefined, row: InodeRow | undefined): void {
     const { quotas } = this;
     if (before?.quota === row?.quota && before?.allocatedBytes === row?.allocatedBytes) return;
-    if (before !== undefined) quotas.charge(before.quota, -1, -before.allocatedBytes);
-    if (row !== undefined) quotas.charge(row.quota, 1, row.allocatedBytes);
+    if (before !== undefined) quotas.charge(before, -1);
+    if (row !== undefined) quotas.charge(row, 1);
     else if (before?.quota === ino) quotas.clear(ino);
   }
 

@@ -3,21 +3,52 @@
  * inode takes from its directory. Each quota names the enclosing one, and usage counts in all enclosing quotas too. Bytes are those of
  * stored content, without holes and before redundancy; copies that share blobs count in full.
  *
+ * The stored totals include every inode that names the quota. Some of that usage is exempt from the limits: the inode of each part of a
+ * multipart upload, and the bytes of the parts of a completed upload, which its object counts already. Exemptions exist only in memory.
+ *
  * `Quotas` holds all committed quotas in memory, and `QuotaChange` is their state inside one transaction. A pool without quotas pays only
  * for one test of `size` in each transaction.
  */
 import { OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
+import { INODE_HIDDEN, type InodeRow } from '../../index/schema/inode-row.js';
 import type { QuotaRow } from '../../index/schema/quota-row.js';
 import type { FileSystemStatus } from '../api/namespace.js';
 import { QUOTAS_MAX } from '../limits.js';
 
-const NO_ROWS: ReadonlyMap<number, QuotaRow | undefined> = new Map();
+export interface Usage {
+  readonly bytes: number;
+  readonly inodes: number;
+}
 
-type Lookup = (quota: number) => QuotaRow | undefined;
+export interface Quota extends QuotaRow {
+  /** The share of the stored totals that does not count against the limits. */
+  readonly exempt?: Usage;
+}
+
+const NO_ROWS: ReadonlyMap<number, Quota | undefined> = new Map();
+const NOTHING: Usage = { bytes: 0, inodes: 0 };
+
+type Lookup = (quota: number) => Quota | undefined;
+
+/** Returns the usage that counts against the limits. */
+export function usageOf({ usedBytes, usedInodes, exempt = NOTHING }: Quota): Usage {
+  return { bytes: Math.max(0, usedBytes - exempt.bytes), inodes: Math.max(0, usedInodes - exempt.inodes) };
+}
+
+/** The other hidden inodes are older versions, which remember their last directory. */
+function isPart({ flags, parent, links }: InodeRow): boolean {
+  return (flags & INODE_HIDDEN) !== 0 && parent === 0 && links > 0;
+}
+
+function exempted(row: Quota, inodes: number, bytes: number): Quota {
+  const { exempt = NOTHING } = row;
+  if (inodes === 0 && bytes === 0) return row;
+  return { ...row, exempt: { inodes: Math.max(0, exempt.inodes + inodes), bytes: Math.max(0, exempt.bytes + bytes) } };
+}
 
 /** Yields a quota and the enclosing ones, innermost first. */
-function* chain(get: Lookup, quota: number): Generator<[number, QuotaRow]> {
+function* chain(get: Lookup, quota: number): Generator<[number, Quota]> {
   let at = quota;
   // Damaged rows may form a cycle, which `check` reports.
   for (let depth = 0; at !== 0 && depth < QUOTAS_MAX; depth++) {
@@ -34,14 +65,10 @@ function effective(get: Lookup, quota: number): number {
   return 0;
 }
 
-/** What the limits still allow; Infinity if there is no limit. */
-export interface Room {
-  readonly bytes: number;
-  readonly inodes: number;
-}
-
 export class Quotas {
-  readonly #rows = new Map<number, QuotaRow>();
+  /** The inodes of the parts of completed uploads, until they are removed. The completions in progress bound them. */
+  readonly joinedParts = new Set<number>();
+  readonly #rows = new Map<number, Quota>();
   /** Bytes that were written and will count once they are committed. */
   readonly #reservedBytes = new Map<number, number>();
   readonly #get: Lookup = (quota) => this.#rows.get(quota);
@@ -50,16 +77,16 @@ export class Quotas {
     return this.#rows.size;
   }
 
-  get(quota: number): QuotaRow | undefined {
+  get(quota: number): Quota | undefined {
     return this.#rows.get(quota);
   }
 
-  all(): [number, QuotaRow][] {
+  all(): [number, Quota][] {
     return [...this.#rows];
   }
 
   /** Stores a row that was read or committed; undefined removes it. */
-  set(quota: number, row: QuotaRow | undefined): void {
+  set(quota: number, row: Quota | undefined): void {
     if (row === undefined) this.#rows.delete(quota);
     else this.#rows.set(quota, row);
   }
@@ -68,16 +95,22 @@ export class Quotas {
     return quota === 0 ? 0 : effective(this.#get, quota);
   }
 
-  chain(quota: number): [number, QuotaRow][] {
+  chain(quota: number): [number, Quota][] {
     return [...chain(this.#get, quota)];
   }
 
-  /** Returns what may still be added under a quota, less the reserved bytes. */
-  room(quota: number): Room {
+  /** Exempts the inode of a stored part. It is called for each when the pool opens. */
+  loadPart(row: InodeRow): void {
+    if (isPart(row)) for (const [at, quota] of this.chain(row.quota)) this.#rows.set(at, exempted(quota, 1, 0));
+  }
+
+  /** Returns what may still be added under a quota, less the reserved bytes. It is Infinity if there is no limit. */
+  room(quota: number): Usage {
     let [bytes, inodes] = [Infinity, Infinity];
     for (const [at, row] of chain(this.#get, quota)) {
-      if (row.bytesMax !== undefined) bytes = Math.min(bytes, row.bytesMax - row.usedBytes - (this.#reservedBytes.get(at) ?? 0));
-      if (row.inodesMax !== undefined) inodes = Math.min(inodes, row.inodesMax - row.usedInodes);
+      const used = usageOf(row);
+      if (row.bytesMax !== undefined) bytes = Math.min(bytes, row.bytesMax - used.bytes - (this.#reservedBytes.get(at) ?? 0));
+      if (row.inodesMax !== undefined) inodes = Math.min(inodes, row.inodesMax - used.inodes);
     }
     return { bytes: Math.max(0, bytes), inodes: Math.max(0, inodes) };
   }
@@ -91,13 +124,14 @@ export class Quotas {
     let status = pool;
     if (bytes?.bytesMax !== undefined) {
       const blocks = (of: number): number => Math.floor(of / pool.blockBytes);
-      const free = Math.max(0, bytes.bytesMax - bytes.usedBytes);
+      const free = Math.max(0, bytes.bytesMax - usageOf(bytes).bytes);
       const blocksAvailable = Math.min(pool.blocksAvailable, blocks(room.bytes));
       status = { ...status, blocks: blocks(bytes.bytesMax), blocksFree: blocks(free), blocksAvailable };
     }
     if (inodes?.inodesMax !== undefined) {
-      const files = Math.max(inodes.inodesMax, inodes.usedInodes);
-      status = { ...status, files, filesFree: Math.min(files - inodes.usedInodes, room.inodes) };
+      const used = usageOf(inodes).inodes;
+      const files = Math.max(inodes.inodesMax, used);
+      status = { ...status, files, filesFree: Math.min(files - used, room.inodes) };
     }
     return status;
   }
@@ -115,8 +149,10 @@ export class Quotas {
 /** The quotas inside one transaction. Usage is charged at its end, so a file that replaces another needs only the difference. */
 export class QuotaChange {
   /** The rows written; undefined marks a deleted one. The map is created on first use. */
-  #rows: Map<number, QuotaRow | undefined> | undefined;
-  /** Counting and repairs switch this off, because they add nothing that was not stored before. */
+  #rows: Map<number, Quota | undefined> | undefined;
+  /** The bytes of the parts that this transaction joins, by quota. */
+  #joinedBytes: Map<number, number> | undefined;
+  /** Counting and repairs switch this off, because they add nothing that was not stored before. So do deletions, which must succeed. */
   enforced = true;
   readonly #quotas: Quotas;
   readonly #get: Lookup = (quota) => this.get(quota);
@@ -130,15 +166,15 @@ export class QuotaChange {
     return this.#quotas.size > 0;
   }
 
-  get rows(): ReadonlyMap<number, QuotaRow | undefined> {
+  get rows(): ReadonlyMap<number, Quota | undefined> {
     return this.#rows ?? NO_ROWS;
   }
 
-  get(quota: number): QuotaRow | undefined {
+  get(quota: number): Quota | undefined {
     return this.rows.has(quota) ? this.rows.get(quota) : this.#quotas.get(quota);
   }
 
-  put(quota: number, row: QuotaRow | undefined): void {
+  put(quota: number, row: Quota | undefined): void {
     this.#rows ??= new Map();
     this.#rows.set(quota, row);
   }
@@ -153,20 +189,41 @@ export class QuotaChange {
     return row !== undefined && row.state !== 'clearing';
   }
 
-  /** Adds usage to a quota and the enclosing ones. Negative numbers remove usage. */
-  charge(quota: number, inodes: number, bytes: number): void {
-    for (const [at, row] of [...chain(this.#get, quota)])
+  /** Adds an inode to its quota, or with a sign of -1 removes it. */
+  charge(row: InodeRow, sign: 1 | -1): void {
+    const bytes = row.allocatedBytes;
+    const exempt = isPart(row) ? { inodes: 1, bytes: this.#quotas.joinedParts.has(row.ino) ? bytes : 0 } : NOTHING;
+    this.#add(row.quota, sign, { inodes: 1, bytes }, exempt);
+  }
+
+  /** Changes the totals of a quota and of the enclosing ones. */
+  #add(quota: number, sign: 1 | -1, used: Usage, exempt = NOTHING): void {
+    for (const [at, row] of [...chain(this.#get, quota)]) {
       // Wrong totals are for `check` to repair, and must not block users.
-      this.put(at, { ...row, usedInodes: Math.max(0, row.usedInodes + inodes), usedBytes: Math.max(0, row.usedBytes + bytes) });
+      const usedInodes = Math.max(0, row.usedInodes + sign * used.inodes);
+      const usedBytes = Math.max(0, row.usedBytes + sign * used.bytes);
+      this.put(at, exempted({ ...row, usedInodes, usedBytes }, sign * exempt.inodes, sign * exempt.bytes));
+    }
+  }
+
+  /**
+   * Exempts the bytes of a part whose upload this transaction completes. The object is then judged as if its parts had never counted. The
+   * caller adds the part to `Quotas.joinedParts` at the commit.
+   */
+  join({ quota, allocatedBytes: bytes }: InodeRow): void {
+    this.#add(quota, 1, NOTHING, { inodes: 0, bytes });
+    const joined = (this.#joinedBytes ??= new Map<number, number>());
+    for (const [at] of chain(this.#get, quota)) joined.set(at, (joined.get(at) ?? 0) + bytes);
   }
 
   /** Moves a quota and its usage under another quota. */
   moveBelow(quota: number, parent: number): void {
     const row = this.get(quota);
     if (row === undefined || row.parent === parent) return;
-    this.charge(row.parent, -row.usedInodes, -row.usedBytes);
+    const used = { inodes: row.usedInodes, bytes: row.usedBytes };
+    this.#add(row.parent, -1, used, row.exempt);
     this.put(quota, { ...row, parent });
-    this.charge(parent, row.usedInodes, row.usedBytes);
+    this.#add(parent, 1, used, row.exempt);
   }
 
   /** Clears a quota, whose contents then count in the enclosing one. The row stays until no inode names it. */
@@ -186,15 +243,16 @@ export class QuotaChange {
     for (const [quota, row] of this.rows) {
       if (row === undefined) continue;
       if (row.state === 'clearing' && row.usedInodes === 0) this.put(quota, undefined);
-      else if (this.enforced) checkLimits(quota, row, this.#quotas.get(quota));
+      else if (this.enforced) checkLimits(quota, row, this.#quotas.get(quota), this.#joinedBytes?.get(quota));
     }
   }
 }
 
-function checkLimits(quota: number, now: QuotaRow, before: QuotaRow | undefined): void {
-  const { bytesMax = Infinity, inodesMax = Infinity } = now;
-  if (now.usedBytes > bytesMax && now.usedBytes > (before?.usedBytes ?? 0)) throw overQuota(quota, plural(bytesMax, 'byte'));
-  if (now.usedInodes > inodesMax && now.usedInodes > (before?.usedInodes ?? 0)) throw overQuota(quota, plural(inodesMax, 'inode'));
+function checkLimits(quota: number, row: Quota, committed: Quota | undefined, joinedBytes = 0): void {
+  const { bytesMax = Infinity, inodesMax = Infinity } = row;
+  const [now, before] = [usageOf(row), committed === undefined ? NOTHING : usageOf(committed)];
+  if (now.bytes > bytesMax && now.bytes > before.bytes - joinedBytes) throw overQuota(quota, plural(bytesMax, 'byte'));
+  if (now.inodes > inodesMax && now.inodes > before.inodes) throw overQuota(quota, plural(inodesMax, 'inode'));
 }
 
 export function overQuota(quota: number, limit: string): OperatingError {

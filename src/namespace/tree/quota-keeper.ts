@@ -49,6 +49,8 @@ export interface QuotaKeeperOptions {
   readonly clock: Pick<Clock, 'yield'>;
   readonly background: Background;
   readonly stopped: () => boolean;
+  /** Assigns the parts of multipart uploads to their quotas. It follows all counting, and each start of the pool. */
+  readonly assignParts: () => Promise<void>;
 }
 
 /** Stands in a walk row for the older versions of all buckets, which are in no directory. It sorts after every directory. */
@@ -132,6 +134,7 @@ export class QuotaKeeper {
       await clock.yield();
     }
     while (!stopped() && (await metadataStore.change((change) => dropStrayWalk(change))).value) await clock.yield();
+    if (!stopped()) await this.#options.assignParts();
   }
 
   /** Reassigns the inodes of cleared quotas. One pass over all inodes serves as many quotas as one transaction can delete. */

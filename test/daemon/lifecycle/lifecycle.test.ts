@@ -7,17 +7,19 @@ import { OperatingError } from '../../../src/base/errors.js';
 import { ruleOf, type RuleArguments } from '../../../src/cli/lifecycle/rule-options.js';
 import type { LifecycleAction, LifecycleStep } from '../../../src/daemon/control/lifecycle-protocol.js';
 import { LifecycleService, RETRY_MS } from '../../../src/daemon/lifecycle/lifecycle-service.js';
+import { LIFECYCLE_SETTING } from '../../../src/frontend/s3/api/lifecycle.js';
 import { STEP_ITEMS } from '../../../src/frontend/s3/lifecycle/limits.js';
 import type { Bucket, ObjectStore } from '../../../src/namespace/api/object-store.js';
 import { ARCHIVE } from '../../namespace/classes/fixture.js';
 import { O_WRONLY, root, writeFile } from '../../namespace/fixture.js';
-import { BucketRig } from '../../namespace/objects/fixture.js';
+import { BucketRig, owner } from '../../namespace/objects/fixture.js';
 
 /** Noon of day 0. A period of N days therefore ends when day N + 1 begins. */
 const START_MS = Date.UTC(2040, 0, 1, 12);
 
 class Rig {
   nowMs = START_MS;
+  uploadExpiryDays = 0;
   readonly recorded: LifecycleAction[] = [];
   readonly clock: Clock = { ...systemClock, now: () => ({ seconds: Math.floor(this.nowMs / 1000), nanoseconds: this.#tick++ }) };
   objects!: BucketRig;
@@ -30,7 +32,8 @@ class Rig {
     const { store, bucket, pool } = (rig.objects = await BucketRig.open(t, { clock }));
     if (versioning !== undefined) await store.buckets.setVersioning(bucket, versioning);
     const record = (action: LifecycleAction): void => void rig.recorded.push(action);
-    rig.service = new LifecycleService({ store, activity: pool.namespace.activity, clock, log: () => undefined, record });
+    const uploadExpiryDays = (): number => rig.uploadExpiryDays;
+    rig.service = new LifecycleService({ store, activity: pool.namespace.activity, clock, log: () => undefined, record, uploadExpiryDays });
     return rig;
   }
 
@@ -233,6 +236,80 @@ t.test('uploads are aborted, and a dry run changes nothing', async (t) => {
   await rig.rule({ prefix: 'up/', abortUploads: '2d' });
   t.strictSame([await rig.day(2), await rig.day(3)], [[], Array(STEP_ITEMS + 1).fill('abort up/a')]);
   t.match((await store.uploads.list(bucket, { prefix: '', delimiter: '', after: '', limit: 9 })).uploads, [{ key: 'other' }]);
+});
+
+t.test("the pool's setting expires idle uploads that no rule covers", async (t) => {
+  const rig = await Rig.open(t);
+  const { objects, service } = rig;
+  const part = Buffer.from('part');
+  await objects.putPart(await objects.createUpload('idle'), 1, part);
+  const [busy, slow] = [await objects.createUpload('busy'), await objects.createUpload('slow')];
+  t.strictSame(await rig.day(100, 1000), [], 'it is off');
+  await objects.putPart(busy, 1, part);
+  rig.uploadExpiryDays = 7;
+  t.strictSame(await service.handle({ verb: 'lifecycle-list' }), []);
+  t.strictSame(await service.handle({ verb: 'lifecycle-list', withUploads: true }), ['photos']);
+  await objects.putPart(slow, 1, part, async () => {
+    const { actions } = (await service.handle({ verb: 'lifecycle-run', bucket: 'photos', dryRun: {} })) as LifecycleStep;
+    t.match(actions, { length: 1, 0: { action: 'abort', key: 'idle', size: 4, rule: 'upload-expiry' } });
+    t.strictSame(await rig.day(100, 1000), ['abort idle'], 'an upload whose part is arriving stays');
+  });
+  await objects.createUpload('ruled');
+  await rig.rule({ prefix: 'ruled', abortUploads: '30d' });
+  t.strictSame([await rig.day(107), await rig.day(108)], [[], ['abort busy', 'abort slow']]);
+  t.strictSame([await rig.day(130), await rig.day(131)], [[], ['abort ruled']]);
+});
+
+t.test('a part that arrives after its upload was judged keeps it', async (t) => {
+  const rig = await Rig.open(t);
+  const { objects, store } = rig;
+  const upload = await objects.createUpload('key');
+  rig.uploadExpiryDays = 1;
+  const abort = store.uploads.abort.bind(store.uploads);
+  store.uploads.abort = (...call) => objects.putPart(upload, 1, Buffer.from('part')).then(() => abort(...call));
+  t.strictSame(await rig.day(5), []);
+  t.match(await store.uploads.usage(upload), { parts: 1 });
+});
+
+t.test('rules that a client deletes during a step delete nothing more', async (t) => {
+  const rig = await Rig.open(t);
+  const { store, objects } = rig;
+  await objects.put('key');
+  await rig.rule({ expire: '1d' });
+  const remove = store.delete.bind(store);
+  store.delete = (...call) => store.buckets.configure(rig.bucket, LIFECYCLE_SETTING, undefined).then(() => remove(...call));
+  t.strictSame([await rig.day(5), await objects.list()], [[], ['key']]);
+});
+
+t.test('the newest noncurrent versions stay, although a client deletes others during the pass', async (t) => {
+  const rig = await Rig.open(t, { state: 'enabled' });
+  const { store } = rig;
+  await rig.versions('key', 1, 2, 3, 4, 5);
+  await rig.rule({ keepNoncurrent: '2' });
+  const { version } = must((await store.versions.of(rig.bucket, 'key', 2))[1], 'the newest noncurrent one');
+  const remove = store.delete.bind(store);
+  store.delete = (...call) => remove(rig.bucket, 'key', { version }).then(() => remove(...call));
+  t.strictSame([await rig.day(5), await rig.history('key')], [['remove key'], '5 3 2']);
+});
+
+t.test('a file with a version id from an earlier bucket expires', async (t) => {
+  const rig = await Rig.open(t, { state: 'enabled' });
+  const { directory } = rig.bucket;
+  await rig.versions('key', 1);
+  await rig.store.buckets.delete(rig.bucket, true);
+  await rig.store.buckets.create({ name: 'photos', owner: 'main', creator: owner, directory });
+  await rig.rule({ expire: '1d' });
+  t.strictSame(await rig.day(5), ['expire key']);
+});
+
+t.test('an object whose tags cannot be read fails alone', async (t) => {
+  const rig = await Rig.open(t);
+  const { store } = rig;
+  for (const key of ['a', 'b']) await rig.objects.put(key, '', tagged('a=1'));
+  await rig.rule({ tag: ['a=1'], expire: '1d' });
+  const head = store.head.bind(store);
+  store.head = (...call) => (call[1] === 'a' ? Promise.reject(new OperatingError('EIO', 'a row is damaged')) : head(...call));
+  t.strictSame(await rig.day(5), ['failed a', 'expire b']);
 });
 
 t.test('a failure is reported and retried, and does not stop the pass', async (t) => {

@@ -1,7 +1,7 @@
 /** What an operator does with a running cluster: ordinary commands on any node, stores, settings, restarts, and nodes that come and go. */
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { GetBucketLocationCommand, GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
+import { CreateMultipartUploadCommand, GetBucketLocationCommand, GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
 import type { NewKeyReport } from '../../../src/daemon/control/account-report.js';
 import type { StatusReport } from '../../../src/daemon/control/status-report.js';
@@ -36,6 +36,11 @@ t.test('ordinary commands work on every node', async (t) => {
     await one.ostraka(['bucket', 'create', CLUSTER, Bucket]);
     await clientOf(two).send(new PutObjectCommand({ Bucket, Key: 'a', Body: BODY }));
   }
+  for (const Bucket of BUCKETS) await clientOf(one).send(new CreateMultipartUploadCommand({ Bucket, Key: 'unfinished' }));
+  const ofBoth = BUCKETS.map((bucket) => ({ bucket, key: 'unfinished' }));
+  t.match(await two.json('upload', 'list', CLUSTER), ofBoth);
+  t.match(await two.json('lifecycle', 'run', CLUSTER, '--dry-run', '--at', '9d'), ofBoth, 'each new partition expires uploads');
+  for (const bucket of BUCKETS) t.match(await one.json('upload', 'abort', CLUSTER, bucket, '--all'), [{ bucket }]);
   for (const pool of POOLS) {
     await one.ostraka(['snapshot', 'create', pool, 'kept']);
     t.match((await two.ostraka(['snapshot', 'list', pool])).stdout, /kept/);

@@ -7,7 +7,9 @@ import {
   type ListOptions,
   type ObjectReader,
   type ObjectStore,
+  type Part,
   type PutOptions,
+  type Upload,
 } from '../../../src/namespace/api/object-store.js';
 import { openPool, type Pool, type PoolSettings, type Test } from '../fixture.js';
 
@@ -38,6 +40,22 @@ export class BucketRig {
     try {
       for (let at = 0; at < data.length; at += 10_000) await draft.write(data.subarray(at, at + 10_000));
       return (await this.store.put(this.bucket, key, draft, { owner, etag: md5(data), metadata: new Map(), ...options })).etag;
+    } finally {
+      await draft.close();
+    }
+  }
+
+  createUpload(key: string): Promise<Upload> {
+    return this.store.uploads.create(this.bucket, { key, initiator: 'main', metadata: new Map(), checksumAlgorithm: '', checksumType: '' });
+  }
+
+  /** @param meanwhile runs while the part is arriving */
+  async putPart(upload: Upload, number: number, data: Uint8Array, meanwhile?: () => Promise<unknown>): Promise<Part> {
+    const draft = await this.store.draft(this.bucket, upload.key, data.length, undefined, { upload: upload.id, number });
+    try {
+      await draft.write(data);
+      await meanwhile?.();
+      return await this.store.uploads.putPart(this.bucket, upload, draft, { number, etag: md5(data), checksum: '' });
     } finally {
       await draft.close();
     }

@@ -17,9 +17,10 @@ export async function applyRule(
   rule: Partial<Rule>,
 ): Promise<Action[]> {
   const configuration = { Rules: [{ ID: 'rule', Status: 'Enabled' as const, Filter: { Prefix: prefix }, ...rule }] };
+  const pass = { store, bucket, configuration, uploadExpiryDays: 0, nowMs: FAR_FUTURE_MS, dryRun: false };
   const done: Action[] = [];
   for (let cursor: Cursor | undefined = START; cursor !== undefined;) {
-    const { actions, next }: Step = await passStep({ store, bucket, configuration, nowMs: FAR_FUTURE_MS, dryRun: false }, cursor);
+    const { actions, next }: Step = await passStep(pass, cursor);
     for (const action of actions) {
       const { error, due } = action;
       if (error === undefined) done.push(action);

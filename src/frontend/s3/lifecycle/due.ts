@@ -12,7 +12,7 @@ import {
   type Noncurrent,
   type Rule,
 } from './configuration.js';
-import { TRANSITION_BYTES_MIN } from './limits.js';
+import { TRANSITION_BYTES_MIN, UPLOAD_EXPIRY_RULE } from './limits.js';
 
 export interface Due {
   readonly atMs: number;
@@ -20,6 +20,8 @@ export interface Due {
   readonly rule: string;
   /** Set for a transition. */
   readonly storageClass?: string;
+  /** The noncurrent versions that must be newer than one that is removed. */
+  readonly newerVersionsMin?: number | undefined;
 }
 
 /** As on Amazon S3, a period ends at the next midnight in UTC. */
@@ -35,6 +37,11 @@ function noncurrentTime({ NoncurrentDays = 0, NewerNoncurrentVersions = 0 }: Non
 
 function earliest(dues: readonly Due[]): Due | undefined {
   return dues.reduce<Due | undefined>((first, due) => (due.atMs < (first?.atMs ?? Infinity) ? due : first), undefined);
+}
+
+/** Returns when the pool's setting aborts an upload that was last active at this time. */
+export function idleUpload(activeMs: number, days: number): Due {
+  return { rule: UPLOAD_EXPIRY_RULE, atMs: after(activeMs, days) };
 }
 
 /** The enabled rules whose prefix one key has. */
@@ -76,7 +83,9 @@ export class KeyRules {
     const { isCurrent, sinceMs, lockedUntilMs } = object.age;
     const time = ({ Expiration: current, NoncurrentVersionExpiration: older }: Rule): number =>
       isCurrent ? timeOf(current ?? {}, sinceMs) : older === undefined ? Infinity : noncurrentTime(older, sinceMs, newer);
-    return earliest(this.#selecting(object, tags).map(({ rule }) => ({ rule: rule.ID, atMs: Math.max(time(rule), lockedUntilMs) })));
+    const kept = (rule: Rule): number | undefined => (isCurrent ? undefined : rule.NoncurrentVersionExpiration?.NewerNoncurrentVersions);
+    const due = (rule: Rule): Due => ({ rule: rule.ID, atMs: Math.max(time(rule), lockedUntilMs), newerVersionsMin: kept(rule) });
+    return earliest(this.#selecting(object, tags).map(({ rule }) => due(rule)));
   }
 
   /** Returns the latest of the transitions that are due, so that a version never goes back to the class of an earlier one. */

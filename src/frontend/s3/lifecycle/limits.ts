@@ -8,6 +8,9 @@ export const KEPT_VERSIONS_MAX = 100;
 /** With `all_storage_classes_128K`, a smaller object changes its class only if the rule has a bound on the size. */
 export const TRANSITION_BYTES_MIN = 128 * KiB;
 
+/** Stands for the rule's ID if the pool's setting of that name aborts an upload. */
+export const UPLOAD_EXPIRY_RULE = 'upload-expiry';
+
 /** A thousand years. An expiry date must fit into a header. */
 export const DAYS_MAX = 365_000;
 /** The versions or uploads of one step. Their changes share one wait for the disks, and their report fits into a control message. */

@@ -1,21 +1,33 @@
 /**
  * Applies lifecycle rules to a bucket in steps. A pass visits the versions below each prefix that a rule names, and then the uploads. It
- * keeps no state but its cursor, and each change is one transaction that tests whether the version is still as it was judged. A pass may
- * therefore stop anywhere, and run concurrently with clients or another pass.
+ * keeps no state but its cursor, and each change is one transaction that tests whether the version and the rules are still as they were
+ * judged. A pass may therefore stop anywhere, and run concurrently with clients or another pass.
  */
+import { must } from '../../../base/assert.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import { LockError, toMs } from '../../../namespace/api/locks.js';
 import { ObjectError } from '../../../namespace/api/object-store.js';
-import type { Bucket, DeleteMarker, ObjectStore, ObjectSummary, Precondition } from '../../../namespace/api/object-store.js';
+import type {
+  Bucket,
+  DeleteMarker,
+  ObjectStore,
+  ObjectSummary,
+  Precondition,
+  Upload,
+  UploadUsage,
+} from '../../../namespace/api/object-store.js';
+import { LIFECYCLE_SETTING } from '../api/lifecycle.js';
 import { objectTags } from '../protocol/tags.js';
 import { filterOf, type Configuration } from './configuration.js';
-import { KeyRules, type Due } from './due.js';
+import { idleUpload, KeyRules, type Due } from './due.js';
 import { STEP_ITEMS } from './limits.js';
 
 export interface Pass {
   readonly store: ObjectStore;
   readonly bucket: Bucket;
   readonly configuration: Configuration;
+  /** An upload that no rule aborts expires when it has been idle for this many days. 0 means never. */
+  readonly uploadExpiryDays: number;
   /** Only a dry run may give a time other than the present. */
   readonly nowMs: number;
   readonly dryRun: boolean;
@@ -66,10 +78,18 @@ function prefixesOf({ Rules }: Configuration): string[] {
 
 const isDue = ({ nowMs }: Pass, due: Due | undefined): due is Due => due !== undefined && due.atMs <= nowMs;
 
+/** A client that has replaced or deleted the rules relies on that at once, also in the middle of a step. */
+function checkRules({ store, bucket }: Pass): void {
+  if (store.buckets.get(bucket.name)?.settings.get(LIFECYCLE_SETTING) !== bucket.settings.get(LIFECYCLE_SETTING))
+    throw new ObjectError('ObjectChanged', 'the rules have changed');
+}
+
 /** A change of the tags, the lock or the attributes shows in the time of change. */
-function unchanged(judged: ObjectSummary): Precondition {
-  const state = ({ etag, version, age }: ObjectSummary): string => JSON.stringify([etag, version, age]);
+function unchanged(pass: Pass, judged: ObjectSummary): Precondition {
+  // A bucket without versioning lists the null version, also for a file that has an id from another bucket.
+  const state = ({ etag, version, age }: ObjectSummary): string => JSON.stringify([etag, pass.bucket.versioning && version, age]);
   return (now) => {
+    checkRules(pass);
     if (now === undefined || state(now) !== state(judged)) throw new ObjectError('ObjectChanged', 'the version has changed');
   };
 }
@@ -85,22 +105,32 @@ async function perform({ dryRun }: Pass, action: Action, change: () => Promise<b
   }
 }
 
+/** Returns the failure of the action that is due if the version's tags, which cannot be read, match. */
+function unjudged(pass: Pass, rules: KeyRules, listed: ObjectSummary, newer: number, error: OperatingError): Action {
+  const subject = { key: listed.key, id: listed.version, size: listed.size, error };
+  const expiry = rules.expiry(listed, undefined, newer);
+  if (isDue(pass, expiry)) return { action: listed.age.isCurrent ? 'expire' : 'remove', ...subject, due: expiry };
+  return { action: 'transition', ...subject, due: must(rules.transition(listed, undefined, newer, pass.nowMs), 'an action is due') };
+}
+
 async function visitVersion(pass: Pass, listed: ObjectSummary, newer: number): Promise<Action[]> {
   const { store, bucket, nowMs } = pass;
   const { key, version } = listed;
   const rules = new KeyRules(pass.configuration, key);
   // Reading the tags costs a lookup, which most versions are too young to need.
   if (!isDue(pass, rules.expiry(listed, undefined, newer)) && rules.transition(listed, undefined, newer, nowMs) === undefined) return [];
-  const info = rules.needTags ? await store.head(bucket, key, version) : undefined;
+  const info = rules.needTags ? await store.head(bucket, key, version).catch(asOperatingError) : undefined;
+  // One damaged object must not keep the rules from the keys that follow it.
+  if (info instanceof OperatingError) return [unjudged(pass, rules, listed, newer, info)];
   if (rules.needTags && info?.age.isCurrent !== listed.age.isCurrent) return [];
   const [object, tags] = [info ?? listed, info === undefined ? [] : objectTags(info.metadata)];
-  const [subject, precondition] = [{ key, id: version, size: object.size }, unchanged(object)];
+  const [subject, precondition] = [{ key, id: version, size: object.size }, unchanged(pass, object)];
   const expiry = rules.expiry(object, tags, newer);
   if (isDue(pass, expiry)) {
     const { isCurrent } = object.age;
     // The age is that of the committed content, which a writer may be about to replace.
-    const remove = async (): Promise<boolean> =>
-      (await store.delete(bucket, key, { precondition, ...(isCurrent ? { sparesWriters: true } : { version }) })).existed;
+    const guards = isCurrent ? ({ sparesWriters: true } as const) : { version, newerVersionsMin: expiry.newerVersionsMin };
+    const remove = async (): Promise<boolean> => (await store.delete(bucket, key, { precondition, ...guards })).existed;
     return perform(pass, { action: isCurrent ? 'expire' : 'remove', ...subject, due: expiry }, remove);
   }
   const due = rules.transition(object, tags, newer, nowMs);
@@ -118,7 +148,8 @@ async function visitMarker(pass: Pass, marker: DeleteMarker & { readonly isLates
   const rules = new KeyRules(pass.configuration, key);
   const due = isLatest ? rules.loneMarker(toMs(modified)) : rules.noncurrentMarker(toMs(modified), newer);
   if (!isDue(pass, due) || (isLatest && (await store.versions.of(bucket, key, 2)).length > 1)) return [];
-  const remove = async (): Promise<boolean> => (await store.delete(bucket, key, { version, onlyIdleMarker: true })).existed;
+  const options = { version, onlyIdleMarker: true, precondition: () => checkRules(pass) } as const;
+  const remove = async (): Promise<boolean> => (await store.delete(bucket, key, options)).existed;
   return perform(pass, { action: 'remove-marker', key, id: version, size: 0, due }, remove);
 }
 
@@ -144,17 +175,31 @@ async function versionsStep(pass: Pass, cursor: Cursor, prefix: string): Promise
   };
 }
 
+/** A rule counts from the start of an upload, as on Amazon S3. The pool's setting applies only without one, and counts from the last part. */
+async function visitUpload(pass: Pass, upload: Upload): Promise<Action[]> {
+  const { store, bucket, configuration, uploadExpiryDays } = pass;
+  const { key, id, created } = upload;
+  const byRule = new KeyRules(configuration, key).upload(toMs(created));
+  const dueAfter = (activeMs: number): Due | undefined =>
+    byRule ?? (uploadExpiryDays > 0 ? idleUpload(activeMs, uploadExpiryDays) : undefined);
+  // Most uploads are too young for their parts to matter.
+  if (!isDue(pass, dueAfter(toMs(created)))) return [];
+  const { activeMs, bytes } = await store.uploads.usage(upload);
+  const due = dueAfter(activeMs);
+  if (!isDue(pass, due)) return [];
+  const check = (now: UploadUsage): void => {
+    checkRules(pass);
+    if (!isDue(pass, dueAfter(now.activeMs))) throw new ObjectError('ObjectChanged', 'the upload has received a part');
+  };
+  return perform(pass, { action: 'abort', key, id, size: bytes, due }, () => store.uploads.abort(bucket, upload, check).then(() => true));
+}
+
 async function uploadsStep(pass: Pass, cursor: Cursor): Promise<Step> {
-  const { store, bucket, configuration } = pass;
+  const { store, bucket } = pass;
   const options = { prefix: '', delimiter: '', after: cursor.key, afterId: cursor.id, limit: STEP_ITEMS };
   const { uploads, next } = await store.uploads.list(bucket, options);
   const actions: Action[] = [];
-  for (const upload of uploads) {
-    const { key, id, created } = upload;
-    const due = new KeyRules(configuration, key).upload(toMs(created));
-    const abort = (): Promise<boolean> => store.uploads.abort(bucket, upload).then(() => true);
-    if (isDue(pass, due)) actions.push(...(await perform(pass, { action: 'abort', key, id, size: 0, due }, abort)));
-  }
+  for (const upload of uploads) actions.push(...(await visitUpload(pass, upload)));
   return { actions, examined: uploads.length, next: next && { ...cursor, ...next } };
 }
 

@@ -146,8 +146,8 @@ export async function completeUpload(call: BucketCall): Promise<S3Response> {
     // A client repeats the request if the response was lost. That succeeds while the key still has the upload's content.
     const info = await store.head(bucket, name.key);
     if (info?.upload !== name.id || info.etag !== etag) throw error;
-    // The first request may still be waiting for the disks. This empty change waits with it.
-    await store.updateMetadata(bucket, name.key, new Map());
+    // The first request may still be waiting for the disks.
+    await store.settled();
     return { ...info, checksum: info.customerKey === undefined ? info.checksum : undefined };
   });
   const xml = xmlDocument(

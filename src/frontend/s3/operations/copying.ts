@@ -11,7 +11,7 @@ import { quoted, xmlTime } from '../calls/formats.js';
 import { PUT_BYTES_MAX } from '../calls/limits.js';
 import { wantedClass } from '../calls/storage-class.js';
 import { keyOfNewObject } from '../encryption/configuration.js';
-import { Encrypter, sealedSize, WHOLE_OBJECT } from '../encryption/content.js';
+import { Encrypter, WHOLE_OBJECT } from '../encryption/content.js';
 import { SOURCE_KEY, SSE } from '../encryption/headers.js';
 import { permitNewObject } from '../permissions/new-objects.js';
 import { S3Error } from '../protocol/errors.js';
@@ -26,7 +26,7 @@ import { copiedDescription, describedBy, withTags } from './metadata.js';
 import { parseCopyRange, type ByteRange } from './ranges.js';
 import { withObject } from './reading.js';
 import { keyOfUpload, partNumberOf, uploadNameOf } from './uploads.js';
-import { checkedCondition, createdHeaders, describeContent, type Destination } from './writing.js';
+import { checkedCondition, createdHeaders, describeContent, draftFor, type Destination } from './writing.js';
 
 export const COPY_SOURCE = 'x-amz-copy-source';
 
@@ -101,18 +101,20 @@ async function* writing(pieces: AsyncIterable<Uint8Array>, sink: Pick<Draft, 'wr
 
 /** Fills a draft with a range of the source, and calls `publish`. */
 async function withCopy(
-  { store, bucket, request, hashing }: BucketCall,
+  call: BucketCall,
   from: Source,
   source: ObjectReader,
   { start, end }: ByteRange,
-  { algorithm, key, part, storageClass }: Destination,
+  destination: Destination,
   publish: (draft: Draft, digests: Digests) => Promise<S3Response>,
 ): Promise<S3Response> {
+  const { store, hashing } = call;
+  const { algorithm, key, part } = destination;
   if (end - start > PUT_BYTES_MAX)
     throw new S3Error('InvalidRequest', `One request copies at most ${PUT_BYTES_MAX} bytes. Copy a larger object in parts.`);
   const shares = from.store === store && key === undefined && source.info.customerKey === undefined;
   // Shared blobs need no free space, so their size is not announced.
-  const draft = await store.draft(bucket, request.key, shares ? undefined : key ? sealedSize(end - start) : end - start, storageClass);
+  const draft = await draftFor(call, destination, shares ? undefined : end - start);
   try {
     if (!shares) {
       const encrypter = key && new Encrypter(draft, key, part);
@@ -182,6 +184,7 @@ export async function uploadPartCopy(call: BucketCall): Promise<S3Response> {
     algorithm: algorithmNamed(upload.checksumAlgorithm),
     key: keyOfUpload(call, upload),
     part: number,
+    upload: upload.id,
     storageClass: upload.storageClass,
   };
   return withSource(call, from, async (source) => {

@@ -119,7 +119,7 @@ export async function uploadPart(call: BucketCall): Promise<S3Response> {
   const { storageClass } = upload;
   return withBody(
     call,
-    { algorithm: algorithmNamed(upload.checksumAlgorithm), key, part: number, storageClass },
+    { algorithm: algorithmNamed(upload.checksumAlgorithm), key, part: number, upload: upload.id, storageClass },
     async (draft, digests) => {
       const { etag, checksum: stored } = describeContent(digests, key);
       await store.uploads.putPart(bucket, upload, draft, { number, etag, checksum: stored?.value ?? '' });

@@ -37,8 +37,17 @@ export interface Destination {
   readonly key: CustomerKey | undefined;
   /** The number of the part, or WHOLE_OBJECT. */
   readonly part: number;
+  /** The id of the part's upload. */
+  readonly upload?: number;
   /** By default, that of the key's directory. */
   readonly storageClass: number | undefined;
+}
+
+/** Starts the content of an object or a part. @param bytes the size of the plaintext, if it is known and needs space */
+export function draftFor({ store, bucket, request }: BucketCall, destination: Destination, bytes: number | undefined): Promise<Draft> {
+  const { key, part: number, upload, storageClass } = destination;
+  const part = upload === undefined ? undefined : { upload, number };
+  return store.draft(bucket, request.key, key && bytes ? sealedSize(bytes) : bytes, storageClass, part);
 }
 
 /** Returns what the store keeps about the content of an object or a part. With a customer key, none of it reveals the plaintext. */
@@ -54,15 +63,16 @@ export function describeContent(digests: Digests, key: CustomerKey | undefined):
 
 /** Receives the request's body, and calls `publish` once it is verified. */
 export async function withBody<T>(
-  { store, bucket, request }: BucketCall,
-  { algorithm, key, part, storageClass }: Destination,
+  call: BucketCall,
+  destination: Destination,
   publish: (draft: Draft, digests: Digests) => Promise<T>,
 ): Promise<T> {
-  const { body } = request;
+  const { body } = call.request;
+  const { algorithm, key, part } = destination;
   if (algorithm !== undefined && (body.algorithm ?? algorithm) !== algorithm)
     throw new S3Error('InvalidRequest', `The checksum must be ${algorithm}, not ${body.algorithm}.`);
   checkSize(body.bytes ?? 0);
-  const draft = await store.draft(bucket, request.key, key && body.bytes ? sealedSize(body.bytes) : body.bytes, storageClass);
+  const draft = await draftFor(call, destination, body.bytes);
   try {
     const encrypter = key && new Encrypter(draft, key, part);
     let bytes = 0;
