@@ -180,6 +180,11 @@ export const VERSION_COPY_ATTEMPTS_MAX = 64;
 /** The longest default retention, as in Amazon S3. */
 export const DEFAULT_RETENTION_MAX = { days: 36_500, years: 100 } as const;
 
+/** A key moves from `.s3-keys` this long after the mount has freed its path. A program that replaces a file has reused the name by then. */
+export const KEY_MOVE_DELAY_MS = 1000;
+/** The removed names that wait for that. After more removals, all escaped keys are tried. */
+export const FREED_NAMES_MAX = 4096;
+
 /** The storage classes of a pool. The free space of each is computed every second while data is written. */
 export const CLASSES_MAX = 32;
 /** The blobs of one batch of a conversion, and their extents at about 400 bytes each. A batch of shared blobs may cost a scan of all extents. */

@@ -132,6 +132,7 @@ export class PoolNamespace implements Namespace {
     this.#components.snapshots.resume();
     this.#components.background.run('survey of locks', this.#components.linkedLocks.start());
     this.packer.start();
+    this.objects.keyMover.start(inherited !== undefined);
     if (this.metadataStore.features.has('classes')) this.classes.resume();
     if (this.metadataStore.quotas.size > 0) this.quotas.resume();
   }

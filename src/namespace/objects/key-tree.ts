@@ -47,7 +47,7 @@ import {
   type History,
   type KeyChange,
 } from './history.js';
-import { findAtPath, findEscaped, summaryOf, takes, walk, type Found, type Walk, findObject } from './key-lookup.js';
+import { findAtPath, findEscaped, summaryOf, takes, walk, type Found, type TreeReader, type Walk, findObject } from './key-lookup.js';
 import { ESCAPED_KEYS_DIRECTORY, escapedPathOf, pathOf } from './keys.js';
 import { replaceMetadata, writeMetadata, readMetadata } from './metadata.js';
 import { lockOfPut, withSoftRetention } from './versioning-rules.js';
@@ -142,6 +142,15 @@ async function keptPrivate({ change, bucket }: KeyChange, path: Walk, parent: In
 interface Target {
   readonly path: Walk;
   readonly isDir: boolean;
+}
+
+/** Returns the place at its path to which the file of an escaped key can move now. */
+export async function freePathOf(tree: TreeReader, bucket: Ino, key: string, row: InodeRow): Promise<Target | undefined> {
+  const isDir = key.endsWith('/');
+  const names = isDir && (!canBeDirectory(row) || row.links > 1) ? undefined : pathOf(bucket, key);
+  if (names === undefined || (await findAtPath(tree, bucket, key)) !== undefined) return undefined;
+  const path = await walk(tree, bucket, names);
+  return takes(path, isDir ? S_IFDIR : S_IFREG) ? { path, isDir } : undefined;
 }
 
 /** These methods maintain the versions of their key themselves, so each begins with `skipVersioning`. */
@@ -263,6 +272,21 @@ export class KeyTree {
       await this.#prune(at, found);
       changeLock(change, await this.#publish(at, await this.#vacate(at, false), file, true), lock, now);
     }
+  }
+
+  /** Moves a key from `.s3-keys` to its path, if that is free. The object stays the same, with its version and its times. */
+  async moveToPath(at: KeyChange): Promise<void> {
+    const { change, bucket, key } = at;
+    change.skipVersioning();
+    const found = await findEscaped(change, bucket.directory, key);
+    const target = found && (await freePathOf(change, bucket.directory, key, found.row));
+    if (found === undefined || target === undefined) return;
+    const { row } = found;
+    await this.#unname(at, found);
+    const moved = await this.#publish(at, target, row);
+    if (moved.quota !== row.quota && row.links > 1) refuse('EDQUOT', 'a file with several names cannot change its quota');
+    change.putInode(target.isDir ? { ...moved, btime: row.mtime } : changedInode(moved, { links: row.links }));
+    await this.#prune(at, found);
   }
 
   /** Removes an empty directory. */

@@ -24,6 +24,7 @@ import { ContentDraft, sealed, type DraftOptions } from './content-draft.js';
 import { DraftBuffers } from './draft-buffers.js';
 import { History } from './history.js';
 import { classOfKey, quotaOfKey, summaryOf } from './key-lookup.js';
+import { KeyMover } from './key-mover.js';
 import { KeyTree } from './key-tree.js';
 import { KeyWalker } from './key-walker.js';
 import { keyBytes } from './keys.js';
@@ -55,6 +56,7 @@ export class PoolObjects implements api.ObjectStore {
   readonly uploads: Multipart;
   readonly versions: VersionStore;
   readonly classes: api.ClassNames;
+  readonly keyMover: KeyMover;
   readonly #options: PoolObjectsOptions & DraftOptions & OpenObjectOptions;
   readonly #tree: KeyTree;
   readonly #mountVersions: MountVersions;
@@ -70,6 +72,7 @@ export class PoolObjects implements api.ObjectStore {
     const parts = { ...this.#options, changes: this.changes, tree: this.#tree, mountVersions: this.#mountVersions };
     this.versions = new VersionStore(parts);
     this.accounts = new AccountStore({ ...options, transact: (body) => this.changes.first('s3', body) });
+    this.keyMover = new KeyMover(parts);
     this.uploads = new Multipart(parts);
     this.buckets = new BucketStore({ ...parts, uploads: this.uploads });
   }
@@ -95,6 +98,7 @@ export class PoolObjects implements api.ObjectStore {
   }
 
   close(): void {
+    this.keyMover.close();
     this.#options.buffers.close();
   }
 
@@ -224,6 +228,10 @@ export class PoolObjects implements api.ObjectStore {
 
   async delete(bucket: api.Bucket, text: string, options: api.DeleteOptions = {}): Promise<api.Deleted> {
     const key = keyBytes(text);
-    return this.changes.run((change, now) => this.#tree.delete({ change, now, bucket: this.changes.checkBucket(bucket), key }, options));
+    const deleted = await this.changes.run((change, now) =>
+      this.#tree.delete({ change, now, bucket: this.changes.checkBucket(bucket), key }, options),
+    );
+    await this.keyMover.afterDeletion(bucket);
+    return deleted;
   }
 }

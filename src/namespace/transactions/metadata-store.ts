@@ -67,6 +67,8 @@ export class MetadataStore {
   onInode: (ino: number, row: InodeRow | undefined) => void = () => undefined;
   /** Called for each inode whose extents a commit changed, before the `onCommit` effects run. */
   onContent: (ino: number) => void = () => undefined;
+  /** Called for each name that a commit removed. */
+  onNameRemoved: (parent: number, name: string) => void = () => undefined;
   /** Called at the end of each transaction in a pool with locks. It throws to refuse the transaction (I12). */
   guardLocks: (change: MetadataTransaction) => Awaitable<void> = () => undefined;
   /** Estimates the references dropped from blobs that are still in use, and so how sparse packs may be. The repacker resets it. */
@@ -213,6 +215,7 @@ export class MetadataStore {
     for (const [key, { parent, name, row }] of change.names) {
       this.#dirents.set(key, row ?? ABSENT);
       if (row !== undefined) this.#names.add(parent, name);
+      else this.onNameRemoved(parent, name);
     }
     for (const [quota, row] of change.quotas.rows) this.quotas.set(quota, row);
     this.#counters = change.counters;

@@ -126,9 +126,8 @@ t.test('what would change keys without leaving versions is refused', async (t) =
   const linked = await writeFile(namespace, ROOT, 'linked', Buffer.from('x'));
   await namespace.link(linked, ROOT, 'second');
   await writeFile(namespace, (await namespace.mkdir(ROOT, 'tree', 0o755, root)).ino, 'f', Buffer.from('x'));
-  await rig.s3.put('a/b');
-  await rig.s3.put('a');
-  await rig.store.delete(bucket, 'a/b');
+  await rig.s3.put('a//b');
+  await rig.write('.s3-keys/escaped', 'x');
   const refusals: [string, () => unknown][] = [
     ['EPERM', () => namespace.link(file, ROOT, 'out')],
     ['EPERM', () => namespace.link(linked, folder, 'in')],
@@ -141,7 +140,7 @@ t.test('what would change keys without leaving versions is refused', async (t) =
     ['EILSEQ', () => rig.rename('d/f', '\xff')],
     ['ENAMETOOLONG', () => rig.write(Array(5).fill('n'.repeat(250)).join('/'), 'x')],
     ['EINVAL', () => rig.write('.s3-keys/a.b', 'x')],
-    ['EEXIST', () => rig.write('a', 'x')],
+    ['EEXIST', () => rig.write('escaped', 'x')],
   ];
   for (const [code, action] of refusals) t.equal(await codeOf(action), code, action.toString());
   await namespace.mkdir(folder, 'new folder', 0o755, root);

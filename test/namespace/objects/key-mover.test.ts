@@ -1,0 +1,65 @@
+/** Tests that a key in `.s3-keys` moves to its path once that is free. */
+import t from 'tap';
+import { systemClock } from '../../../src/base/async/clock.js';
+import { checkRows } from '../check.js';
+import { root, writeFile } from '../fixture.js';
+import { BucketRig } from './fixture.js';
+
+async function appears(rig: BucketRig, path: string): Promise<void> {
+  while ((await rig.ino(path)) === undefined) await systemClock.sleep(20);
+}
+
+t.test('a deletion through S3 moves the keys that it no longer blocks', async (t) => {
+  const rig = await BucketRig.open(t);
+  const { store, bucket } = rig;
+  for (const key of ['a', 'a/b', 'a/b/c', 'a//d', 'e/f/g', 'e']) await rig.put(key, key, { metadata: new Map([['meta.key', key]]) });
+  await rig.put('a/', '');
+  const describe = (): Promise<unknown[]> => Promise.all(['a/b', 'a/b/c', 'e'].map((key) => store.head(bucket, key)));
+  const [before, folder] = [await describe(), await store.head(bucket, 'a/')];
+  await store.delete(bucket, 'a');
+  await store.delete(bucket, 'e/f/g');
+  await appears(rig, 'a/b');
+  await appears(rig, 'e');
+  t.same(await describe(), before, 'the objects are unchanged');
+  t.has(await store.head(bucket, 'a/'), { etag: folder?.etag, modified: folder?.modified });
+  t.same(await rig.list(), ['a/', 'a//d', 'a/b', 'a/b/c', 'e']);
+  t.notOk(await rig.ino('.s3-keys/a._'));
+  t.ok(await rig.ino('.s3-keys/a._b._c'), 'a key that is still blocked stays');
+  for (const key of ['a//d', 'a/b']) await store.delete(bucket, key);
+  await appears(rig, 'a/b/c');
+  t.equal(await rig.ino('.s3-keys'), undefined);
+  await checkRows(rig.pool.index);
+});
+
+t.test('a removal through the mount moves them too, with their versions', async (t) => {
+  const rig = await BucketRig.open(t);
+  const { namespace } = rig.pool;
+  const { store, bucket } = rig;
+  await store.buckets.setVersioning(bucket, { state: 'enabled' });
+  await namespace.mkdir(bucket.directory, 'd', 0o755, root);
+  for (const content of ['one', 'two']) await rig.put('d', content);
+  const versions = (): Promise<unknown> => store.versions.list(bucket, { prefix: '', delimiter: '', after: '', limit: 9 });
+  const before = await versions();
+  await namespace.rmdir(bucket.directory, 'd');
+  await appears(rig, 'd');
+  t.same(await versions(), before);
+  await checkRows(rig.pool.index);
+});
+
+t.test('a copy of .s3-keys stays until its path is freed, and a locked file keeps its name', async (t) => {
+  const rig = await BucketRig.open(t);
+  const { namespace } = rig.pool;
+  const { store, bucket } = rig;
+  await store.buckets.setVersioning(bucket, { state: 'enabled', objectLock: true });
+  await rig.put('a');
+  await rig.put('a/held', 'x', { lock: { legalHold: true } });
+  await rig.put('a/plain');
+  await writeFile(namespace, await rig.existing('.s3-keys'), 'copied._early', Buffer.from('x'));
+  await store.delete(bucket, 'a');
+  await appears(rig, 'a/plain');
+  t.same([await rig.ino('a/held'), await rig.ino('copied')], [undefined, undefined]);
+  t.same(await rig.list(), ['a/held', 'a/plain', 'copied/early']);
+  namespace.objects.keyMover.start(false);
+  await appears(rig, 'copied/early');
+  await checkRows(rig.pool.index);
+});
