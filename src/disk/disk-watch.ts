@@ -118,7 +118,7 @@ export class DiskWatch implements SetMember {
     if (!this.#disk) return 'offline';
     const nowMs = this.#host.clock.monotonicMs();
     const late = this.#probingSinceMs !== undefined && nowMs - this.#probingSinceMs > DISK_SUSPECT_MS;
-    return this.slow || late || nowMs < this.#suspectUntilMs ? 'suspect' : 'online';
+    return this.slow || (late && this.#disk.isAlive?.() !== true) || nowMs < this.#suspectUntilMs ? 'suspect' : 'online';
   }
 
   get returned(): boolean {
@@ -277,12 +277,12 @@ export class DiskWatch implements SetMember {
   }
 
   /**
-   * Makes a trial write to a disk that timed out or was read-only. After a timeout it must be quick. Resolves with false if the disk is
+   * Makes a trial write to a disk that timed out or was read-only. After a timeout a local one must be quick. Resolves with false if the disk is
    * still read-only but is needed for reads.
    */
   async #try(disk: Disk, failedBy: ErrnoName): Promise<boolean> {
     try {
-      await this.#limit(tryWriting(disk), 'a trial write', failedBy === 'ETIMEDOUT' ? TRIAL_MS : PROBE_LIMIT_MS);
+      await this.#limitLocal(disk, tryWriting(disk), 'a trial write', failedBy === 'ETIMEDOUT' ? TRIAL_MS : PROBE_LIMIT_MS);
       return true;
     } catch (error) {
       if (asOperatingError(error).code === 'EROFS' && this.#host.wantsReadOnly) return false;
@@ -294,7 +294,7 @@ export class DiskWatch implements SetMember {
   async #probe(disk: Disk): Promise<void> {
     this.#probingSinceMs = this.#probedMs = this.#host.clock.monotonicMs();
     try {
-      await this.#limit(disk.probe(), 'a probe');
+      await this.#limitLocal(disk, disk.probe(), 'a probe');
       if (this.#readOnly) await this.#tryAgain(disk);
     } catch (thrown) {
       const error = asOperatingError(thrown, { disk: this.directory });
@@ -318,6 +318,10 @@ export class DiskWatch implements SetMember {
     this.#readOnly = false;
     this.#keepReserve(disk);
     this.#host.changed(this);
+  }
+
+  #limitLocal(disk: Disk, work: Promise<void>, what: string, limitMs?: number): Promise<void> {
+    return disk.remote ? work : this.#limit(work, what, limitMs);
   }
 
   /** Gives up waiting after `limitMs`. */

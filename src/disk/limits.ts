@@ -31,7 +31,7 @@ export const DISK_INSPECTIONS_MAX = 16;
 
 /** How often a store is probed. Each probe is a request that a provider may bill, and failed I/O reveals an outage sooner. */
 export const STORE_PROBE_INTERVAL_MS = 5_000;
-/** The size of a store's trial write. It takes well under TRIAL_MS on a slow uplink. */
+/** The size of a store's trial write. It takes well under a second on a slow uplink. */
 export const STORE_TRIAL_BYTES = 64 * KiB;
 /** The free space that a store without a nominal size reports. The sum over POOL_DISKS_MAX stores is far more than one pool holds. */
 export const STORE_FREE_BYTES = 2 ** 45;

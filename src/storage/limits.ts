@@ -35,6 +35,8 @@ export const READ_HEDGE_MS_MIN = 30;
 export const WRITE_TIMEOUT_MS_MIN = 250;
 /** Replaces WRITE_TIMEOUT_MS_MIN for a store, which may be much farther away than the other disks and may have to repeat a request. */
 export const STORE_TIMEOUT_MS_MIN = 2_000;
+/** A store is not late before this multiple of the time that the other disks took. On a shared link, uploads end one after another. */
+export const STORE_TIMEOUT_FACTOR = 3;
 /** A disk is late with a sync after this multiple of the time that the other disks took. */
 export const SYNC_TIMEOUT_FACTOR = 4;
 /** A disk is never late with a sync before this time. */

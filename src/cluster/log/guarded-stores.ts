@@ -16,6 +16,8 @@ function guarded(client: ObjectClient, before: (call: 'create' | 'delete' | 'rea
     delete: (keys) => after(before('delete'), () => client.delete(keys)),
     read: (key, range, signal) => after(before('read'), () => client.read(key, range, signal)),
     list: (options) => after(before('read'), () => client.list(options)),
+    isAlive: () => client.isAlive?.() ?? false,
+    harmfulSetting: async () => client.harmfulSetting?.(),
     close: () => client.close(),
   };
 }

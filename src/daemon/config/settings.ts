@@ -7,6 +7,7 @@ import { COMPRESSION_LEVEL_MAX, formatCompression, parseCompression } from '../.
 import { parseDuration } from '../../base/values/duration.js';
 import { parseCount, plainText } from '../../base/values/number.js';
 import { formatExactBytes, parseSize } from '../../base/values/size.js';
+import * as storeLimits from '../../disk/s3/limits.js';
 import type { NamespaceSettings } from '../../namespace/api/settings.js';
 import { AUDIT_BYTES_DEFAULT, AUDIT_BYTES_MAX, AUDIT_BYTES_MIN, READ_CACHE_BYTES_MAX, WRITE_BACK_BYTES_MAX } from '../limits.js';
 
@@ -31,6 +32,7 @@ export const settingsSchema = v.strictObject({
   snapshotKeep: v.optional(integer(1, BACKUP_KEEP_MAX)),
   /** 0 means that requests are not recorded. */
   auditBytes: v.optional(v.union([v.literal(0), integer(AUDIT_BYTES_MIN, AUDIT_BYTES_MAX)])),
+  storeTimeoutMs: v.optional(integer(storeLimits.TIMEOUT_MS_MIN, storeLimits.TIMEOUT_MS_MAX)),
   /** The zstd level, or 0 for no compression. */
   compressionLevel: v.optional(integer(0, COMPRESSION_LEVEL_MAX)),
   /** 0 means that multipart uploads expire only by lifecycle rules. */
@@ -50,6 +52,7 @@ export const defaultSettings: Settings = {
   snapshotIntervalMs: 24 * HOUR_MS,
   snapshotKeep: 7,
   auditBytes: AUDIT_BYTES_DEFAULT,
+  storeTimeoutMs: storeLimits.TIMEOUT_MS,
   compressionLevel: 0,
   uploadExpiryDays: 0,
 };
@@ -212,6 +215,17 @@ export const settingKeys: readonly SettingKey[] = [
       return checked(this, text, plainText(text).toLowerCase() === 'off' ? 0 : ms > 0 ? ms / DAY_MS : undefined);
     },
     format: ({ uploadExpiryDays }) => (uploadExpiryDays === 0 ? 'off' : `${uploadExpiryDays}d`),
+  },
+  {
+    key: 'store-timeout',
+    field: 'storeTimeoutMs',
+    summary: 'how long a request to an S3 store may make no progress before it is repeated',
+    values: 'a time from 1s to 10min, such as 30s',
+    live: true,
+    parse(text) {
+      return checked(this, text, durationMs(text));
+    },
+    format: ({ storeTimeoutMs }) => (storeTimeoutMs % 1000 === 0 ? `${storeTimeoutMs / 1000}s` : `${storeTimeoutMs}ms`),
   },
 ];
 

@@ -41,6 +41,7 @@ export type ProblemCode =
   | 'disk-failed'
   | 'disk-unresponsive'
   | 'disk-read-only'
+  | 'store-unsuitable'
   | 'disk-full'
   | 'no-inodes'
   | 'pool-full'

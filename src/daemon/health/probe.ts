@@ -18,7 +18,12 @@ export interface FileSystemState {
 }
 
 export type Probe =
-  | { readonly outcome: 'answered'; readonly capacity: Capacity; readonly fileSystem: FileSystemState | undefined }
+  | {
+      readonly outcome: 'answered';
+      readonly capacity: Capacity;
+      readonly fileSystem: FileSystemState | undefined;
+      readonly harmfulSetting?: OperatingError | undefined;
+    }
   | { readonly outcome: 'failed'; readonly error: OperatingError }
   | { readonly outcome: 'late' };
 
@@ -57,9 +62,10 @@ export async function takeOffline(diskSet: DiskSet, number: DiskNumber, error: O
 
 async function ask(disk: Disk): Promise<Probe> {
   try {
+    const setting = disk.harmfulSetting?.().catch(ignoreFailure);
     await disk.probe();
     const capacity = await disk.capacity();
-    return { outcome: 'answered', capacity, fileSystem: await fileSystemState(disk.directory) };
+    return { outcome: 'answered', capacity, fileSystem: await fileSystemState(disk.directory), harmfulSetting: await setting };
   } catch (thrown) {
     return { outcome: 'failed', error: asOperatingError(thrown, { disk: disk.directory }) };
   }

@@ -18,6 +18,8 @@ export interface DiskFacts {
   readonly readOnly: boolean;
   /** Why the probe of a disk that is online has no result. The disk's free space is then unknown. */
   readonly unanswered: string | undefined;
+  /** A setting of a store's bucket that harms the pool. */
+  readonly harmfulSetting?: { readonly message: string; readonly hint?: string | undefined } | undefined;
   /** The disk was drained and waits for its removal. The pool needs no shard from it. */
   readonly emptied: boolean;
 }
@@ -170,6 +172,8 @@ function* diskProblems({ disks }: HealthFacts): Generator<HealthProblem> {
       yield problem('disk-unresponsive', 'degraded', `${named(disk)} could not be checked: ${disk.unanswered}`);
     else if (disk.readOnly)
       yield problem('disk-read-only', 'degraded', `${named(disk)} is read-only. See the kernel log (dmesg), then mount it again`);
+    else if (disk.harmfulSetting !== undefined)
+      yield problem('store-unsuitable', 'degraded', `${named(disk)}: ${disk.harmfulSetting.message}. ${disk.harmfulSetting.hint ?? ''}`);
   }
 }
 

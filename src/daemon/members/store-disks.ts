@@ -1,9 +1,12 @@
 /** Checks the S3 stores that are to become disks, and their zones. `init`, `cluster init` and `disk add` use it. */
-import { OperatingError } from '../../base/errors.js';
+import { systemRandom } from '../../base/async/clock.js';
+import { allSettled, OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { isStoreAddress } from '../../disk/identity/disk-opener.js';
+import { tryStore } from '../../disk/object/store-trial.js';
 import { resolvePlace } from '../../disk/places.js';
 import { isSameStore, storesOverlap } from '../../disk/s3/address.js';
+import { connectS3 } from '../../disk/s3/connect.js';
 
 const ZONE_LABEL = /^[\w.:-]{1,64}$/;
 
@@ -77,6 +80,21 @@ export function parseStoreDisks(disks: readonly string[], zones: readonly string
         hint: 'Give zones for stores that are given with --disk.',
       });
   return addresses.map((address) => ({ address, zone: assigned.findLast(({ place }) => isSamePlace(address, place))?.label }));
+}
+
+/**
+ * Tries what a pool needs of each store among `places`, and resolves with warnings.
+ * @throws OperatingError of the first store that is unsuitable
+ */
+export async function tryStores(places: readonly string[]): Promise<string[]> {
+  const trials = places.filter(isStoreAddress).map(async (address) => {
+    const client = await connectS3(address);
+    return tryStore(client, systemRandom).finally(() => client.close());
+  });
+  return (await allSettled(trials)).flatMap((result) => {
+    if (result.status === 'rejected') throw result.reason;
+    return result.value;
+  });
 }
 
 export function notAStore(path: string): OperatingError {

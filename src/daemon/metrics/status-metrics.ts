@@ -16,6 +16,7 @@ const NO_PROBLEMS: Readonly<Record<ProblemCode, 0>> = {
   'disk-failed': 0,
   'disk-unresponsive': 0,
   'disk-read-only': 0,
+  'store-unsuitable': 0,
   'disk-full': 0,
   'no-inodes': 0,
   'pool-full': 0,

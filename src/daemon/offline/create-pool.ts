@@ -32,7 +32,7 @@ import { initialisePool } from './initialise-pool.js';
 import { addDefinition, checkPoolName, findDefinition, nameTaken, type PoolDefinition } from '../config/pool-definition.js';
 import { openPlace } from '../../disk/places.js';
 import { indexRisks } from '../health/index-risks.js';
-import { isSamePlace, splitZones } from '../members/store-disks.js';
+import { isSamePlace, splitZones, tryStores } from '../members/store-disks.js';
 
 export interface CreateOptions {
   readonly folders: Folders;
@@ -87,6 +87,7 @@ export async function createPool(options: CreateOptions): Promise<Created> {
   const environment = creationEnvironment(() => undefined, keys);
   const removed = await removeUnfinished(environment, candidates);
   for (const { directory } of candidates) await withDirectory(environment.opener, directory, checkUnused);
+  const storeWarnings = await tryStores(disks.map(({ directory }) => directory));
   const own = poolPaths(folders, name).witness;
   if (plan.ownWitness) await checkOwnWitness(own);
   const membership = formMembership(environment, name, code, plan, candidates, zones, plan.ownWitness ? own : undefined);
@@ -107,7 +108,7 @@ export async function createPool(options: CreateOptions): Promise<Created> {
   await write(environment, membership, slots, definition, folders, plan.ownWitness ? own : undefined);
   const { warnings, notes } = remarks(code, plan, disks, options.witnesses.length, own);
   warnings.push(...(await sharedDeviceWarnings(disks.map((disk) => ({ ...disk, zone: zones.get(disk.directory) })))));
-  warnings.push(...indexRisks(membership));
+  warnings.push(...indexRisks(membership), ...storeWarnings);
   if (stores.length > 0 || zones.size > 0) notes.push(describeZoneLoss(code, zoneOf));
   if (removed.length > 0) notes.unshift(`Removed the remains of an interrupted "ostraka init" from ${removed.join(', ')}.`);
   return { definition, membership, keys, warnings, notes };

@@ -19,6 +19,7 @@ import type { DiskSet } from '../../disk/disk-set.js';
 import type { Membership } from '../../disk/identity/membership.js';
 import { clearMark } from '../../disk/identity/unfinished.js';
 import { PoolKeySlots } from '../../disk/pool-key-slots.js';
+import { followStoreTimeout } from '../../disk/s3/connect.js';
 import { TrafficMeter } from '../../disk/traffic-meter.js';
 import { blobsThatNeed, namesDisk } from '../../durability/survey/disk-use.js';
 import { MetadataAudit } from '../../durability/metadata/metadata-audit.js';
@@ -144,6 +145,7 @@ class PoolOpener {
   async open(): Promise<Pool> {
     const { definition, environment, log, readOnly, firstSettings } = this.#options;
     const { clock } = environment;
+    followStoreTimeout(() => effectiveSettings(definition.settings).storeTimeoutMs);
     const disks = await this.#openDisks();
     const { diskSet, traffic, outages } = disks;
     if (this.#options.restoring !== true && diskSet.membership.recovering === true) throw interrupted(definition.name);
@@ -170,6 +172,7 @@ class PoolOpener {
     const offlineDisks = new OfflineDisks(index, quorum.epoch, clock, log);
     await offlineDisks.recover((disk) => diskSet.disk(disk) !== undefined);
     const inForce = (): Settings => wiring.pool?.settings ?? settings;
+    followStoreTimeout(() => inForce().storeTimeoutMs);
     const features = new OptionalFeatures(diskSet, log);
     const storage = await this.#openStorage({ index, quorum, diskSet, offlineDisks }, wiring, features, inForce);
     wiring.storage = storage;

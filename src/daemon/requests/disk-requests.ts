@@ -11,7 +11,7 @@ import { findMember, type MembershipChanger } from '../members/membership-change
 import type { Pool } from '../pool/pool.js';
 import { isStoreAddress } from '../../disk/identity/disk-opener.js';
 import { resolvePlace } from '../../disk/places.js';
-import { isSamePlace, notAStore, refuseOverlap } from '../members/store-disks.js';
+import { isSamePlace, notAStore, refuseOverlap, tryStores } from '../members/store-disks.js';
 
 export type DiskRequest = Extract<ControlRequest, { verb: `disk-${string}` }>;
 
@@ -138,7 +138,7 @@ async function checkNew(pool: Pool, path: string, { zone, replaces }: Joining): 
     }),
   );
   const shared = await sharedDeviceWarnings([...others, { ...candidate, zone }], { involving: candidate.directory });
-  return [...fileSystemWarnings([candidate]), ...shared];
+  return [...fileSystemWarnings([candidate]), ...shared, ...(await tryStores([path]))];
 }
 
 async function startDrain(pool: Pool, { clock }: DiskRequestEnvironment): Promise<void> {

@@ -206,6 +206,7 @@ function examine(
     report,
     readOnly: each.readOnly || answer?.fileSystem?.readOnly === true,
     unanswered: probe?.outcome === 'failed' ? probe.error.message : probe?.outcome === 'late' ? 'it did not answer in time' : undefined,
+    harmfulSetting: answer?.harmfulSetting,
     emptied: emptied.has(member.number),
     directory: report.path,
     zone: member.zone,

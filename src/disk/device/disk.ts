@@ -10,6 +10,7 @@
  */
 import type { Uuid } from '../../base/data/ids.js';
 import type { Traffic } from '../../base/data/traffic.js';
+import type { OperatingError } from '../../base/errors.js';
 
 /** How to open a file on a disk. */
 export interface OpenMode {
@@ -83,7 +84,10 @@ export interface Disk {
   readonly directory: string;
   readonly id: Uuid;
   readonly health: DiskHealth;
-  /** Set for a store (../object/). Each call is a request over the network, and a write that has failed may still arrive later. */
+  /**
+   * Set for a store (../object/). Each call is a request over the network, and a write that has failed may still arrive later. A store
+   * limits its calls by their progress, so callers set no time limit of their own.
+   */
   readonly remote?: true;
   /** Called after a call fails with ENOSPC. It resolves when the reserve has been released, and never rejects. `ReserveFile` sets it. */
   onFull: (() => Promise<void>) | undefined;
@@ -104,6 +108,9 @@ export interface Disk {
    * gone, ESTALE if something else is there, or EIO if it is unreadable.
    */
   probe(): Promise<void>;
+  /** Only a store has these two; see `ObjectClient`. */
+  isAlive?(): boolean;
+  harmfulSetting?(): Promise<OperatingError | undefined>;
   /** Makes a trial write, on a disk that has a cheaper way than the file of trial.ts. */
   tryWriting?(): Promise<void>;
   /** Returns a path for libraries that open files themselves (SQLite), after checking that it leads into the identified directory. */

@@ -1,4 +1,5 @@
 /** The interface of a flat store of objects, on which `object-disk.ts` builds a disk. An S3 bucket and a range of etcd keys implement it. */
+import type { OperatingError } from '../../base/errors.js';
 
 export interface ListedObject {
   /** Relative to the store's prefix, like every key here. */
@@ -46,5 +47,9 @@ export interface ObjectClient {
   /** Deletes objects. A missing one is no error. */
   delete(keys: readonly string[]): Promise<void>;
   list(options: ListOptions): Promise<ListedPage>;
+  /** Whether the store has just shown a sign of life, so that a late call is waiting for a busy link. */
+  isAlive?(): boolean;
+  /** Resolves with a setting of the store that makes it unsuitable as a disk, if there is one. The result may be a minute old. */
+  harmfulSetting?(): Promise<OperatingError | undefined>;
   close(): void;
 }

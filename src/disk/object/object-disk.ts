@@ -1,6 +1,7 @@
 /** Implements `Disk` for a store that its superblock has identified. */
 import type { Uuid } from '../../base/data/ids.js';
 import { addTraffic, noTraffic, type Traffic } from '../../base/data/traffic.js';
+import type { OperatingError } from '../../base/errors.js';
 import type { Capacity, Disk, DiskFile, DiskHealth, OpenMode } from '../device/disk.js';
 import type { Identify } from '../identity/disk-opener.js';
 import type { ObjectDirectory } from './object-directory.js';
@@ -62,6 +63,14 @@ export class ObjectDisk implements Disk {
     const id = await this.#identify(this.#opened);
     if (id !== this.id)
       throw this.#opened.store.error('ESTALE', '', `is not the disk that was opened: its id is now ${id}, not ${this.id}`);
+  }
+
+  isAlive(): boolean {
+    return this.#opened.store.isAlive();
+  }
+
+  harmfulSetting(): Promise<OperatingError | undefined> {
+    return this.#opened.store.harmfulSetting();
   }
 
   tryWriting(): Promise<void> {

@@ -30,6 +30,14 @@ export class Store {
     });
   }
 
+  isAlive(): boolean {
+    return this.#client.isAlive?.() ?? false;
+  }
+
+  async harmfulSetting(): Promise<OperatingError | undefined> {
+    return this.#client.harmfulSetting?.();
+  }
+
   checkUsable(): void {
     if (this.#ended !== undefined) throw this.#ended;
   }

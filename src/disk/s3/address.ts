@@ -5,7 +5,9 @@
 import { isAbsolute, normalize } from 'node:path';
 import { crashOnBug, OperatingError } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
+import { parseDuration } from '../../base/values/duration.js';
 import { parseSize } from '../../base/values/size.js';
+import { TIMEOUT_MS_MAX, TIMEOUT_MS_MIN } from './limits.js';
 
 export interface StoreAddress {
   readonly bucket: string;
@@ -22,9 +24,11 @@ export interface StoreAddress {
   readonly style: 'path' | 'virtual' | undefined;
   /** How much the pool may store there. S3 cannot report a capacity. */
   readonly sizeBytes: number | undefined;
+  /** Replaces the pool's setting `store-timeout`. */
+  readonly timeoutMs?: number;
 }
 
-const OPTIONS = ['endpoint', 'region', 'profile', 'ca', 'style', 'size'];
+const OPTIONS = ['endpoint', 'region', 'profile', 'ca', 'style', 'size', 'timeout'];
 /** An S3 key has at most 1,024 bytes, and the disk's own names need room behind the prefix. */
 const PREFIX_CHARACTERS_MAX = 512;
 const ADDRESS_CHARACTERS_MAX = 2048;
@@ -52,7 +56,7 @@ export function parseStoreAddress(text: string): StoreAddress {
   if (!/^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/.test(bucket))
     throw invalid('needs a bucket name of 3 to 63 small letters, digits, dots and dashes');
   const options = parseOptions(query);
-  const [endpoint, region, profile, ca, style, size] = OPTIONS.map((name) => options.get(name));
+  const [endpoint, region, profile, ca, style, size, timeout] = OPTIONS.map((name) => options.get(name));
   if (endpoint === undefined && region === undefined)
     throw invalid('needs an endpoint', 'Add "?endpoint=URL", or "?region=REGION" for Amazon S3, and put the address in quotes.');
   if (region !== undefined && !/^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/i.test(region))
@@ -64,7 +68,8 @@ export function parseStoreAddress(text: string): StoreAddress {
   if (ca !== undefined && !isAbsolute(ca)) throw invalid('needs an absolute path in "ca"', 'Give one such as "ca=/etc/ssl/store-ca.pem".');
   const url = endpoint === undefined ? undefined : parseEndpoint(endpoint);
   if (ca !== undefined && url?.startsWith('http:') === true) throw invalid('has "ca" but no TLS', 'Give an https:// endpoint.');
-  return { bucket, prefix: checkPrefix(names), endpoint: url, region, profile, ca: ca && normalize(ca), style, sizeBytes: sizeOf(size) };
+  const limits = { sizeBytes: sizeOf(size), ...(timeout !== undefined && { timeoutMs: timeoutOf(timeout) }) };
+  return { bucket, prefix: checkPrefix(names), endpoint: url, region, profile, ca: ca && normalize(ca), style, ...limits };
 }
 
 function checkPrefix(names: readonly string[]): string {
@@ -106,13 +111,20 @@ function sizeOf(text: string | undefined): number | undefined {
   return bytes;
 }
 
+function timeoutOf(text: string): number {
+  const ms = 1000 * Math.round((parseDuration(text) ?? 0) / 1000);
+  if (ms < TIMEOUT_MS_MIN || ms > TIMEOUT_MS_MAX) throw invalid('has an invalid timeout', 'Give 1s to 10min, such as "timeout=30s".');
+  return ms;
+}
+
 function formatSize(bytes: number): string {
   const power = [5, 4, 3, 2, 1].find((each) => bytes % 1024 ** each === 0) ?? 0;
   return `${bytes / 1024 ** power}${' KMGTP'.charAt(power).trim()}`;
 }
 
-function formatStoreAddress({ bucket, prefix, endpoint, region, profile, ca, style, sizeBytes }: StoreAddress): string {
-  const values = [endpoint, region, profile, ca, style, sizeBytes === undefined ? undefined : formatSize(sizeBytes)];
+function formatStoreAddress({ bucket, prefix, endpoint, region, profile, ca, style, sizeBytes, timeoutMs }: StoreAddress): string {
+  const timeout = timeoutMs === undefined ? undefined : `${timeoutMs / 1000}s`;
+  const values = [endpoint, region, profile, ca, style, sizeBytes === undefined ? undefined : formatSize(sizeBytes), timeout];
   const escape = (value: string): string => value.replace(/[^\w.:/@+[\]-]/gu, encodeURIComponent);
   const query = values.flatMap((value, index) => (value === undefined ? [] : [`${OPTIONS[index] ?? ''}=${escape(value)}`]));
   return `s3://${bucket}${prefix === '' ? '' : `/${prefix}`}?${query.join('&')}`;

@@ -2,15 +2,22 @@
 import { readAuthorities } from '../../base/crypto/authorities.js';
 import type { ObjectClient } from '../object/object-client.js';
 import { parseStoreAddress } from './address.js';
-import { TIMEOUTS } from './limits.js';
+import { TIMEOUT_MS } from './limits.js';
+
+let poolTimeoutMs = (): number => TIMEOUT_MS;
+
+/** Sets the time-out of all stores whose addresses have none. A process opens one pool, which passes its setting here. */
+export function followStoreTimeout(timeoutMs: () => number): void {
+  poolTimeoutMs = timeoutMs;
+}
 
 /**
  * Returns a client without contacting the store.
  * @throws OperatingError EINVAL for an invalid address, or the error of reading its `ca` file
  */
-export async function connectS3(address: string, timeouts = TIMEOUTS): Promise<ObjectClient> {
+export async function connectS3(address: string, timeoutMs?: number): Promise<ObjectClient> {
   const parsed = parseStoreAddress(address);
   const ca = parsed.ca === undefined ? undefined : await readAuthorities(parsed.ca);
   const { S3ObjectClient } = await import('./s3-client.js');
-  return new S3ObjectClient(address, parsed, ca, timeouts);
+  return new S3ObjectClient(address, parsed, ca, () => timeoutMs ?? parsed.timeoutMs ?? poolTimeoutMs());
 }

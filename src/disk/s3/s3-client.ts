@@ -2,34 +2,28 @@
 import { Buffer } from 'node:buffer';
 import { Agent as HttpAgent } from 'node:http';
 import { Agent as HttpsAgent } from 'node:https';
-import { Readable } from 'node:stream';
-import zlib from 'node:zlib';
-import {
-  DeleteObjectCommand,
-  DeleteObjectsCommand,
-  GetObjectCommand,
-  ListObjectsV2Command,
-  PutObjectCommand,
-  S3Client,
-} from '@aws-sdk/client-s3';
+import { DeleteObjectCommand, DeleteObjectsCommand, GetObjectCommand, ListObjectsV2Command, S3Client } from '@aws-sdk/client-s3';
 import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { lengthOf } from '../../base/data/bytes.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
 import type { ListedPage, ListOptions, ObjectClient } from '../object/object-client.js';
 import type { StoreAddress } from './address.js';
+import { harmfulSetting } from './bucket-settings.js';
 import { credentialsFor } from './credentials.js';
-import { StoreError } from './failures.js';
+import { statusOf, StoreError } from './failures.js';
 import {
-  CONNECT_MS,
-  CONNECTIONS_MAX,
-  CONTINUE_BYTES_MIN,
+  ADDRESS_ATTEMPT_MS,
+  BUCKET_SETTINGS_AGE_MS,
   FAILED_ATTEMPTS_MAX,
   IDLE_CONNECTION_MS,
   KEYS_PER_REQUEST_MAX,
-  SEND_PIECE_BYTES,
-  type Timeouts,
+  SMALL_CONNECTIONS_MAX,
 } from './limits.js';
+import { ObjectWriter } from './object-writer.js';
 import { Requests, type Attempt } from './requests.js';
+
+/** No object of a disk begins with this, so listing it costs the store little. */
+const NO_KEY = 'ostraka.none';
 
 const ignore = (): void => undefined;
 
@@ -40,7 +34,7 @@ function createSdkClient(
 ): S3Client {
   // The SDK's version is fixed, so its notice about the Node releases of later versions does not concern the user.
   process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED = 'true';
-  const agent = { keepAlive: true, timeout: IDLE_CONNECTION_MS };
+  const agent = { keepAlive: true, timeout: IDLE_CONNECTION_MS, autoSelectFamilyAttemptTimeout: ADDRESS_ATTEMPT_MS };
   const credentials = credentialsFor(address, profile, region, systemClock);
   const logger = { debug: ignore, info: ignore, warn: ignore, error: ignore };
   return new S3Client({
@@ -55,39 +49,18 @@ function createSdkClient(
     forcePathStyle: style === undefined ? endpoint !== undefined : style === 'path',
     maxAttempts: 1,
     retryMode: 'standard',
-    // `create` sends its own checksum, and the pool verifies what it reads (I6).
+    // object-writer.ts sends its own checksum and expectation, and the pool verifies what it reads (I6).
     requestChecksumCalculation: 'WHEN_REQUIRED',
     responseChecksumValidation: 'WHEN_REQUIRED',
-    expectContinueHeader: CONTINUE_BYTES_MIN,
+    expectContinueHeader: false,
     cacheMiddleware: true,
     logger,
     requestHandler: {
-      connectionTimeout: CONNECT_MS,
       httpAgent: new HttpAgent(agent),
       httpsAgent: new HttpsAgent({ ...agent, ca }),
       logger,
     },
   });
-}
-
-/** Returns the CRC-32 in S3's notation. Node has the function since 20.15. */
-function checksumOf(content: readonly Uint8Array[]): string | undefined {
-  if (!('crc32' in (zlib as object))) return undefined;
-  const bytes = Buffer.alloc(4);
-  bytes.writeUInt32BE(content.reduce((sum, piece) => (piece.length === 0 ? sum : zlib.crc32(piece, sum)), 0));
-  return bytes.toString('base64');
-}
-
-function* piecesOf(content: readonly Uint8Array[], { signal, progress }: Attempt): Generator<Uint8Array> {
-  for (const buffer of content)
-    for (let at = 0; at < buffer.length && !signal.aborted; at += SEND_PIECE_BYTES) {
-      progress();
-      yield buffer.subarray(at, at + SEND_PIECE_BYTES);
-    }
-}
-
-function statusOf(error: OperatingError): number | undefined {
-  return error instanceof StoreError ? error.status : undefined;
 }
 
 export class S3ObjectClient implements ObjectClient {
@@ -97,54 +70,63 @@ export class S3ObjectClient implements ObjectClient {
   readonly #requests: Requests;
   readonly #bucket: string;
   readonly #prefix: string;
-  /** Each is cleared when the store turns out to lack the feature. */
-  #hasConditions = true;
+  readonly #writer: ObjectWriter;
+  /** It is cleared when the store turns out to lack the call. */
   #hasBatchDelete = true;
+  /** Whether the last write got a version id. */
+  #gaveVersion = false;
+  #settings: { readonly atMs: number; readonly harmful: Promise<OperatingError | undefined> } | undefined;
 
   /** @param ca the certificates of `parsed.ca` */
-  constructor(address: string, parsed: StoreAddress, ca: string | undefined, timeouts: Timeouts) {
+  constructor(address: string, parsed: StoreAddress, ca: string | undefined, timeoutMs: () => number) {
     this.address = address;
     this.capacityBytes = parsed.sizeBytes;
     this.#sdk = createSdkClient(address, parsed, ca);
-    this.#requests = new Requests(address, systemClock, systemRandom, timeouts);
     this.#bucket = parsed.bucket;
     this.#prefix = parsed.prefix === '' ? '' : `${parsed.prefix}/`;
+    const ping = (abortSignal: AbortSignal): Promise<unknown> =>
+      this.#sdk.send(new ListObjectsV2Command({ Bucket: this.#bucket, Prefix: this.#prefix + NO_KEY, MaxKeys: 1 }), { abortSignal });
+    this.#requests = new Requests({ address, clock: systemClock, random: systemRandom, timeoutMs, ping });
+    this.#writer = new ObjectWriter(this.#sdk, this.#requests, this.#bucket, systemClock);
+  }
+
+  isAlive(): boolean {
+    return this.#requests.isAlive;
+  }
+
+  harmfulSetting(): Promise<OperatingError | undefined> {
+    const atMs = systemClock.monotonicMs();
+    if (this.#settings === undefined || atMs - this.#settings.atMs > BUCKET_SETTINGS_AGE_MS) {
+      const place = { address: this.address, bucket: this.#bucket, prefix: this.#prefix };
+      this.#settings = { atMs, harmful: harmfulSetting(this.#sdk, this.#requests, place, this.#gaveVersion) };
+    }
+    return this.#settings.harmful;
   }
 
   async create(key: string, content: readonly Uint8Array[]): Promise<void> {
     for (let rounds = 1; ; rounds++) {
-      const conditional = this.#hasConditions;
-      const error = await this.#put(key, content, conditional).then(ignore, asOperatingError);
+      const error = await this.#put(key, content).then(ignore, asOperatingError);
       if (error === undefined) return;
-      if (statusOf(error) === 501 && conditional) this.#hasConditions = false;
-      else {
-        const exists = statusOf(error) === 412;
-        // MinIO resets the connection while it refuses a large body, so its answer is lost.
-        if ((exists || error.code === 'ENOTCONN') && (await this.#holds(key, content))) return;
-        if (!exists || rounds >= FAILED_ATTEMPTS_MAX) throw error;
-      }
+      const exists = statusOf(error) === 412;
+      // MinIO resets the connection while it refuses a large body, so its answer is lost.
+      if ((exists || error.code === 'ENOTCONN') && (await this.#holds(key, content))) return;
+      if (error.code === 'ENOTCONN')
+        throw new OperatingError('ENOTCONN', 'the store breaks the connection during a write, although it answers reads', {
+          disk: this.address,
+          hint: 'Check the permission to write, and the largest request that the store and its proxies allow.',
+          cause: error,
+        });
+      if (!exists || rounds >= FAILED_ATTEMPTS_MAX) throw error;
     }
   }
 
-  async #put(key: string, content: readonly Uint8Array[], conditional: boolean): Promise<void> {
-    const bytes = lengthOf(content);
-    const checksum = checksumOf(content);
-    const answer = await this.#requests.run((attempt) => {
-      // The SDK hashes a buffer with SHA-256 on the event loop. A stream is sent unsigned and uncopied, and the CRC protects it.
-      const streamed = checksum !== undefined && bytes >= CONTINUE_BYTES_MIN;
-      const command = new PutObjectCommand({
-        Bucket: this.#bucket,
-        Key: this.#prefix + key,
-        Body: streamed ? Readable.from(piecesOf(content, attempt), { highWaterMark: 1 }) : Buffer.concat(content),
-        ContentLength: bytes,
-        ChecksumCRC32: streamed ? checksum : undefined,
-        IfNoneMatch: conditional ? '*' : undefined,
-      });
-      return this.#sdk.send(command, { abortSignal: attempt.signal });
-    });
+  async #put(key: string, content: readonly Uint8Array[]): Promise<void> {
+    const { ETag, VersionId = 'null' } = await this.#writer.put(this.#prefix + key, content);
     // A gateway's own page may have the status 200 too.
-    if (answer.ETag === undefined)
+    if (ETag === undefined)
       throw new OperatingError('EIO', 'the answer to a write is not that of an S3 store', { disk: this.address, path: key });
+    if (this.#gaveVersion !== (VersionId !== 'null')) this.#settings = undefined;
+    this.#gaveVersion = VersionId !== 'null';
   }
 
   /** Whether an existing object has this content, as it has if an earlier attempt arrived. False if the object is gone again. */
@@ -160,7 +142,7 @@ export class S3ObjectClient implements ObjectClient {
   async read(key: string, range?: { readonly offset: number; readonly bytes: number }, signal?: AbortSignal): Promise<Buffer> {
     // HTTP has no empty range.
     const header = range && `bytes=${range.offset}-${range.offset + Math.max(1, range.bytes) - 1}`;
-    const get = async ({ signal: abortSignal, progress }: Attempt): Promise<Buffer> => {
+    const get = async ({ signal: abortSignal, received }: Attempt): Promise<Buffer> => {
       const command = new GetObjectCommand({ Bucket: this.#bucket, Key: this.#prefix + key, Range: header });
       const { Body, ContentRange } = await this.#sdk.send(command, { abortSignal });
       // A server may ignore the range, and send the whole object.
@@ -169,14 +151,14 @@ export class S3ObjectClient implements ObjectClient {
       if (position > start) throw new StoreError('EIO', 'the store sent another range than it was asked for', { disk: this.address });
       const pieces: Buffer[] = [];
       for await (const piece of Body as AsyncIterable<Buffer>) {
-        progress();
+        received();
         if (position >= end) break;
         if (position + piece.length > start) pieces.push(piece.subarray(Math.max(0, start - position), end - position));
         position += piece.length;
       }
       return Buffer.concat(pieces);
     };
-    return this.#requests.run(get, signal).catch((thrown: unknown) => {
+    return this.#requests.run(get, { downloadBytes: range?.bytes, signal }).catch((thrown: unknown) => {
       const error = asOperatingError(thrown);
       if (statusOf(error) === 416) return Buffer.alloc(0);
       throw error;
@@ -187,9 +169,9 @@ export class S3ObjectClient implements ObjectClient {
     for (let from = 0; from < keys.length; from += KEYS_PER_REQUEST_MAX) {
       const batch = keys.slice(from, from + KEYS_PER_REQUEST_MAX).map((key) => this.#prefix + key);
       const left = batch.length > 1 && this.#hasBatchDelete ? await this.#deleteBatch(batch) : batch;
-      // Half of the connections stay free for reads and writes.
-      for (let at = 0; at < left.length; at += CONNECTIONS_MAX / 2)
-        await Promise.all(left.slice(at, at + CONNECTIONS_MAX / 2).map((key) => this.#deleteOne(key)));
+      // Half of the connections stay free for listings.
+      for (let at = 0; at < left.length; at += SMALL_CONNECTIONS_MAX / 2)
+        await Promise.all(left.slice(at, at + SMALL_CONNECTIONS_MAX / 2).map((key) => this.#deleteOne(key)));
     }
   }
 

@@ -5,7 +5,7 @@
  */
 import type { Background } from '../../base/async/background.js';
 import type { Cancel, Clock } from '../../base/async/clock.js';
-import { asOperatingError, type ErrnoName } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, type ErrnoName } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { Ino } from '../api/namespace.js';
 import type { Bucket } from '../api/object-store.js';
@@ -45,12 +45,12 @@ export class KeyMover {
 
   /** @param isTakeover the kernel may have cached names, and cannot be notified yet, so the first round waits for a removal */
   start(isTakeover: boolean): void {
-    const { metadataStore, clock } = this.#options;
+    const { metadataStore } = this.#options;
     metadataStore.onNameRemoved = (parent, name) => {
       if (metadataStore.buckets.size === 0) return;
       if (this.#freed.size < FREED_NAMES_MAX) this.#freed.set(direntName(parent, name), { parent, name });
       else this.#triesAll = true;
-      this.#cancelDelay ??= clock.after(KEY_MOVE_DELAY_MS, () => this.#beginRound());
+      this.#delayRound();
     };
     this.#triesAll = metadataStore.buckets.size > 0;
     if (this.#triesAll && !isTakeover) this.#beginRound();
@@ -76,11 +76,20 @@ export class KeyMover {
     this.#cancelDelay = undefined;
     if (this.#isRoundWaiting || this.#options.stopped()) return;
     this.#isRoundWaiting = true;
-    const round = this.#round.then(() => this.#runRound());
+    const round = this.#round
+      .then(() => this.#runRound())
+      .catch((thrown: unknown) => {
+        this.#triesAll = true;
+        // The mount cannot take notifications now.
+        if (!['EBUSY', 'EAGAIN'].includes(asOperatingError(thrown).code)) throw thrown;
+        this.#delayRound();
+      });
     this.#options.background.run(`moving keys out of ${ESCAPED_KEYS_DIRECTORY}`, round);
-    this.#round = round.catch(() => {
-      this.#triesAll = true;
-    });
+    this.#round = round.catch(ignoreFailure);
+  }
+
+  #delayRound(): void {
+    this.#cancelDelay ??= this.#options.clock.after(KEY_MOVE_DELAY_MS, () => this.#beginRound());
   }
 
   async #hasEscapedKeys({ directory }: Bucket): Promise<boolean> {

@@ -6,6 +6,7 @@
  * - If at most m disks are late and other disks can take their shards, the late ones are bypassed at once. slow-disks.ts counts this.
  * - If at most m disks are late and no others can take over, the wait is charged to their accounts. A disk whose account reaches
  *   LATE_BUDGET_MS is taken offline. The budget is LATE_SPARE_BUDGET_MS if the other disks can hold all shards of a blob.
+ * - A store is never charged, because it fails by itself when it stops moving bytes. It is late only if it takes much longer than the others.
  * - If more than m disks are late, the cause is load, and no disk is charged.
  *
  * An account drains over time (LATE_LEAK), so a disk that is only briefly busy never reaches its budget. A disk is never taken offline if
@@ -21,6 +22,7 @@ import { UsualDuration } from '../../base/async/usual-duration.js';
 import {
   LATE_LEAK,
   LATE_TICK_MS,
+  STORE_TIMEOUT_FACTOR,
   STORE_TIMEOUT_MS_MIN,
   SYNC_TIMEOUT_FACTOR,
   SYNC_TIMEOUT_MS_MIN,
@@ -95,12 +97,15 @@ export class LateDisks {
    * @returns a function to call when the operation has ended
    */
   watch(work: Awaited): () => void {
-    const { clock } = this.#options;
+    const { clock, m } = this.#options;
     const startedMs = clock.monotonicMs();
     let late = false;
+    let othersMs = 0;
     if (work.streamed === true) this.#streams.set(work, 0);
     const cancel = repeatEvery(clock, LATE_TICK_MS, () => {
-      late = this.#tick(work, clock.monotonicMs() - startedMs) || late;
+      const ms = clock.monotonicMs() - startedMs;
+      if (work.pending().length > m) othersMs = ms;
+      late = this.#tick(work, ms, othersMs) || late;
     });
     return () => {
       cancel();
@@ -150,8 +155,8 @@ export class LateDisks {
     this.#accounts.delete(disk);
   }
 
-  /** Returns whether a disk is late, and the others are not. */
-  #tick(work: Awaited, ms: number): boolean {
+  /** Returns whether a disk is late, and the others are not. @param othersMs how long more than m disks were waited for */
+  #tick(work: Awaited, ms: number, othersMs: number): boolean {
     const { m, isOnline, budgetMs, tooLate, bypassed } = this.#options;
     const left = work.pending().filter((asked) => !isOnline(asked));
     if (left.length > 0) work.giveUp(left.map(({ disk }) => disk));
@@ -159,14 +164,16 @@ export class LateDisks {
     if (pending.length > m && this.#streams.has(work)) this.#streams.set(work, ms);
     const afterMs = work.lateAfterMs();
     if (pending.length === 0 || pending.length > m || afterMs === undefined || ms < afterMs) return left.length > 0;
-    if (ms < STORE_TIMEOUT_MS_MIN && pending.some(({ object }) => object?.remote)) return left.length > 0;
+    const storeMs = Math.max(STORE_TIMEOUT_MS_MIN, STORE_TIMEOUT_FACTOR * othersMs);
+    if (ms < storeMs && pending.some(({ object }) => object?.remote)) return left.length > 0;
     const late = pending.map(({ disk }) => disk);
     if (work.spare?.(late) === true) {
       for (const disk of late) bypassed(disk);
       work.giveUp(late);
       return true;
     }
-    for (const disk of late) {
+    for (const { disk, object } of pending) {
+      if (object?.remote) continue;
       const waitedMs = this.#charge(disk);
       if (waitedMs < budgetMs(disk)) continue;
       tooLate(disk, waitedMs);

@@ -1,9 +1,11 @@
 /** Tests the S3 client against an Ostraka pool, directly and through a proxy that throttles, hangs and delivers late. */
 import t from 'tap';
 import { randomBytes } from 'node:crypto';
+import { systemRandom } from '../../../src/base/async/clock.js';
 import type { ObjectClient } from '../../../src/disk/object/object-client.js';
+import { tryStore } from '../../../src/disk/object/store-trial.js';
 import { connectS3 } from '../../../src/disk/s3/connect.js';
-import { CONNECTIONS_MAX, TIMEOUTS, type Timeouts } from '../../../src/disk/s3/limits.js';
+import { CONNECTIONS_MAX } from '../../../src/disk/s3/limits.js';
 import { until } from '../../support/pool.js';
 import { checkClient } from './client-suite.js';
 import { FaultyProxy, s3Error, type Exchange, type Fault } from './faulty-proxy.js';
@@ -11,13 +13,13 @@ import { TestStore } from './test-store.js';
 
 const store = await TestStore.create(t);
 const proxy = await FaultyProxy.start(t, store.endpoint);
-const PATIENT: Timeouts = { ...TIMEOUTS, stalledMs: 100_000, retryMs: 100_000 };
 const data = randomBytes(300_000);
+const EMPTY_LISTING = '<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>';
 const hang: Fault = () => undefined;
 const slowDown: Fault = () => s3Error(503, 'SlowDown');
 
-async function connect(timeouts: Partial<Timeouts> = {}): Promise<ObjectClient> {
-  const client = await connectS3(store.address('faults', proxy.endpoint), { ...PATIENT, ...timeouts });
+async function connect(timeoutMs = 100_000): Promise<ObjectClient> {
+  const client = await connectS3(store.address('faults', proxy.endpoint), timeoutMs);
   t.teardown(() => {
     client.close();
   });
@@ -25,7 +27,7 @@ async function connect(timeouts: Partial<Timeouts> = {}): Promise<ObjectClient> 
 }
 
 const client = await connect();
-const hasty = await connect({ stalledMs: 150 });
+const hasty = await connect(400);
 
 await t.test('the interface', (t) => checkClient(t, store));
 
@@ -70,7 +72,7 @@ await t.test('a read survives a hang before and within the answer, and a cut', a
 });
 
 await t.test('a call ends when the store never answers or always throttles', async (t) => {
-  const limited = await connect({ stalledMs: 50, retryMs: 150 });
+  const limited = await connect(50);
   for (const fault of [hang, slowDown]) {
     proxy.next(...Array.from({ length: 1000 }, () => fault));
     await t.rejects(limited.read('a'), { code: 'ETIMEDOUT' });
@@ -113,6 +115,50 @@ await t.test('a store may lack conditions and batch deletion, or fail for single
   proxy.next(() => s3Error(400, 'MissingContentMD5'));
   await plain.delete(['x/3', 'x/4']);
   t.equal((await store.objects('faults/x/')).size, 0);
+});
+
+await t.test('a refused header is left out, and only that one', async (t) => {
+  const refusals = { 'x-amz-checksum-crc32': 400, expect: 417, 'if-none-match': 501 };
+  for (const [refused, status] of Object.entries(refusals)) {
+    const own = await connect();
+    await own.create(`before/${refused}`, [data]);
+    let last: Exchange['headers'] = {};
+    proxy.always = ({ headers, forward }) => (refused in (last = headers) ? s3Error(status, 'InvalidArgument') : forward());
+    await own.create(`first/${refused}`, [data]);
+    proxy.next();
+    await own.create(`second/${refused}`, [data]);
+    t.same(proxy.seen, ['PUT'], 'the refusal is remembered');
+    t.same(Object.keys(refusals).filter((name) => !(name in last)), [refused]);
+    t.equal('content-md5' in last, refused === 'x-amz-checksum-crc32');
+    t.ok(data.equals(await own.read(`second/${refused}`)));
+  }
+  proxy.always = ({ forward }) => forward();
+});
+
+await t.test('the trial of a store names what is unsuitable, and leaves nothing', async (t) => {
+  const trial = async (fault: Fault): Promise<string[]> => {
+    proxy.always = async (exchange) => (await fault(exchange)) ?? exchange.forward();
+    return tryStore(await connect(), systemRandom);
+  };
+  const setting = (settings: Record<string, string>): Fault => ({ url }) => {
+    const body = settings[/\?([\w-]+)=?$/.exec(url)?.[1] ?? ''];
+    return body === undefined ? undefined : { status: 200, body: `<Configuration>${body}</Configuration>` };
+  }; // prettier-ignore
+  const versioning = '<Status>Enabled</Status>';
+  const rule = (prefix: string, action: string): string =>
+    `<Rule><ID>r</ID><Status>Enabled</Status><Filter><Prefix>${prefix}</Prefix></Filter>${action}</Rule>`;
+  const [expiry, noncurrent] = ['<Expiration><Days>9</Days></Expiration>', '<NoncurrentVersionExpiration/>'];
+  t.same(await trial(setting({ versioning, lifecycle: rule('other/', expiry) + rule('', noncurrent) })), []);
+  const cases: [RegExp, Fault][] = [
+    [/has versioning/, setting({ versioning })],
+    [/Object Lock/, setting({ versioning, 'object-lock': '<Rule><DefaultRetention><Days>1</Days></DefaultRetention></Rule>' })],
+    [/lifecycle rule "r"/, setting({ lifecycle: rule('faults/segments', expiry) })],
+    [/writing \d+ bytes.*of this size/, ({ headers }) => (Number(headers['content-length']) > 1e6 ? { status: 413 } : undefined)],
+    [/listing new objects/, ({ url }) => (url.includes('list-type') ? { status: 200, body: EMPTY_LISTING } : undefined)],
+  ];
+  for (const [message, fault] of cases) await t.rejects(trial(fault), { message });
+  t.equal((await store.objects('faults/ostraka.parts/')).size, 0);
+  proxy.always = ({ forward }) => forward();
 });
 
 await t.test('connections are bounded, and an abort or a close ends the calls', async (t) => {

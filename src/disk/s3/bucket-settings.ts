@@ -1,0 +1,74 @@
+/** Finds the settings of a bucket that would harm a pool: versions that keep deleted data, Object Lock, and rules that remove objects. */
+import {
+  GetBucketLifecycleConfigurationCommand,
+  GetBucketVersioningCommand,
+  GetObjectLockConfigurationCommand,
+  type LifecycleRule,
+  type S3Client,
+} from '@aws-sdk/client-s3';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
+import { isTransient, statusOf } from './failures.js';
+import type { Attempt, Requests } from './requests.js';
+
+/** Objects in these classes cannot be read without a restore. */
+const ARCHIVES: readonly (string | undefined)[] = ['GLACIER', 'DEEP_ARCHIVE'];
+
+/** Returns the prefix of the objects that a rule applies to, or undefined if it cannot apply to a pool's, which have no tags. */
+function scopeOf({ Status, Filter, ...rule }: LifecycleRule): string | undefined {
+  if (Status !== 'Enabled' || (Filter?.Tag ?? Filter?.And?.Tags?.[0]) !== undefined) return undefined;
+  // Older rules have the prefix outside the filter.
+  return Filter?.Prefix ?? Filter?.And?.Prefix ?? (rule as { Prefix?: string }).Prefix ?? '';
+}
+
+function removesObjects({ Expiration, Transitions = [] }: LifecycleRule): boolean {
+  return (Expiration?.Days ?? Expiration?.Date) !== undefined || Transitions.some(({ StorageClass }) => ARCHIVES.includes(StorageClass));
+}
+
+export interface BucketPlace {
+  readonly address: string;
+  readonly bucket: string;
+  readonly prefix: string;
+}
+
+/**
+ * Returns the reason why the bucket is unsuitable, if there is one. A setting that the store lacks or does not show counts as off.
+ * @param gaveVersion the store has answered a write with a version id
+ * @throws OperatingError if the store fails
+ */
+export async function harmfulSetting(
+  sdk: S3Client,
+  requests: Requests,
+  { address: disk, bucket: Bucket, prefix }: BucketPlace,
+  gaveVersion: boolean,
+): Promise<OperatingError | undefined> {
+  const ask = <T>(request: (attempt: Attempt) => Promise<T>): Promise<T | undefined> =>
+    requests.run(request).catch((thrown: unknown) => {
+      const error = asOperatingError(thrown);
+      if (statusOf(error) === undefined || isTransient(error)) throw error;
+      return undefined;
+    });
+  const unsuitable = (message: string, hint: string): OperatingError => new OperatingError('ENOTSUP', message, { disk, hint });
+  const [versioning, lifecycle] = await Promise.all([
+    ask(({ signal }) => sdk.send(new GetBucketVersioningCommand({ Bucket }), { abortSignal: signal })),
+    ask(({ signal }) => sdk.send(new GetBucketLifecycleConfigurationCommand({ Bucket }), { abortSignal: signal })),
+  ]);
+  const rules = (lifecycle?.Rules ?? []).flatMap((rule) => {
+    const scope = scopeOf(rule);
+    return scope !== undefined && (prefix.startsWith(scope) || scope.startsWith(prefix)) ? { rule, coversAll: prefix.startsWith(scope) } : [];
+  });
+  const removing = rules.find(({ rule }) => removesObjects(rule));
+  if (removing !== undefined)
+    return unsuitable(
+      `the bucket's lifecycle rule ${JSON.stringify(removing.rule.ID ?? '')} expires or archives the pool's objects`,
+      'Remove the rule, or limit it to other prefixes.',
+    );
+  if (versioning === undefined ? !gaveVersion : versioning.Status !== 'Enabled') return undefined;
+  const lock = await ask(({ signal }) => sdk.send(new GetObjectLockConfigurationCommand({ Bucket }), { abortSignal: signal }));
+  if (lock?.ObjectLockConfiguration?.Rule?.DefaultRetention !== undefined)
+    return unsuitable("the bucket's Object Lock retains new objects, so deleted data keeps its space", 'Use a bucket without Object Lock.');
+  if (rules.some(({ rule, coversAll }) => coversAll && rule.NoncurrentVersionExpiration !== undefined)) return undefined;
+  return unsuitable(
+    'the bucket has versioning, so deleted data keeps its space',
+    'Suspend its versioning, or add a lifecycle rule that expires noncurrent versions.',
+  );
+}
