@@ -177,7 +177,7 @@ export class Requests {
         const share = (hiddenBytes: number): number => tickMs / (limitMs * (1 + hiddenBytes / limits.BYTES_PER_TIMEOUT));
         running.quiet.usedShare += Math.min(1, (clock.monotonicMs() - running.quiet.sinceMs) / tickMs) * share(bytesInFlight - downloadBytes);
         totalShare += share(bytesInFlight) / limits.TRICKLE_TIMEOUTS;
-        const verdict = totalShare >= 1 ? 'stalled' : this.#judge(running.quiet, uploadBytes, limitMs);
+        const verdict = totalShare >= 1 ? 'stalled' : this.#judge(running.quiet, uploadBytes, limitMs, startMs);
         if (verdict !== undefined) return abandon(this.#late(verdict));
         checkQueue?.();
         cancelTimer = limitWait(clock, tickMs, check);
@@ -195,11 +195,12 @@ export class Requests {
   }
 
   /** Returns the reason for abandoning a quiet attempt, if there is one. */
-  #judge({ sinceMs, usedShare, overtakenBytes }: Quiet, uploadBytes: number, limitMs: number): 'lost' | 'stalled' | undefined {
+  #judge({ sinceMs, usedShare, overtakenBytes }: Quiet, uploadBytes: number, limitMs: number, startMs: number): 'lost' | 'stalled' | undefined {
     const { clock } = this.#options;
     const quietMs = clock.monotonicMs() - sinceMs;
     if (overtakenBytes !== undefined && overtakenBytes >= limits.OVERTAKING_FACTOR * uploadBytes && quietMs >= limitMs) return 'lost';
-    if (usedShare >= 1) return 'stalled';
+    // An upload has waited much longer, and costs more to repeat.
+    if (usedShare >= 1) return uploadBytes === 0 && this.#aliveMs > startMs ? 'lost' : 'stalled';
     if (quietMs >= this.#timeoutMs && !this.isAlive && bytesInFlight > 0) this.#ping ??= this.#askForLife();
     return undefined;
   }

@@ -131,8 +131,8 @@ await t.test('a refused header is left out, and only that one', async (t) => {
     t.same(Object.keys(refusals).filter((name) => !(name in last)), [refused]);
     t.equal('content-md5' in last, refused === 'x-amz-checksum-crc32');
     t.ok(data.equals(await own.read(`second/${refused}`)));
+    proxy.always = ({ forward }) => forward();
   }
-  proxy.always = ({ forward }) => forward();
 });
 
 await t.test('the trial of a store names what is unsuitable, and leaves nothing', async (t) => {

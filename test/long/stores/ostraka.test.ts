@@ -2,6 +2,7 @@
 import t from 'tap';
 import { appendFile, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { ControlClient } from '../../../src/daemon/client/control-client.js';
 import { connectS3 } from '../../../src/disk/s3/connect.js';
 import { s3Error, type Exchange, type FaultyProxy } from '../../disk/s3/faulty-proxy.js';
@@ -87,6 +88,30 @@ await t.test('throttling, hangs and late requests lose nothing and strand nothin
   await rig.run('scrub', '--watch');
   await until('the stranded records are freed', onlyKept, 200_000);
   t.same(await rig.damagedFiles(), []);
+});
+
+await t.test('slow uploads take no store offline, and status reports a bucket that gains versioning', async (t) => {
+  const rig = await StorePool.prepare(t, store, 'slow');
+  await rig.run('init', '--disk', ...[0, 1, 2].map((index) => rig.address(index)));
+  await rig.run('settings', 'store-timeout=4s');
+  await rig.pool.mount();
+  let uploads = 0;
+  for (const [index, proxy] of rig.proxies.entries())
+    proxy.always = async ({ headers, forward }) => {
+      if (Number(headers['content-length']) < 1_000_000 || headers['content-length'] === undefined) return forward();
+      uploads++;
+      await sleep(index === 0 ? 25_000 : 6000);
+      return forward();
+    };
+  await rig.write('file', 8_000_000);
+  t.equal(uploads, 3, 'no upload was repeated');
+  t.match((await rig.status()).disks, [0, 1, 2].map(() => ({ state: /online|suspect/ }))); // prettier-ignore
+  await rig.pool.unmount();
+  const body = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>';
+  (rig.proxies[0] as FaultyProxy).always = ({ url, forward }) => (url.includes('?versioning') ? { status: 200, body } : forward());
+  await rig.pool.mount();
+  t.match((await rig.status()).problems, [{ code: 'store-unsuitable', message: /has versioning/ }]);
+  await t.rejects(rig.run('disk add', store.address('slow/more', rig.proxies[0]?.endpoint)), /has versioning/);
 });
 
 await t.test('a client notices new keys in the credentials file', async (t) => {
