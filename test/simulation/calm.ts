@@ -43,8 +43,11 @@ export class Calm {
     this.#restart = restart;
   }
 
-  /** @param strandedPossible disks were offline, so the next start must find the records that were freed meanwhile */
-  async reach(strandedPossible: boolean): Promise<void> {
+  /**
+   * @param strandedPossible disks were offline, so the next start must find the records that were freed meanwhile
+   * @param isEmptied all files are deleted, and the calm does not wait an hour for the blobs that are kept for an index backup
+   */
+  async reach(strandedPossible: boolean, isEmptied = false): Promise<void> {
     const silent = this.#faults.silent.size > 0;
     await this.#resume();
     await this.#until('progress', () => (this.#operator.busy ? 'the operator was not answered' : undefined));
@@ -56,6 +59,7 @@ export class Calm {
     await this.#giveUpDead();
     if (silent) await this.#job('scrub', this.#pool.diskSet.membership.members.length);
     await this.#convert();
+    if (isEmptied) await this.#world.within(must(this.#pool.services, 'it is writable').renewal.releaseNow(), CALM_MS, 'releasing kept blobs');
     await this.#until('heal', () => this.#lacking() ?? this.#underWay());
     await this.#removeDrained();
     await this.#until('heal', () => this.#lacking() ?? this.#underWay());

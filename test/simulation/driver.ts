@@ -12,6 +12,7 @@ import { SnapshotClient } from './clients/snapshot-client.js';
 import { VersionClient } from './clients/version-client.js';
 import { Faults } from './world/faults.js';
 import { removeGhosts, writeOn } from './clients/stale-process.js';
+import { goBack } from './going-back.js';
 import { describeStep, type History, type Step } from './history.js';
 import type { Mutation } from './mutations/mutation.js';
 import { Operator } from './operator.js';
@@ -197,6 +198,10 @@ class Driver {
       case 'takeOver':
         this.#say(describeStep(step));
         return this.#takeOver(step);
+      case 'goBack':
+        this.#say(describeStep(step));
+        // After a fault, only a calm shows what the disks must hold.
+        return world.counts.faults === 0 ? goBack(world) : undefined;
       case 'restart':
         this.#say(describeStep(step));
         return this.#restart();
@@ -363,12 +368,12 @@ class Driver {
   }
 
   /** Returns all disks and waits until the pool is healthy. */
-  async #calm(): Promise<void> {
+  async #calm(isEmptied = false): Promise<void> {
     const { world, faults } = this;
     faults.end();
     await this.#idle();
     if (world.process?.log?.writable !== true) await this.#putRight();
-    await this.#calmer.reach(this.#strandedPossible);
+    await this.#calmer.reach(this.#strandedPossible, isEmptied);
     await checkAccounting(world);
     await this.#all((client) => client.compare());
     await this.#allOthers((client) => client.compare());
@@ -378,6 +383,7 @@ class Driver {
     const { world } = this;
     await this.#calm();
     world.count('index backups compared', await checkBackups(world, (disk) => this.faults.wasDamaged(disk)));
+    await goBack(world);
     await this.#all((client) => client.closeAll());
     await this.#all((client) => client.compare());
     await this.#calmer.reachRest();
@@ -386,7 +392,7 @@ class Driver {
     await this.#allOthers((client) => client.removeAll());
     this.#others.length = 0;
     await world.within(removeGhosts(must(world.process?.pool, 'it is open').namespace), READ_ALL_MS, 'deleting what ghosts left');
-    await this.#calm();
+    await this.#calm(true);
     await this.#restart();
     await this.#calm();
     const rows = must(world.process?.working, 'it is open').rows();

@@ -22,6 +22,7 @@ await t.test(`the first ${SEEDS} seeds hold all invariants`, async (test) => {
   const blobs = ['clear', 'encrypted', 'encrypted and compressed', 'encrypted and compressed in another class'].map(
     (kind) => `blobs: ${kind}`,
   );
+  test.ok(seen.has('extents read after a return to an index backup'));
   for (const what of [...blobs, 'pools: encoded with classes and snapshots', 'crashes during a conversion']) test.ok(seen.has(what), what);
 });
 

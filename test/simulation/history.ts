@@ -45,6 +45,8 @@ export type Step =
   | { readonly kind: 'repair' }
   /** Another host takes the pool over, while the old process keeps running for `forMs` and may receive writes. */
   | { readonly kind: 'takeOver'; readonly forMs: number; readonly writes?: number }
+  /** A copy of the pool returns to its newest index backup. */
+  | { readonly kind: 'goBack' }
   /** A stop and a start in order. */
   | { readonly kind: 'restart' }
   /** All disks return, and time passes until the pool is healthy. */
@@ -164,7 +166,16 @@ export function historyOf(seed: number, steps = isLong(seed) ? LONG_STEPS : STEP
     made.push(next);
   }
   const mixed = withSnapshots(seed, withObjects(seed, withPieces(seed, withQuotas(seed, made))));
-  return withEncoding(withClasses(withAccounts(withVersions({ seed, shape, clients, steps: mixed }))));
+  return withBackups(withEncoding(withClasses(withAccounts(withVersions({ seed, shape, clients, steps: mixed })))));
+}
+
+/** In a history that rewrites data, adds an index backup after a third of the steps, and a return to it after two thirds. */
+function withBackups(history: History): History {
+  const { steps } = history;
+  if (!steps.some(({ kind }) => kind === 'classes' || kind === 'repack')) return history;
+  const third = Math.floor(steps.length / 3);
+  const backup: Step = { kind: 'job', job: 'snapshot', action: 'start', afterMs: 0 };
+  return { ...history, steps: steps.toSpliced(2 * third, 0, { kind: 'goBack' }).toSpliced(third, 0, backup) };
 }
 
 /** Encrypts and compresses the pool of about every other history, and of each one that has both classes and snapshots. */
@@ -332,6 +343,7 @@ function step(random: Random, kind: Step['kind'], clients: number): Step {
       return { kind, forMs: random.below(3000), writes: random.below(20) };
     case 'repack':
       return { kind, afterMs: pause(random) };
+    case 'goBack':
     case 'repair':
     case 'restart':
     case 'calm':
@@ -379,6 +391,8 @@ export function describeStep(step: Step): string {
       return 'stop, check and repair, start';
     case 'takeOver':
       return `another host takes over, the process here goes on for ${step.forMs} ms and ${step.writes ?? 0} writes`;
+    case 'goBack':
+      return 'a copy returns to the newest index backup';
     case 'restart':
       return 'stop and start';
     case 'calm':

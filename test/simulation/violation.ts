@@ -15,6 +15,7 @@ export type Rule =
   | 'I9 one owner'
   | 'I10 stranded space'
   | 'I12 history'
+  | 'I14 going back'
   | 'rows'
   | 'names'
   | 'bytes'

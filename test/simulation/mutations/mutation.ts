@@ -21,4 +21,6 @@ export interface Mutation {
   /** Replaces methods of classes whose instances a pool keeps private. It returns the function that restores them after the history. */
   readonly patch?: () => () => void;
   readonly index?: (index: IndexStore) => IndexStore;
+  /** The same for a copy of the pool. */
+  readonly copyIndex?: (index: IndexStore) => IndexStore;
 }

@@ -175,6 +175,8 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
     onVersions('locked', [], ['put', 'interruptWrite']),
     /lock during a write is refused/,
   ),
+  'keep moved data for the index backup': { invariant: 'I14', profile: profiles.movesAfterBackup, caught: [['I14 going back', /has not changed/]] },
+  'free nothing until a recovery is accepted': { invariant: 'I14', profile: profiles.movesAfterBackup, caught: [['I14 going back', /has freed blob/]] },
   'compare parity with data': { invariant: 'I8', profile: profiles.wrongParity, caught: [['heal', /does not match its digest/]] },
   'scrub the replicas': {
     invariant: 'I8',
@@ -228,7 +230,7 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
 
 const all = Object.entries(mutations) as [keyof typeof mutations, Mutation][];
 /** The first mutation for each of the invariants that the simulation checks. */
-const few = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12].map((number) =>
+const few = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 14].map((number) =>
   must(
     all.find(([name]) => expected[name].invariant === `I${number}`),
     'each invariant has a mutation',

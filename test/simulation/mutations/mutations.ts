@@ -9,6 +9,7 @@ import type { DiskOpener } from '../../../src/disk/identity/disk-opener.js';
 import { SimulatedStripeIo } from '../../support/simulated/stripe.js';
 import type { StripeIo } from '../../../src/disk/device/stripe.js';
 import type { IndexStore, Transaction } from '../../../src/index/api/index-store.js';
+import { restoredKey } from '../../../src/index/schema/pool-rows.js';
 import { TABLES } from '../../../src/index/schema/tables.js';
 import { LEADERSHIP_ID_BYTES } from '../../../src/quorum/format/lineage-record.js';
 import type { QuorumOptions } from '../../../src/quorum/api/quorum-log.js';
@@ -242,6 +243,15 @@ export const mutations = {
   'count after a heal': { namespace: countNothing },
   'heal before saying so': {
     storage: (storage) => over(storage, { rebuild: async (location) => ({ location, missing: [] }) }),
+  },
+  'keep moved data for the index backup': {
+    namespace: (namespace) => {
+      namespace.kept.leave = async (change, blob) => change.addReferences(blob, -1);
+      return namespace;
+    },
+  },
+  'free nothing until a recovery is accepted': {
+    copyIndex: (index) => over(index, { get: (key) => (restoredKey().equals(key) ? undefined : index.get(key)) }),
   },
   ...snapshotMutations,
   ...versionMutations,

@@ -73,6 +73,21 @@ class Script {
     return this;
   }
 
+  backUp(thenMs: number): this {
+    this.steps.push({ kind: 'job', job: 'snapshot', action: 'start', afterMs: thenMs });
+    return this;
+  }
+
+  changeClasses(thenMs: number): this {
+    this.steps.push({ kind: 'classes', seed: this.#seed(), afterMs: thenMs });
+    return this;
+  }
+
+  goBack(): this {
+    this.steps.push({ kind: 'goBack' });
+    return this;
+  }
+
   restart(): this {
     this.steps.push({ kind: 'restart' });
     return this;
@@ -275,6 +290,12 @@ export const profiles = {
   /** Users are created. The power then goes as soon as a further change, usually a revocation, may have been acknowledged. */
   cutsAfterRevocations: profile((script) => {
     times(3, () => script.changeAccounts(60).changeAccounts(60).restart().changeAccounts(60).powerCut());
+  }),
+  /** Files are converted after an index backup, and the daemon dies before the pool returns to that backup. */
+  movesAfterBackup: profile((script) => {
+    script.does(0, ['create', 'save', 'create', 'save', 'fsync'], 100).backUp(500);
+    times(5, () => script.changeClasses(500));
+    script.death().goBack();
   }),
   /** Several epochs write a little each. */
   epochs: profile((script) => {

@@ -1,4 +1,4 @@
-/** Makes disks with another history: all disks of a world are copied to a second machine, where the real pool opens them and writes files of its own. */
+/** Copies all disks of a world to a second machine. The real pool can open them there, and give them another history. */
 import { createHash } from 'node:crypto';
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';
 import type { DiskNumber } from '../../../src/base/data/ids.js';
@@ -9,6 +9,7 @@ import { SimulatedMachine } from '../../support/simulated/machine.js';
 import type { SimulatedMedium } from '../../support/simulated/medium.js';
 import { simulatedOpener } from '../../support/simulated/opener.js';
 import { SimulatedStripeIo } from '../../support/simulated/stripe.js';
+import { createNamespace } from '../../../src/namespace/pool-namespace.js';
 import { journalMemory, memoryJournal } from '../../../src/quorum/files/journal.js';
 import { openQuorumLog } from '../../../src/quorum/open.js';
 import { createStorage } from '../../../src/storage/create-storage.js';
@@ -41,10 +42,9 @@ export function fingerprint(medium: SimulatedMedium): string {
   return hash.digest('hex');
 }
 
-/** Returns the disks of the copy, by number. It is opened up to three times, so that its epoch may be ahead of the original's or not. */
-export async function divergedCopy(world: World, seed: number): Promise<Map<DiskNumber, SimulatedMedium>> {
-  const { definition, membership, mutation } = world;
-  const random = seededRandom(seed ^ 0x0c0b1e5);
+/** Runs `use` on a second machine that has a copy of all disks. */
+export async function onCopy(world: World, random: Random, use: (environment: PoolEnvironment, machine: SimulatedMachine) => Promise<void>): Promise<void> {
+  const { membership, mutation } = world;
   const time = new VirtualTime();
   const machine = copyMachine(world, time, random);
   const replicas = new SimulatedReplicas();
@@ -62,12 +62,25 @@ export async function divergedCopy(world: World, seed: number): Promise<Map<Disk
     makeWitness: undefined,
     removeJournal: async () => undefined,
     layers: {
+      createNamespace: (options) => createNamespace({ ...options, index: mutation.copyIndex?.(options.index) ?? options.index }),
       openQuorumLog: (options) => openQuorumLog(mutation.quorumOptions?.(options) ?? options),
       createStorage: (options) => createStorage({ ...options, segmentBytesMax: 512 * KiB, blobBytesMax: membership.k * SHARD_BYTES_MAX }),
     },
   };
+  let ended = false;
+  const used = use(environment, machine).finally(() => (ended = true));
+  used.catch(quiet);
+  expect(await time.run(() => ended, LIMIT_MS), 'progress', 'the copy of the pool has not been closed');
+  await used;
+  machine.crash({ power: true });
+}
+
+/** Returns the disks of the copy, by number. It is opened up to three times, so that its epoch may be ahead of the original's or not. */
+export async function divergedCopy(world: World, seed: number): Promise<Map<DiskNumber, SimulatedMedium>> {
+  const { definition } = world;
+  const random = seededRandom(seed ^ 0x0c0b1e5);
   const disks = new Map<DiskNumber, SimulatedMedium>();
-  const use = async (): Promise<void> => {
+  await onCopy(world, random, async (environment, machine) => {
     for (let left = 1 + random.below(3); left > 0; left--) {
       const pool = await openPool({ environment, definition, readOnly: false, log: quiet, progress: quiet, onInvalidate: quiet });
       const followers = pool.log.writable ? pool.diskSet.members().flatMap(({ member, disk }) => (disk ? [{ member, disk }] : [])) : [];
@@ -75,12 +88,6 @@ export async function divergedCopy(world: World, seed: number): Promise<Map<Disk
       await writeOn(pool.namespace, `copy-${left}`, 2, random);
       await pool.close();
     }
-  };
-  let ended = false;
-  const used = use().finally(() => (ended = true));
-  used.catch(quiet);
-  expect(await time.run(() => ended, LIMIT_MS), 'progress', 'the copy of the pool has not been closed');
-  await used;
-  machine.crash({ power: true });
+  });
   return disks;
 }
