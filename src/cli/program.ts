@@ -49,6 +49,7 @@ const verbs = new Map<string, () => Promise<Add>>([
   ['settings', async () => (await import('./pools/settings.js')).addSettings],
   ['encryption', async () => (await import('./maintenance/encryption.js')).addEncryption],
   ['check', async () => (await import('./maintenance/check.js')).addCheck],
+  ['lost', async () => (await import('./maintenance/lost.js')).addLost],
   ['recover', async () => (await import('./cluster/recover.js')).addClusterRecover],
   ['index', async () => (await import('./maintenance/index-command.js')).addIndex],
   ['systemd', async () => (await import('./mounting/systemd.js')).addSystemd],

@@ -15,6 +15,7 @@ import { PoolClasses } from './classes/pool-classes.js';
 import { Files } from './files/files.js';
 import { NamespaceTakeover } from './files/takeover.js';
 import { KeptBlobs } from './content/kept-blobs.js';
+import { LostExtents } from './content/lost-extents.js';
 import { MetadataStore } from './transactions/metadata-store.js';
 import { Manifests } from './read/manifest.js';
 import { ChunkMemory } from './inodes/memory.js';
@@ -44,6 +45,7 @@ export interface Components {
   readonly metadataStore: MetadataStore;
   readonly pins: Pins;
   readonly kept: KeptBlobs;
+  readonly lostExtents: LostExtents;
   readonly background: Background;
   readonly quotas: QuotaKeeper;
   readonly space: Space;
@@ -135,6 +137,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     metadataStore,
     pins,
     kept,
+    lostExtents: lostExtentsOf(rewriting, objects),
     background,
     space,
     budget,
@@ -153,4 +156,19 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     xattrs,
     takeover: new NamespaceTakeover(options, { metadataStore, activeInodes, files, writeBack }),
   };
+}
+
+function lostExtentsOf(
+  { writer, kept, activeInodes }: Pick<Components, 'kept' | 'activeInodes'> & { readonly writer: BlobWriter },
+  { changes }: PoolObjects,
+): LostExtents {
+  return new LostExtents({
+    writer,
+    kept,
+    commit: (givesUp, body) => (givesUp ? changes.first('lost-data', body) : changes.run(body)),
+    onReplaced: (ino) => {
+      const active = activeInodes.get(ino);
+      if (active !== undefined) active.contentVersion++;
+    },
+  });
 }

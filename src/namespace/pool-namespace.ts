@@ -62,6 +62,7 @@ export class PoolNamespace implements Namespace {
   readonly metadataStore: MetadataStore;
   readonly pins: Pins;
   readonly kept: Components['kept'];
+  readonly lostExtents: Components['lostExtents'];
   readonly packer: Packer;
   /** Callers use it to wait until quota counting has finished; `setQuota` and `clearQuota` change quotas. */
   readonly quotas: QuotaKeeper;
@@ -94,6 +95,7 @@ export class PoolNamespace implements Namespace {
       classes: this.classes,
       pins: this.pins,
       kept: this.kept,
+      lostExtents: this.lostExtents,
       packer: this.packer,
       quotas: this.quotas,
       space: this.space,

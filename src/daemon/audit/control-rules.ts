@@ -17,6 +17,8 @@ type AnswerField =
   | 'state'
   | 'document'
   | 'rules'
+  | 'bytes'
+  | 'verified_by'
   | `${'added' | 'removed'}_slots`;
 
 export interface Rule<Request = ControlRequest, Field = string> {
@@ -84,6 +86,9 @@ const RULES: Rules = {
   'lock-tree': STEP,
   'lock-show': UNRECORDED,
   'lock-pool': UNRECORDED,
+  'lost-list': UNRECORDED,
+  'lost-put-back': { fields: ['file', 'copy', 'unverified'], answer: ['bytes', 'verified_by'] },
+  'lost-give-up': { fields: ['files'], answer: ['bytes'] },
   s3: { fields: ['settings'], operation: ({ settings }) => (settings === undefined ? 's3-disable' : 's3-enable') },
   console: { fields: ['settings'], operation: ({ settings }) => (settings === undefined ? 'console-disable' : 'console-enable') },
   'console-login': { fields: [] },

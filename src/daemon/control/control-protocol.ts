@@ -28,6 +28,10 @@ const COMMAND_WORDS_MAX = 64;
 /** The most snapshots that a schedule may keep. It leaves some of SNAPSHOTS_MAX for the operator's own. */
 export const SCHEDULE_COUNT_MAX = 4000;
 
+/** The most files in one request or answer of `ostraka lost`. Their longest paths fit in a line. */
+export const LOST_FILES_MAX = 100;
+
+const lostFileSchema = v.strictObject({ ino: integer(1), snapshot: v.optional(integer(1)) });
 const countSchema = v.optional(integer(0, SCHEDULE_COUNT_MAX));
 const countsSchema = v.strictObject({
   hourly: countSchema,
@@ -125,6 +129,17 @@ export const requestSchema = v.variant('verb', [
   v.strictObject({ verb: v.literal('lock-show'), ino: inoSchema }),
   /** Tells whether any file or version in the pool is locked. → LocksBelow */
   v.strictObject({ verb: v.literal('lock-pool') }),
+  /** Lists the files with lost data, or with data that was given up. → LostList */
+  v.strictObject({ verb: v.literal('lost-list'), givenUp: v.boolean() }),
+  /** `copy` is an absolute path on the daemon's machine. → PutBack */
+  v.strictObject({
+    verb: v.literal('lost-put-back'),
+    file: lostFileSchema,
+    copy: v.pipe(v.string(), v.startsWith('/')),
+    unverified: v.boolean(),
+  }),
+  /** → GivenUp */
+  v.strictObject({ verb: v.literal('lost-give-up'), files: v.pipe(v.array(lostFileSchema), v.maxLength(LOST_FILES_MAX)) }),
   /** Applies and stores the S3 settings. Without them it disables S3. → S3Report or null */
   v.strictObject({ verb: v.literal('s3'), settings: v.optional(s3SettingsSchema) }),
   ...accountRequestSchemas,

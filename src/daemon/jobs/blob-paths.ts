@@ -40,7 +40,7 @@ export async function namedFilesOfBlobs(
   return named;
 }
 
-async function pathInSnapshot(index: IndexStore, clock: Clock, { ino, snapshot: id = 0 }: BlobUser): Promise<string | undefined> {
+export async function pathInSnapshot(index: IndexStore, clock: Clock, { ino, snapshot: id = 0 }: BlobUser): Promise<string | undefined> {
   const key = snapshotKey(id);
   const value = await index.get(key);
   const snapshot = value && attempt(() => decodeSnapshot({ key, value }));

@@ -88,6 +88,10 @@ export async function handlePoolRequest(
     case 'lock-show':
     case 'lock-pool':
       return handleLockRequest(pool, request);
+    case 'lost-list':
+    case 'lost-put-back':
+    case 'lost-give-up':
+      return (await import('./lost-requests.js')).handleLostRequest(pool, request);
     case 'bucket-create':
     case 'bucket-list':
     case 'bucket-show':

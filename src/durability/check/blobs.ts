@@ -7,6 +7,7 @@ import type { BlobId } from '../../base/data/ids.js';
 import { type Location, contentBytesOf } from '../../base/data/location.js';
 import { plural } from '../../base/plural.js';
 import { decodeEndangered, decodeReferences, encodeEndangered, encodeReferences } from '../../index/schema/blob-rows.js';
+import { GIVEN_UP } from '../../index/schema/extent-row.js';
 import { SAVED_GENERATION } from '../../index/schema/snapshot-rows.js';
 import {
   blobKey,
@@ -104,7 +105,7 @@ export async function checkBlobs(reading: Reading, findings: Findings, options: 
 
 async function countExtents(reading: Reading, findings: Findings, run: Run): Promise<void> {
   for await (const { ino, generation, extent } of extents(reading)) {
-    if (extent.kind !== 'blob' || !run.covers(extent.blob)) continue;
+    if (extent.kind !== 'blob' || extent.blob === GIVEN_UP || !run.covers(extent.blob)) continue;
     const { blob, blobOffset, offset, bytes } = extent;
     const at = run.indexOf(blob);
     const isSaved = generation >= SAVED_GENERATION;

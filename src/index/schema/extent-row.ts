@@ -10,6 +10,9 @@ const KIND_BLOB = 1;
 /** Before the bytes of an inline extent: version, kind. */
 const INLINE_HEADER_BYTES = 2;
 
+/** The blob of an extent whose data is lost and was given up. No blob has this id. It needs the feature `lost-data`. */
+export const GIVEN_UP: BlobId = 0;
+
 export type Extent =
   | { readonly kind: 'inline'; readonly offset: number; readonly bytes: number; readonly data: Buffer }
   | { readonly kind: 'blob'; readonly offset: number; readonly bytes: number; readonly blob: BlobId; readonly blobOffset: number };

@@ -19,11 +19,16 @@ import { contentBytesOf } from '../../base/data/location.js';
 import type { Pins } from '../../base/data/pins.js';
 import { READ_GRANULE_BYTES } from '../limits.js';
 import type { Locations } from '../transactions/locations.js';
+import { GIVEN_UP } from '../../index/schema/extent-row.js';
 import { ReadCache, type CachedRange } from './read-cache.js';
 
 /** The blob has no row any more, so the read plan is out of date. */
 export class BlobGone extends Error {
   override readonly name = 'BlobGone';
+}
+
+function withoutRow(blob: BlobId): Error {
+  return blob === GIVEN_UP ? new OperatingError('EIO', 'this data was lost, and has been given up') : new BlobGone(`blob ${blob}`);
 }
 
 export interface Fetched {
@@ -155,14 +160,14 @@ export class Fetcher {
 
   async #findAndLoad(blob: BlobId, offset: number, out: Uint8Array): Promise<void> {
     const location = await this.#locations.find(blob);
-    if (location === undefined) throw new BlobGone(`blob ${blob}`);
+    if (location === undefined) throw withoutRow(blob);
     await this.#storage.read(location, offset, out);
   }
 
   /** Reads the range from the one or two granules of the pack that hold it. */
   #fromPack(blob: BlobId, offset: number, bytes: number): Awaitable<Fetched | undefined> {
     return when(this.#locations.known(blob) ?? this.#locations.find(blob), (location) => {
-      if (location === undefined) throw new BlobGone(`blob ${blob}`);
+      if (location === undefined) throw withoutRow(blob);
       return this.#cached(blob, { offset, bytes }, { offset: 0, bytes: contentBytesOf(location) }, this.#granules);
     });
   }

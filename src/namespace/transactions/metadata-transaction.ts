@@ -18,6 +18,7 @@ import type { Transaction, Range, Row, IndexStore } from '../../index/api/index-
 import { encodeEndangered, encodeLocationRow, encodeReferences, referencesOf } from '../../index/schema/blob-rows.js';
 import type { DirentRow } from '../../index/schema/dirent-row.js';
 import { decodeDirent, encodeDirent, encodeOrder } from '../../index/schema/dirent-row.js';
+import { GIVEN_UP } from '../../index/schema/extent-row.js';
 import { type InodeRow, hasName } from '../../index/schema/inode-row.js';
 import { decodeInode, draftOf, encodeInode } from '../../index/schema/inode-row.js';
 import { objectKey, objectPartsKey } from '../../index/schema/object-rows.js';
@@ -315,6 +316,7 @@ export class MetadataTransaction implements Transaction {
   }
 
   addReferences(blob: BlobId, count: number): void {
+    if (blob === GIVEN_UP) return;
     this.#references ??= new Map();
     this.#references.set(blob, (this.#references.get(blob) ?? 0) + count);
   }

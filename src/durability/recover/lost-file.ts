@@ -1,0 +1,168 @@
+/**
+ * Examines one file for lost data: a live file, an older version, or a file as a snapshot shows it. Data counts as lost only if all disks
+ * that may return are online, too few shards are intact on them, and a read fails.
+ */
+import type { Clock } from '../../base/async/clock.js';
+import type { Location } from '../../base/data/location.js';
+import { isErrno, OperatingError, refuse } from '../../base/errors.js';
+import { KiB } from '../../base/limits.js';
+import type { DiskSet } from '../../disk/disk-set.js';
+import type { IndexStore, Row } from '../../index/api/index-store.js';
+import { pages } from '../../index/kv/pages.js';
+import { decodeEndangered } from '../../index/schema/blob-rows.js';
+import { GIVEN_UP, type Extent } from '../../index/schema/extent-row.js';
+import { decodeInode, type InodeRow } from '../../index/schema/inode-row.js';
+import { SAVED_GENERATION } from '../../index/schema/snapshot-rows.js';
+import { endangeredKey, extentRange, inodeKey } from '../../index/schema/tables.js';
+import { extentOfRow } from '../../namespace/content/content.js';
+import type { Piece } from '../../namespace/content/lost-extents.js';
+import type { PoolNamespace } from '../../namespace/pool-namespace.js';
+import { SavedState } from '../../namespace/snapshots/saved-state.js';
+import type { Storage } from '../../storage/api/storage.js';
+import { attempt } from '../survey/rows.js';
+
+/** A damaged extent is read in pieces of this size, to find what is left of it. */
+const PIECE_BYTES = 64 * KiB;
+const EXTENT_ROWS = 32;
+/** These errors show that a record is bad. Any other may pass. */
+const BAD_RECORD: readonly string[] = ['EBADMSG', 'ENODATA', 'EIO'];
+
+export interface FileId {
+  readonly ino: number;
+  /** The id of the snapshot that has saved the data, or undefined for the live file. */
+  readonly snapshot?: number | undefined;
+}
+
+export interface LostFileOptions {
+  readonly index: IndexStore;
+  readonly storage: Storage;
+  readonly namespace: Pick<PoolNamespace, 'metadataStore' | 'pins'>;
+  readonly diskSet: DiskSet;
+  readonly clock: Clock;
+}
+
+export interface LostExtent {
+  readonly row: Row;
+  readonly extent: Extent & { readonly kind: 'blob' };
+  /** Undefined if the extent was given up. */
+  readonly location: Location | undefined;
+  readonly pieces: readonly Piece[];
+}
+
+export const lostBytesOf = (pieces: readonly Piece[]): number => pieces.reduce((sum, { bytes, data }) => sum + (data ? 0 : bytes), 0);
+
+/** Whether a reader, scrub, heal or a recovery has found that too few shards of a blob are intact. */
+export async function isKnownLost(index: Pick<IndexStore, 'get'>, location: Location | undefined): Promise<boolean> {
+  if (location === undefined) return false;
+  const row = await index.get(endangeredKey(location.blob));
+  return location.inconsistent === true || (row !== undefined && (attempt(() => decodeEndangered(row))?.length ?? 0) > location.m);
+}
+
+export class LostFile {
+  private constructor(
+    private readonly options: LostFileOptions,
+    readonly state: SavedState,
+    readonly inode: InodeRow,
+  ) {}
+
+  /** @throws OperatingError ENOENT; EBUSY if a disk is offline */
+  static async open(options: LostFileOptions, { ino, snapshot = Infinity }: FileId): Promise<LostFile> {
+    checkDisks(options.diskSet);
+    const state = new SavedState(options.index, snapshot, options.clock);
+    const value = (await state.get(inodeKey(ino))) ?? refuse('ENOENT', `there is no inode ${ino}`);
+    return new LostFile(options, state, decodeInode(ino, value));
+  }
+
+  /**
+   * Yields the file's own extents that are in lost blobs. In a snapshot, those are the ones that it has saved. An extent may be readable all
+   * the same, if it lies in a shard that is left.
+   */
+  async *lostExtents(): AsyncGenerator<LostExtent, void, undefined> {
+    const { index, clock } = this.options;
+    const { ino, generation } = this.inode;
+    const own = this.state.id === Infinity ? generation : SAVED_GENERATION + this.state.id;
+    for await (const rows of pages(index, extentRange(ino, own, 0, undefined, EXTENT_ROWS), clock))
+      for (const row of rows) {
+        const extent = extentOfRow(row);
+        if (extent.kind === 'inline') continue;
+        const { location, pieces } = await this.#read(extent);
+        if (lostBytesOf(pieces) > 0 || (await isKnownLost(index, location))) yield { row, extent, location, pieces };
+      }
+  }
+
+  /** Yields the whole content in order. A hole has zeros as its data. */
+  async *content(): AsyncGenerator<Piece, void, undefined> {
+    const { size } = this.inode;
+    const { metadataStore } = this.options.namespace;
+    for (let at = 0; at < size;) {
+      const range = { start: at, end: size };
+      const { extents, end } = await metadataStore.exclusively(() => this.state.extents(this.inode, range));
+      for (const extent of extents) {
+        yield* zeros(extent.offset - at);
+        yield* extent.kind === 'inline' ? [extent] : (await this.#read(extent)).pieces;
+        at = extent.offset + extent.bytes;
+      }
+      yield* zeros(end - at);
+      at = end;
+    }
+  }
+
+  /** @throws OperatingError if the data cannot be read now, but may not be lost */
+  async #read({ blob, blobOffset, bytes }: LostExtent['extent']): Promise<Pick<LostExtent, 'location' | 'pieces'>> {
+    if (blob === GIVEN_UP) return { location: undefined, pieces: [{ bytes, data: undefined }] };
+    const { namespace, storage, diskSet } = this.options;
+    namespace.pins.pin(blob);
+    try {
+      const location = await namespace.metadataStore.locations.find(blob);
+      if (location === undefined)
+        throw new OperatingError('EBUSY', `the index has no blob ${blob}`, { hint: 'Run the command again, or run "ostraka check".' });
+      const read = async (start: number, count: number): Promise<Piece> => {
+        const data = Buffer.allocUnsafeSlow(count);
+        try {
+          await storage.read(location, blobOffset + start, data);
+          return { bytes: count, data };
+        } catch (error) {
+          if (!isErrno(error, 'EIO')) throw error;
+          return { bytes: count, data: undefined };
+        }
+      };
+      const whole = await read(0, bytes);
+      if (whole.data !== undefined) return { location, pieces: [whole] };
+      const pieces: Piece[] = [];
+      if ((await this.#shardsLeft(location, 'headers')) === 0) pieces.push(whole);
+      else for (let at = 0; at < bytes; at += PIECE_BYTES) pieces.push(await read(at, Math.min(PIECE_BYTES, bytes - at)));
+      const isLost =
+        location.inconsistent === true ||
+        (await this.#shardsLeft(location, 'frames')) < location.k ||
+        (await storage.alteredShards(location)) === undefined;
+      checkDisks(diskSet);
+      if (!isLost) throw new OperatingError('EAGAIN', `blob ${blob} could not be read, but has enough shards`, { hint: 'Try again.' });
+      return { location, pieces };
+    } finally {
+      namespace.pins.unpin(blob);
+    }
+  }
+
+  /** Counts the shards that are not known to be gone or bad. */
+  async #shardsLeft(location: Location, depth: 'headers' | 'frames'): Promise<number> {
+    const { storage, diskSet } = this.options;
+    const bad = (await storage.inspect(location, depth)).flatMap(({ shard, code }) => (BAD_RECORD.includes(code) ? shard : []));
+    return location.shards.filter(({ disk }, shard) => diskSet.disk(disk) !== undefined && !bad.includes(shard)).length;
+  }
+}
+
+/** After a recovery, any disk may hold a shard that the index expects elsewhere. @throws OperatingError EBUSY */
+function checkDisks(diskSet: DiskSet): void {
+  const away = diskSet.members().find(({ member, disk }) => member.role === 'data' && member.state !== 'failed' && disk === undefined);
+  if (away === undefined) return;
+  throw new OperatingError('EBUSY', `disk ${away.member.number} is offline, and may still hold the data`, {
+    hint: 'Bring it back. If it is dead, replace it with "ostraka disk replace" first.',
+  });
+}
+
+function* zeros(bytes: number): Generator<Piece> {
+  for (let left = bytes; left > 0; left -= PIECE_BYTES) {
+    const data = Buffer.alloc(Math.min(left, PIECE_BYTES));
+    yield { bytes: data.length, data };
+  }
+}

@@ -1,0 +1,68 @@
+/**
+ * Replaces an extent whose blob is lost. The bytes that are known go into a new blob, and the others are marked as given up: reading them
+ * still fails, but they no longer hold the lost blob. The inode, its lock and the snapshots that show it stay as they are.
+ */
+import type { BlobId } from '../../base/data/ids.js';
+import { OperatingError } from '../../base/errors.js';
+import type { Row } from '../../index/api/index-store.js';
+import { decodeExtent, encodeExtent, GIVEN_UP } from '../../index/schema/extent-row.js';
+import { extentKey, parseExtentKey } from '../../index/schema/tables.js';
+import { exemptFromLocks } from '../transactions/lock-changes.js';
+import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import type { BlobWriter } from './blob-writer.js';
+import type { KeptBlobs } from './kept-blobs.js';
+
+/** A range of an extent. It has no data if it is lost. */
+export interface Piece {
+  readonly bytes: number;
+  readonly data: Buffer | undefined;
+}
+
+export interface LostExtentsOptions {
+  readonly writer: BlobWriter;
+  readonly kept: KeptBlobs;
+  /** Runs a transaction. `givesUp` says that it needs the feature `lost-data`. */
+  readonly commit: (givesUp: boolean, body: (change: MetadataTransaction) => Promise<void>) => Promise<void>;
+  /** Tells the readers of an inode that its extents have changed. */
+  readonly onReplaced: (ino: number) => void;
+}
+
+export class LostExtents {
+  constructor(private readonly options: LostExtentsOptions) {}
+
+  /**
+   * @param row the extent's row as it was read; the caller has proved that its data is lost
+   * @param pieces they cover the extent, in order
+   * @throws OperatingError EBUSY if the row has changed; the errors of a write
+   */
+  async replace(row: Row, pieces: readonly Piece[], storageClass: number): Promise<void> {
+    const { writer, commit } = this.options;
+    const known = pieces.flatMap(({ data }) => data ?? []);
+    const stored = known.length === 0 ? undefined : await writer.gather(known, storageClass);
+    try {
+      await commit(known.length < pieces.length, (change) => this.#write(change, row, pieces, stored?.location.blob));
+    } catch (error) {
+      if (stored !== undefined) await writer.abandon(stored);
+      throw error;
+    }
+  }
+
+  async #write(change: MetadataTransaction, { key, value }: Row, pieces: readonly Piece[], stored: BlobId | undefined): Promise<void> {
+    const { ino, generation, offset: start } = parseExtentKey(key);
+    const old = decodeExtent(start, value);
+    if (old.kind !== 'blob' || (await change.get(key))?.equals(value) !== true)
+      throw new OperatingError('EBUSY', 'the file has changed meanwhile', { hint: 'Run the command again.' });
+    exemptFromLocks(change, 'layout');
+    if (stored !== undefined) change.registerBlob(stored);
+    let [offset, blobOffset] = [start, 0];
+    for (const { bytes, data } of pieces) {
+      const place = data === undefined || stored === undefined ? { blob: GIVEN_UP, blobOffset: 0 } : { blob: stored, blobOffset };
+      change.put(extentKey(ino, generation, offset), encodeExtent({ kind: 'blob', offset, bytes, ...place }));
+      change.addReferences(place.blob, 1);
+      offset += bytes;
+      blobOffset += data?.length ?? 0;
+    }
+    if (old.blob !== GIVEN_UP) await this.options.kept.leave(change, old.blob);
+    change.onCommit(() => this.options.onReplaced(ino));
+  }
+}
