@@ -23,7 +23,7 @@ class Scene {
   #polled: () => void = () => undefined;
   readonly scheduler = this.newScheduler();
 
-  newScheduler(): SnapshotScheduler {
+  newScheduler(keepsAll = false): SnapshotScheduler {
     const store = {
       all: () => this.snapshots,
       get: (name: string) => this.snapshots.find((each) => each.name === name),
@@ -38,7 +38,13 @@ class Scene {
       return () => undefined;
     };
     const clock = { now: () => ({ seconds: this.seconds, nanoseconds: 0 }), after };
-    return new SnapshotScheduler({ index: this.index, store, clock, log: (level, text) => level === 'error' && this.errors.push(text) });
+    return new SnapshotScheduler({
+      index: this.index,
+      store,
+      keepsAll,
+      clock,
+      log: (level, text) => level === 'error' && this.errors.push(text),
+    });
   }
 
   take(name: string, scheduled: boolean): Snapshot {
@@ -82,6 +88,15 @@ t.test('there is no schedule by default, and a stored one outlives the daemon', 
   t.same(await scene.newScheduler().schedule(), { ...NO_SCHEDULE, hourly: 3, daily: 2 }, 'a count that is not given stays');
   await t.rejects(scene.scheduler.change({ yearly: 3996 }), { code: 'EINVAL' }, 'more than a pool can keep');
   t.same(scene.names, ['2031-05-19T14-30-00Z'], 'one snapshot serves both periods');
+});
+
+t.test('while a recovery is undecided, it takes snapshots and deletes none', async (t) => {
+  const scene = new Scene();
+  const scheduler = scene.newScheduler(true);
+  scheduler.start();
+  await scheduler.change({ hourly: 1 });
+  await scene.advance(HOUR, 2);
+  t.equal(scene.names.length, 3);
 });
 
 t.test('it keeps the first snapshot of each of the last periods', async (t) => {

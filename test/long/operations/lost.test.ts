@@ -8,10 +8,7 @@ import { TestPool, until } from '../../support/pool.js';
 const skip = process.geteuid?.() !== 0 && 'needs root';
 
 t.test('locked files are put back and given up, with audit records, and the pool becomes healthy', { skip }, async (t) => {
-  const pool = await TestPool.create(t, { disks: 3, raw: true });
-  const folders = ['w1', 'w2', 'w3', 'new1', 'new2'].map((name) => join(pool.root, name));
-  for (const folder of folders) await mkdir(folder);
-  await pool.init(['--code', '2+1', '--witness', ...folders.slice(0, 3)]);
+  const pool = await TestPool.create(t, { disks: 4, initArguments: ['--code', '3+1'] });
   await pool.mount();
   const [content, copy] = [randomBytes(1_000_000), join(pool.root, 'copy')];
   await writeFile(copy, content);
@@ -19,8 +16,15 @@ t.test('locked files are put back and given up, with audit records, and the pool
   await pool.ostraka(['lock', pool.mountpoint, '--until', '10y', '--compliance']);
   await pool.ostraka(['index', 'snapshot', pool.name]);
   await pool.unmount();
-  for (const disk of pool.disks.slice(0, 2)) await rm(join(disk, 'segments'), { recursive: true });
+  // One of these is the only disk without a vote, so the index keeps its majority.
+  const dead = pool.disks.slice(2);
+  for (const disk of dead) await rm(disk, { recursive: true });
   await pool.mount();
+  t.match((await pool.ostraka(['lost', 'give-up', pool.name, '2', '--yes'], { mayFail: true })).stderr, 'is offline');
+  for (const disk of dead) {
+    await mkdir(`${disk}.new`);
+    await pool.ostraka(['disk', 'replace', pool.name, disk, `${disk}.new`, '--force']);
+  }
   await until('the loss is known', async () => /tax[^]*deed/.test((await pool.ostraka(['lost', 'list', pool.name])).stdout), 120_000);
 
   t.not((await pool.ostraka(['lost', 'give-up', pool.name, '/deed'], { mayFail: true })).code, 0, 'giving up needs --yes');
@@ -29,8 +33,8 @@ t.test('locked files are put back and given up, with audit records, and the pool
   t.ok((await readFile(pool.at('tax'))).equals(content));
   await t.rejects(readFile(pool.at('deed')), { code: 'EIO' });
   for (const name of ['tax', 'deed']) await t.rejects(rm(pool.at(name)), { code: 'EPERM' });
-  await pool.ostraka(['check', pool.name, '--data']);
   await until('the pool is healthy', async () => (await pool.status()).health === 'good', 120_000);
+  await pool.ostraka(['check', pool.name, '--data']);
   t.match((await pool.ostraka(['audit', pool.name])).stdout, /lost-put-back[^]*lost-give-up|lost-give-up[^]*lost-put-back/);
   t.match((await pool.ostraka(['lost', 'list', pool.name, '--given-up'])).stdout, '/deed');
 
