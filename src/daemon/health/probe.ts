@@ -28,19 +28,25 @@ export type Probe =
   | { readonly outcome: 'late' };
 
 const POLL_MS = 10;
+/** A store that is slow but shows signs of life gets the waiting time this often. */
+const STORE_WAITS_MAX = 3;
 
 /** Probes in progress. A disk that hangs gets one probe, however often the status is requested. */
 const inProgress = new WeakMap<Disk, Promise<Probe>>();
 
-/** Checks that the disk is still in its place and reads its free space. Resolves within `waitMs`. */
+/** Checks that the disk is still in its place and reads its free space. Resolves within `waitMs`, except for a slow store. */
 export function probeDisk(disk: Disk, waitMs = PROBE_WAIT_MS): Promise<Probe> {
   const running = inProgress.get(disk);
   if (running !== undefined) return running;
   let cancel: Cancel = () => undefined;
   const late = new Promise<Probe>((resolve) => {
-    cancel = limitWait(systemClock, waitMs, () => {
-      resolve({ outcome: 'late' });
-    });
+    const wait = (round: number): void => {
+      cancel = limitWait(systemClock, waitMs, () => {
+        if (round < STORE_WAITS_MAX && disk.isAlive?.() === true) wait(round + 1);
+        else resolve({ outcome: 'late' });
+      });
+    };
+    wait(1);
   });
   const answered = ask(disk).finally(() => {
     cancel();

@@ -419,6 +419,8 @@ export interface ObjectStore {
   readonly classes: ClassNames;
   /** Waits until all that the caller has seen is durable. An answer that rests on a read, such as a failed condition, needs this. */
   settled(): Promise<void>;
+  /** @throws OperatingError if the pool refuses all changes now */
+  checkWritable(): void;
   /** Returns a version, by default the current one. The result is undefined for a delete marker too; see `Versions.marker`. */
   head(bucket: Bucket, key: string, version?: VersionId): Promise<ObjectInfo | undefined>;
   open(bucket: Bucket, key: string, version?: VersionId): Promise<ObjectReader | undefined>;

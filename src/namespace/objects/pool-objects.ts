@@ -106,6 +106,10 @@ export class PoolObjects implements api.ObjectStore {
     return this.changes.settled();
   }
 
+  checkWritable(): void {
+    this.#options.checkWritable();
+  }
+
   head(bucket: api.Bucket, key: string, version?: api.VersionId): Promise<api.ObjectInfo | undefined> {
     return this.#find(bucket, key, version, (_row, info) => info);
   }

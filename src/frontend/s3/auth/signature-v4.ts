@@ -92,12 +92,14 @@ const malformedHeader = malformedAs('AuthorizationHeaderMalformed', 'The authori
 const malformedQuery = malformedAs('AuthorizationQueryParametersError', 'Error parsing the X-Amz-Credential parameter');
 const malformedForm = malformedAs('InvalidArgument', 'Error parsing the x-amz-credential field');
 
-function canonicalQuery({ query, repeats = [] }: Target): string {
+/** @param sortsValues false keeps the values of a repeated parameter in the order in which they were sent, as MinIO's clients sign them */
+function canonicalQuery({ query, repeats = [] }: Target, sortsValues: boolean): string {
   if (query.size === 0) return '';
+  const order = (a: string, b: string): number => (a < b ? -1 : 1);
   return [...query, ...repeats]
     .filter(([name]) => name !== 'X-Amz-Signature')
     .map(([name, value]) => [percentEncode(name), percentEncode(value)] as const)
-    .sort(([a, first], [b, second]) => (a < b || (a === b && first < second) ? -1 : 1))
+    .sort(([a, first], [b, second]) => (a === b ? (sortsValues ? order(first, second) : 0) : order(a, b)))
     .map(([name, value]) => `${name}=${value}`)
     .join('&');
 }
@@ -192,11 +194,13 @@ export class SignatureV4 {
     const token = tokenOf(request);
     // The global endpoint of STS is in us-east-1.
     const { identity, key, id, scope } = this.#signingKey(claim, token, this.service === 'sts' || findsRegion(request));
-    const rest = `${canonicalQuery(target)}\n${canonicalHeaders(headers, signedHeaders)}\n${signedHeaders}\n${payload}`;
+    const query = canonicalQuery(target, true);
+    const rest = `${canonicalHeaders(headers, signedHeaders)}\n${signedHeaders}\n${payload}`;
     const timeAndScope = `${claim.time}\n${scope}`;
-    const canonical = (path: string): string => `${method}\n${path}\n${rest}`;
-    const toSign = (path: string): string => stringToSign(timeAndScope, canonical(path));
-    const matches = (path: string): boolean => sameSignature(sign(key, toSign(path)), claim.signature);
+    const canonical = (path: string, parameters = query): string => `${method}\n${path}\n${parameters}\n${rest}`;
+    const toSign = (path: string, parameters?: string): string => stringToSign(timeAndScope, canonical(path, parameters));
+    const queries = target.repeats?.length ? [query, canonicalQuery(target, false)] : [query];
+    const matches = (path: string): boolean => queries.some((each) => sameSignature(sign(key, toSign(path, each)), claim.signature));
     // Some clients sign the path as they send it, and others its standard encoding. Both decode to the same key.
     if (matches(target.rawPath) || matches(percentEncodePath(target.path)))
       return { identity, signature: claim.described, chunks: new ChunkSignatures(key, timeAndScope, claim.signature) };

@@ -21,6 +21,7 @@ import { answerSts, isStsRequest, stsErrorResponse } from '../sts/protocol.js';
 import type { Connection } from './connection.js';
 import { asClusterError, HOP_HEADERS, signerNotice, unconfirmed, type Envelope } from './hop.js';
 import { Incoming } from './incoming.js';
+import { answerMinioPath } from './minio-paths.js';
 import { Outgoing, errorDocument } from './outgoing.js';
 import { Ticket } from './ticket.js';
 import { RequestRecord } from './request-record.js';
@@ -170,6 +171,8 @@ export class Dispatcher {
   ): Promise<S3Response> {
     const { method, target } = request;
     const { bucket, key } = target;
+    const special = answerMinioPath(this.options.store, request);
+    if (special !== undefined) return Promise.resolve(special);
     // Every operation runs through this function, once its signature is verified or known to be absent.
     const handler: Handler = (verified) => {
       const keyId = notes.identity?.keyId;

@@ -55,7 +55,8 @@ export function getBucketTagging({ bucket }: BucketCall): S3Response {
 
 export async function putBucketTagging(call: BucketCall): Promise<S3Response> {
   await call.store.buckets.configure(call.bucket, TAGS, await tagsOfBody(call, BUCKET_TAGS_MAX));
-  return { status: 204 };
+  // AWS answers 204, but its reference says 200, and the npm package minio accepts nothing else.
+  return {};
 }
 
 export async function deleteBucketTagging({ store, bucket }: BucketCall): Promise<S3Response> {

@@ -5,6 +5,7 @@ import { dirname, join } from 'node:path';
 import t from 'tap';
 import { seededRandom } from '../../../../src/base/async/clock.js';
 import { randomIdText } from '../../../../src/base/data/ids.js';
+import { refuse } from '../../../../src/base/errors.js';
 import { isSubResource } from '../../../../src/frontend/s3/protocol/parameters.js';
 import { Bucket, codeOf, ServedRig } from './fixture.js';
 
@@ -104,6 +105,10 @@ t.test('an object without a content type gets that of its extension', async (t) 
   t.equal((await s3.headObject({ Bucket, Key: 'b.svg' })).ContentType, 'text/plain');
 });
 
+t.test('PutBucketTagging answers 200', async (t) => {
+  t.equal((await s3.putBucketTagging({ Bucket, Tagging: { TagSet: [{ Key: 'a', Value: 'b' }] } })).$metadata.httpStatusCode, 200);
+});
+
 t.test('a document may begin with a byte order mark', async (t) => {
   const Policy = policyOf(allow('s3:GetObject', 'photos/site.css'));
   await s3.putBucketPolicy({ Bucket, Policy: `\ufeff${Policy}` });
@@ -112,4 +117,13 @@ t.test('a document may begin with a byte order mark', async (t) => {
   const body = '\ufeff<?xml version="1.0"?><Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>';
   t.equal((await fetch(`${rig.url}/photos/site.css?tagging`, { method: 'PUT', body })).status, 200);
   t.equal(await codeOf(s3.putBucketPolicy({ Bucket, Policy: `\ufeff\ufeff${Policy}` })), 'MalformedPolicy');
+});
+
+t.test("MinIO's health checks work, unless a bucket has their path", async (t) => {
+  for (const check of ['live', 'ready', 'cluster']) t.equal((await anonymous(`/minio/health/${check}`)).status, 200);
+  t.equal((await anonymous('/minio/admin/v3/info')).status, 501);
+  t.capture(objects.store, 'checkWritable', () => refuse('EROFS', 'read-only'));
+  t.same([(await anonymous('/minio/health/cluster')).status, (await anonymous('/minio/health/live')).status], [503, 200]);
+  await s3.createBucket({ Bucket: 'minio' });
+  t.equal((await anonymous('/minio/health/live')).status, 403);
 });

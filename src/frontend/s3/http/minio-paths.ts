@@ -1,0 +1,23 @@
+/** Answers the paths below /minio that MinIO's clients and load balancers use. A bucket with that name takes precedence. */
+import { asOperatingError } from '../../../base/errors.js';
+import type { ObjectStore } from '../../../namespace/api/object-store.js';
+import type { S3Response } from '../api/exchange.js';
+import type { SignedRequest } from '../auth/credentials.js';
+import { S3Error } from '../protocol/errors.js';
+
+const BUCKET = 'minio';
+const HEALTH = /^health\/(live|ready|cluster|cluster\/read)$/;
+
+/** Returns undefined for an ordinary request. The answers need no signature, and reveal only whether the server works. */
+export function answerMinioPath(store: ObjectStore, { method, target }: SignedRequest): S3Response | undefined {
+  if (target.bucket !== BUCKET || store.buckets.get(BUCKET) !== undefined) return undefined;
+  if (target.key.startsWith('admin/')) throw new S3Error('NotImplemented', "This server lacks MinIO's admin API. Use the ostraka command.");
+  const [, check] = HEALTH.exec(target.key) ?? [];
+  if (check === undefined || (method !== 'GET' && method !== 'HEAD')) return undefined;
+  try {
+    if (check === 'cluster') store.checkWritable();
+    return {};
+  } catch (thrown) {
+    throw new S3Error('ServiceUnavailable', `The pool refuses changes (${asOperatingError(thrown).code}).`);
+  }
+}
