@@ -19,8 +19,8 @@ export const WORKING_IDLE_MS = 3000;
 /** While a pool closes, a replica thread that shows no progress for this long is abandoned. The logs still hold what the replica lacks. */
 export const REPLICA_STOP_STALL_MS = 20_000;
 
-/** The maximum length of a key. An S3 key with every byte escaped still fits. Only the rows of multipart uploads exceed 1 KiB. */
-export const INDEX_KEY_BYTES_MAX = 2 * KiB + 64;
+/** The maximum length of a key. An S3 key with every byte escaped twice, as in a snapshot's saved row of a version, still fits. */
+export const INDEX_KEY_BYTES_MAX = 3 * KiB + 128;
 /** The space that is reserved for a log entry's header. The rest of LOG_ENTRY_BYTES_MAX is available for the write set. */
 export const LOG_ENTRY_OVERHEAD_BYTES = 4 * KiB;
 /** The most rows that one scan may request. A caller that needs more continues after the last key. */

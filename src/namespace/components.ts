@@ -124,7 +124,10 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const parts = { activeInodes, activity, writeBack, packer, fetcher, pins, directories, xattrs };
   const objects = new PoolObjects({ ...common, ...parts, random: options.random, lockedFiles, stopped, checkWritable, beforeFeature });
   const scheduler = new CommitScheduler(writeBack, committer, budget, background, clock, settings);
-  const snapshots = new PoolSnapshots({ ...common, ...parts, changes: objects.changes, scheduler, stopped });
+  const { changes, buckets, keyTree } = objects;
+  const locker = new Locker({ ...common, lockedFiles, linkedLocks, changes, writeBack, beforeFeature });
+  const quotas = new QuotaKeeper({ metadataStore, clock, background, stopped, assignParts: () => objects.uploads.assignQuotas() });
+  const snapshots = new PoolSnapshots({ ...common, ...parts, changes, buckets, keyTree, locker, lockedFiles, quotas, scheduler, stopped });
   return {
     objects,
     snapshots,
@@ -132,7 +135,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     classes: new PoolClasses({ ...rewriting, changes: objects.changes, stopped }),
     lockedFiles,
     linkedLocks,
-    locker: new Locker({ ...common, lockedFiles, linkedLocks, changes: objects.changes, writeBack, beforeFeature }),
+    locker,
     activity,
     metadataStore,
     pins,
@@ -148,7 +151,7 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
     fetcher,
     files,
     directories,
-    quotas: new QuotaKeeper({ metadataStore, clock, background, stopped, assignParts: () => objects.uploads.assignQuotas() }),
+    quotas,
     scheduler,
     ranges: new Ranges({ ...common, writeBack, committer, lockedFiles, onPackable: (ino, bytes) => packer.noteCopied(ino, bytes) }),
     renames: new Renames(metadataStore, activeInodes, directories, linkedLocks, fileClock),

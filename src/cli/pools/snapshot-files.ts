@@ -7,7 +7,7 @@ import { formatBytes } from '../../base/values/size.js';
 import type { ControlClient } from '../../daemon/client/control-client.js';
 import { readDefinition } from '../../daemon/config/pool-definition.js';
 import type { ControlRequest } from '../../daemon/control/control-protocol.js';
-import type { DifferenceReport, RestoreFailure } from '../../daemon/control/snapshot-report.js';
+import type { DifferenceReport, RestoreFailure, RestoreOmission } from '../../daemon/control/snapshot-report.js';
 import type { StatusReport } from '../../daemon/control/status-report.js';
 import type { RestoreProgress } from '../../namespace/api/snapshots.js';
 import type { Context } from '../shared/context.js';
@@ -18,7 +18,7 @@ import { withPool } from '../shared/with-pool.js';
 import { taskPages } from '../shared/snapshot-pages.js';
 import { sourceNames, targetNames } from './snapshot-paths.js';
 
-/** The most failures in the JSON document. Standard error has them all. */
+/** The most failures, and the most omissions, in the JSON document. Standard error has them all. */
 const FAILURES_KEPT_MAX = 1000;
 
 const DIFF_HELP = `
@@ -80,6 +80,11 @@ A restored file gets its contents, owner, mode, times and extended attributes
 from the snapshot. No data is copied. It REPLACES the file at its path. Files
 that the snapshot lacks are kept. To keep both versions, use --to.
 
+At its old path, a tree also gets back its locks, deleted buckets and deleted
+versions. Permissions that were tightened since stay so, and S3 grants that are
+no longer in force stay off, unless you give --old-permissions. The command
+lists all that it leaves out, which does not change the exit code.
+
 A path may be in the mount, in the snapshot's directory under .ostraka, or start
 at the pool's root. A relative path starts at the working directory if that
 leads into the mount, and otherwise at the pool's root. / is the entire pool.
@@ -101,17 +106,21 @@ export function addRestore(snapshot: Command, context: Context): void {
     .argument('<SNAPSHOT>', 'the snapshot')
     .argument('<PATH>', 'the file or directory to restore')
     .option('--to <PATH>', 'the path that it gets in the pool; the default is its old one')
+    .option('--old-permissions', 'restore owners, modes, ACLs and policies even if they grant more than the present ones')
     .option('--json', 'print JSON')
     .addHelpText('after', RESTORE_HELP)
-    .action((pool: string, name: string, text: string, options: { to?: string }) =>
+    .action((pool: string, name: string, text: string, options: { to?: string; oldPermissions?: boolean }) =>
       withPool(context, pool, 'snapshot restore', async (client) => {
         const status = (await client.request({ verb: 'status' })) as StatusReport;
         const mountpoint = status.mountpoint ?? (await readDefinition(folders, pool)).lastMountpoint ?? undefined;
         const path = await sourceNames(text, mountpoint, name);
         const to = options.to === undefined ? path : await targetNames(options.to, mountpoint);
-        const { failures, ...totals } = await restore(output, client, { verb: 'snapshot-restore', name, path, to });
+        const request = { verb: 'snapshot-restore', name, path, to, oldPermissions: options.oldPermissions, omissions: true } as const;
+        const { failures, omissions, ...totals } = await restore(output, client, request);
         output.line(`Restored ${totalsText(totals).join(', ')}, at ${[status.mountpoint ?? '', ...to].join('/') || '/'}.`);
-        output.result({ pool, snapshot: name, path: `/${path.join('/')}`, to: `/${to.join('/')}`, ...totals, failures });
+        output.result({ pool, snapshot: name, path: `/${path.join('/')}`, to: `/${to.join('/')}`, ...totals, failures, omissions });
+        if (omissions.some(({ kind }) => kind === 'permissions' || kind === 's3-acl'))
+          output.warning('To get the permissions of the snapshot, repeat the command with --old-permissions.');
         if (totals.failed === 0) return;
         output.warning(`${plural(totals.failed, 'path')} could not be restored.`);
         process.exitCode = exitCodes.failed.code;
@@ -119,25 +128,34 @@ export function addRestore(snapshot: Command, context: Context): void {
     );
 }
 
-function totalsText({ files, bytes, unchanged }: RestoreProgress): string[] {
-  return [`${plural(files, 'file')} (${formatBytes(bytes)})`, ...(unchanged > 0 ? [`${unchanged} unchanged`] : [])];
+function totalsText({ files, bytes, unchanged, versions, omitted }: RestoreProgress): string[] {
+  return [
+    `${plural(files, 'file')} (${formatBytes(bytes)})`,
+    ...(versions > 0 ? [plural(versions, 'older version')] : []),
+    ...(unchanged > 0 ? [`${unchanged} unchanged`] : []),
+    ...(omitted > 0 ? [`with ${plural(omitted, 'omission')}`] : []),
+  ];
 }
 
 async function restore(
   output: Output,
   client: ControlClient,
   request: Extract<ControlRequest, { verb: 'snapshot-restore' }>,
-): Promise<RestoreProgress & { failures: RestoreFailure[] }> {
+): Promise<RestoreProgress & { failures: RestoreFailure[]; omissions: RestoreOmission[] }> {
   const view = progressView();
   const startMs = systemClock.monotonicMs();
   const failures: RestoreFailure[] = [];
-  let totals: RestoreProgress = { files: 0, bytes: 0, unchanged: 0, failed: 0 };
+  const omissions: RestoreOmission[] = [];
+  let totals: RestoreProgress = { files: 0, bytes: 0, unchanged: 0, failed: 0, versions: 0, omitted: 0 };
   try {
-    for await (const { items, state, done } of taskPages<RestoreFailure, RestoreProgress>(client, request)) {
+    for await (const { items, state, done } of taskPages<RestoreFailure | RestoreOmission, RestoreProgress>(client, request)) {
       totals = state;
       if (items.length > 0) view.end();
-      for (const { path, reason } of items) output.warning(`${path}: ${reason}`);
-      failures.push(...items.slice(0, FAILURES_KEPT_MAX - failures.length));
+      for (const item of items) {
+        output.warning(`${item.path}: ${item.reason}`);
+        const kept: RestoreFailure[] = 'kind' in item ? omissions : failures;
+        if (kept.length < FAILURES_KEPT_MAX) kept.push(item);
+      }
       const rate = Math.round(((state.files + state.unchanged) * 1000) / (systemClock.monotonicMs() - startMs));
       if (!done)
         view.show({ label: 'restore', fraction: undefined, secondsLeft: null, details: [...totalsText(state), `${rate} files/s`] });
@@ -159,5 +177,5 @@ async function restore(
   } finally {
     view.end();
   }
-  return { ...totals, failures };
+  return { ...totals, failures, omissions };
 }

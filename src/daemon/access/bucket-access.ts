@@ -3,7 +3,7 @@ import { OperatingError } from '../../base/errors.js';
 import { withoutByteOrderMark } from '../../base/values/text.js';
 import { isPublicGrant } from '../../frontend/s3/access/acl.js';
 import { PUBLIC_BLOCKS, type BucketRules } from '../../frontend/s3/access/bucket-rules.js';
-import { ACCESS_SETTINGS } from '../../frontend/s3/api/access-settings.js';
+import { ACCESS_SETTINGS } from '../../namespace/api/access-settings.js';
 import { parsePolicy } from '../../frontend/s3/policy/document.js';
 import { isPublic } from '../../frontend/s3/policy/public.js';
 import type { Bucket } from '../../namespace/api/object-store.js';

@@ -2,7 +2,7 @@
 import { isIP } from 'node:net';
 import { OperatingError, refuse } from '../../base/errors.js';
 import { explain, type Decision, type Wanted } from '../../frontend/s3/access/request.js';
-import { ACCESS_SETTINGS } from '../../frontend/s3/api/access-settings.js';
+import { ACCESS_SETTINGS } from '../../namespace/api/access-settings.js';
 import type { Identity } from '../../frontend/s3/api/caller.js';
 import { policyText } from '../../frontend/s3/auth/keyring.js';
 import { plainAddress } from '../../frontend/s3/overload/addresses.js';

@@ -3,7 +3,7 @@ import { hostname } from 'node:os';
 import { OperatingError } from '../../base/errors.js';
 import { formatMoment } from '../../base/values/moment.js';
 import { explain } from '../../frontend/s3/access/request.js';
-import { ACCESS_SETTINGS } from '../../frontend/s3/api/access-settings.js';
+import { ACCESS_SETTINGS } from '../../namespace/api/access-settings.js';
 import type { Identity } from '../../frontend/s3/api/caller.js';
 import { activeUser } from '../../frontend/s3/auth/keyring.js';
 import { presignGet } from '../../frontend/s3/auth/presign.js';

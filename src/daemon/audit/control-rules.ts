@@ -146,7 +146,7 @@ const RULES: Rules = {
   'snapshot-schedule': { fields: ['counts'], when: ({ counts }) => counts !== undefined },
   'snapshot-list': UNRECORDED,
   'snapshot-diff': { fields: ['from', 'to'], hasSteps: true },
-  'snapshot-restore': { fields: ['name', 'path', 'to'], answer: ['state'], hasSteps: true },
+  'snapshot-restore': { fields: ['name', 'path', 'to', 'oldPermissions'], answer: ['state'], hasSteps: true },
   'snapshot-delete': { fields: ['name'], answer: ['state'], hasSteps: true },
   'snapshot-more': STEP,
 };

@@ -209,6 +209,9 @@ export const requestSchema = v.variant('verb', [
     to: v.array(v.string()),
     /** Any byte of a name may be written as %XX, which a name that is not UTF-8 needs. */
     escaped: v.optional(v.boolean()),
+    oldPermissions: v.optional(v.boolean()),
+    /** The pages also have items of RestoreOmission. */
+    omissions: v.optional(v.boolean()),
   }),
   /** → the first TaskPage, with DeletionState */
   v.strictObject({ verb: v.literal('snapshot-delete'), name: v.string() }),

@@ -1,5 +1,5 @@
 /** Snapshots as the control protocol and `--json` show them. Times are seconds since 1970. */
-import type { Snapshot } from '../../namespace/api/snapshots.js';
+import type { Omission, Snapshot } from '../../namespace/api/snapshots.js';
 
 export interface SnapshotReport {
   readonly name: string;
@@ -24,13 +24,18 @@ export interface DifferenceReport {
   readonly change: 'added' | 'changed' | 'removed' | 'renamed';
   readonly type: 'file' | 'directory' | 'symlink' | 'special';
   readonly path: string;
-  /** The earlier path of a renamed file. */
+  /** The path that a renamed file leaves. */
   readonly from: string | null;
 }
 
 export interface RestoreFailure {
   readonly path: string;
   readonly reason: string;
+}
+
+/** Something that a restore has left out on purpose. */
+export interface RestoreOmission extends RestoreFailure {
+  readonly kind: Omission['kind'];
 }
 
 export interface DeletionState {

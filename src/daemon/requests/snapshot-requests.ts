@@ -18,6 +18,7 @@ import {
   type DifferenceReport,
   type ListedSnapshot,
   type RestoreFailure,
+  type RestoreOmission,
   type ScheduleAnswer,
   type SnapshotReport,
   type SnapshotsStatus,
@@ -183,16 +184,21 @@ export class SnapshotRequests {
   #restore(
     snapshot: Snapshot,
     request: Extract<SnapshotRequest, { verb: 'snapshot-restore' }>,
-  ): PagedTask<RestoreFailure, RestoreProgress> {
-    const { path, to, escaped = false } = request;
+  ): PagedTask<RestoreFailure | RestoreOmission, RestoreProgress> {
+    const { path, to, escaped = false, oldPermissions, omissions } = request;
     const { clock, log } = this.#options;
-    return new PagedTask<RestoreFailure, RestoreProgress>(clock, { files: 0, bytes: 0, unchanged: 0, failed: 0 }, async (task) => {
+    const nothing = { files: 0, bytes: 0, unchanged: 0, failed: 0, versions: 0, omitted: 0 };
+    return new PagedTask<RestoreFailure | RestoreOmission, RestoreProgress>(clock, nothing, async (task) => {
       this.#restores++;
       try {
         task.state = await this.#store.restore(snapshot, storedPath(path, escaped), storedPath(to, escaped), {
           onProgress: (progress) => {
             task.state = progress;
             return task.pace();
+          },
+          oldPermissions,
+          onOmission: (omission) => {
+            if (omissions === true) task.add({ ...omission, path: shownPath(omission.path) });
           },
           onFailure: (failed, reason) => {
             task.add({ path: shownPath(failed), reason });

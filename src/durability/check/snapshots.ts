@@ -1,6 +1,8 @@
 /** Checks what snapshots have saved. No repair changes what a snapshot shows, and none frees its data. */
 import { plural } from '../../base/plural.js';
+import { KeyReader } from '../../index/kv/keys.js';
 import { decodeDirent } from '../../index/schema/dirent-row.js';
+import { hasName } from '../../index/schema/inode-row.js';
 import {
   changeKey,
   decodeSavedRange,
@@ -9,6 +11,7 @@ import {
   decodeSnapshotTotals,
   encodeSavedRange,
   encodeSnapshot,
+  holdsRow,
   parseChangeKey,
   SAVED_GENERATION,
   savedRangeKey,
@@ -20,10 +23,10 @@ import {
   type SavedRange,
 } from '../../index/schema/snapshot-rows.js';
 import { parseNumberKey, TABLES } from '../../index/schema/tables.js';
+import { decodeVersion } from '../../index/schema/version-rows.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
 import { savedIn, without } from '../../namespace/content/saved-ranges.js';
 import { SavedState } from '../../namespace/snapshots/saved-state.js';
-import { nameInKey } from '../../namespace/snapshots/state-paths.js';
 import { unknownSnapshot } from '../../namespace/transactions/snapshot-set.js';
 import { DecodeError } from '../../base/data/bytes.js';
 import { attempt, extents, keysOf, rowsOf, type ContentExtent, type Reading } from '../survey/rows.js';
@@ -82,6 +85,7 @@ class SnapshotCheck {
   readonly #ids = new Set<number>();
   /** The snapshots that are not deleted, in order. */
   readonly #live: number[] = [];
+  readonly #full = new Set<number>();
   #oldest = Infinity;
 
   constructor(
@@ -91,12 +95,15 @@ class SnapshotCheck {
 
   async load(): Promise<void> {
     for await (const id of keysOf(this.reading, TABLES.snapshot, parseNumberKey)) this.#ids.add(id);
-    for await (const { id, deleted } of rowsOf(this.reading, TABLES.snapshot, decodeSnapshot)) if (!deleted) this.#live.push(id);
+    for await (const { id, deleted, full } of rowsOf(this.reading, TABLES.snapshot, decodeSnapshot)) {
+      if (!deleted) this.#live.push(id);
+      if (full) this.#full.add(id);
+    }
     this.#oldest = Math.min(...this.#ids);
   }
 
   #state(id: number): SavedState {
-    return new SavedState(this.reading.view, id, { yield: () => this.reading.pause(0) });
+    return new SavedState(this.reading.view, id, { yield: () => this.reading.pause(0) }, this.#full.has(id));
   }
 
   #needs(id: number): void {
@@ -117,18 +124,21 @@ class SnapshotCheck {
       // A row outlives the snapshot that it was saved for, if an older one needs it.
       if (id < this.#oldest) this.#needs(id);
       await this.#listed(id, key);
-      if (key[0] === TABLES.dirent && value !== undefined) await undamaged(this.#checkEntry(key, id, value));
+      if ((key[0] === TABLES.dirent || key[0] === TABLES.version) && value !== undefined) await undamaged(this.#checkEntry(key, id, value));
     }
   }
 
   async #checkEntry(key: Buffer, savedFor: number, value: Buffer): Promise<void> {
     const id = this.#live.findLast((each) => each <= savedFor);
-    const { parent } = nameInKey(key);
-    if (id === undefined || parent >= id) return;
+    if (id === undefined || !holdsRow({ id, full: this.#full.has(id) }, key)) return;
     const [first] = await this.reading.view.scan(savedRowRange(key, id, 1));
-    const { ino } = decodeDirent(value);
-    if (first?.key.equals(savedRowKey(key, savedFor)) !== true || (await this.#state(id).inode(ino)) !== undefined) return;
-    const message = `in snapshot ${id}, an entry of directory ${parent} points to inode ${ino}, which does not exist there`;
+    const isName = key[0] === TABLES.dirent;
+    const { ino } = isName ? decodeDirent(value) : decodeVersion({ key, value });
+    if (ino === 0 || first?.key.equals(savedRowKey(key, savedFor)) !== true) return;
+    const row = await this.#state(id).linkedInode(ino);
+    if (row !== undefined && hasName(row) === isName) return;
+    const what = `${isName ? 'an entry of' : 'an older version in'} directory ${new KeyReader(key).number()}`;
+    const message = `in snapshot ${id}, ${what} points to inode ${ino}, which does not exist there`;
     this.findings.add('snapshot-entry', {}, `${message}; delete the snapshot when you no longer need its other files`);
   }
 
@@ -170,7 +180,7 @@ class SnapshotCheck {
   async #checkCovered({ ino, generation: saved, extent }: ContentExtent): Promise<void> {
     const id = saved - SAVED_GENERATION;
     // While a snapshot is being deleted, its inodes go before some of its extents.
-    const row = this.#live.includes(id) ? await this.#state(id).inode(ino) : undefined;
+    const row = this.#live.includes(id) ? await this.#state(id).linkedInode(ino) : undefined;
     if (row === undefined) return;
     const end = extent.offset + extent.bytes;
     for (let start = extent.offset; start < end;) {

@@ -1,6 +1,6 @@
 /**
- * The rows of snapshots. A snapshot stores nothing when it is taken. The first later change saves what it replaces: an entire row for names,
- * inodes, links and attributes, and a range of bytes for file contents. README.md has the layout and the rules.
+ * The rows of snapshots. A snapshot stores nothing when it is taken. The first later change saves what it replaces: an entire row for the
+ * tables in SAVED_TABLES, and a range of bytes for file contents. README.md has the layout and the rules.
  */
 import { Buffer } from 'node:buffer';
 import type { Time } from '../../base/async/clock.js';
@@ -14,6 +14,7 @@ import { TABLES } from './tables.js';
 const VERSION = 1;
 const SCHEDULED = 1;
 const DELETED = 2;
+const FULL = 4;
 const writer = new ByteWriter(256);
 
 /** Slots are the numbers from 1 to one less than this. A front end can fit a slot and an inode number in one number of 52 bits. */
@@ -32,13 +33,15 @@ export interface SnapshotRow {
   readonly scheduled: boolean;
   /** True if the snapshot is deleted, and its saved rows and ranges are still being released. */
   readonly deleted: boolean;
+  /** True if the snapshot holds all of SAVED_TABLES. One from before the feature `full-snapshots` holds only the tree. */
+  readonly full: boolean;
 }
 
 export const snapshotKey = (id: number): Buffer => keyOf(TABLES.snapshot).number(id).end();
 
-export function encodeSnapshot({ slot, name, created, heldUntilSeconds, scheduled, deleted }: SnapshotRow): Buffer {
+export function encodeSnapshot({ slot, name, created, heldUntilSeconds, scheduled, deleted, full }: SnapshotRow): Buffer {
   writer.reset().u8(VERSION).varint(slot).text(name).varint(created.seconds).varint(created.nanoseconds).varint(heldUntilSeconds);
-  return writer.u8((scheduled ? SCHEDULED : 0) | (deleted ? DELETED : 0)).copy();
+  return writer.u8((scheduled ? SCHEDULED : 0) | (deleted ? DELETED : 0) | (full ? FULL : 0)).copy();
 }
 
 /** @throws DecodeError */
@@ -50,7 +53,7 @@ export function decodeSnapshot({ key, value }: Row): SnapshotRow {
     const head = { id, slot: reader.varint(), name: reader.text(), created: { seconds: reader.varint(), nanoseconds: reader.varint() } };
     const heldUntilSeconds = reader.varint();
     const flags = reader.u8();
-    return { ...head, heldUntilSeconds, scheduled: (flags & SCHEDULED) !== 0, deleted: (flags & DELETED) !== 0 };
+    return { ...head, heldUntilSeconds, scheduled: (flags & SCHEDULED) !== 0, deleted: (flags & DELETED) !== 0, full: (flags & FULL) !== 0 };
   });
 }
 
@@ -72,8 +75,50 @@ export function decodeSnapshotTotals(value: Uint8Array): SnapshotTotals {
   return decodeRow(value, 'snapshot totals', (reader) => ({ lastSlot: reader.varint(), savedBytes: reader.varint() }));
 }
 
-/** The tables whose rows are saved. Their keys begin with an inode number. */
-export const SAVED_TABLES: ReadonlySet<number> = new Set([TABLES.inode, TABLES.dirent, TABLES.order, TABLES.symlink, TABLES.xattr]);
+interface SavedTable {
+  /** The key begins with an inode number, so a snapshot has no row whose inode is younger than itself. */
+  readonly byInode: boolean;
+  /** Only a full snapshot holds the table. */
+  readonly needsFull: boolean;
+}
+
+const OF_TREE: SavedTable = { byInode: true, needsFull: false };
+const OF_INODE: SavedTable = { byInode: true, needsFull: true };
+const OF_POOL: SavedTable = { byInode: false, needsFull: true };
+
+/**
+ * The tables that a snapshot holds. Saving, reading, releasing and checking all follow this list. Contents are saved as ranges instead.
+ * The other tables describe no file or bucket, or follow from these, as the locked entries do. An unfinished upload is no file yet.
+ */
+export const SAVED_TABLES: ReadonlyMap<number, SavedTable> = new Map([
+  [TABLES.inode, OF_TREE],
+  [TABLES.dirent, OF_TREE],
+  [TABLES.order, OF_TREE],
+  [TABLES.symlink, OF_TREE],
+  [TABLES.xattr, OF_TREE],
+  [TABLES.object, OF_INODE],
+  [TABLES.objectParts, OF_INODE],
+  [TABLES.version, OF_INODE],
+  [TABLES.versionLink, OF_INODE],
+  [TABLES.quota, OF_INODE],
+  [TABLES.bucket, OF_POOL],
+  [TABLES.storageClass, OF_POOL],
+  // A saved row here shows that a user was deleted after the snapshot, even if the name is in use again.
+  [TABLES.deletedUser, OF_POOL],
+]);
+
+/** Returns true if a snapshot holds the row with this key, or its absence. */
+export function holdsRow({ id, full }: Pick<SnapshotRow, 'id' | 'full'>, key: Uint8Array): boolean {
+  const table = SAVED_TABLES.get(key[0] ?? 0);
+  if (table === undefined || (table.needsFull && !full)) return false;
+  try {
+    return !table.byInode || new KeyReader(key).number() < id;
+  } catch (error) {
+    // A repair is removing a row with a damaged key.
+    if (error instanceof DecodeError) return false;
+    throw error;
+  }
+}
 
 /** The row `key` as it was when the snapshot `id` was the newest. */
 export const savedRowKey = (key: Uint8Array, id: number): Buffer => keyOf(TABLES.savedRow).bytes(key).number(id).end();

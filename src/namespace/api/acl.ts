@@ -86,6 +86,53 @@ function modeShift(tag: number, groupTag: number): number | undefined {
   return tag === Tag.OTHER ? 0 : undefined;
 }
 
+/** The permissions of a file for all but its owner. */
+export interface Grants {
+  readonly mode: number;
+  readonly gid: number;
+  readonly acl: Acl | undefined;
+}
+
+function entriesOf({ mode, acl }: Grants): Acl {
+  const plain = (tag: number, shift: number): AclEntry => ({ tag, permissions: (mode >> shift) & 7, id: NO_ID });
+  return acl ?? [plain(Tag.USER_OBJ, 6), plain(Tag.GROUP_OBJ, 3), plain(Tag.OTHER, 0)];
+}
+
+/** Returns to whom an entry applies, or undefined for the owner and the mask. */
+function granteeOf({ tag, id }: AclEntry, { gid }: Grants): string | undefined {
+  if (tag === Tag.USER_OBJ || tag === Tag.MASK) return undefined;
+  return tag === Tag.OTHER ? 'others' : tag === Tag.USER ? `user ${id}` : `group ${tag === Tag.GROUP ? id : gid}`;
+}
+
+/**
+ * Returns the entries of `wanted`, reduced so that no user gets a permission that `limit` denies. The members of groups are unknown here, so
+ * an entry that `limit` lacks keeps only what `limit` grants to all who might match it.
+ */
+export function aclWithin(wanted: Grants, limit: Grants): Acl {
+  const [entries, limits] = [entriesOf(wanted), entriesOf(limit)];
+  const mask = find(limits, Tag.MASK) ?? 7;
+  const allowed = new Map<string, number>();
+  for (const entry of limits) {
+    const grantee = granteeOf(entry, limit);
+    if (grantee !== undefined) allowed.set(grantee, (allowed.get(grantee) ?? 0) | (entry.permissions & (entry.tag === Tag.OTHER ? 7 : mask)));
+  }
+  const listed = new Set(entries.map((entry) => granteeOf(entry, wanted)));
+  const common = (matches: (grantee: string) => boolean): number =>
+    [...allowed].reduce((all, [grantee, permissions]) => (matches(grantee) ? all & permissions : all), 7);
+  const ofAnyone = common((grantee) => !grantee.startsWith('user'));
+  // A user whom only `limit` names may be in any group. A group that only `limit` names counts among the others.
+  const ofUnlistedUsers = common((grantee) => grantee.startsWith('user') && !listed.has(grantee));
+  const ofUnlisted = common((grantee) => !listed.has(grantee));
+  return entries.map((entry) => {
+    const grantee = granteeOf(entry, wanted);
+    if (grantee === undefined) return entry;
+    const cap = entry.tag === Tag.USER ? 7 : entry.tag === Tag.OTHER ? ofUnlisted : ofUnlistedUsers;
+    // The mask limits the entry anyway, so the permissions beyond it may stay.
+    const masked = entry.tag === Tag.OTHER ? 0 : ~(find(entries, Tag.MASK) ?? 7);
+    return { ...entry, permissions: entry.permissions & (((allowed.get(grantee) ?? ofAnyone) & cap) | masked) };
+  });
+}
+
 /** Returns the ACL as it is after a chmod to `mode`. */
 export function aclWithMode(acl: Acl, mode: number): Acl {
   return changed(acl, ({ tag, permissions }, groupTag) => {

@@ -345,6 +345,8 @@ export interface NewBucket {
   readonly creator: Owner;
   /** An existing directory to publish. By default the directory /NAME is made, and must not exist. */
   readonly directory?: Ino | undefined;
+  /** True if the existing directory was made for this bucket, and is removed with it. */
+  readonly madeDirectory?: boolean | undefined;
   /** The owner of all files made in the bucket. */
   readonly files?: Owner | undefined;
   readonly settings?: Bucket['settings'] | undefined;

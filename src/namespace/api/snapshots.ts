@@ -47,6 +47,18 @@ export interface RestoreProgress {
   readonly unchanged: number;
   /** The paths that could not be restored. */
   readonly failed: number;
+  /** The older versions and delete markers that were put back. */
+  readonly versions: number;
+  /** The number of omissions. */
+  readonly omitted: number;
+}
+
+/** Something that a restore has left out on purpose. */
+export interface Omission {
+  readonly path: readonly string[];
+  readonly kind: 'permissions' | 's3-acl' | 'lock' | 'bucket' | 'bucket-setting' | 'version' | 'quota' | 'storage-class' | 'not-in-snapshot';
+  /** Says what is missing, and why. */
+  readonly reason: string;
 }
 
 export interface RestoreOptions {
@@ -54,6 +66,9 @@ export interface RestoreOptions {
   readonly onProgress?: (progress: RestoreProgress) => Promise<void> | void;
   /** Is called for a path that cannot be restored, such as one that a locked file or a directory occupies. The restore continues. */
   readonly onFailure?: (path: readonly string[], reason: string) => void;
+  readonly onOmission?: (omission: Omission) => void;
+  /** Restores owners, modes, ACLs and bucket policies exactly, even if they grant more than the present ones do. */
+  readonly oldPermissions?: boolean | undefined;
 }
 
 export interface SnapshotStore {
@@ -92,6 +107,7 @@ export interface SnapshotStore {
   /**
    * Copies a file or a tree into the live tree, with all its attributes, by sharing its blobs. Each file appears with one transaction (I3)
    * and replaces the file at its path. Directories are merged, so files that the snapshot lacks stay. Missing parents of `to` are made.
+   * A restore to the same path also brings back locks, buckets and older versions. No restore widens access.
    * @throws OperatingError ENOENT, ENOTDIR, ENOSPC, EDQUOT, EROFS, ESTALE
    */
   restore(snapshot: Snapshot, path: readonly string[], to: readonly string[], options?: RestoreOptions): Promise<RestoreProgress>;

@@ -283,7 +283,7 @@ export class KeyTree {
     if (found === undefined || target === undefined) return;
     const { row } = found;
     await this.#unname(at, found);
-    const moved = await this.#publish(at, target, row);
+    const moved = await this.#publish(at, target, row, true);
     if (moved.quota !== row.quota && row.links > 1) refuse('EDQUOT', 'a file with several names cannot change its quota');
     change.putInode(target.isDir ? { ...moved, btime: row.mtime } : changedInode(moved, { links: row.links }));
     await this.#prune(at, found);

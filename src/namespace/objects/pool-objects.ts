@@ -58,7 +58,7 @@ export class PoolObjects implements api.ObjectStore {
   readonly classes: api.ClassNames;
   readonly keyMover: KeyMover;
   readonly #options: PoolObjectsOptions & DraftOptions & OpenObjectOptions;
-  readonly #tree: KeyTree;
+  readonly keyTree: KeyTree;
   readonly #mountVersions: MountVersions;
 
   constructor(options: PoolObjectsOptions) {
@@ -66,10 +66,10 @@ export class PoolObjects implements api.ObjectStore {
     this.#options = { ...options, buffers: new DraftBuffers(storage.blobBytesMax, clock), fullPieces: { count: 0 } };
     this.classes = options.metadataStore.classes;
     const history = new History(directories, activeInodes);
-    this.#tree = new KeyTree(directories, activeInodes, xattrs, history);
+    this.keyTree = new KeyTree(directories, activeInodes, xattrs, history);
     this.#mountVersions = new MountVersions(this.#options, history);
     this.changes = new ObjectChanges({ ...options, now: () => clock.now() });
-    const parts = { ...this.#options, changes: this.changes, tree: this.#tree, mountVersions: this.#mountVersions };
+    const parts = { ...this.#options, changes: this.changes, tree: this.keyTree, mountVersions: this.#mountVersions };
     this.versions = new VersionStore(parts);
     this.accounts = new AccountStore({ ...options, transact: (body) => this.changes.first('s3', body) });
     this.keyMover = new KeyMover(parts);
@@ -184,7 +184,7 @@ export class PoolObjects implements api.ObjectStore {
       const at = { change, now, bucket: this.changes.checkBucket(bucket), key };
       return summaryOf(
         key,
-        await this.#tree.put(at, () => content.take(change), content.isEmpty, { storageClass: content.chosenClass, ...options }),
+        await this.keyTree.put(at, () => content.take(change), content.isEmpty, { storageClass: content.chosenClass, ...options }),
       );
     });
   }
@@ -233,7 +233,7 @@ export class PoolObjects implements api.ObjectStore {
   async delete(bucket: api.Bucket, text: string, options: api.DeleteOptions = {}): Promise<api.Deleted> {
     const key = keyBytes(text);
     const deleted = await this.changes.run((change, now) =>
-      this.#tree.delete({ change, now, bucket: this.changes.checkBucket(bucket), key }, options),
+      this.keyTree.delete({ change, now, bucket: this.changes.checkBucket(bucket), key }, options),
     );
     await this.keyMover.afterDeletion(bucket);
     return deleted;

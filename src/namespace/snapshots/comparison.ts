@@ -1,10 +1,15 @@
-/** Decides whether a file has changed between two states of the tree, without reading its content. */
+/** Decides whether a file has changed between two states, without reading its content, and whether one is a copy of another. */
+import { Buffer } from 'node:buffer';
+import { MiB } from '../../base/limits.js';
 import { keyAfter } from '../../index/kv/keys.js';
 import { INODE_HAS_XATTRS, type InodeRow } from '../../index/schema/inode-row.js';
+import { hasCustomerKey } from '../../index/schema/object-rows.js';
 import { xattrRange } from '../../index/schema/tables.js';
 import { sameTime } from '../api/file-clock.js';
-import { isDirectory } from '../api/modes.js';
+import { fileType, isDirectory, isRegular, S_IFLNK } from '../api/modes.js';
+import type { Snapshot } from '../api/snapshots.js';
 import type { SavedState } from './saved-state.js';
+import { SnapshotFiles, type SnapshotFilesOptions } from './snapshot-tree.js';
 
 /** An inode in one state of the tree. */
 export interface Seen {
@@ -22,6 +27,22 @@ export async function hasChanged(before: Seen, after: Seen): Promise<boolean> {
     if ((await before.state.firstSaving(a)) < after.state.id) return true;
   }
   return ((a.flags | b.flags) & INODE_HAS_XATTRS) !== 0 && haveOtherXattrs(before.state, after.state, a.ino);
+}
+
+/** Returns true if a live file that cannot change has the content and the time of a file in a snapshot. It reads both. */
+export async function isCopyOf(options: SnapshotFilesOptions, snapshot: Snapshot, source: InodeRow, row: InodeRow): Promise<boolean> {
+  if (fileType(source.mode) !== fileType(row.mode) || source.size !== row.size || !sameTime(source.mtime, row.mtime)) return false;
+  if (hasCustomerKey(source) || hasCustomerKey(row)) return source.etag === row.etag;
+  const [old, live] = [new SnapshotFiles(options, snapshot), new SnapshotFiles(options, undefined)];
+  if (fileType(row.mode) === S_IFLNK) return (await old.readlink(source.ino)).equals(await live.readlink(row.ino));
+  for (let at = 0; isRegular(row.mode) && at < row.size; at += MiB) {
+    const [a, b] = [await old.read(source.ino, at, MiB), await live.read(row.ino, at, MiB)];
+    const isEqual = Buffer.concat(a.pieces).equals(Buffer.concat(b.pieces));
+    for (const fetched of [a, b]) fetched.release();
+    if (!isEqual) return false;
+    await options.clock.yield();
+  }
+  return source.rdev === row.rdev;
 }
 
 async function haveOtherXattrs(before: SavedState, after: SavedState, ino: number): Promise<boolean> {

@@ -1,6 +1,6 @@
 /**
- * Copies one inode of a snapshot, in steps that each fit in a transaction. The copy has a new number and change time. It has no lock and no
- * quota of its own, because those belong to the live tree.
+ * Copies one inode of a snapshot, in steps that each fit in a transaction. The copy has a new number and change time. The caller gives it its
+ * permissions, class, lock and quota.
  */
 import type { Time } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
@@ -9,6 +9,7 @@ import type { Range } from '../../index/api/index-store.js';
 import { keyAfter } from '../../index/kv/keys.js';
 import { FIRST_COOKIE } from '../../index/schema/dirent-row.js';
 import { changedInode, INODE_HAS_XATTRS, INODE_IMPLICIT, type InodeRow } from '../../index/schema/inode-row.js';
+import { objectKey, objectPartsKey } from '../../index/schema/object-rows.js';
 import { orphanKey, packableKey, parseXattrKey, symlinkKey, xattrKey, xattrRange } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
 import { sameTime } from '../api/file-clock.js';
@@ -20,6 +21,7 @@ import type { Packer } from '../packing/packer.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { directory } from '../tree/directories.js';
 import type { Xattrs } from '../tree/xattrs.js';
+import { ACCESS_XATTRS } from './restored-access.js';
 import type { SavedState } from './saved-state.js';
 
 /** The extended attributes of a directory that one step replaces. Each has up to 64 KiB, and so has the one that a snapshot saves. */
@@ -77,16 +79,26 @@ export class InodeCopier {
     const { ino } = row;
     const link = fileType(source.mode) === S_IFLNK ? await this.state.get(symlinkKey(source.ino)) : undefined;
     if (link !== undefined) change.put(symlinkKey(ino), link);
+    if (from === undefined) await this.copyObjectRows(change, source, ino);
     const first = (source.flags & INODE_HAS_XATTRS) === 0 ? undefined : xattrRange(source.ino);
     const xattrs = await this.#copyXattrs(change, from ? from.xattrs : first, ino);
     let offset = from?.offset ?? (source.allocatedBytes === 0 ? source.size : 0);
     for (let reads = 0; offset < source.size && reads < EXTENT_READS && change.entryBytes < CHANGE_STEP_BYTES / 2; reads++)
       ({ row, offset } = await this.#copyExtents(change, source, row, offset));
-    const isDone = xattrs === undefined && offset >= source.size;
+    // A long list of parts leaves no room for what the snapshots must save of a replaced file.
+    const isDone = xattrs === undefined && offset >= source.size && change.entryBytes < 2 * CHANGE_STEP_BYTES;
     change.putInode(row);
     if (!isDone) change.put(orphanKey(ino), encodeNumber(this.parts.epoch));
     else if (from !== undefined) change.delete(orphanKey(ino));
     return { row, next: isDone ? undefined : { ino, xattrs, offset } };
+  }
+
+  /** Copies the S3 checksum and the list of parts. */
+  async copyObjectRows(change: MetadataTransaction, source: InodeRow, ino: Ino): Promise<void> {
+    for (const keyOf of source.etag === '' ? [] : [objectKey, objectPartsKey]) {
+      const value = await this.state.get(keyOf(source.ino));
+      if (value !== undefined) change.put(keyOf(ino), value);
+    }
   }
 
   /** Returns the range that is left. */
@@ -122,7 +134,7 @@ export class InodeCopier {
   }
 
   /**
-   * Replaces some extended attributes of a directory, and with the last of them its owner and mode.
+   * Replaces some extended attributes of a directory, except those that grant access.
    * @param from the name at which this step begins
    * @returns the name at which the next one begins, or undefined after the last
    */
@@ -142,6 +154,7 @@ export class InodeCopier {
     const [wanted, present] = [await page(this.state, source), await page({ scan: async (range) => change.scan(range) }, row)];
     const names = [...new Set([...wanted.keys(), ...present.keys()])].sort();
     for (const name of names.slice(0, REPLACED_XATTRS)) {
+      if (ACCESS_XATTRS.includes(name)) continue;
       const value = wanted.get(name);
       if (value === undefined) change.delete(xattrKey(ino, name));
       else if (present.get(name)?.equals(value) !== true) change.put(xattrKey(ino, name), value);
@@ -149,10 +162,8 @@ export class InodeCopier {
     this.parts.xattrs.changedBy(change, ino);
     const hasAny = (await change.scan(xattrRange(ino, 1))).length > 0;
     const flags = hasAny ? row.flags | INODE_HAS_XATTRS : row.flags & ~INODE_HAS_XATTRS;
-    const next = names[REPLACED_XATTRS];
-    const { mode, uid, gid } = next === undefined ? source : row;
-    change.putInode(changedInode(row, { flags, mode, uid, gid, ctime }));
-    return next;
+    change.putInode(changedInode(row, { flags, ctime }));
+    return names[REPLACED_XATTRS];
   }
 
   /** Sets the times of a directory, after its entries were restored. */

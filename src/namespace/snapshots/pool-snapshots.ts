@@ -18,11 +18,11 @@ import type { WriteBack } from '../write/write-back.js';
 import { differences } from './differences.js';
 import { freedBytesOf } from './freed-space.js';
 import { SnapshotRelease } from './release.js';
-import { Restore, type RestoreParts } from './restore.js';
-import { SnapshotFiles, checkLive, type SnapshotFilesOptions } from './snapshot-tree.js';
+import { Restore } from './restore.js';
+import type { RestoreParts } from './restore-run.js';
+import { SnapshotFiles, checkLive } from './snapshot-tree.js';
 
-export type PoolSnapshotsOptions = SnapshotFilesOptions &
-  RestoreParts & {
+export type PoolSnapshotsOptions = RestoreParts & {
     readonly clock: Clock;
     readonly changes: ObjectChanges;
     readonly activeInodes: ActiveInodes;
@@ -91,7 +91,8 @@ export class PoolSnapshots implements api.SnapshotStore {
   /** Runs a transaction, and tells the mount at its commit. */
   async #announced(what: 'created' | 'deleted', body: (change: MetadataTransaction) => api.Snapshot): Promise<api.Snapshot> {
     let told: Promise<void> | undefined;
-    const snapshot = await this.#options.changes.first('snapshots', async (change) => {
+    // A deletion must not make a pool unreadable for the release that took the snapshot.
+    const snapshot = await this.#options.changes.first(what === 'created' ? 'full-snapshots' : 'snapshots', async (change) => {
       const changed = this.#put(change, body(change));
       change.changesSnapshots = true;
       change.onCommit(() => {
@@ -106,11 +107,12 @@ export class PoolSnapshots implements api.SnapshotStore {
   }
 
   async create(name: string, scheduled = false): Promise<api.Snapshot> {
-    const { activeInodes, scheduler, writeBack, clock } = this.#options;
+    const { activeInodes, scheduler, writeBack, clock, metadataStore, changes } = this.#options;
     checkName(name);
     await writeBack.room();
     // The kernel sends the times of a file, and its mapped pages, after the close. A file that is still being written stays as committed.
     await scheduler.commitAll(activeInodes.all().filter((active) => active.top !== undefined && !active.openForWriting));
+    if (!metadataStore.features.has('snapshots')) await changes.first('snapshots', async () => undefined);
     return this.#announced('created', (change) => {
       if (this.get(name) !== undefined) refuse('EEXIST', `the snapshot "${name}" exists`);
       if (this.#set.live.length >= SNAPSHOTS_MAX) refuse('ENOSPC', `a pool has at most ${SNAPSHOTS_MAX} snapshots`);
@@ -122,6 +124,7 @@ export class PoolSnapshots implements api.SnapshotStore {
         heldUntilSeconds: 0,
         scheduled,
         deleted: false,
+        full: true,
       };
     });
   }
@@ -198,6 +201,6 @@ export class PoolSnapshots implements api.SnapshotStore {
     to: readonly string[],
     options: api.RestoreOptions = {},
   ): Promise<api.RestoreProgress> {
-    return new Restore(this.#options, snapshot, options).run(path, to);
+    return new Restore(this.#options, snapshot, { from: path, to }, options).run();
   }
 }

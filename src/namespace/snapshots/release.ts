@@ -25,7 +25,6 @@ import { overlapping, withinBudget } from '../content/content.js';
 import { clipped, dropSavedExtent, putSavedExtent, savedContent, saveRanges, slices, unsavedIn } from '../content/saved-ranges.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
-import { mayShow } from '../transactions/row-saver.js';
 
 /** The saved rows or ranges that one transaction handles. Each takes several reads. */
 const STEP_ITEMS = CHANGE_STEP_ROWS / 2;
@@ -84,7 +83,7 @@ interface Listed {
 async function releaseRow(change: MetadataTransaction, listedAs: Buffer, { id, key }: Listed): Promise<void> {
   const older = change.snapshots.upTo(id);
   const earlier = { start: savedRowKey(key, older), end: savedRowKey(key, id), limit: 1 };
-  if (mayShow(older, key) && (await change.scan(earlier)).length === 0) return;
+  if (change.snapshots.holds(older, key) && (await change.scan(earlier)).length === 0) return;
   change.delete(savedRowKey(key, id));
   change.delete(listedAs);
 }

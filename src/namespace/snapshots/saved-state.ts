@@ -9,12 +9,15 @@ import { decodeInode, type InodeRow, hasName } from '../../index/schema/inode-ro
 import {
   decodeSavedRange,
   decodeSavedRow,
+  holdsRow,
+  SAVED_TABLES,
   savedRangeKey,
   savedRangesPrefix,
   savedRowKey,
   savedRowRange,
 } from '../../index/schema/snapshot-rows.js';
 import { direntKey, extentRange, inodeKey } from '../../index/schema/tables.js';
+import { versionLinkKey } from '../../index/schema/version-rows.js';
 import { extentOfRow, type ContentId } from '../content/content.js';
 import { clipped, savedContent, savedIn, slices, without, type Span } from '../content/saved-ranges.js';
 
@@ -58,28 +61,35 @@ export class SavedState {
   /**
    * @param id that of the snapshot, or Infinity for the live rows
    * @param clock is used to yield during a long scan
+   * @param full see `SnapshotRow`; a table that the snapshot does not hold appears empty
    */
   constructor(
     private readonly source: Source,
     readonly id: number,
     private readonly clock: Pick<Clock, 'yield'>,
+    readonly full = false,
   ) {}
 
   /** The live row is read first. If a commit replaces it between the two reads, it saves the row, so no lock is needed. */
   async get(key: Uint8Array): Promise<Buffer | undefined> {
+    if (this.id === Infinity) return this.source.get(key);
+    if (!holdsRow(this, key)) return undefined;
     const live = await this.source.get(key);
-    const [saved] = this.id === Infinity ? [] : await this.source.scan(savedRowRange(key, this.id, 1));
+    const [saved] = await this.source.scan(savedRowRange(key, this.id, 1));
     return saved === undefined ? live : decodeSavedRow(saved).value;
   }
 
   /** Scans forward, in a range of one of the saved tables. */
   async scan({ start, end, limit }: Range): Promise<Row[]> {
     if (this.id === Infinity) return this.source.scan({ start, end, limit });
+    if (!this.full && SAVED_TABLES.get(start[0] ?? 0)?.needsFull !== false) return [];
     const found: Row[] = [];
     for (let from = start; ; await this.clock.yield()) {
       const { rows, next } = await this.#page({ start: from, end, limit });
-      found.push(...rows);
-      if (next === undefined || found.length >= limit) return found.slice(0, limit);
+      // The rows of younger inodes were never saved, and follow all others.
+      const held = rows.filter(({ key }) => holdsRow(this, key));
+      found.push(...held);
+      if (next === undefined || held.length < rows.length || found.length >= limit) return found.slice(0, limit);
       from = next;
     }
   }
@@ -105,13 +115,19 @@ export class SavedState {
 
   /** Returns the row of an inode that has a name. */
   async inode(ino: number): Promise<InodeRow | undefined> {
-    const value = ino < this.id ? await this.get(inodeKey(ino)) : undefined;
-    const row = value && decodeInode(ino, value);
+    const row = await this.linkedInode(ino);
     return row !== undefined && hasName(row) ? row : undefined;
   }
 
+  /** Returns the row of an inode that has a name or is an older version. */
+  async linkedInode(ino: number): Promise<InodeRow | undefined> {
+    const value = await this.get(inodeKey(ino));
+    const row = value && decodeInode(ino, value);
+    return row !== undefined && (hasName(row) || (await this.get(versionLinkKey(ino))) !== undefined) ? row : undefined;
+  }
+
   async dirent(parent: number, name: string): Promise<DirentRow | undefined> {
-    const value = parent < this.id ? await this.get(direntKey(parent, name)) : undefined;
+    const value = await this.get(direntKey(parent, name));
     return value && decodeDirent(value);
   }
 

@@ -43,17 +43,18 @@ export function checkLive({ snapshots }: MetadataStore, { id, name }: Snapshot):
 export class SnapshotFiles implements SnapshotTree {
   readonly #state: SavedState;
 
+  /** @param snapshot undefined selects the committed files of the live tree */
   constructor(
     private readonly options: SnapshotFilesOptions,
-    private readonly snapshot: Snapshot,
+    private readonly snapshot: Snapshot | undefined,
   ) {
-    this.#state = new SavedState(options.metadataStore.index, snapshot.id, options.clock);
+    this.#state = new SavedState(options.metadataStore.index, snapshot?.id ?? Infinity, options.clock);
   }
 
   /** Returns what was read, provided that the snapshot still exists afterwards. */
   async #checked<T>(reading: Promise<T>): Promise<T> {
     const result = await reading;
-    checkLive(this.options.metadataStore, this.snapshot);
+    if (this.snapshot !== undefined) checkLive(this.options.metadataStore, this.snapshot);
     return result;
   }
 

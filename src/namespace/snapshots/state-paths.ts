@@ -37,12 +37,7 @@ export class StatePaths {
   async *entries(directory: Ino | undefined): AsyncGenerator<Entry, void, undefined> {
     const range: Range = directory === undefined ? tableRange(TABLES.dirent, CHANGE_STEP_ROWS) : direntRange(directory, CHANGE_STEP_ROWS);
     for await (const rows of pages(this.state, range, this.clock))
-      for (const { key, value } of rows) {
-        const name = nameInKey(key);
-        // The entries of younger directories were never saved.
-        if (name.parent >= this.state.id) return;
-        yield { ...name, ...decodeDirent(value) };
-      }
+      for (const { key, value } of rows) yield { ...nameInKey(key), ...decodeDirent(value) };
   }
 
   /** Returns undefined if a damaged row hides one of the directories. */

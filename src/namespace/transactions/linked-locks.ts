@@ -10,12 +10,13 @@
  */
 import { LRUCache } from 'lru-cache';
 import type { Clock } from '../../base/async/clock.js';
+import { DecodeError } from '../../base/data/bytes.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import type { IndexStore, Range } from '../../index/api/index-store.js';
 import { keyAfter } from '../../index/kv/keys.js';
 import { decodeOrder } from '../../index/schema/dirent-row.js';
 import { decodeInode, hasName, type InodeRow } from '../../index/schema/inode-row.js';
-import { NO_DIRECTORY, parseLockedEntryKey } from '../../index/schema/lock-rows.js';
+import { NO_DIRECTORY, NO_END, parseLockedEntryKey } from '../../index/schema/lock-rows.js';
 import { inodeKey, orderRange, tableRange, TABLES } from '../../index/schema/tables.js';
 import { toMs } from '../api/locks.js';
 import { isDirectory, S_IFDIR } from '../api/modes.js';
@@ -91,13 +92,24 @@ export class LinkedLocks {
     const { left } = survey;
     if (left === undefined || survey.untilMs > nowMs) return;
     const rows = await this.index.scan(left);
-    for (const { ino, untilMs } of rows.map(({ key }) => parseLockedEntryKey(key))) {
-      const foundMs = untilMs > nowMs ? await this.#untilMs(ino) : 0;
+    for (const { key } of rows) {
+      const foundMs = await this.#surveyed(key, nowMs);
       survey.untilMs = Math.max(survey.untilMs, foundMs);
     }
     const last = rows[CHANGE_STEP_ROWS - 1];
     // Another search may have advanced the survey meanwhile.
     if (survey.left === left) survey.left = last && { ...left, start: keyAfter(last.key) };
+  }
+
+  /** A damaged row may stand for any lock. It must not keep unrelated directories from being renamed. */
+  async #surveyed(key: Buffer, nowMs: number): Promise<number> {
+    try {
+      const { ino, untilMs } = parseLockedEntryKey(key);
+      return untilMs > nowMs ? await this.#untilMs(ino) : 0;
+    } catch (error) {
+      if (error instanceof DecodeError) return NO_END;
+      throw error;
+    }
   }
 
   /** It bypasses the cache of inodes, which a large tree would flush. */

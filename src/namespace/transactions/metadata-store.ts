@@ -38,6 +38,7 @@ import { Locations } from './locations.js';
 import { isDirectory } from '../api/modes.js';
 import { INODE_CACHE_MAX, QUOTAS_MAX } from '../limits.js';
 import { Quotas } from './quotas.js';
+import { SaveFirst } from './row-saver.js';
 import { SnapshotSet } from './snapshot-set.js';
 
 const NO_COUNTERS: Counters = { inodes: 0, usedBytes: 0, nextIno: 1 };
@@ -183,6 +184,16 @@ export class MetadataStore {
   }
 
   #changeLocked<T>(body: (change: MetadataTransaction) => Awaitable<T>, cleansUp: boolean): Awaitable<Committed<T>> {
+    const result = this.#transact(body, cleansUp);
+    if (this.snapshots.newestId === 0 || !(result instanceof Promise)) return result;
+    return result.catch(async (error: unknown) => {
+      if (!(error instanceof SaveFirst)) throw error;
+      await this.#transact((change) => change.save(error.key), cleansUp);
+      return this.#changeLocked(body, cleansUp);
+    });
+  }
+
+  #transact<T>(body: (change: MetadataTransaction) => Awaitable<T>, cleansUp: boolean): Awaitable<Committed<T>> {
     let last: MetadataTransaction | undefined;
     return this.index.transact(
       (tx) => {

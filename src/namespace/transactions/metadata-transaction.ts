@@ -44,7 +44,7 @@ import type { ClassSet } from './class-set.js';
 import { ClassWatch } from './class-watch.js';
 import type { PendingBlob, Locations } from './locations.js';
 import { QuotaChange, type Quotas } from './quotas.js';
-import { mayShow, RowSaver } from './row-saver.js';
+import { RowSaver } from './row-saver.js';
 import type { SnapshotSet } from './snapshot-set.js';
 
 /**
@@ -153,7 +153,7 @@ export class MetadataTransaction implements Transaction {
 
   /** Writes one row. Inodes, names, quotas and references are cached or counted, so callers change them with the methods below. */
   put(key: Uint8Array, value: Uint8Array): void {
-    this.#save(key);
+    this.save(key);
     if (this.writtenKeys !== undefined && LOCKED_TABLES.has(key[0])) this.writtenKeys.push({ key, isDeleted: false });
     if (key[0] === TABLES.extent) this.#classWatch?.wroteExtent(key, value);
     this.#tx.put(key, value);
@@ -164,14 +164,15 @@ export class MetadataTransaction implements Transaction {
    * @param valueBytes the size of a large row, which counts in `entryBytes` if a snapshot may save it
    */
   delete(key: Uint8Array, valueBytes = 0): void {
-    this.#save(key, valueBytes);
+    this.save(key, valueBytes);
     if (this.writtenKeys !== undefined && LOCKED_TABLES.has(key[0])) this.writtenKeys.push({ key, isDeleted: true });
     this.#tx.delete(key);
   }
 
-  #save(key: Uint8Array, valueBytes = 0): void {
+  /** Saves a row as it is committed, if the newest snapshot holds it. */
+  save(key: Uint8Array, valueBytes = 0): void {
     const { newestId } = this.snapshots;
-    if (newestId > 0 && mayShow(newestId, key)) (this.#saver ??= new RowSaver(newestId)).add(key, valueBytes);
+    if (this.snapshots.holds(newestId, key)) (this.#saver ??= new RowSaver(newestId)).add(key, valueBytes);
   }
 
   /** Returns true if a snapshot may show this inode, so that its bytes must be saved before they are dropped (I12). */

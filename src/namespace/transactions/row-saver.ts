@@ -3,25 +3,25 @@
  * inode is younger than the snapshot. Older snapshots share it, unless they have a saved row of their own.
  */
 import { Buffer } from 'node:buffer';
-import { DecodeError } from '../../base/data/bytes.js';
 import { OperatingError } from '../../base/errors.js';
+import { CHANGE_STEP_BYTES, KiB, LOG_ENTRY_BYTES_MAX } from '../../base/limits.js';
 import type { IndexStore, Transaction } from '../../index/api/index-store.js';
-import { KeyReader } from '../../index/kv/keys.js';
-import { changeKey, encodeSavedRow, SAVED_TABLES, savedRowKey, savedRowRange } from '../../index/schema/snapshot-rows.js';
+import { changeKey, encodeSavedRow, savedRowKey, savedRowRange } from '../../index/schema/snapshot-rows.js';
+import { TABLES } from '../../index/schema/tables.js';
 import { encodeNumber } from '../../index/schema/work-rows.js';
 
 /** An upper estimate of what saving a row adds to the log entry, without its key. The value of an extended attribute may be larger. */
 const SAVED_ROW_BYTES = 160;
 
-/** Returns true if this is a row of the tree, and a snapshot with this id may show it. */
-export function mayShow(id: number, key: Uint8Array): boolean {
-  if (!SAVED_TABLES.has(key[0] ?? 0)) return false;
-  try {
-    return new KeyReader(key).number() < id;
-  } catch (error) {
-    // A repair is removing a row with a damaged key.
-    if (error instanceof DecodeError) return false;
-    throw error;
+/** A transaction that would grow beyond this by saving a large row has that row saved in advance. The rest is for its small rows. */
+const ENTRY_BYTES_MAX = LOG_ENTRY_BYTES_MAX - CHANGE_STEP_BYTES;
+/** Only an object's list of parts and a bucket's settings can be larger. */
+const SMALL_ROW_BYTES_MAX = 65 * KiB;
+
+/** Abandons a transaction until a transaction of its own has saved a row. Saving a row before it changes alters no snapshot. */
+export class SaveFirst extends OperatingError {
+  constructor(readonly key: Buffer) {
+    super('EFBIG', 'the change is too large to be saved for a snapshot');
   }
 }
 
@@ -42,18 +42,21 @@ export class RowSaver {
 
   /**
    * Runs after the transaction's last write.
-   * @throws OperatingError ENOSPC if a row must be saved, and `hasRoom` is false
+   * @throws OperatingError ENOSPC if a row must be saved, and `hasRoom` is false; SaveFirst
    */
   async save(committed: Pick<IndexStore, 'get' | 'scan'>, tx: Transaction, hasRoom: boolean): Promise<void> {
     const { id } = this;
     for (const key of this.#keys.values()) {
       // A row that was saved for a later snapshot, which is deleted now, serves this one too.
       if ((await committed.scan(savedRowRange(key, id, 1))).length > 0) continue;
-      if (!hasRoom)
+      // Deleting a file that no snapshot has changes its quota too, and must work. A pool has few quotas, and their rows are small.
+      if (!hasRoom && key[0] !== TABLES.quota)
         throw new OperatingError('ENOSPC', 'the pool is too full to save the change for its snapshots', {
           hint: 'Delete a snapshot, or add a disk.',
         });
-      tx.put(savedRowKey(key, id), encodeSavedRow(await committed.get(key)));
+      const value = encodeSavedRow(await committed.get(key));
+      if (value.length > SMALL_ROW_BYTES_MAX && tx.entryBytes + value.length > ENTRY_BYTES_MAX && this.#keys.size > 1) throw new SaveFirst(key);
+      tx.put(savedRowKey(key, id), value);
       tx.put(changeKey(id, key), encodeNumber(0));
     }
   }

@@ -9,6 +9,7 @@ import {
   decodeSavedRow,
   decodeSnapshot,
   decodeSnapshotTotals,
+  holdsRow,
   savedRowRange,
   snapshotTotalsKey,
   type SnapshotRow,
@@ -17,6 +18,7 @@ import {
   SNAPSHOT_SLOTS,
 } from '../../index/schema/snapshot-rows.js';
 import { inodeKey, parseNumberKey, tableRange, TABLES } from '../../index/schema/tables.js';
+import { versionLinkKey } from '../../index/schema/version-rows.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
 import { VIEWED_CONTENTS_MAX, FILE_BYTES_MAX } from '../limits.js';
 
@@ -38,6 +40,8 @@ export class SnapshotSet {
   onPackable: (key: Buffer, bytes: number) => void = () => undefined;
   /** Returns false if the disks have only the room left that deletions need. */
   indexHasRoom: () => boolean = () => true;
+  /** The id of the first full snapshot. It needs the rows that are saved for all later ones, even for one whose own row was lost. */
+  #firstFullId = Infinity;
   /** These stay true until the set of snapshots changes. */
   readonly #viewers = new LRUCache<string, readonly Viewer[]>({ max: VIEWED_CONTENTS_MAX });
 
@@ -79,7 +83,13 @@ export class SnapshotSet {
     this.live = all.filter(({ deleted }) => !deleted);
     this.deleted = all.filter(({ deleted }) => deleted);
     this.newestId = this.live.at(-1)?.id ?? 0;
+    this.#firstFullId = this.live.find(({ full }) => full)?.id ?? Infinity;
     this.#viewers.clear();
+  }
+
+  /** Returns true if a row must be kept for the live snapshot `id`. For the id 0, none must. */
+  holds(id: number, key: Uint8Array): boolean {
+    return id > 0 && holdsRow({ id, full: id >= this.#firstFullId }, key);
   }
 
   freeSlotAfter(last: number): number {
@@ -124,11 +134,19 @@ export class SnapshotSet {
       // Each state is that of the snapshots after the previous state's id, up to its own.
       const id = this.upTo(Math.min(last, below - 1));
       if (value === undefined || id <= Math.max(ino, states[at - 1]?.id ?? 0)) continue;
-      const size = sizeShown(ino, generation, value);
+      const size = await sizeShown(ino, generation, value, () => this.#isVersion(ino, id));
       if (size > (viewers.at(-1)?.size ?? 0)) viewers.push({ id, size });
     }
     this.#viewers.set(name, viewers);
     return viewers;
+  }
+
+  /** Returns true if the snapshot holds the inode as an older version. The other hidden inodes are parts of uploads. */
+  async #isVersion(ino: number, id: number): Promise<boolean> {
+    const key = versionLinkKey(ino);
+    if (!this.holds(id, key)) return false;
+    const [saved] = await this.index.scan(savedRowRange(key, id, 1));
+    return (saved === undefined ? await this.index.get(key) : decodeSavedRow(saved).value) !== undefined;
   }
 }
 
@@ -143,10 +161,10 @@ function savedInode(row: Row): { id: number; value: Buffer | undefined } {
 }
 
 /** Returns how much of a content an inode row shows. A damaged row may show all, and must not keep the file from being changed. */
-function sizeShown(ino: number, generation: number, value: Buffer): number {
+async function sizeShown(ino: number, generation: number, value: Buffer, isVersion: () => Promise<boolean>): Promise<number> {
   try {
     const row = decodeInode(ino, value);
-    return hasName(row) && row.generation === generation ? row.size : 0;
+    return row.links > 0 && row.generation === generation && (hasName(row) || (await isVersion())) ? row.size : 0;
   } catch (error) {
     if (!(error instanceof DecodeError)) throw error;
     return FILE_BYTES_MAX;
@@ -163,5 +181,6 @@ export function unknownSnapshot(id: number): SnapshotRow {
     heldUntilSeconds: 0,
     scheduled: false,
     deleted: false,
+    full: false,
   };
 }

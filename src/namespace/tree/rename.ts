@@ -62,7 +62,7 @@ export class Renames {
 
   /** The lock guard searches a directory's tree for locked files. If that is done in advance, other changes need not wait for it. */
   #search({ parent, name }: Side): Awaitable<unknown> {
-    return when(this.#metadataStore.dirent(parent, name), (found) => found?.type === S_IFDIR && this.#linkedLocks.below(found.ino));
+    return when(this.#metadataStore.dirent(parent, name), (found) => (found?.type === S_IFDIR ? this.#linkedLocks.below(found.ino) : 0));
   }
 
   #rename(from: Side, to: Side, flags: RenameFlags): Awaitable<Committed<readonly Ino[]>> {

@@ -1,7 +1,7 @@
 /** The dialogs that delete, restore from a snapshot, and ask for a name. Closing one stops its work after the present step. */
 import { useEffect, useMemo, useState } from 'preact/hooks';
 import type { TaskPage } from '../../daemon/control/paged-task.js';
-import type { RestoreFailure } from '../../daemon/control/snapshot-report.js';
+import type { RestoreFailure, RestoreOmission } from '../../daemon/control/snapshot-report.js';
 import type { RestoreProgress } from '../../namespace/api/snapshots.js';
 import { withConnection } from '../api/client.js';
 import { FormDialog } from '../ui/dialog.js';
@@ -71,22 +71,27 @@ export function RestoreDialog({ item, onClose }: DialogProps) {
   const closing = useClosing();
   const restore = () =>
     withConnection(async (control) => {
-      type Page = TaskPage<RestoreFailure, RestoreProgress>;
+      type Page = TaskPage<RestoreFailure | RestoreOmission, RestoreProgress>;
       const to = [...folder, target === 'place' ? item.entry.name : checkName(copy)];
       const path = [...pathOf(item)];
       // Only names that are not UTF-8 are escaped, so that the audit log shows the others as they are.
       const paths = /\p{Cs}/u.test(path.join('/')) ? { path: path.map(escapeName), to: to.map(escapeName), escaped: true } : { path, to };
-      let page = await control<Page>({ verb: 'snapshot-restore', name: snapshot, ...paths });
+      let page = await control<Page>({ verb: 'snapshot-restore', name: snapshot, omissions: true, ...paths });
       const failures: RestoreFailure[] = [];
+      const omissions: RestoreFailure[] = [];
       for (; ; page = await control<Page>({ verb: 'snapshot-more' })) {
-        failures.push(...page.items.slice(0, FAILURES_SHOWN_MAX - failures.length));
+        for (const each of page.items) {
+          const shown = 'kind' in each ? omissions : failures;
+          if (shown.length < FAILURES_SHOWN_MAX) shown.push(each);
+        }
         setFiles(page.state.files);
         if (page.done) break;
         if (closing.aborted) return;
       }
-      const reasons = failures.map((failure) => sentence(`${shownName(failure.path)}: ${failure.reason}`)).join(' ');
+      const reasons = [...failures, ...omissions].map((failure) => sentence(`${shownName(failure.path)}: ${failure.reason}`)).join(' ');
       if (page.state.failed > 0) throw new Error(`${plural(page.state.failed, 'item')} could not be restored. ${reasons}`);
-      toast(page.state.files === 0 ? `"${name}" is already as in the snapshot.` : `"${name}" was restored.`);
+      if (page.state.omitted > 0) throw new Error(`"${name}" was restored with ${plural(page.state.omitted, 'omission')}. ${reasons}`);
+      toast(page.state.files + page.state.versions === 0 ? `"${name}" is already as in the snapshot.` : `"${name}" was restored.`);
     });
   return (
     <FormDialog title={`Restore "${name}"?`} submitLabel="Restore" onSubmit={restore} onClose={() => closing.aborted || onClose()}>

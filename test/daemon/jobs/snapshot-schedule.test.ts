@@ -50,7 +50,7 @@ class Scene {
   take(name: string, scheduled: boolean): Snapshot {
     if (this.full) throw new OperatingError('ENOSPC', 'the pool is full');
     const [id, created] = [++this.#lastId, { seconds: this.seconds, nanoseconds: 0 }];
-    const snapshot = { id, slot: id, name, created, heldUntilSeconds: 0, scheduled, deleted: false };
+    const snapshot = { id, slot: id, name, created, heldUntilSeconds: 0, scheduled, deleted: false, full: true };
     this.snapshots.push(snapshot);
     return snapshot;
   }

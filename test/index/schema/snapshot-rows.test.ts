@@ -15,11 +15,14 @@ void t.test('snapshots', async (test) => {
     heldUntilSeconds: 7,
     scheduled: true,
     deleted: false,
+    full: false,
   };
   const golden = row('4e02012c', '01020261628001050701');
   test.same({ key: rows.snapshotKey(300), value: rows.encodeSnapshot(snapshot) }, golden);
   test.same(rows.decodeSnapshot(golden), snapshot);
   test.equal(rows.decodeSnapshot(row('4e02012c', '01020261628001050702')).deleted, true);
+  test.same(rows.encodeSnapshot({ ...snapshot, full: true }), Buffer.from('01020261628001050705', 'hex'));
+  test.equal(rows.decodeSnapshot(row('4e02012c', '01020261628001050704')).full, true);
   const totals = { lastSlot: 2, savedBytes: 128 };
   test.same({ key: rows.snapshotTotalsKey(), value: rows.encodeSnapshotTotals(totals) }, row('48', '01028001'));
   test.same(rows.decodeSnapshotTotals(Buffer.from('01028001', 'hex')), totals);

@@ -25,11 +25,11 @@ async function changeName(namespace: PoolNamespace, random: Random): Promise<voi
   };
   const [{ parent, name, ino, isDir }, other] = [await place(), await place()];
   const mkdir = () => namespace.mkdir(parent, name, 0o755, root);
-  const rename = (exchange: boolean) => () => namespace.rename(parent, name, other.parent, other.name, { ...PLAIN, exchange }, root);
-  const remove = () => (isDir ? namespace.rmdir(parent, name, root) : namespace.unlink(parent, name, root));
+  const rename = (exchange: boolean) => () => namespace.rename(parent, name, other.parent, other.name, { ...PLAIN, exchange });
+  const remove = () => (isDir ? namespace.rmdir(parent, name) : namespace.unlink(parent, name));
   const choices: (() => unknown)[] =
     ino === undefined
-      ? [mkdir, mkdir, () => namespace.mknod(parent, name, 0o644, 0, root), () => namespace.link(other.ino ?? 0, parent, name, root)]
+      ? [mkdir, mkdir, () => namespace.mknod(parent, name, 0o644, 0, root), () => namespace.link(other.ino ?? 0, parent, name)]
       : [rename(false), rename(false), rename(true), remove, remove, () => namespace.setattr(ino, { uid: random.below(1e6) }, root)];
   await codeOf(must(choices[random.below(choices.length)], 'a choice'));
 }

@@ -60,7 +60,7 @@ async function history(test: Test, seed: number): Promise<number> {
     for (const to of [...names.slice(at, at + 3), undefined])
       await checkDiff(snapshots.diff(must(snapshots.get(from), from), snapshots.get(to ?? '')), must(expected.get(from), from), expected.get(to ?? '') ?? live);
   for (const name of names.slice(0, 2)) {
-    await snapshots.restore(must(snapshots.get(name), name), [], [name]);
+    await snapshots.restore(must(snapshots.get(name), name), [], [name], { oldPermissions: true });
     const copy = await readLive(namespace, must(await namespace.lookup(ROOT, name), name).ino);
     assert.deepEqual(asCopied(copy), asCopied(must(expected.get(name), name)));
   }

@@ -4,7 +4,7 @@ import type { BlobId } from '../../../src/base/data/ids.js';
 import { decodeBytes, decodeOrder } from '../../../src/index/schema/dirent-row.js';
 import { decodeExtent } from '../../../src/index/schema/extent-row.js';
 import { decodeInode, ROOT_INO, type InodeRow } from '../../../src/index/schema/inode-row.js';
-import { extentRange, inodeKey, orderRange, parseExtentKey, parseXattrKey, xattrRange } from '../../../src/index/schema/tables.js';
+import { extentRange, inodeKey, orderRange, parseExtentKey, parseNumberKey, parseXattrKey, tableRange, TABLES, xattrRange } from '../../../src/index/schema/tables.js';
 import type { Range, Row } from '../../../src/index/api/index-store.js';
 import { isRegular } from '../../../src/namespace/api/modes.js';
 import type { Ino } from '../../../src/namespace/api/namespace.js';
@@ -18,6 +18,7 @@ export interface CommittedFile {
   readonly entries: ReadonlyMap<string, Ino>;
 }
 
+/** It has the older versions too. */
 export type CommittedTree = ReadonlyMap<Ino, CommittedFile>;
 
 export function committedTree(rows: Rows, blobs: ReadonlyMap<BlobId, Buffer>): CommittedTree {
@@ -44,5 +45,15 @@ export function committedTree(rows: Rows, blobs: ReadonlyMap<BlobId, Buffer>): C
     for (const child of entries.values()) visit(child);
   };
   visit(ROOT_INO);
+  for (const { key } of scan(tableRange(TABLES.versionLink, 1))) visit(parseNumberKey(key));
   return tree;
+}
+
+/** The tables beyond the tree that describe files and buckets. This list is independent of the one that the pool follows. */
+export const DESCRIBING_TABLES = ['object', 'objectParts', 'version', 'versionLink', 'quota', 'bucket', 'storageClass'] as const;
+
+/** Returns the live rows of those tables, each as its key and its value in hexadecimal. */
+export function describingRows(rows: Rows): string[] {
+  const tags: number[] = DESCRIBING_TABLES.map((name) => TABLES[name]);
+  return [...rows].flatMap(([key, value]) => (tags.includes(parseInt(key.slice(0, 2), 16)) ? `${key} ${value.toString('hex')}` : [])).sort();
 }

@@ -5,15 +5,18 @@
 import { isDeepStrictEqual } from 'node:util';
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
-import { ROOT_INO } from '../../../src/index/schema/inode-row.js';
+import { pages } from '../../../src/index/kv/pages.js';
+import { hasName, ROOT_INO } from '../../../src/index/schema/inode-row.js';
+import { tableRange, TABLES } from '../../../src/index/schema/tables.js';
 import { isDirectory, isRegular } from '../../../src/namespace/api/modes.js';
 import type { Ino } from '../../../src/namespace/api/namespace.js';
 import type { Snapshot, SnapshotTree } from '../../../src/namespace/api/snapshots.js';
 import { attributesOf } from '../../../src/namespace/inodes/active-inode.js';
+import { SavedState } from '../../../src/namespace/snapshots/saved-state.js';
 import { expect } from '../violation.js';
 import type { World } from '../world/world.js';
 import type { Client } from './client.js';
-import { committedTree, type CommittedFile, type CommittedTree } from './committed-tree.js';
+import { committedTree, DESCRIBING_TABLES, describingRows, type CommittedFile, type CommittedTree } from './committed-tree.js';
 import { firstDifference } from './model.js';
 import { Session } from './session.js';
 
@@ -24,6 +27,7 @@ const READ_BYTES = 65_536;
 
 interface Taken {
   readonly tree: CommittedTree;
+  readonly rows: readonly string[];
   /** Only an answer makes a creation or a deletion certain. */
   state: 'maybe' | 'exists' | 'deleted';
 }
@@ -58,8 +62,9 @@ export class SnapshotClient extends Session {
     const { snapshots } = this.namespace;
     snapshots.onChange = async (snapshot, change) => {
       if (change !== 'created') return;
-      const tree = committedTree(must(process.working, 'it is open').rows(), must(world.storedBlobs, 'they are recorded'));
-      this.#taken.set(snapshot.name, { tree, state: 'maybe' });
+      const rows = must(process.working, 'it is open').rows();
+      const tree = committedTree(rows, must(world.storedBlobs, 'they are recorded'));
+      this.#taken.set(snapshot.name, { tree, rows: describingRows(rows), state: 'maybe' });
       if (life === this.life) for (const client of this.clients) client.compareCommitted(tree);
     };
     const { error } = await this.call(() => snapshots.create(name));
@@ -96,12 +101,34 @@ export class SnapshotClient extends Session {
     const taken = this.#taken.get(snapshot.name);
     expect(taken !== undefined && taken.state !== 'deleted', 'I4 prefix', `the deleted snapshot ${snapshot.name} is there`);
     const tree = this.namespace.snapshots.tree(snapshot);
+    const state = new SavedState(this.namespace.metadataStore.index, snapshot.id, must(this.world.process, 'it runs').clock, true);
+    const rows = await this.must(() => savedRows(state));
+    expect(isDeepStrictEqual(rows, taken.rows), 'I12 history', `snapshot ${snapshot.name} has other rows of objects, versions or buckets`);
     for (const [ino, wanted] of taken.tree) {
-      const { value: difference, error } = await this.call(() => differenceIn(tree, wanted));
+      const { value: difference, error } = await this.call(() =>
+        hasName(wanted.row) ? differenceIn(tree, wanted) : this.#differenceInVersion(state, wanted),
+      );
       const what = difference ?? (error && `cannot be read: ${error.code} ${error.message}`);
       expect(what === undefined, 'I12 history', () => `inode ${ino} of snapshot ${snapshot.name} ${what ?? ''}${this.world.describe()}`);
     }
     this.world.count('snapshots: compared');
+  }
+
+  /** No front end reads an older version in a snapshot, so this follows its extents as a restore does. */
+  async #differenceInVersion(state: SavedState, { row, content }: CommittedFile): Promise<string | undefined> {
+    const { metadataStore } = this.namespace;
+    if (!isDeepStrictEqual(await state.linkedInode(row.ino), row)) return 'has other attributes';
+    const bytes = Buffer.alloc(content.length);
+    for (let start = 0; start < bytes.length;) {
+      const span = { start, end: bytes.length };
+      const { extents, end } = await metadataStore.exclusively(() => state.extents(row, span));
+      for (const extent of extents) {
+        const data = extent.kind === 'inline' ? extent.data : this.world.storedBlobs?.get(extent.blob)?.subarray(extent.blobOffset);
+        must(data, 'it was stored').copy(bytes, extent.offset, 0, extent.bytes);
+      }
+      start = end;
+    }
+    return bytes.equals(content) ? undefined : `differs at ${firstDifference(bytes, content)}`;
   }
 
   async compare(): Promise<void> {
@@ -122,6 +149,15 @@ export class SnapshotClient extends Session {
     if ((await namespace.metadataStore.dirent(this.directory, 'file')) !== undefined)
       await this.must(() => namespace.unlink(this.directory, 'file'));
   }
+}
+
+/** Returns what `describingRows` must have found when the snapshot was taken. */
+async function savedRows(state: SavedState): Promise<string[]> {
+  const found: string[] = [];
+  for (const name of DESCRIBING_TABLES)
+    for await (const rows of pages(state, tableRange(TABLES[name], 7)))
+      for (const { key, value } of rows) found.push(`${key.toString('hex')} ${value.toString('hex')}`);
+  return found.sort();
 }
 
 /** Describes how an inode of a snapshot differs from what was committed, if it does. */

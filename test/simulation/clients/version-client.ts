@@ -422,8 +422,25 @@ export class VersionClient extends VersionSession {
     }
   }
 
-  /** Deletes all versions and the bucket. It tries each version in compliance mode just before the end of its retention, and at the end. */
+  /** Deletes all versions and the bucket. With an even seed, a snapshot then brings everything back for a second deletion. */
   async removeAll(): Promise<void> {
+    if (this.world.seed % 2 === 1) return this.#deleteBucket();
+    const { snapshots, metadataStore } = this.namespace;
+    const state = await this.observe(true);
+    const snapshot = await this.must(() => snapshots.create(this.name));
+    await this.#deleteBucket();
+    await this.must(() => snapshots.restore(snapshot, [this.name], [this.name]));
+    await this.must(() => snapshots.delete(this.name));
+    this.directory = this.bucket.directory;
+    this.#subdirectory = must(await metadataStore.dirent(this.directory, DIRECTORY), 'it was restored').ino;
+    this.assume(state);
+    await this.compare();
+    this.world.count('versions: buckets restored');
+    await this.#deleteBucket();
+  }
+
+  /** It tries each version in compliance mode just before the end of its retention, and at the end. */
+  async #deleteBucket(): Promise<void> {
     const { clock } = must(this.world.process, 'a running process');
     for (const [key, versions] of (await this.observe(true)).keys)
       for (const version of versions) {

@@ -129,6 +129,7 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
   'save names for a snapshot': ofSnapshots(/has lost its entry/),
   'save listings for a snapshot': ofSnapshots(/has other entries/),
   'save extended attributes for a snapshot': ofSnapshots(/has other extended attributes/),
+  'save older versions for a snapshot': ofVersions(profiles.versionsInSnapshots, /has other rows/),
   'save bytes for a snapshot': ofSnapshots(/differs at/),
   'count the references of saved extents': ofSnapshots(/cannot be read: EIO/),
   'keep the rows that an older snapshot needs': ofSnapshots(/has other|has lost|cannot be read/),

@@ -283,6 +283,11 @@ export const profiles = {
     script.does(0, ['overwrite', 'save', 'label', 'rename', 'unlink', 'unlink', 'fsync'], 100);
     times(3, () => script.snapshot('verify', 2000).snapshot('delete', 2000));
   }),
+  /** Versions are added and deleted after a snapshot. */
+  versionsInSnapshots: profile((script) => {
+    script.versions('put', 'put', 'put', 'delete', 'put').snapshot('create', 100);
+    script.versions('deleteVersion', 'put', 'put', 'deleteVersion', 'put').snapshot('verify', 2000);
+  }),
   /** The power goes as soon as a snapshot may have been acknowledged. */
   cutsAfterSnapshots: profile((script) => {
     times(3, () => script.does(0, ['create', 'save'], 50).snapshot('create', 60).powerCut());

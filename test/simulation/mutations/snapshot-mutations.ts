@@ -63,6 +63,7 @@ export const snapshotMutations = {
   'save names for a snapshot': forgetting(TABLES.dirent),
   'save listings for a snapshot': forgetting(TABLES.order),
   'save extended attributes for a snapshot': forgetting(TABLES.xattr),
+  'save older versions for a snapshot': forgetting(TABLES.version),
   'save bytes for a snapshot': withTransactions(() => ({ isInSnapshot: () => false })),
   'count the references of saved extents': withTransactions(withoutSavedReferences),
   'keep the rows that an older snapshot needs': withSet((set) => ({

@@ -2,7 +2,7 @@
 import { LRUCache } from 'lru-cache';
 import { asOperatingError } from '../../../base/errors.js';
 import type { Bucket } from '../../../namespace/api/object-store.js';
-import { ACCESS_SETTINGS } from '../api/access-settings.js';
+import { ACCESS_SETTINGS } from '../../../namespace/api/access-settings.js';
 import { parsePolicy, type Policy } from '../policy/document.js';
 import { isPublic } from '../policy/public.js';
 import { decodeBucketAcl, PRIVATE_ACL, type Acl } from './acl.js';

@@ -1,6 +1,6 @@
 /** Creates, describes, lists and deletes buckets. */
 import { ObjectError, type Bucket } from '../../../namespace/api/object-store.js';
-import { ACCESS_SETTINGS } from '../api/access-settings.js';
+import { ACCESS_SETTINGS } from '../../../namespace/api/access-settings.js';
 import type { S3Response } from '../api/exchange.js';
 import type { BucketSummary } from '../api/partition.js';
 import { accessDenied, decide, demand } from '../calls/access.js';

@@ -4,7 +4,7 @@ import type { S3 } from '@aws-sdk/client-s3';
 import { systemClock } from '../../../../src/base/async/clock.js';
 import { PUBLIC_BLOCKS } from '../../../../src/frontend/s3/access/bucket-rules.js';
 import { AskedRequest } from '../../../../src/frontend/s3/access/question.js';
-import { ACCESS_SETTINGS } from '../../../../src/frontend/s3/api/access-settings.js';
+import { ACCESS_SETTINGS } from '../../../../src/namespace/api/access-settings.js';
 import { versionIdText } from '../../../../src/namespace/api/version-ids.js';
 import { BUCKET_SETTINGS_CHARS } from '../../../../src/namespace/limits.js';
 import { owner } from '../../../namespace/objects/fixture.js';
