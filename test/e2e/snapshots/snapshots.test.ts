@@ -82,6 +82,10 @@ t.test('diff and list show what changed, and restore replaces what the kernel ha
   t.match(await refused('restore', 'two', 'tree'), { code: 1, stderr: /\/tree\/large: a directory is in the place/ });
   t.equal(await readFile(pool.at('tree/private'), 'utf8'), 'private\n');
   t.equal(await readFile(pool.at('tree/new'), 'utf8'), 'new\n', 'a file that the snapshot lacks stays');
+  await run('chmod', ['700', pool.at('tree/a')]);
+  t.match(await json('restore', 'two', 'tree/a'), { failed: 0, omitted: 1, omissions: [{ path: '/tree/a', kind: 'permissions' }] });
+  t.match((await snapshot('restore', 'two', 'tree/a')).stderr, /\/tree\/a: the mode is 700 instead of[^]*--old-permissions/);
+  t.match(await json('restore', 'two', 'tree/a', '--old-permissions'), { omitted: 0 });
 });
 
 t.test('a deleted snapshot disappears at once, and its name can be used again', async (t) => {
