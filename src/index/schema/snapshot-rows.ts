@@ -53,7 +53,13 @@ export function decodeSnapshot({ key, value }: Row): SnapshotRow {
     const head = { id, slot: reader.varint(), name: reader.text(), created: { seconds: reader.varint(), nanoseconds: reader.varint() } };
     const heldUntilSeconds = reader.varint();
     const flags = reader.u8();
-    return { ...head, heldUntilSeconds, scheduled: (flags & SCHEDULED) !== 0, deleted: (flags & DELETED) !== 0, full: (flags & FULL) !== 0 };
+    return {
+      ...head,
+      heldUntilSeconds,
+      scheduled: (flags & SCHEDULED) !== 0,
+      deleted: (flags & DELETED) !== 0,
+      full: (flags & FULL) !== 0,
+    };
   });
 }
 

@@ -114,7 +114,8 @@ export function aclWithin(wanted: Grants, limit: Grants): Acl {
   const allowed = new Map<string, number>();
   for (const entry of limits) {
     const grantee = granteeOf(entry, limit);
-    if (grantee !== undefined) allowed.set(grantee, (allowed.get(grantee) ?? 0) | (entry.permissions & (entry.tag === Tag.OTHER ? 7 : mask)));
+    if (grantee !== undefined)
+      allowed.set(grantee, (allowed.get(grantee) ?? 0) | (entry.permissions & (entry.tag === Tag.OTHER ? 7 : mask)));
   }
   const listed = new Set(entries.map((entry) => granteeOf(entry, wanted)));
   const common = (matches: (grantee: string) => boolean): number =>

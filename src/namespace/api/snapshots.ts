@@ -56,7 +56,8 @@ export interface RestoreProgress {
 /** Something that a restore has left out on purpose. */
 export interface Omission {
   readonly path: readonly string[];
-  readonly kind: 'permissions' | 's3-acl' | 'lock' | 'bucket' | 'bucket-setting' | 'version' | 'quota' | 'storage-class' | 'not-in-snapshot';
+  readonly kind:
+    'permissions' | 's3-acl' | 'lock' | 'bucket' | 'bucket-setting' | 'version' | 'quota' | 'storage-class' | 'not-in-snapshot';
   /** Says what is missing, and why. */
   readonly reason: string;
 }

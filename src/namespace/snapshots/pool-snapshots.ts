@@ -23,15 +23,15 @@ import type { RestoreParts } from './restore-run.js';
 import { SnapshotFiles, checkLive } from './snapshot-tree.js';
 
 export type PoolSnapshotsOptions = RestoreParts & {
-    readonly clock: Clock;
-    readonly changes: ObjectChanges;
-    readonly activeInodes: ActiveInodes;
-    readonly scheduler: CommitScheduler;
-    readonly writeBack: Pick<WriteBack, 'room'>;
-    readonly space: Pick<Space, 'indexHasRoom'>;
-    readonly background: Background;
-    readonly stopped: () => boolean;
-  };
+  readonly clock: Clock;
+  readonly changes: ObjectChanges;
+  readonly activeInodes: ActiveInodes;
+  readonly scheduler: CommitScheduler;
+  readonly writeBack: Pick<WriteBack, 'room'>;
+  readonly space: Pick<Space, 'indexHasRoom'>;
+  readonly background: Background;
+  readonly stopped: () => boolean;
+};
 
 /** A name is a directory in the mount, and a word on the command line. @throws OperatingError EINVAL */
 function checkName(name: string): void {

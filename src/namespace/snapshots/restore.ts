@@ -89,7 +89,11 @@ export class Restore {
     const source = must(sources.at(-1), 'a walk begins at the root');
     if (to.length === 0 && !isDirectory(source.mode)) refuse('ENOTDIR', "a file cannot replace the pool's root directory");
     if (!run.snapshot.full && this.parts.metadataStore.features.has('s3'))
-      run.omit(to, 'not-in-snapshot', 'an earlier release took the snapshot, so it holds no S3 checksums, parts, older versions or buckets');
+      run.omit(
+        to,
+        'not-in-snapshot',
+        'an earlier release took the snapshot, so it holds no S3 checksums, parts, older versions or buckets',
+      );
     const place = await this.#topPlace(sources);
     await this.#restore(source, place);
     if (place.bucket !== undefined) await this.#versions.restore(place.bucket, source, from, to);
@@ -137,7 +141,15 @@ export class Restore {
     }
     const isExposed = await this.#isExposed(olds, parents, source);
     const bucket = await this.#bucketAbove(olds, parents, made);
-    return { ...plain, parent: must(parents.at(-1), 'the root is there').ino, name: to.at(-1) ?? '', path: to, bucket, isTop: true, isExposed };
+    return {
+      ...plain,
+      parent: must(parents.at(-1), 'the root is there').ino,
+      name: to.at(-1) ?? '',
+      path: to,
+      bucket,
+      isTop: true,
+      isExposed,
+    };
   }
 
   /** Returns true if a directory above the source kept users out, and the live `parents` have nothing that stands for it. */

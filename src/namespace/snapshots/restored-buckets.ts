@@ -44,7 +44,13 @@ function denials(policy: string): string | undefined {
 
 /** Returns the names of the settings in which two buckets differ. */
 function differingSettings(a: Bucket, b: Bucket): string[] {
-  const fields = { owner: 'owner', files: 'file owner', versioning: 'versioning', objectLock: 'Object Lock', defaultRetention: 'retention' };
+  const fields = {
+    owner: 'owner',
+    files: 'file owner',
+    versioning: 'versioning',
+    objectLock: 'Object Lock',
+    defaultRetention: 'retention',
+  };
   const names = Object.keys(fields) as (keyof typeof fields)[];
   const settings = [...new Set([...a.settings.keys(), ...b.settings.keys()])].filter((name) => name !== ACCESS_SETTINGS.objectAcls);
   return [
@@ -122,7 +128,16 @@ export class RestoredBuckets {
     if (owner !== saved.owner) leftOut.push(`its owner, because the user "${saved.owner}" was deleted since`);
     run.checkLive();
     const versioning = { state, objectLock, defaultRetention };
-    const bucket = await run.parts.buckets.create({ name, owner, creator: row, directory: row.ino, madeDirectory, files, settings, versioning });
+    const bucket = await run.parts.buckets.create({
+      name,
+      owner,
+      creator: row,
+      directory: row.ino,
+      madeDirectory,
+      files,
+      settings,
+      versioning,
+    });
     for (const what of leftOut) run.omit(path, 'bucket-setting', `the bucket "${name}" is restored without ${what}`);
     return bucket;
   }

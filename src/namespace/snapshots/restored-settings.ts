@@ -23,7 +23,13 @@ function missingLock(source: InodeRow, row: InodeRow, nowMs: number): LockChange
   const isLonger = old.retention !== undefined && fileLockedUntilMs(source) > row.lockedUntilMs;
   const retention = isLonger ? { untilMs: source.lockedUntilMs, mode: isComplying ? 'compliance' : old.retention.mode } : undefined;
   // The bypass only lets a longer retention change the mode.
-  return { retention, legalHold: part('legalHold'), immutable: part('immutable'), appendOnly: part('appendOnly'), bypassGovernance: isLonger };
+  return {
+    retention,
+    legalHold: part('legalHold'),
+    immutable: part('immutable'),
+    appendOnly: part('appendOnly'),
+    bypassGovernance: isLonger,
+  };
 }
 
 export class RestoredSettings {
@@ -77,7 +83,11 @@ export class RestoredSettings {
     const { state, bytesMax, inodesMax } = decodeQuota(value);
     if (state === 'clearing' || (present !== undefined && present.bytesMax === bytesMax && present.inodesMax === inodesMax)) return;
     const leftOut = (why: string): void =>
-      run.omit(path, 'quota', `the quota of ${bytesMax ?? 'unlimited'} bytes and ${inodesMax ?? 'unlimited'} files is left out, because ${why}`);
+      run.omit(
+        path,
+        'quota',
+        `the quota of ${bytesMax ?? 'unlimited'} bytes and ${inodesMax ?? 'unlimited'} files is left out, because ${why}`,
+      );
     if (present !== undefined || ino === source.ino) leftOut('the quota of the directory was changed or cleared since');
     else await quotas.set(ino, { bytesMax, inodesMax }).catch((error: unknown) => leftOut(asOperatingError(error).message));
   }

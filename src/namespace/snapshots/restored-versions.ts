@@ -45,8 +45,11 @@ async function standingOf(change: MetadataTransaction, { directory }: Bucket, sa
   const current = (await findObject(change, directory, key))?.row;
   const same = current?.version === version ? { ino: current.ino, order: NaN } : await olderVersion(change, directory, key, version);
   if (same !== undefined)
-    return version !== 0 || same.order === order || (ino !== 0 && same.ino === ino) ? same : { obstacle: 'another version has this id now' };
-  if (current !== undefined) return current.version !== 0 && current.version < order ? { obstacle: 'an older one is current now' } : undefined;
+    return version !== 0 || same.order === order || (ino !== 0 && same.ino === ino)
+      ? same
+      : { obstacle: 'another version has this id now' };
+  if (current !== undefined)
+    return current.version !== 0 && current.version < order ? { obstacle: 'an older one is current now' } : undefined;
   const hasNewer = ((await newestOlder(change, directory, key))?.order ?? 0) > order;
   return ino === 0 || hasNewer ? undefined : { obstacle: 'the version that followed it could not be restored' };
 }
@@ -61,7 +64,13 @@ export class RestoredVersions {
    * Returns the copy of a current file with its version id, if that id is free and the key has nothing newer. Otherwise the copy is returned
    * as it is, and becomes a new version.
    */
-  async withOwnId(change: MetadataTransaction, above: BucketAbove | undefined, path: Path, source: InodeRow, copy: InodeRow): Promise<InodeRow> {
+  async withOwnId(
+    change: MetadataTransaction,
+    above: BucketAbove | undefined,
+    path: Path,
+    source: InodeRow,
+    copy: InodeRow,
+  ): Promise<InodeRow> {
     if (above?.live?.versioning === undefined || above.saved.versioning === undefined || !isRegular(source.mode)) return copy;
     const { directory } = this.run.parts.changes.checkBucket(above.live);
     const key = keyAt({ bucket: above.live, names: path.slice(above.depth) });
@@ -128,7 +137,8 @@ export class RestoredVersions {
     if (source === undefined) refuse('EIO', `${name} in the snapshot points to inode ${saved.ino}, which does not exist`);
     if (found !== undefined) return settings.lock(source, found.ino, path);
     await run.copy(source, async (change, copy) => {
-      if ((await standing(change)) !== undefined) refuse('EEXIST', `the key ${JSON.stringify(toText(key))} changed while ${name} was restored`);
+      if ((await standing(change)) !== undefined)
+        refuse('EEXIST', `the key ${JSON.stringify(toText(key))} changed while ${name} was restored`);
       const row = await run.withAccess(change, source, copy, path, { present: [], isExposed: false });
       const kept = asVersion(row, source, INODE_HIDDEN | INODE_ORDINARY_PATH | INODE_LOCK_FLAGS | INODE_SOFT_RETENTION);
       const quota = change.quotas.effective(await quotaOfKey(change, bucket.directory, key));

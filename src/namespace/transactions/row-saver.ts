@@ -55,7 +55,8 @@ export class RowSaver {
           hint: 'Delete a snapshot, or add a disk.',
         });
       const value = encodeSavedRow(await committed.get(key));
-      if (value.length > SMALL_ROW_BYTES_MAX && tx.entryBytes + value.length > ENTRY_BYTES_MAX && this.#keys.size > 1) throw new SaveFirst(key);
+      if (value.length > SMALL_ROW_BYTES_MAX && tx.entryBytes + value.length > ENTRY_BYTES_MAX && this.#keys.size > 1)
+        throw new SaveFirst(key);
       tx.put(savedRowKey(key, id), value);
       tx.put(changeKey(id, key), encodeNumber(0));
     }

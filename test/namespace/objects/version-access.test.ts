@@ -39,7 +39,8 @@ async function removedTree(test: Test, close: (rig: VersionRig, ino: number) => 
 const chmod = (rig: VersionRig, ino: number) => rig.namespace.setattr(ino, { mode: 0o700 }, root);
 const ways: Record<string, (rig: VersionRig, ids: number[]) => Promise<unknown>> = {
   'a restore': ({ store, bucket }, ids) => store.versions.restore(bucket, KEY, must(ids[1], 'the second')),
-  'a restore of a version from before the change': ({ store, bucket }, ids) => store.versions.restore(bucket, KEY, must(ids[2], 'the first')),
+  'a restore of a version from before the change': ({ store, bucket }, ids) =>
+    store.versions.restore(bucket, KEY, must(ids[2], 'the first')),
   'deleting the marker': ({ store, bucket }, ids) => store.delete(bucket, KEY, { version: ids[0] }),
 };
 

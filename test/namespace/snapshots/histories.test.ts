@@ -58,7 +58,11 @@ async function history(test: Test, seed: number): Promise<number> {
   const live = await readLive(namespace);
   for (const [at, from] of names.entries())
     for (const to of [...names.slice(at, at + 3), undefined])
-      await checkDiff(snapshots.diff(must(snapshots.get(from), from), snapshots.get(to ?? '')), must(expected.get(from), from), expected.get(to ?? '') ?? live);
+      await checkDiff(
+        snapshots.diff(must(snapshots.get(from), from), snapshots.get(to ?? '')),
+        must(expected.get(from), from),
+        expected.get(to ?? '') ?? live,
+      );
   for (const name of names.slice(0, 2)) {
     await snapshots.restore(must(snapshots.get(name), name), [], [name], { oldPermissions: true });
     const copy = await readLive(namespace, must(await namespace.lookup(ROOT, name), name).ino);

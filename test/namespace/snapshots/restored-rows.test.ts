@@ -110,7 +110,10 @@ void t.test('a deleted bucket comes back with all its versions and their ids, an
   await next.namespace.snapshots.released();
   await collect(next.s3.pool);
   await checkRows(next.s3.pool.index);
-  test.same([s3.pool.storage.usedBytes, [...(await rowsByTable(next.s3.pool.index)).keys()].filter((table) => 'CST'.includes(table))], [0, []]);
+  test.same(
+    [s3.pool.storage.usedBytes, [...(await rowsByTable(next.s3.pool.index)).keys()].filter((table) => 'CST'.includes(table))],
+    [0, []],
+  );
 });
 
 void t.test('a restore of one file brings back only its versions, and what the key has now stays', async (test) => {
@@ -183,7 +186,10 @@ void t.test('a bucket keeps its present settings, and a deleted one comes back w
   await store.accounts.edit((accounts) => accounts.putUser(user, true));
   test.match((await restore(pool, '/')).reasons, /Allow statements.*\n.*its ACL.*\n.*"main" was deleted since$/);
   const restored = () => must(store.buckets.get('photos'), 'the bucket');
-  test.same([restored().owner, Object.fromEntries(restored().settings)], ['', { policy: JSON.stringify({ Statement: [deny] }), tags: 'a=b' }]);
+  test.same(
+    [restored().owner, Object.fromEntries(restored().settings)],
+    ['', { policy: JSON.stringify({ Statement: [deny] }), tags: 'a=b' }],
+  );
   await restore(pool, '/', { oldPermissions: true });
   test.same([restored().owner, Object.fromEntries(restored().settings)], ['', settings]);
 });

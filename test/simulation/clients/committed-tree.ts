@@ -4,7 +4,17 @@ import type { BlobId } from '../../../src/base/data/ids.js';
 import { decodeBytes, decodeOrder } from '../../../src/index/schema/dirent-row.js';
 import { decodeExtent } from '../../../src/index/schema/extent-row.js';
 import { decodeInode, ROOT_INO, type InodeRow } from '../../../src/index/schema/inode-row.js';
-import { extentRange, inodeKey, orderRange, parseExtentKey, parseNumberKey, parseXattrKey, tableRange, TABLES, xattrRange } from '../../../src/index/schema/tables.js';
+import {
+  extentRange,
+  inodeKey,
+  orderRange,
+  parseExtentKey,
+  parseNumberKey,
+  parseXattrKey,
+  tableRange,
+  TABLES,
+  xattrRange,
+} from '../../../src/index/schema/tables.js';
 import type { Range, Row } from '../../../src/index/api/index-store.js';
 import { isRegular } from '../../../src/namespace/api/modes.js';
 import type { Ino } from '../../../src/namespace/api/namespace.js';
@@ -55,5 +65,7 @@ export const DESCRIBING_TABLES = ['object', 'objectParts', 'version', 'versionLi
 /** Returns the live rows of those tables, each as its key and its value in hexadecimal. */
 export function describingRows(rows: Rows): string[] {
   const tags: number[] = DESCRIBING_TABLES.map((name) => TABLES[name]);
-  return [...rows].flatMap(([key, value]) => (tags.includes(parseInt(key.slice(0, 2), 16)) ? `${key} ${value.toString('hex')}` : [])).sort();
+  return [...rows]
+    .flatMap(([key, value]) => (tags.includes(parseInt(key.slice(0, 2), 16)) ? `${key} ${value.toString('hex')}` : []))
+    .sort();
 }

@@ -176,8 +176,16 @@ const expected: Readonly<Record<keyof typeof mutations, Expected>> = {
     onVersions('locked', [], ['put', 'interruptWrite']),
     /lock during a write is refused/,
   ),
-  'keep moved data for the index backup': { invariant: 'I14', profile: profiles.movesAfterBackup, caught: [['I14 going back', /has not changed/]] },
-  'free nothing until a recovery is accepted': { invariant: 'I14', profile: profiles.movesAfterBackup, caught: [['I14 going back', /has freed blob/]] },
+  'keep moved data for the index backup': {
+    invariant: 'I14',
+    profile: profiles.movesAfterBackup,
+    caught: [['I14 going back', /has not changed/]],
+  },
+  'free nothing until a recovery is accepted': {
+    invariant: 'I14',
+    profile: profiles.movesAfterBackup,
+    caught: [['I14 going back', /has freed blob/]],
+  },
   'compare parity with data': { invariant: 'I8', profile: profiles.wrongParity, caught: [['heal', /does not match its digest/]] },
   'scrub the replicas': {
     invariant: 'I8',
