@@ -13,6 +13,7 @@ import { nativeIo } from '../../src/base/native/native-io.js';
 import { parseBackupName, BACKUP_DIRECTORY } from '../../src/durability/recover/index-backups.js';
 import { ExportReader } from '../../src/index/export.js';
 import { decodeLocationRow } from '../../src/index/schema/blob-rows.js';
+import { usageOf } from '../../src/namespace/transactions/quotas.js';
 import { decodeHeader, encodePrefix, geometryOf, looksLikeRecord, recordSeed } from '../../src/storage/format/record.js';
 import { decodeLocation } from '../../src/storage/format/location-codec.js';
 import { parseSegmentName, segmentPath, SEGMENT_DIRECTORY, SEGMENT_HEADER_BYTES } from '../../src/storage/format/segment-format.js';
@@ -171,7 +172,7 @@ export function heldAtRest(world: World): string | undefined {
   for (const [what, count] of Object.entries(held)) if (count !== 0) return `${what} is ${count}`;
   const { quotas } = namespace.metadataStore;
   for (const [quota] of quotas.all()) {
-    const left = Math.min(...quotas.chain(quota).map(([, { bytesMax = Infinity, usedBytes }]) => bytesMax - usedBytes));
+    const left = Math.min(...quotas.chain(quota).map(([, row]) => (row.bytesMax ?? Infinity) - usageOf(row).bytes));
     const { bytes } = quotas.room(quota);
     if (bytes !== Math.max(0, left)) return `quota ${quota} has room for ${bytes} bytes, of ${left}`;
   }

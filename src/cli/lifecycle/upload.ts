@@ -78,11 +78,12 @@ async function list(output: Output, client: ControlClient, name: string | undefi
   for (const bucket of buckets) for await (const items of pagesOf(client, bucket, prefix)) uploads.push(...items);
   if (output.wantsJson) output.json(uploads);
   else if (uploads.length === 0) output.line('There are no unfinished uploads.');
-  else output.table(['BUCKET', 'ID', 'STARTED', 'LAST ACTIVE', 'USER', 'PARTS', 'SIZE', 'KEY'], uploads.map(rowOf));
+  else output.table(['OBJECT', 'ID', 'SIZE', 'PARTS', 'USER', 'STARTED', 'LAST ACTIVE'], uploads.map(rowOf));
 }
 
 function rowOf({ bucket, id, started_at: started, active_at: active, initiator, parts, bytes, key }: UploadReport): string[] {
-  return [bucket, id, formatMoment(started * 1000), formatMoment(active * 1000), initiator ?? '-', String(parts), formatBytes(bytes), key];
+  const times = [started, active].map((seconds) => formatMoment(seconds * 1000));
+  return [`${bucket}/${key}`, id, formatBytes(bytes), String(parts), initiator ?? '-', ...times];
 }
 
 interface Abort {

@@ -15,6 +15,7 @@ import { toMs } from '../../namespace/api/locks.js';
 import type { Bucket, ObjectStore } from '../../namespace/api/object-store.js';
 import { bucketNamed } from '../access/bucket-names.js';
 import { addStep, noTotals } from '../control/lifecycle-protocol.js';
+import { ClockWatch } from './clock-watch.js';
 import type * as rules from './lifecycle-rules.js';
 import type { LifecycleAction, LifecycleReport, LifecycleRequest, LifecycleStep, LifecycleTotals } from '../control/lifecycle-protocol.js';
 
@@ -53,21 +54,25 @@ export class LifecycleService {
   readonly #options: LifecycleOptions;
   /** Steps and changes of rules exclude each other, so no step acts on rules that a command has already replaced. */
   readonly #lock = new Mutex();
+  readonly #clockWatch: ClockWatch;
   readonly #passes = new Map<string, Progress>();
   readonly #lastPasses = new Map<string, Progress>();
   /** Why the last round could not find the buckets with old uploads. */
   #scanFailure: OperatingError | undefined;
+  /** Why the passes that are due have to wait. */
+  #clockDoubt: OperatingError | undefined;
   #cancel: Cancel | undefined;
   /** Changes when the service is started or stopped, which ends a round. */
   #run = 0;
 
   constructor(options: LifecycleOptions) {
     this.#options = options;
+    this.#clockWatch = new ClockWatch(options.clock);
   }
 
   /** The first error in the last pass over any bucket. */
   get failure(): OperatingError | undefined {
-    return [...this.#lastPasses.values()].find(({ failure }) => failure !== undefined)?.failure ?? this.#scanFailure;
+    return [...this.#lastPasses.values()].find(({ failure }) => failure !== undefined)?.failure ?? this.#scanFailure ?? this.#clockDoubt;
   }
 
   start(): void {
@@ -99,6 +104,8 @@ export class LifecycleService {
   async round(): Promise<void> {
     const { clock, activity, uploadExpiryDays } = this.#options;
     const run = this.#run;
+    // The watch follows the clock in every round, but a leap is only reported if it holds up a pass.
+    if (this.#clockWatch.doubt() === undefined) this.#clockDoubt = undefined;
     // The lock makes `stop` wait for the scan.
     let names = await this.#lock.enqueue(async () => {
       try {
@@ -132,7 +139,8 @@ export class LifecycleService {
   async #advance(name: string): Promise<boolean> {
     const { store, clock, log, uploadExpiryDays } = this.#options;
     const bucket = store.buckets.get(name);
-    if (bucket === undefined) return false;
+    this.#clockDoubt = this.#clockWatch.doubt();
+    if (bucket === undefined || this.#clockDoubt !== undefined) return false;
     const nowMs = toMs(clock.now());
     const subject = `${bucket.directory} ${uploadExpiryDays()} ${bucket.settings.get(LIFECYCLE_SETTING) ?? ''}`;
     let pass = this.#passes.get(name);

@@ -6,6 +6,7 @@ import { systemClock, type Clock } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import { ruleOf, type RuleArguments } from '../../../src/cli/lifecycle/rule-options.js';
 import type { LifecycleAction, LifecycleStep } from '../../../src/daemon/control/lifecycle-protocol.js';
+import { DOUBT_MS } from '../../../src/daemon/lifecycle/clock-watch.js';
 import { LifecycleService, RETRY_MS } from '../../../src/daemon/lifecycle/lifecycle-service.js';
 import { LIFECYCLE_SETTING } from '../../../src/frontend/s3/api/lifecycle.js';
 import { STEP_ITEMS } from '../../../src/frontend/s3/lifecycle/limits.js';
@@ -21,7 +22,13 @@ class Rig {
   nowMs = START_MS;
   uploadExpiryDays = 0;
   readonly recorded: LifecycleAction[] = [];
-  readonly clock: Clock = { ...systemClock, now: () => ({ seconds: Math.floor(this.nowMs / 1000), nanoseconds: this.#tick++ }) };
+  /** The time of day is this far ahead of the time that has passed. */
+  leapMs = 0;
+  readonly clock: Clock = {
+    ...systemClock,
+    now: () => ({ seconds: Math.floor((this.nowMs + this.leapMs) / 1000), nanoseconds: this.#tick++ }),
+    monotonicMs: () => systemClock.monotonicMs() + this.nowMs - START_MS,
+  };
   objects!: BucketRig;
   service!: LifecycleService;
   #tick = 0;
@@ -310,6 +317,20 @@ t.test('an object whose tags cannot be read fails alone', async (t) => {
   const head = store.head.bind(store);
   store.head = (...call) => (call[1] === 'a' ? Promise.reject(new OperatingError('EIO', 'a row is damaged')) : head(...call));
   t.strictSame(await rig.day(5), ['failed a', 'expire b']);
+});
+
+t.test('a clock that leaps ahead expires nothing for a day', async (t) => {
+  const rig = await Rig.open(t);
+  await rig.objects.put('key');
+  await rig.rule({ expire: '90d' });
+  rig.leapMs = 3650 * DAY_MS;
+  t.strictSame(await rig.day(1), []);
+  t.match(rig.service.failure?.message, 'leapt 3650 days');
+  rig.leapMs = 0;
+  t.strictSame([await rig.day(2), rig.service.failure], [[], undefined], 'it was corrected in time');
+  rig.leapMs = 100 * DAY_MS;
+  t.strictSame([await rig.day(3), await rig.day(3, DOUBT_MS / 2), await rig.day(3, DOUBT_MS)], [[], [], ['expire key']]);
+  t.equal(rig.service.failure, undefined);
 });
 
 t.test('a failure is reported and retried, and does not stop the pass', async (t) => {

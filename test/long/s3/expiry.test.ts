@@ -72,7 +72,7 @@ await t.test('uploads are shown, listed and aborted', async (t) => {
   t.match(await pool.json(words('bucket show plain')), { uploads: summary });
   t.match(await pool.json(words('bucket show logs')), { uploads: { count: 0 } });
   t.match((await pool.ostraka(['status', pool.name])).stdout, /uploads\W+4 unfinished/);
-  t.match(await text('upload list plain --prefix c'), /^BUCKET.*\nplain .* admin +1 .* c\n$/);
+  t.match(await text('upload list plain --prefix c'), /^OBJECT.*\nplain\/c .* 1 +admin .*\n$/);
   for (const [command, message] of Object.entries({ plain: /give either/, 'plain 17': /no upload "17"/, 'plain --idle soon': /--idle/ }))
     t.match(await pool.ostraka(words(`upload abort ${command}`), { mayFail: true }), { stderr: message }, command);
   t.strictSame(await uploads('upload abort plain --idle 1h'), []);
