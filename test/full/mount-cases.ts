@@ -78,7 +78,7 @@ export const MOUNT_CASES: Readonly<Record<Exclude<keyof Namespace, NoOperation>,
   setattr: {
     mode: simply(['saved'], ({ namespace, file }) => namespace.setattr(file, { mode: 0o600 }, root)),
     'size 0': simply([], ({ namespace, file }) => namespace.setattr(file, { size: 0 }, root), KEPT_COPY),
-    'a larger size': simply([], ({ namespace, file }) => namespace.setattr(file, { size: 1e6 }, root), KEPT_AND_CHANGED),
+    'a larger size': simply(['saved'], ({ namespace, file }) => namespace.setattr(file, { size: 1e6 }, root), KEPT_AND_CHANGED),
   },
   symlink: { '': simply(NEW_INODE, ({ namespace, directory }) => namespace.symlink(directory, 'new', Buffer.from('file'), root)) },
   mknod: { '': simply(NEW_INODE, ({ namespace, directory }) => namespace.mknod(directory, 'new', 0o10644, 0, root)) },
@@ -117,7 +117,7 @@ export const MOUNT_CASES: Readonly<Record<Exclude<keyof Namespace, NoOperation>,
   },
   allocate: {
     'at the end': simply(['bytes', 'space'], allocating(CONTENT.length, {}), OLD_VERSION),
-    'a hole': dating(simply([], allocating(0, { punch: true, keepSize: true }), KEPT_COPY)),
+    'a hole': dating(simply(['saved'], allocating(0, { punch: true, keepSize: true }), KEPT_COPY)),
   },
   copyRange: {
     '': dating(
