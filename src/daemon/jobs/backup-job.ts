@@ -24,7 +24,7 @@ import {
   readBackup,
   removeBackups,
 } from '../../durability/recover/index-backups.js';
-import { undecidedEpoch } from '../../durability/recover/older-index.js';
+import { undecidedEpoch } from '../../durability/space/older-index.js';
 import type { ExportAbout } from '../../index/export-format.js';
 import { exportRows } from '../../index/export.js';
 import type { IndexStore, IndexView } from '../../index/api/index-store.js';

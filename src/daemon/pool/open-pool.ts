@@ -23,7 +23,7 @@ import { followStoreTimeout } from '../../disk/s3/connect.js';
 import { TrafficMeter } from '../../disk/traffic-meter.js';
 import { blobsThatNeed, namesDisk } from '../../durability/survey/disk-use.js';
 import { MetadataAudit } from '../../durability/metadata/metadata-audit.js';
-import { undecidedEpoch } from '../../durability/recover/older-index.js';
+import { undecidedEpoch } from '../../durability/space/older-index.js';
 import { isRestoring } from '../../durability/recover/restore.js';
 import { recordEndangered } from '../../durability/survey/survey.js';
 import type { IndexStore } from '../../index/api/index-store.js';

@@ -2,7 +2,6 @@
  * Puts the lost data of a file back from a copy. The copy must agree with all that the pool still knows: the size, every byte that can be
  * read, the ETag and checksum of an object, and the digests of the lost shards.
  */
-import { createHash } from 'node:crypto';
 import { open, stat, type FileHandle } from 'node:fs/promises';
 import type { Uuid } from '../../base/data/ids.js';
 import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
@@ -78,10 +77,7 @@ export async function putBack(pool: Pool, file: LostFile, path: string, unverifi
     }
     if (extents === 0) refuse('EALREADY', 'the file has no lost data');
     await compareReadable(file, copy);
-    const proofs = [
-      ...(await objectProofs(pool, file, copy)),
-      ...(bytes > 0 && digestedBytes === bytes ? (['shard-digests'] as const) : []),
-    ];
+    const proofs = [...(await objectProofs(file, copy)), ...(bytes > 0 && digestedBytes === bytes ? (['shard-digests'] as const) : [])];
     if (bytes > 0 && proofs.length === 0 && !unverified)
       throw new OperatingError('EPERM', 'the size and the readable bytes agree, but the pool has no checksum of the lost ones', {
         hint: 'Nothing was changed. If you are sure that the copy is the original, add --unverified.',
@@ -121,24 +117,22 @@ async function matchesDigests(poolId: Uuid, { extent, location }: LostExtent, co
 }
 
 /** Compares the ETag and the checksum of an object, and names those that it has. */
-async function objectProofs({ namespace }: Pool, { inode, state }: LostFile, copy: Copy): Promise<PutBack['verified_by']> {
+async function objectProofs({ inode, state }: LostFile, copy: Copy): Promise<PutBack['verified_by']> {
   const { ino, etag, size } = inode;
-  // A snapshot that has not saved an object's rows shows those of its present content.
-  const hasRows = etag !== '' && (await namespace.metadataStore.inode(ino))?.etag === etag;
-  const [object, partsRow] = hasRows ? [await state.get(objectKey(ino)), await state.get(objectPartsKey(ino))] : [];
+  const [object, partsRow] = etag === '' ? [] : [await state.get(objectKey(ino)), await state.get(objectPartsKey(ino))];
   const parts = partsRow === undefined ? [] : decodeObjectParts(partsRow);
   const proofs: PutBack['verified_by'][number][] = [];
   if (/^[\da-f]{32}$/.test(etag)) {
     if ((await copy.digest('MD5', 0, size)) !== etag) differs('its MD5 is not the ETag');
     proofs.push('etag');
   } else if (parts.length > 0) {
-    const joined = createHash('md5');
+    const joined = new DigestSet({ algorithms: ['MD5'], chunks: false });
     let at = 0;
     for (const part of parts) {
-      joined.update((await copy.digest('MD5', at, part.size)) ?? '', 'hex');
+      joined.update(Buffer.from((await copy.digest('MD5', at, part.size)) ?? '', 'hex'));
       at += part.size;
     }
-    if (`${joined.digest('hex')}-${parts.length}` !== etag) differs('its parts do not give the ETag');
+    if (`${joined.finish().MD5 ?? ''}-${parts.length}` !== etag) differs('its parts do not give the ETag');
     proofs.push('etag');
   }
   const checksum = object && decodeObject(object).checksum;

@@ -20,7 +20,7 @@ import {
   settingsRevisionOf,
 } from '../../index/schema/pool-rows.js';
 import { parseFreeKey, TABLES } from '../../index/schema/tables.js';
-import { markRestored, NUMBERING, restoreNumbering } from './older-index.js';
+import { markRestored, NUMBERING, restoreNumbering } from '../space/older-index.js';
 
 /** Rows that describe only the moment of the export, and are not restored. */
 const TRANSIENT: readonly Buffer[] = [cleanStopKey(), restoringKey()];

@@ -29,7 +29,7 @@ import type { Storage } from '../../storage/api/storage.js';
 import { Repeater } from '../../base/async/repeater.js';
 import type { Log } from '../../base/log.js';
 import { COLLECT_FOUND_MAX, COLLECT_FREES_MAX, COLLECT_RETRY_MS_MAX, COLLECT_RETRY_MS_MIN, COLLECT_WAITING_MAX } from '../limits.js';
-import { undecidedEpoch } from '../recover/older-index.js';
+import { undecidedEpoch } from './older-index.js';
 
 export interface CollectorOptions {
   readonly namespace: Pick<PoolNamespace, 'metadataStore' | 'pins'>;

@@ -19,7 +19,7 @@ import type { PoolNamespace } from '../../namespace/pool-namespace.js';
 import { blobEpoch, missingShards } from '../../storage/format/location-codec.js';
 import type { FoundRecord, Storage } from '../../storage/api/storage.js';
 import { COLLECT_BLOBS_MAX } from '../limits.js';
-import { keptEpoch } from '../recover/older-index.js';
+import { keptEpoch } from './older-index.js';
 import { locationIn } from '../survey/rows.js';
 import { rowLocation } from '../survey/survey.js';
 

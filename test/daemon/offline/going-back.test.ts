@@ -59,7 +59,7 @@ async function recover(rig: PoolRig, source: RecoverySource): Promise<object> {
 
 async function backupsOf(rig: PoolRig): Promise<string[]> {
   const names = await Promise.all(rig.disks(3).map((disk) => readdir(join(disk, 'snapshots')).catch(() => [])));
-  return [...new Set(names.flat())].sort();
+  return [...new Set(names.flat())].sort((a, b) => a.localeCompare(b, 'en', { numeric: true }));
 }
 
 const blobCount = async ({ index }: Pool): Promise<number> => (await index.scan(tableRange(TABLES.blob, 100))).length;

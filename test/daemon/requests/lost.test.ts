@@ -10,6 +10,7 @@ import { reportPool } from '../../../src/daemon/requests/pool-report.js';
 import type { FileId } from '../../../src/durability/recover/lost-file.js';
 import { recordEndangered } from '../../../src/durability/survey/survey.js';
 import { changedInode } from '../../../src/index/schema/inode-row.js';
+import { encodeObject, encodeObjectParts, objectKey, objectPartsKey } from '../../../src/index/schema/object-rows.js';
 import { extentRange } from '../../../src/index/schema/tables.js';
 import { extentOfRow } from '../../../src/namespace/content/content.js';
 import { MISSING } from '../../../src/storage/format/location-codec.js';
@@ -108,6 +109,21 @@ await t.test('a file that only a snapshot has is given up, and put back without 
   const { pieces } = await namespace.snapshots.tree(must(namespace.snapshots.get('monday'), 'it exists')).read(ino, 0, content.length);
   t.ok(Buffer.concat(pieces).equals(content));
   await checkRows(pool.index);
+});
+
+await t.test('the parts and the checksum of an object prove a copy', async (t) => {
+  const digest = (algorithm: string, data: Buffer): Buffer => createHash(algorithm).update(data).digest();
+  const parts = [content.subarray(0, 1000), content.subarray(1000)];
+  const ino = await lockedFile('parted', `${digest('md5', Buffer.concat(parts.map((part) => digest('md5', part)))).toString('hex')}-2`);
+  await pool.index.transact((tx) => {
+    const checksum = { algorithm: 'SHA256', type: 'FULL_OBJECT', value: digest('sha256', content).toString('base64') };
+    tx.put(objectKey(ino), encodeObject({ checksum, upload: 0 }));
+    tx.put(objectPartsKey(ino), encodeObjectParts(parts.map(({ length }, at) => ({ number: at + 1, size: length, checksum: '' }))));
+  });
+  await lose(ino, [0, 1, 2]);
+  await giveUp({ ino });
+  await t.rejects(putBack({ ino }, alteredAt(2000), true), { code: 'EINVAL', message: /parts/ });
+  t.match(await putBack({ ino }, content), { verified_by: ['etag', 'checksum'] });
 });
 
 await t.test('a file with data that was given up can be deleted', async (t) => {
