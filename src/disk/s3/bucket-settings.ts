@@ -54,7 +54,9 @@ export async function harmfulSetting(
   ]);
   const rules = (lifecycle?.Rules ?? []).flatMap((rule) => {
     const scope = scopeOf(rule);
-    return scope !== undefined && (prefix.startsWith(scope) || scope.startsWith(prefix)) ? { rule, coversAll: prefix.startsWith(scope) } : [];
+    return scope !== undefined && (prefix.startsWith(scope) || scope.startsWith(prefix))
+      ? { rule, coversAll: prefix.startsWith(scope) }
+      : [];
   });
   const removing = rules.find(({ rule }) => removesObjects(rule));
   if (removing !== undefined)

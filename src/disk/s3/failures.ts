@@ -75,7 +75,8 @@ function refusal(status: number, name: string, message: string, disk: string): S
   if (name === 'NoSuchBucket')
     return fail('ENXIO', 'the bucket does not exist', { hint: 'Create it in the store, or correct the address.' });
   if (status === 507 || FULL.test(name)) return fail('ENOSPC', 'the store is full');
-  if (status === 429 || THROTTLED.test(name)) return fail('ETIMEDOUT', 'the store keeps asking for fewer requests', { transience: 'throttled' });
+  if (status === 429 || THROTTLED.test(name))
+    return fail('ETIMEDOUT', 'the store keeps asking for fewer requests', { transience: 'throttled' });
   if (status === 503) return fail('ETIMEDOUT', 'the store is overloaded or unavailable', { transience: 'unavailable' });
   if (status === 502 || status === 504) return fail('EIO', 'a gateway before the store cannot reach it', { transience: 'failed' });
   if (status === 413 || name === 'EntityTooLarge')

@@ -84,7 +84,7 @@ export class Requests {
   #aliveMs = -Infinity;
   /** The longest recent time for the answer to a small request. */
   #latencyMs = 0;
-  #ping: Promise<void> | undefined;
+  #isPinging = false;
   #closed = false;
 
   constructor(options: RequestsOptions) {
@@ -175,7 +175,8 @@ export class Requests {
       const check = (): void => {
         // What has arrived of a download is visible, so its own size excuses no silence.
         const share = (hiddenBytes: number): number => tickMs / (limitMs * (1 + hiddenBytes / limits.BYTES_PER_TIMEOUT));
-        running.quiet.usedShare += Math.min(1, (clock.monotonicMs() - running.quiet.sinceMs) / tickMs) * share(bytesInFlight - downloadBytes);
+        running.quiet.usedShare +=
+          Math.min(1, (clock.monotonicMs() - running.quiet.sinceMs) / tickMs) * share(bytesInFlight - downloadBytes);
         totalShare += share(bytesInFlight) / limits.TRICKLE_TIMEOUTS;
         const verdict = totalShare >= 1 ? 'stalled' : this.#judge(running.quiet, uploadBytes, limitMs, startMs);
         if (verdict !== undefined) return abandon(this.#late(verdict));
@@ -195,13 +196,18 @@ export class Requests {
   }
 
   /** Returns the reason for abandoning a quiet attempt, if there is one. */
-  #judge({ sinceMs, usedShare, overtakenBytes }: Quiet, uploadBytes: number, limitMs: number, startMs: number): 'lost' | 'stalled' | undefined {
+  #judge(
+    { sinceMs, usedShare, overtakenBytes }: Quiet,
+    uploadBytes: number,
+    limitMs: number,
+    startMs: number,
+  ): 'lost' | 'stalled' | undefined {
     const { clock } = this.#options;
     const quietMs = clock.monotonicMs() - sinceMs;
     if (overtakenBytes !== undefined && overtakenBytes >= limits.OVERTAKING_FACTOR * uploadBytes && quietMs >= limitMs) return 'lost';
     // An upload has waited much longer, and costs more to repeat.
     if (usedShare >= 1) return uploadBytes === 0 && this.#aliveMs > startMs ? 'lost' : 'stalled';
-    if (quietMs >= this.#timeoutMs && !this.isAlive && bytesInFlight > 0) this.#ping ??= this.#askForLife();
+    if (quietMs >= this.#timeoutMs && !this.isAlive && bytesInFlight > 0 && !this.#isPinging) void this.#askForLife();
     return undefined;
   }
 
@@ -210,13 +216,14 @@ export class Requests {
     const { clock, ping } = this.#options;
     const [controller, startMs] = [new AbortController(), clock.monotonicMs()];
     const { signal } = controller;
+    this.#isPinging = true;
     const cancel = limitWait(clock, (limits.SILENT_TIMEOUTS - 1) * this.#timeoutMs, () => controller.abort());
     const failure = await ping(signal).then(
       () => undefined,
       (thrown: unknown) => storeFailure(thrown, this.#options.address),
     );
     cancel();
-    this.#ping = undefined;
+    this.#isPinging = false;
     if (failure === undefined) this.#succeeded(startMs, 0);
     else if (isAnswer(failure)) this.#aliveMs = clock.monotonicMs();
     else if (this.#aliveMs < startMs) {

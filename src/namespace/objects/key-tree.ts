@@ -33,7 +33,7 @@ import type { ActiveInodes } from '../inodes/active-inodes.js';
 import { allowDespiteLock, changeLock, mayRemoveDirectory } from '../transactions/lock-changes.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { defaultAclOf, type Directories, directory, fresh, grown, target as targetOf } from '../tree/directories.js';
-import { admitsOnly, directoriesUpTo, madePrivate } from '../tree/private-paths.js';
+import { admitsOnly, directoriesUpTo, isOrdinaryPath, madePrivate } from '../tree/private-paths.js';
 import type { Xattrs } from '../tree/xattrs.js';
 import {
   deleteVersion,
@@ -282,8 +282,9 @@ export class KeyTree {
     const target = found && (await freePathOf(change, bucket.directory, key, found.row));
     if (found === undefined || target === undefined) return;
     const { row } = found;
+    const isOrdinary = await isOrdinaryPath(change, must(found.parents.at(-1), 'a walk begins at the bucket'), bucket.directory);
     await this.#unname(at, found);
-    const moved = await this.#publish(at, target, row, true);
+    const moved = await this.#publish(at, target, row, isOrdinary);
     if (moved.quota !== row.quota && row.links > 1) refuse('EDQUOT', 'a file with several names cannot change its quota');
     change.putInode(target.isDir ? { ...moved, btime: row.mtime } : changedInode(moved, { links: row.links }));
     await this.#prune(at, found);

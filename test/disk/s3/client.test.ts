@@ -128,7 +128,10 @@ await t.test('a refused header is left out, and only that one', async (t) => {
     proxy.next();
     await own.create(`second/${refused}`, [data]);
     t.same(proxy.seen, ['PUT'], 'the refusal is remembered');
-    t.same(Object.keys(refusals).filter((name) => !(name in last)), [refused]);
+    t.same(
+      Object.keys(refusals).filter((name) => !(name in last)),
+      [refused],
+    );
     t.equal('content-md5' in last, refused === 'x-amz-checksum-crc32');
     t.ok(data.equals(await own.read(`second/${refused}`)));
     proxy.always = ({ forward }) => forward();

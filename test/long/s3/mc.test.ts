@@ -8,7 +8,8 @@ import { S3Pool } from '../../support/s3-pool.js';
 import { lacksS3Program, s3Program } from '../../support/s3-programs.js';
 import { digests } from '../../support/tree.js';
 
-const CORS = '<CORSConfiguration><CORSRule><AllowedOrigin>*</AllowedOrigin><AllowedMethod>GET</AllowedMethod></CORSRule></CORSConfiguration>';
+const CORS =
+  '<CORSConfiguration><CORSRule><AllowedOrigin>*</AllowedOrigin><AllowedMethod>GET</AllowedMethod></CORSRule></CORSConfiguration>';
 
 /** Each command, in order, with what it must print. */
 const COMMANDS: readonly (readonly [string, RegExp])[] = [

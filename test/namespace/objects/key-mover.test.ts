@@ -24,6 +24,7 @@ t.test('a deletion through S3 moves the keys that it no longer blocks', async (t
   t.has(await store.head(bucket, 'a/'), { etag: folder?.etag, modified: folder?.modified });
   t.same(await rig.list(), ['a/', 'a//d', 'a/b', 'a/b/c', 'e']);
   t.notOk(await rig.ino('.s3-keys/a._'));
+  t.equal((await rig.pool.namespace.getattr(await rig.existing('e'))).mode & 0o777, 0o644);
   t.ok(await rig.ino('.s3-keys/a._b._c'), 'a key that is still blocked stays');
   for (const key of ['a//d', 'a/b']) await store.delete(bucket, key);
   await appears(rig, 'a/b/c');
@@ -52,7 +53,7 @@ t.test('a copy of .s3-keys stays until its path is freed, and a locked file keep
   const { store, bucket } = rig;
   await store.buckets.setVersioning(bucket, { state: 'enabled', objectLock: true });
   await rig.put('a');
-  await rig.put('a/held', 'x', { lock: { legalHold: true } });
+  await rig.put('a/held', 'x', { lock: { retention: undefined, legalHold: true } });
   await rig.put('a/plain');
   await writeFile(namespace, await rig.existing('.s3-keys'), 'copied._early', Buffer.from('x'));
   await store.delete(bucket, 'a');

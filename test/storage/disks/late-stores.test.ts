@@ -9,7 +9,14 @@ async function write(durationsMs: readonly number[], { remote = true, spare = fa
   const clock = new ManualClock();
   const events: string[] = [];
   const note = (what: string) => (disk: number) => void events.push(`${what} ${disk}`);
-  const disks = new LateDisks({ clock, m: 1, isOnline: () => true, budgetMs: () => 1000, tooLate: note('offline'), bypassed: note('bypassed') });
+  const disks = new LateDisks({
+    clock,
+    m: 1,
+    isOnline: () => true,
+    budgetMs: () => 1000,
+    tooLate: note('offline'),
+    bypassed: note('bypassed'),
+  });
   const asked = durationsMs.map((ms, index) => ({ disk: index + 1, object: { remote } as Disk, done: clock.sleep(ms) }));
   const ended = disks.all(asked, { spare: () => spare, lateAfterMs: () => 250 });
   await clock.advance(Math.max(...durationsMs));

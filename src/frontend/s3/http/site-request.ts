@@ -69,5 +69,18 @@ async function runS3(parts: Parts, identity: Identity, path: string): Promise<S3
   // Policies see what the holder of the secret could have sent.
   const signature = { version: 'AWS4-HMAC-SHA256', type: 'REST-HEADER', seconds: nowSeconds } as const;
   const body = new VerifiedBody(resources, incoming, headers);
-  return handler({ method, bucket, key, query, repeats, headers, bucketUrl: `/${percentEncode(bucket)}`, identity, signature, client, notes, body });
+  return handler({
+    method,
+    bucket,
+    key,
+    query,
+    repeats,
+    headers,
+    bucketUrl: `/${percentEncode(bucket)}`,
+    identity,
+    signature,
+    client,
+    notes,
+    body,
+  });
 }
