@@ -33,8 +33,6 @@ export const SILENT_TIMEOUTS = 3;
 export const RETRY_TIMEOUTS = 2.7;
 /** Replaces that for a store that asks for fewer requests. Amazon S3 does so while it scales. */
 export const THROTTLED_TIMEOUTS = 20;
-/** The kernel's table of connections is read at most this often. */
-export const SEND_QUEUES_AGE_MS = 200;
 
 /** The pause before a retry is random, up to a bound that doubles from the first value to the second. */
 export const BACKOFF_MS_MIN = 50;

@@ -3,15 +3,15 @@
  * then accepts is used for a while, after which the full set is tried again.
  */
 import { Buffer } from 'node:buffer';
-import { createHash } from 'node:crypto';
 import zlib from 'node:zlib';
 import { PutObjectCommand, type PutObjectCommandOutput, type S3Client } from '@aws-sdk/client-s3';
 import { must } from '../../base/assert.js';
 import type { Clock } from '../../base/async/clock.js';
+import { md5Of } from '../../base/crypto/md5.js';
 import { lengthOf } from '../../base/data/bytes.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { isTransient, statusOf } from './failures.js';
-import { CONTINUE_BYTES_MIN, REFUSED_HEADER_MS, SEND_PIECE_BYTES } from './limits.js';
+import { CONTINUE_BYTES_MIN, REFUSED_HEADER_MS } from './limits.js';
 import type { Attempt, Requests } from './requests.js';
 import { UploadBody } from './upload-body.js';
 
@@ -41,16 +41,6 @@ function crc32Of(content: readonly Uint8Array[]): string {
   const bytes = Buffer.alloc(4);
   bytes.writeUInt32BE(content.reduce((sum, piece) => (piece.length === 0 ? sum : zlib.crc32(piece, sum)), 0));
   return bytes.toString('base64');
-}
-
-async function md5Of(content: readonly Uint8Array[], clock: Clock): Promise<string> {
-  const hash = createHash('md5');
-  for (const buffer of content)
-    for (let at = 0; at < buffer.length; at += SEND_PIECE_BYTES) {
-      hash.update(buffer.subarray(at, at + SEND_PIECE_BYTES));
-      await clock.yield();
-    }
-  return hash.digest('base64');
 }
 
 export class ObjectWriter {

@@ -2,9 +2,9 @@
 import { ClientRequest } from 'node:http';
 import { Readable } from 'node:stream';
 import type { Clock } from '../../base/async/clock.js';
+import { unacknowledgedBytes } from '../../base/async/send-queues.js';
 import { CONTINUE_WAIT_MS, SEND_PIECE_BYTES } from './limits.js';
 import type { Attempt } from './requests.js';
-import { unacknowledgedBytes } from './send-queues.js';
 
 export class UploadBody extends Readable {
   /** Whether the store has answered "100 Continue". */

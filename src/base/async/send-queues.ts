@@ -4,9 +4,11 @@
  */
 import { readFile } from 'node:fs/promises';
 import type { Socket } from 'node:net';
-import type { Clock } from '../../base/async/clock.js';
-import { orElse } from '../../base/errors.js';
-import { SEND_QUEUES_AGE_MS } from './limits.js';
+import { orElse } from '../errors.js';
+import type { Clock } from './clock.js';
+
+/** The kernel's table of connections is read at most this often. */
+const SEND_QUEUES_AGE_MS = 200;
 
 /** The local port, the remote port and the send queue of an established connection, in hexadecimal. */
 const CONNECTION = /^ *\d+: \w+:(\w{4}) \w+:(\w{4}) 01 (\w+):/gm;

@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
 import t from 'tap';
 import { systemClock } from '../../../src/base/async/clock.js';
+import { unacknowledgedBytes } from '../../../src/base/async/send-queues.js';
 import { MiB } from '../../../src/base/limits.js';
-import { unacknowledgedBytes } from '../../../src/disk/s3/send-queues.js';
 import { until } from '../../support/pool.js';
 
 t.test('the queue fills while the peer does not read, and empties when it does', async (t) => {
