@@ -59,7 +59,8 @@ export class Calm {
     await this.#giveUpDead();
     if (silent) await this.#job('scrub', this.#pool.diskSet.membership.members.length);
     await this.#convert();
-    if (isEmptied) await this.#world.within(must(this.#pool.services, 'it is writable').renewal.releaseNow(), CALM_MS, 'releasing kept blobs');
+    if (isEmptied)
+      await this.#world.within(must(this.#pool.services, 'it is writable').renewal.releaseNow(), CALM_MS, 'releasing kept blobs');
     await this.#until('heal', () => this.#lacking() ?? this.#underWay());
     await this.#removeDrained();
     await this.#until('heal', () => this.#lacking() ?? this.#underWay());

@@ -58,7 +58,8 @@ async function travel(world: World, environment: PoolEnvironment): Promise<void>
   const present = await inodesOf(pool);
   const view = pool.index.view();
   const newer: Buffer[] = [];
-  for await (const piece of exportRows(view, aboutView(view, pool.diskSet, clock), async () => undefined, cipher)) newer.push(Buffer.from(piece));
+  for await (const piece of exportRows(view, aboutView(view, pool.diskSet, clock), async () => undefined, cipher))
+    newer.push(Buffer.from(piece));
   view.close();
   const disks = pool.diskSet.members().flatMap(({ disk }) => disk ?? []);
   const { disk, name } = must((await backupCopies(disks, clock.now().seconds, cipher))[0], 'there is a backup');
@@ -102,7 +103,8 @@ async function readUnchanged(world: World, pool: Pool, present: ReadonlyMap<numb
   const restored = await inodesOf(pool);
   for await (const { ino, generation, extent } of extents(reading(pool))) {
     const row = restored.get(ino);
-    if (extent.kind !== 'blob' || row?.generation !== generation || extent.offset >= row.size || !isUnchanged(row, present.get(ino))) continue;
+    if (extent.kind !== 'blob' || row?.generation !== generation || extent.offset >= row.size || !isUnchanged(row, present.get(ino)))
+      continue;
     const location = must(locationIn(must(await pool.index.get(blobKey(extent.blob)), 'a blob')), 'an intact row');
     const failure = await pool.storage.read(location, extent.blobOffset, Buffer.alloc(extent.bytes)).catch((error: unknown) => {
       if (!(error instanceof OperatingError)) throw error;

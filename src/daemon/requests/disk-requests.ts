@@ -74,6 +74,11 @@ export async function handleDiskRequest(pool: Pool, request: DiskRequest, enviro
       return answer(pool, member, warnings);
     }
     case 'disk-remove': {
+      // A drain moves only the data that the index knows (I14).
+      if (pool.undecided && !request.force && found.role === 'data' && diskSet.disk(found.number) !== undefined)
+        throw new OperatingError('EBUSY', `disk ${found.number} may hold data that only the index from before the recovery knew`, {
+          hint: 'Accept the recovery with "ostraka recover --discard-unknown" first, or add --force.',
+        });
       const gone = await members.remove(found.number, request.force);
       if (!gone) await startJob(pool, 'heal');
       const now = diskSet.membership.members.find(({ number }) => number === found.number);

@@ -1,4 +1,5 @@
 /** Handles the requests of `ostraka lost`, which lists the files that have lost data, puts their data back, or gives it up. */
+import { Buffer } from 'node:buffer';
 import { systemClock } from '../../base/async/clock.js';
 import type { BlobId } from '../../base/data/ids.js';
 import { OperatingError, refuse } from '../../base/errors.js';

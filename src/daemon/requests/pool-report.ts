@@ -84,14 +84,7 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
   const disks = examined.map(({ report }) => ({ ...report, group: pool.namespace.classes.defined.groupOf(report.number) || null }));
   const voters = voterReports(pool);
   const classes = await reportClasses(pool, { disks: examined, voters, counted, damaged });
-  const schedule = options.scheduleFailure === undefined ? [] : [{ service: 'the snapshot schedule', error: options.scheduleFailure }];
-  if (options.lifecycleFailure !== undefined) schedule.push({ service: 'the lifecycle of a bucket', error: options.lifecycleFailure });
-  if (log.external?.trouble !== undefined) schedule.push({ service: 'the checkpoint of the index', error: log.external.trouble });
-  const troubles = [...(pool.services?.troubles() ?? []), ...schedule].map(({ service, error }) => ({
-    service,
-    code: error.code,
-    message: error.message,
-  }));
+  const troubles = troublesOf(options);
   // Only heal's count knows which endangered blobs also have shards on the disks that are offline.
   const lastHeal = endangered > 0 && disks.some(({ present }) => !present) ? jobs.lastResult('heal') : undefined;
   const { health, problems } = deriveHealth({
@@ -155,6 +148,18 @@ export async function reportPool(options: ReportOptions): Promise<StatusReport> 
     recovery_undecided: pool.undecided,
     audit: { dropped_lines: options.audit?.dropped ?? 0 },
   };
+}
+
+function troublesOf(options: ReportOptions): StatusReport['troubles'] {
+  const { log, services } = options.pool;
+  const schedule = options.scheduleFailure === undefined ? [] : [{ service: 'the snapshot schedule', error: options.scheduleFailure }];
+  if (options.lifecycleFailure !== undefined) schedule.push({ service: 'the lifecycle of a bucket', error: options.lifecycleFailure });
+  if (log.external?.trouble !== undefined) schedule.push({ service: 'the checkpoint of the index', error: log.external.trouble });
+  return [...(services?.troubles() ?? []), ...schedule].map(({ service, error }) => ({
+    service,
+    code: error.code,
+    message: error.message,
+  }));
 }
 
 function failureText({ message, path, hint }: OperatingError): string {

@@ -2,6 +2,7 @@
  * Puts the lost data of a file back from a copy. The copy must agree with all that the pool still knows: the size, every byte that can be
  * read, the ETag and checksum of an object, and the digests of the lost shards.
  */
+import { Buffer } from 'node:buffer';
 import { open, stat, type FileHandle } from 'node:fs/promises';
 import type { Uuid } from '../../base/data/ids.js';
 import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';

@@ -2,6 +2,7 @@
  * Examines one file for lost data: a live file, an older version, or a file as a snapshot shows it. Data counts as lost only if all disks
  * that may return are online, too few shards are intact on them, and a read fails.
  */
+import { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
 import type { Location } from '../../base/data/location.js';
 import { isErrno, OperatingError, refuse } from '../../base/errors.js';

@@ -1,5 +1,5 @@
 /** Tests that a return to an older index loses no unchanged file, frees nothing before the operator decides, and repeats no number (I14). */
-import { cp, readdir, rename, rm, truncate } from 'node:fs/promises';
+import { cp, mkdir, readdir, rename, rm, truncate } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
@@ -10,6 +10,7 @@ import type { BackupResult } from '../../../src/daemon/jobs/backup-job.js';
 import { discardUnknownData, Recovery, type RecoverySource } from '../../../src/daemon/offline/recover-pool.js';
 import type { Pool } from '../../../src/daemon/pool/pool.js';
 import { handleClassRequest } from '../../../src/daemon/requests/class-requests.js';
+import { handleDiskRequest } from '../../../src/daemon/requests/disk-requests.js';
 import { reportPool } from '../../../src/daemon/requests/pool-report.js';
 import type { JobOptions } from '../../../src/durability/jobs/job.js';
 import { backupName } from '../../../src/durability/recover/index-backups.js';
@@ -164,6 +165,10 @@ t.test('an imported index frees nothing that the newer one knew, until the opera
   const status = await reportPool({ pool, name: 'p', mountpoint: undefined, readOnly: false });
   t.equal(status.recovery_undecided, true);
   t.match(status.messages.join(), 'The index was restored');
+  const environment = { clock: systemClock, checkNew: async () => [] };
+  await t.rejects(handleDiskRequest(pool, { verb: 'disk-remove', disk: '3', force: false }, environment), {
+    message: /before the recovery/,
+  });
   const added = await writeFile(pool, 'added', content);
   t.ok(added > late);
   for (const name of ['early', 'added']) await pool.namespace.unlink(1, name);
@@ -203,6 +208,20 @@ t.test('two recoveries from one backup repeat neither inode numbers nor change c
     pool = await rig.open();
   }
   t.same([inos.size, counts.size], [3, 3]);
+});
+
+t.test('a disk that holds the newest backup is replaced, and the backup is written again', { skip: longOnly }, async (t) => {
+  const rig = await PoolRig.create(t, 3);
+  const pool = await rig.open();
+  await backUp(pool);
+  const directory = join(rig.root, 'disk3');
+  await mkdir(directory);
+  await handleDiskRequest(
+    pool,
+    { verb: 'disk-replace', disk: '1', directory, force: false },
+    { clock: systemClock, checkNew: async () => [] },
+  );
+  await t.resolves(until('there is a second backup', async () => (await backupsOf(rig)).length > 1, 120_000));
 });
 
 t.test('a recovery takes the newest state that exists, and names a newer one that it leaves', { skip: longOnly }, async (t) => {

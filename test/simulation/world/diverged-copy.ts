@@ -43,7 +43,11 @@ export function fingerprint(medium: SimulatedMedium): string {
 }
 
 /** Runs `use` on a second machine that has a copy of all disks. */
-export async function onCopy(world: World, random: Random, use: (environment: PoolEnvironment, machine: SimulatedMachine) => Promise<void>): Promise<void> {
+export async function onCopy(
+  world: World,
+  random: Random,
+  use: (environment: PoolEnvironment, machine: SimulatedMachine) => Promise<void>,
+): Promise<void> {
   const { membership, mutation } = world;
   const time = new VirtualTime();
   const machine = copyMachine(world, time, random);
