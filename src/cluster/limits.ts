@@ -18,3 +18,7 @@ export const ETCD_UNREACHABLE_MS = 3000;
 export const ETCD_RETRY_PAUSE_MS = 100;
 /** An idle leader learns within this time that it was replaced. */
 export const LEADERSHIP_CONFIRM_MS = 1000;
+/** After a failure the certificates and the password are read again, but not more often than this. */
+export const ETCD_REREAD_MS = 500;
+/** Once a full etcd has refused a transaction that only reads, none is sent for this long. Each refusal makes etcd write to its log. */
+export const ETCD_FULL_MS = 10_000;

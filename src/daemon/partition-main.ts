@@ -12,11 +12,12 @@ import { learnDescriptorLimit } from '../base/async/descriptors.js';
 import { repeatEvery } from '../base/async/repeater.js';
 import { onBug } from '../base/bugs.js';
 import type { PoolKeys } from '../base/crypto/pool-keys.js';
-import { asOperatingError, ignoreFailure } from '../base/errors.js';
+import { asOperatingError, ignoreFailure, type OperatingError } from '../base/errors.js';
 import type { Log } from '../base/log.js';
 import { nativeIo } from '../base/native/native-io.js';
 import { connectEtcd } from '../cluster/etcd/connect.js';
 import { fencedLeadership } from '../cluster/etcd/fenced-leadership.js';
+import type { FullEtcdHandler } from '../cluster/log/etcd-log.js';
 import { Peers } from '../cluster/peers/peers.js';
 import { resign } from '../cluster/registry/node-session.js';
 import { watchCluster } from '../cluster/registry/watch-cluster.js';
@@ -30,7 +31,7 @@ import { Daemon } from './daemon.js';
 import { partitionEnvironment } from './partition/environment.js';
 import { PartitionFront } from './partition/front.js';
 import { takeLocalLock } from './partition/local-lock.js';
-import { assignmentSchema, HEARTBEAT_MS, type Assignment, type PartitionMessage } from './partition/messages.js';
+import { assignmentSchema, EXIT_REOPEN, HEARTBEAT_MS, type Assignment, type PartitionMessage } from './partition/messages.js';
 import { partitionKeys } from './partition/partition-keys.js';
 import { withSharedSettings } from './partition/shared-settings.js';
 import { concealedLog } from './process/concealed-log.js';
@@ -54,6 +55,16 @@ const tellNode: (message: PartitionMessage) => Promise<void> = sendToParent;
 function die(log: Log, why: string, code: number, detail?: Readonly<Record<string, unknown>>): never {
   log('error', `${why}: the daemon exits`, detail);
   return nativeIo().exitAtOnce(code);
+}
+
+class FullEtcd implements FullEtcdHandler {
+  refusal: OperatingError | undefined;
+  reopen: () => void = () => undefined;
+  readonly reopening = new Promise<void>((resolve) => (this.reopen = resolve));
+
+  opened(refusal: OperatingError): void {
+    this.refusal = refusal;
+  }
 }
 
 /** The cause may lie on this machine, as wrong credentials do. If it does not, the nodes take turns ever more rarely (`node/partition-role.ts`). */
@@ -90,7 +101,8 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
   });
   const keys = partitionKeys(clusterKeys, partition);
   const workingFailed = (): never => die(log, 'the working replica of the index has failed', EXIT_FAILED);
-  const environment = await partitionEnvironment({ folders, definition, kv, leadership, keys, log, workingFailed });
+  const whenFull = new FullEtcd();
+  const environment = await partitionEnvironment({ folders, definition, kv, leadership, keys, log, workingFailed, whenFull });
   const socketOf = (service: string): string => serviceSocket(folders, pool, service);
   const front = new PartitionFront({
     leadership,
@@ -98,6 +110,7 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
     peers,
     masterKey: clusterKeys?.exportMaster(),
     socketOf,
+    refusal: () => whenFull.refusal,
     nodeSocket: poolPaths(ownFolders(), name).socket,
     publicUrl: view.registry.alive.get(node.name)?.endpoint ?? undefined,
     log,
@@ -112,7 +125,13 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
     takeover: undefined,
     progress: () => undefined,
   });
-  await daemon.start();
+  const starting = daemon.start();
+  void whenFull.reopening.then(async () => {
+    await starting.then(() => front.drain()).catch(ignoreFailure);
+    log('info', `the partition is opened again, because etcd ${whenFull.refusal === undefined ? 'refuses' : 'accepts'} changes`);
+    nativeIo().exitAtOnce(EXIT_REOPEN);
+  });
+  await starting;
   const handOver = async (): Promise<void> => {
     await front.outlastSlowWrites();
     await daemon.stop(true);

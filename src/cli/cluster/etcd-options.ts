@@ -2,11 +2,13 @@
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { OperatingError } from '../../base/errors.js';
-import type { EtcdSettings } from '../../cluster/api/etcd-settings.js';
+import { parseDuration } from '../../base/values/duration.js';
+import { ETCD_TIMEOUT_SECONDS, type EtcdSettings } from '../../cluster/api/etcd-settings.js';
 import type { KeyValueStore } from '../../cluster/api/key-value.js';
 import type { ClusterSettings } from '../../daemon/config/cluster-settings.js';
 import type { Folders } from '../../daemon/config/folders.js';
 import { checkPoolName, findDefinition } from '../../daemon/config/pool-definition.js';
+import { shellWord } from '../shared/shell-word.js';
 
 const ETCD_PORT = 2379;
 
@@ -17,6 +19,7 @@ export interface EtcdArguments {
   readonly etcdKey?: string;
   readonly etcdUser?: string;
   readonly etcdPasswordFile?: string;
+  readonly etcdTimeout?: string;
 }
 
 export function addEtcdOptions(command: Command, required: boolean, purpose?: string): Command {
@@ -28,7 +31,8 @@ export function addEtcdOptions(command: Command, required: boolean, purpose?: st
     .option('--etcd-cert <FILE>', 'a client certificate for etcd, in PEM')
     .option('--etcd-key <FILE>', "that certificate's private key")
     .option('--etcd-user <USER>', 'a user of etcd')
-    .option('--etcd-password-file <FILE>', "the file that holds this user's password");
+    .option('--etcd-password-file <FILE>', "the file that holds this user's password")
+    .option('--etcd-timeout <DURATION>', `the time limit of a request to etcd, for a slow link (default: ${ETCD_TIMEOUT_SECONDS.usual}s)`);
 }
 
 function collect(text: string, earlier: readonly string[] = []): string[] {
@@ -52,10 +56,10 @@ export function parseServerUrl(text: string, option: string, usual: { readonly s
 
 /** Returns undefined if `--etcd` was not given. @throws OperatingError EINVAL */
 export function etcdSettingsOf(given: EtcdArguments): EtcdSettings | undefined {
-  const { etcd, etcdCa, etcdCert, etcdKey, etcdUser, etcdPasswordFile } = given;
+  const { etcd, etcdCa, etcdCert, etcdKey, etcdUser, etcdPasswordFile, etcdTimeout } = given;
   const invalid = (message: string): OperatingError => new OperatingError('EINVAL', message);
   if (etcd === undefined) {
-    if ((etcdCa ?? etcdCert ?? etcdKey ?? etcdUser ?? etcdPasswordFile) !== undefined) throw invalid('the options for etcd need --etcd');
+    if ((etcdCa ?? etcdCert ?? etcdKey ?? etcdUser ?? etcdPasswordFile ?? etcdTimeout) !== undefined) throw invalid('the options for etcd need --etcd');
     return undefined;
   }
   if ((etcdCert === undefined) !== (etcdKey === undefined)) throw invalid('--etcd-cert and --etcd-key must be given together');
@@ -71,7 +75,27 @@ export function etcdSettingsOf(given: EtcdArguments): EtcdSettings | undefined {
     ...(etcdCa !== undefined && { caFile: resolve(etcdCa) }),
     ...(etcdCert !== undefined && etcdKey !== undefined && { certFile: resolve(etcdCert), keyFile: resolve(etcdKey) }),
     ...(etcdUser !== undefined && etcdPasswordFile !== undefined && { user: etcdUser, passwordFile: resolve(etcdPasswordFile) }),
+    ...(etcdTimeout !== undefined && { timeoutSeconds: timeoutSecondsOf(etcdTimeout) }),
   };
+}
+
+function timeoutSecondsOf(text: string): number {
+  const { usual, max } = ETCD_TIMEOUT_SECONDS;
+  const seconds = Math.ceil((parseDuration(text) ?? 0) / 1000);
+  if (seconds >= usual && seconds <= max) return seconds;
+  throw new OperatingError('EINVAL', `"${text}" is not a valid value for --etcd-timeout`, { hint: `Give a time from ${usual}s to ${max}s.` });
+}
+
+/** Returns the options that lead to these settings, as they are typed in a shell. */
+export function formatEtcdOptions({ endpoints, caFile, certFile, keyFile, user, passwordFile, timeoutSeconds }: EtcdSettings): string {
+  const values = {
+    ...{ '': endpoints.join(','), '-ca': caFile, '-cert': certFile, '-key': keyFile, '-user': user, '-password-file': passwordFile },
+    '-timeout': timeoutSeconds === undefined ? undefined : `${timeoutSeconds}s`,
+  };
+  const typed = (word: string): string => (/^[\w/:,.+-]+$/.test(word) ? word : shellWord(word));
+  return Object.entries(values)
+    .flatMap(([suffix, value]) => (value === undefined ? [] : [`--etcd${suffix} ${typed(value)}`]))
+    .join(' ');
 }
 
 /** Returns a warning if others on the network could read or change what etcd holds. */

@@ -1,4 +1,5 @@
 /** `ostraka cluster init`: creates a cluster in etcd and in its stores. The machine that runs it need not become a node. */
+import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { must } from '../../base/assert.js';
 import { systemRandom } from '../../base/async/clock.js';
@@ -17,7 +18,8 @@ import { printRecoveryKey } from '../keys/key-settings.js';
 import { readNewSecret } from '../keys/read-secret.js';
 import type { Context } from '../shared/context.js';
 import { progressView } from '../shared/progress.js';
-import { addEtcdOptions, etcdSettingsOf, etcdWarnings, withEtcd, type EtcdArguments } from './etcd-options.js';
+import { shellWord } from '../shared/shell-word.js';
+import { addEtcdOptions, etcdSettingsOf, etcdWarnings, formatEtcdOptions, withEtcd, type EtcdArguments } from './etcd-options.js';
 
 interface InitArguments extends EtcdArguments {
   readonly disk: string[];
@@ -92,18 +94,16 @@ async function init(context: Context, name: string, given: InitArguments): Promi
   const view = progressView();
   const progress = (done: number): void =>
     view.show({ label: 'Creating', fraction: done / partitions, secondsLeft: null, details: [`${done} of ${partitions} partitions`] });
-  try {
-    await withEtcd({ name, etcd }, (kv) => createCluster(kv, { name, partitions, leaseSeconds, code, disks, secrets, progress }));
-  } finally {
-    view.end();
-  }
-  const [warnings, notes] = [etcdWarnings(etcd), [describeZoneLoss(code, zones)]];
+  const wanted = { name, partitions, leaseSeconds, code, disks, secrets, progress };
+  const found = await withEtcd({ name, etcd }, (kv) => createCluster(kv, wanted)).finally(() => view.end());
+  const [warnings, notes] = [[...etcdWarnings(etcd), ...found], [describeZoneLoss(code, zones)]];
   for (const warning of warnings) output.warning(warning);
   output.line(
     `Cluster "${name}" is ready: ${plural(disks.length, 'store')}, code ${formatCode(code)}, ${plural(partitions, 'partition')}.`,
   );
   for (const note of notes) output.paragraph(note);
-  output.line(`On each machine, run: ostraka cluster join ${name} --etcd ${etcd.endpoints.join(',')} --advertise https://HOST:PORT`);
+  const keyFile = given.keyFile === undefined || given.keyFile === '-' ? '' : ` --key-file ${shellWord(resolve(given.keyFile))}`;
+  output.line(`On each machine, run: ostraka cluster join ${name} ${formatEtcdOptions(etcd)}${keyFile}`);
   if (secrets !== undefined) printRecoveryKey(output, recoveryKey);
   const stores = disks.map(({ address, zone }) => ({ address, zone: zone ?? null }));
   output.result({ name, code: formatCode(code), partitions, stores, warnings, notes, ...(secrets && { recovery_key: recoveryKey }) });

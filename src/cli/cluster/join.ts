@@ -11,7 +11,7 @@ import { launchDaemon, SERVE } from '../../daemon/client/launch.js';
 import { refuseNodeMounts } from '../../daemon/client/node-mount-client.js';
 import { waitForExit } from '../../daemon/client/pool-status.js';
 import { changeDefinition, findDefinition, isPoolName, readDefinition } from '../../daemon/config/pool-definition.js';
-import { checkCertificate, DEFAULT_LISTEN, DEFAULT_REGION, isExposed, parseListen } from '../../daemon/config/s3-settings.js';
+import { checkCertificate, DEFAULT_LISTEN, DEFAULT_REGION, formatListen, isExposed, parseListen } from '../../daemon/config/s3-settings.js';
 import { checkZone } from '../../daemon/members/store-disks.js';
 import { pathToRemember, REMEMBER_HELP } from '../keys/key-settings.js';
 import { unlockPool } from '../keys/unlock-pool.js';
@@ -28,11 +28,14 @@ import {
   type EtcdArguments,
   type Target,
 } from './etcd-options.js';
+import { addressTowards } from './own-address.js';
 
 const PEER_PORT = 9400;
 
+type Address = ReturnType<typeof parseListen>;
+
 interface JoinArguments extends EtcdArguments {
-  readonly advertise: string;
+  readonly advertise?: string;
   readonly peerListen?: string;
   readonly node?: string;
   readonly zone?: string;
@@ -48,7 +51,8 @@ const JOIN_HELP = `
 The node runs in the background until "ostraka stop NAME", and "ostraka serve
 NAME" starts it again. To run it as a service, join with --no-start and run
 "ostraka systemd install NAME --serve --enable". To change the addresses of a
-node or of etcd, stop the node and join again.
+node or of etcd, stop the node and join again. It then keeps its addresses and
+its zone unless they are given.
 
 Example:
   ostraka cluster join big --etcd h1,h2,h3 --advertise https://h1:9400 \\
@@ -60,7 +64,7 @@ export function addJoin(cluster: Command, context: Context): void {
     .command('join')
     .description('make this machine a node of a cluster, and start it')
     .argument('<NAME>', 'the cluster')
-    .requiredOption('--advertise <URL>', `where the other nodes reach this one; the default port is ${PEER_PORT}`)
+    .option('--advertise <URL>', `where the other nodes reach this one (default: port ${PEER_PORT} of the address that reaches etcd)`)
     .option('--peer-listen <ADDRESS:PORT>', 'where to listen for the other nodes (default: as advertised)')
     .option('--node <LABEL>', "the node's name (default: the host name)")
     .option('--zone <LABEL>', 'the zone in which the machine stands')
@@ -76,39 +80,48 @@ export function addJoin(cluster: Command, context: Context): void {
 }
 
 /** @throws OperatingError EINVAL */
-function addressesOf({ advertise, peerListen }: JoinArguments): {
-  advertised: ReturnType<typeof parseListen>;
-  listen: ReturnType<typeof parseListen>;
-} {
+function parseAdvertised(advertise: string): Address {
   const url = parseServerUrl(advertise, '--advertise', { scheme: 'https', port: PEER_PORT });
   const advertised = { host: url.hostname.replace(/^\[|\]$/g, ''), port: Number(url.port || (url.protocol === 'https:' ? 443 : 80)) };
   if (['0.0.0.0', '::'].includes(advertised.host))
     throw new OperatingError('EINVAL', 'other nodes cannot connect to a wildcard address', {
       hint: "Advertise this machine's own address, and give the wildcard with --peer-listen.",
     });
-  const listen = peerListen === undefined ? advertised : parseListen(peerListen);
+  return advertised;
+}
+
+/** @throws OperatingError EINVAL */
+function parsePeerListen(text: string): Address {
+  const listen = parseListen(text);
   if (listen.port === 0) throw new OperatingError('EINVAL', '--peer-listen needs a fixed port');
-  return { advertised, listen };
+  return listen;
 }
 
 async function join(context: Context, name: string, given: JoinArguments): Promise<void> {
   const { folders, output } = context;
   const etcd = must(etcdSettingsOf(given), '--etcd is required');
-  const { advertised, listen } = addressesOf(given);
+  const givenAddress = given.advertise === undefined ? undefined : parseAdvertised(given.advertise);
+  const givenListen = given.peerListen === undefined ? undefined : parsePeerListen(given.peerListen);
   const earlier = await findDefinition(folders, name);
   const node = given.node ?? earlier?.cluster?.node.name ?? hostname();
   if (!isPoolName(node))
     throw new OperatingError('EINVAL', `"${node}" is not a valid name for a node`, {
       hint: 'Give --node with 1 to 63 letters, digits, dots, dashes and underscores.',
     });
-  const { zone } = given;
-  if (zone !== undefined) checkZone(zone);
+  if (given.zone !== undefined) checkZone(given.zone);
   const listening = listeningOf({ ...given, listen: given.listen ?? DEFAULT_LISTEN });
   await checkCertificate(listening);
   const keepsS3 = earlier !== undefined && (given.listen ?? given.cert) === undefined;
   const keyFile = given.rememberKeyFile === true ? await pathToRemember(given.keyFile) : undefined;
   const { joinCluster } = await import('../../daemon/node/membership.js');
-  await withEtcd({ name, etcd }, (kv) => joinCluster(folders, kv, { cluster: name, etcd, name: node, listen, zone, ...advertised }));
+  const advertised = await withEtcd({ name, etcd }, async (kv) => {
+    const own = earlier?.cluster?.node;
+    const known = own && (await readRegistry(kv)).nodes.get(own.name);
+    const { host, port } = givenAddress ?? known ?? { host: await addressTowards(etcd.endpoints), port: PEER_PORT };
+    const listen = givenListen ?? (givenAddress === undefined && known !== undefined ? own?.listen : undefined) ?? { host, port };
+    await joinCluster(folders, kv, { cluster: name, etcd, name: node, listen, zone: given.zone ?? known?.zone, host, port });
+    return { host, port };
+  });
   const definition = await changeDefinition(folders, name, (present) => ({
     ...present,
     s3: keepsS3 ? present.s3 : { ...listening, region: DEFAULT_REGION, signatureV2: false },
@@ -117,7 +130,7 @@ async function join(context: Context, name: string, given: JoinArguments): Promi
   const warnings = etcdWarnings(etcd);
   if (!keepsS3 && isExposed(listening)) warnings.push('S3 is served over plain HTTP. Use --cert and --key for HTTPS.');
   for (const warning of warnings) output.warning(warning);
-  output.line(`This machine has joined cluster "${name}" as node "${node}".`);
+  output.line(`This machine has joined cluster "${name}" as node "${node}", at ${formatListen(advertised)}.`);
   const keys = given.start ? await unlockPool(context, definition) : undefined;
   await beginAction(context, name, 'cluster-join', { node, ...advertised })('ok');
   const launch = { folders, pool: name, mountpoint: undefined, work: SERVE, mountOptions: '', keys, foreground: false };

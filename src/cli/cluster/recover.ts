@@ -1,4 +1,4 @@
-/** The part of `ostraka recover` that restores a cluster whose etcd is lost. */
+/** The part of `ostraka recover` that restores a cluster whose etcd is lost or was rolled back. */
 import { join } from 'node:path';
 import type { Command } from 'commander';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
@@ -23,14 +23,18 @@ For a cluster:
   stores, or from this node's replica if that is newer. Then join every node
   again. On a machine that has not joined, give --etcd and --disk.
 
+  If etcd was restored from a snapshot, the cluster halts. Wait until "ostraka
+  cluster status" shows every node as halted, stop them all, and run recover on
+  one. Then start the nodes again.
+
   ostraka recover big --etcd h4,h5,h6 --yes
 `;
 
 export function addClusterRecover(program: Command, context: Context): void {
   const command = addRecover(program, context, async (name, given: ClusterArguments) => {
     const definition = await findDefinition(context.folders, name);
-    const { etcd, etcdCa, etcdCert, etcdKey, etcdUser, etcdPasswordFile, disk } = given;
-    const hasOptions = [etcd, etcdCa, etcdCert, etcdKey, etcdUser, etcdPasswordFile, disk].some((value) => value !== undefined);
+    const { etcd, etcdCa, etcdCert, etcdKey, etcdUser, etcdPasswordFile, etcdTimeout, disk } = given;
+    const hasOptions = [etcd, etcdCa, etcdCert, etcdKey, etcdUser, etcdPasswordFile, etcdTimeout, disk].some((value) => value !== undefined);
     if (hasOptions && definition !== undefined && definition.cluster === undefined)
       throw new OperatingError('EINVAL', `pool "${name}" is not a cluster, so it takes neither --etcd nor --disk`);
     if (hasOptions && (given.discardUnknown === true || given.fromSnapshot !== undefined))
@@ -109,14 +113,23 @@ function describeSource(plan: PartitionPlan): string {
   const position = `log position ${point.position} of epoch ${point.epoch}`;
   const taken = takenAt(plan);
   if (kind === 'empty') return 'it has no checkpoint, so it will be empty';
+  if (kind === 'etcd') return `the log in etcd, at ${position}`;
   if (kind === 'checkpoint') return `the checkpoint of ${taken ?? ''}, at ${position}`;
   return `this machine's replica, at ${position}${taken === null ? '' : `, which is newer than the checkpoint of ${taken}`}`;
 }
 
 function printPlan(output: Output, plans: readonly PartitionPlan[]): void {
+  const rolledBack = isRollback(plans);
+  if (rolledBack) output.line('etcd was rolled back to an older state. The newest state of each partition is:');
   for (const [partition, plan] of plans.entries()) {
+    const { missed } = plan.source;
     const { missing, membership } = plan.recovery.found;
     output.line(`Partition ${partition}: ${describeSource(plan)}.`);
+    if (missed !== undefined)
+      output.warning(
+        `partition ${partition} had reached log position ${missed.position} of epoch ${missed.epoch}. A node that has not been rebooted may ` +
+          (rolledBack ? 'have that. Start it, and wait until "ostraka cluster status" shows it as halted.' : 'have that. Recover on that node.'),
+      );
     for (const reason of plan.source.damaged) output.warning(`partition ${partition}: ${reason}`);
     for (const reason of missing) output.warning(`a store cannot be read: ${reason}`);
     if (missing.length > membership.m)
@@ -125,10 +138,13 @@ function printPlan(output: Output, plans: readonly PartitionPlan[]): void {
   output.line('What may be lost:');
   output.line('  - all changes after these positions: newer objects, locks and users will be missing, and deleted ones will reappear;');
   output.line('  - data that has been freed since then: the affected files are listed at the end, and reading them fails;');
-  output.line("  - the list of nodes, and the cluster's S3 settings.");
-  output.line('A node that has not been rebooted has a replica, and may show later positions. Recover on the node with the latest.');
+  output.line(`  - ${rolledBack ? 'recent changes to ' : ''}the list of nodes, and the cluster's S3 settings.`);
+  if (!rolledBack)
+    output.line('A node that has not been rebooted has a replica, and may show later positions. Recover on the node with the latest.');
   output.line('Every node must be stopped, and the lost etcd must never be started again. Data that belongs to no file is kept.');
 }
+
+const isRollback = (plans: readonly PartitionPlan[]): boolean => plans.some(({ rolledBack }) => rolledBack);
 
 async function printReport(context: Context, name: string, plans: readonly PartitionPlan[], recovered: RecoveredCluster): Promise<void> {
   const { folders, output } = context;
@@ -148,6 +164,11 @@ async function printReport(context: Context, name: string, plans: readonly Parti
     output.warning(`bucket "${bucket}" of partition ${partition} is hidden by one of the same name in another partition.`);
   output.line();
   output.line(output.colours.green(`Cluster "${name}" is restored.`));
+  if (isRollback(plans)) {
+    output.line(`Start every node with "ostraka serve ${name}". One that joined after etcd's snapshot must join again.`);
+    output.warning('the list of nodes and the S3 settings, such as the block on public access, are those of the snapshot. Check them.');
+    return;
+  }
   output.line(`Run "ostraka cluster join ${name}" again on every node.`);
   output.warning(
     'the S3 settings, such as the region and the block on public access, have their defaults. Set them with "ostraka s3 enable".',
@@ -156,7 +177,7 @@ async function printReport(context: Context, name: string, plans: readonly Parti
 
 function recoveryDocument(cluster: string, plans: readonly PartitionPlan[], recovered: RecoveredCluster | undefined): unknown {
   const partitions = plans.map((plan, number) => {
-    const { kind, point, damaged } = plan.source;
+    const { kind, point, damaged, missed } = plan.source;
     const { definition, missing } = plan.recovery.found;
     const report = recovered?.partitions[number];
     return {
@@ -167,11 +188,12 @@ function recoveryDocument(cluster: string, plans: readonly PartitionPlan[], reco
         checkpointCreated: takenAt(plan),
         position: point.position,
         epoch: point.epoch,
+        reachedPosition: (missed ?? point).position,
         damaged,
         missingStores: missing,
       },
       result: report === undefined ? null : { ...report, lostFiles: typedPaths(report.lostFiles) },
     };
   });
-  return { cluster, partitions, hiddenBuckets: recovered?.shadowed ?? [] };
+  return { cluster, rolledBack: isRollback(plans), partitions, hiddenBuckets: recovered?.shadowed ?? [] };
 }

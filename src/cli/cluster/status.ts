@@ -1,6 +1,6 @@
 /** `ostraka cluster status`: shows etcd, the nodes, the leaders and, on a running node, the health of each partition. */
 import type { Command } from 'commander';
-import { ignoreFailure } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { formatBytes } from '../../base/values/size.js';
 import type { ClusterReport, EtcdReport, PartitionReport } from '../../cluster/api/cluster-report.js';
 import { readClusterReport, readEtcdReports } from '../../cluster/registry/report.js';
@@ -10,7 +10,7 @@ import type { Folders } from '../../daemon/config/folders.js';
 import { findDefinition } from '../../daemon/config/pool-definition.js';
 import type { PoolHealth, StatusReport } from '../../daemon/control/status-report.js';
 import type { Context } from '../shared/context.js';
-import { exitCodes } from '../shared/exit-codes.js';
+import { exitCodes, failsCheck } from '../shared/exit-codes.js';
 import { healthWord } from '../shared/health.js';
 import type { Output } from '../shared/output.js';
 import { addEtcdOptions, findTarget, withEtcd, type EtcdArguments } from './etcd-options.js';
@@ -42,16 +42,19 @@ async function status({ folders, output }: Context, name: string, given: EtcdArg
       printEtcd(output, await readEtcdReports(kv));
       throw error;
     }),
-  );
+  ).catch(failsCheck(given.check === true));
   const partitions = await Promise.all(
     report.partitions.map(async (partition): Promise<PartitionHealth> => {
-      const pool = target.own === undefined || !partition.ready ? undefined : await statusOf(folders, partition.pool).catch(ignoreFailure);
-      const problems = pool?.problems.map(({ message }) => message) ?? [];
-      return { ...partition, health: pool?.health ?? 'unknown', problems, used_bytes: pool?.used_bytes ?? null };
+      if (!partition.ready) return { ...partition, health: report.halted ? 'failing' : 'unknown', problems: [], used_bytes: null };
+      const answer = target.own === undefined ? undefined : await statusOf(folders, partition.pool).catch(asOperatingError);
+      if (answer instanceof OperatingError) return { ...partition, health: 'unknown', problems: [answer.message], used_bytes: null };
+      const problems = answer?.problems.map(({ message }) => message) ?? [];
+      return { ...partition, health: answer?.health ?? 'unknown', problems, used_bytes: answer?.used_bytes ?? null };
     }),
   );
   print(output, report, partitions);
-  const healthy = [...report.etcd, ...report.nodes].every(({ online }) => online) && partitions.every(({ health }) => health === 'good');
+  const online = [...report.etcd, ...report.nodes].every((each) => each.online);
+  const healthy = online && report.problems.length === 0 && partitions.every(({ health }) => health === 'good');
   output.result({ ...report, partitions, healthy });
   if (given.check === true && !healthy) process.exitCode = exitCodes.found.code;
 }
@@ -71,18 +74,18 @@ function onlineWord({ colours }: Output, online: boolean): string {
 }
 
 function printEtcd(output: Output, members: readonly EtcdReport[]): void {
-  const rows = members.map(({ url, online, version, database_bytes: bytes, leader, error }) => [
+  const rows = members.map(({ url, online, version, database_bytes: bytes, leader, error, alarms }) => [
     ...[url, onlineWord(output, online), version ?? '-', bytes === null ? '-' : formatBytes(bytes)],
-    error ?? (leader === true ? 'leader' : ''),
+    error ?? [...(leader === true ? ['leader'] : []), ...alarms].join(', '),
   ]);
   output.table(['ETCD', 'STATE', 'VERSION', 'SIZE', 'NOTE'], rows, [3], 4);
 }
 
-function print(output: Output, { name, etcd, nodes }: ClusterReport, partitions: readonly PartitionHealth[]): void {
+function print(output: Output, { name, etcd, nodes, halted, problems: shared }: ClusterReport, partitions: readonly PartitionHealth[]): void {
   printEtcd(output, etcd);
   output.line();
   const nodeRows = nodes.map((node) => [
-    ...[node.name, onlineWord(output, node.online), node.zone ?? '-', node.address, node.endpoint ?? '-'],
+    ...[node.name, halted && node.online ? output.colours.red(node.halted ? 'halted' : 'saving') : onlineWord(output, node.online), node.zone ?? '-', node.address, node.endpoint ?? '-'],
     node.leads.join(',') || '-',
   ]);
   if (nodes.length === 0) output.line(`No node has joined yet. On each machine, run: ostraka cluster join ${name} …`);
@@ -93,6 +96,7 @@ function print(output: Output, { name, etcd, nodes }: ClusterReport, partitions:
     ...[preferred ?? '-', used === null ? '-' : formatBytes(used), healthWord(output, health)],
   ]);
   output.table(['PARTITION', 'POOL', 'LEADER', 'PREFERRED', 'USED', 'HEALTH'], rows, [4]);
+  for (const problem of shared) output.paragraph(output.colours.yellow(problem));
   for (const { pool, problems } of partitions)
     for (const problem of problems) output.paragraph(output.colours.yellow(`${pool}: ${problem}`));
 }

@@ -9,7 +9,7 @@ import { jobOf, type JobReport, type StatusReport } from '../../daemon/control/s
 import { isActive } from '../../durability/jobs/progress.js';
 import { classFields, printClassTable } from '../maintenance/class-status.js';
 import type { Context } from '../shared/context.js';
-import { exitCodeOf, exitCodes } from '../shared/exit-codes.js';
+import { exitCodeOf, exitCodes, failsCheck } from '../shared/exit-codes.js';
 import { printFrontEnd } from './front-end-status.js';
 import { countText } from '../maintenance/heal.js';
 import { healthWord } from '../shared/health.js';
@@ -53,7 +53,10 @@ export function addStatus(program: Command, { folders, output }: Context): void 
         reports.push(...pools.map(({ report }) => report));
         // A monitor must not mistake a pool that could not be read for a healthy one.
         if (failure !== undefined) process.exitCode = exitCodeOf(failure);
-      } else reports.push(await poolStatus(folders, await readDefinition(folders, name)));
+      } else {
+        const definition = await readDefinition(folders, name);
+        reports.push(await poolStatus(folders, definition).catch(failsCheck(options.check === true && definition.cluster !== undefined)));
+      }
       const healthy = reports.length > 0 && reports.every(({ health }) => health === 'good');
       if (options.check === true && !healthy) process.exitCode ??= exitCodes.found.code;
       if (options.json === true) output.json(name === undefined ? reports : reports[0], RELEASED_JOB_FIELDS);

@@ -1,6 +1,6 @@
 /** The exit codes of `ostraka`, as `ostraka --help` lists them, and the mapping from errors to exit codes. */
 import { CommanderError } from 'commander';
-import { OperatingError } from '../../base/errors.js';
+import { asOperatingError, OperatingError } from '../../base/errors.js';
 
 export const exitCodes = {
   ok: { code: 0, meaning: 'success' },
@@ -37,9 +37,21 @@ const byErrno: Readonly<Partial<Record<string, keyof typeof exitCodes>>> = {
   EPERM: 'permission',
 };
 
+/** The reason why a check could not find a pool healthy. */
+class CheckFailed extends OperatingError {}
+
+/** Returns a rejection handler for a request for the health. With `--check`, a cluster that gives no answer counts as unhealthy. */
+export function failsCheck(checks: boolean): (thrown: unknown) => never {
+  return (thrown) => {
+    const error = asOperatingError(thrown);
+    throw checks && error.code !== 'EINVAL' ? new CheckFailed(error.code, error.message, error) : error;
+  };
+}
+
 /** Returns the exit code for anything that a verb threw. */
 export function exitCodeOf(thrown: unknown): number {
   if (thrown instanceof CommanderError) return thrown.exitCode === 0 ? exitCodes.ok.code : exitCodes.usage.code;
+  if (thrown instanceof CheckFailed) return exitCodes.found.code;
   if (thrown instanceof OperatingError) return exitCodes[byErrno[thrown.code] ?? 'failed'].code;
   return exitCodes.internal.code;
 }

@@ -7,6 +7,8 @@ export interface EtcdReport {
   readonly version: string | null;
   readonly leader: boolean | null;
   readonly database_bytes: number | null;
+  /** The alarms that etcd has raised, such as NOSPACE. */
+  readonly alarms: readonly string[];
 }
 
 export interface NodeReport {
@@ -22,6 +24,8 @@ export interface NodeReport {
   readonly leads: readonly number[];
   /** The partitions that the node leads or could take over at once. */
   readonly up_to_date: readonly number[];
+  /** After a rollback of etcd: the node runs, and the stores have everything that its replicas hold. */
+  readonly halted: boolean;
 }
 
 export interface PartitionReport {
@@ -41,6 +45,10 @@ export interface ClusterReport {
   readonly name: string;
   readonly encrypted: boolean;
   readonly lease_seconds: number;
+  /** etcd was rolled back, and the cluster waits for `ostraka recover`. */
+  readonly halted: boolean;
+  /** What is wrong with etcd, each with its remedy. */
+  readonly problems: readonly string[];
   readonly etcd: readonly EtcdReport[];
   readonly nodes: readonly NodeReport[];
   readonly partitions: readonly PartitionReport[];

@@ -1,4 +1,5 @@
 /** What a node knows of the other nodes and the leaders. It follows etcd, so it may be slightly out of date. */
+import type { OperatingError } from '../../base/errors.js';
 
 export interface NodeAddress {
   readonly name: string;
@@ -16,6 +17,10 @@ export interface ClusterView {
   isTaken(partition: number): boolean;
   /** Resolves at the next change of a node or a leader, or when `signal` aborts. */
   changed(signal: AbortSignal): Promise<void>;
-  /** Why etcd could not be reached at the last attempt. Undefined if it could. */
-  readonly failure: string | undefined;
+  /** Why the registry could not be read at the last attempt. Undefined if it could. */
+  readonly failure: OperatingError | undefined;
+  /** No leader will be elected until the operator has recovered the cluster. */
+  readonly halted: boolean;
+  /** Returns what keeps a partition from getting a leader, as far as this node knows. */
+  whyLeaderless(partition: number): OperatingError | undefined;
 }

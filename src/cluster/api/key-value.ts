@@ -47,12 +47,17 @@ export interface EndpointStatus {
   readonly version: string | null;
   readonly leader: boolean | null;
   readonly databaseBytes: number | null;
+  /** The alarms that etcd has raised, such as NOSPACE. */
+  readonly alarms: readonly string[];
 }
+
+export const FULL_HINT = 'Run "etcdctl compact", "etcdctl defrag" and "etcdctl alarm disarm", or raise --quota-backend-bytes.';
+export const COMPACTION_HINT = "Start etcd with --auto-compaction-retention=5m, or give the nodes' user etcd's root role.";
 
 /**
  * Every call has a time limit, moves to another endpoint if one fails or hangs, and rejects with an OperatingError: EACCES for refused
  * credentials or certificates, ENOSPC if etcd's quota is used up, and ENOTCONN if no member answers or the members lack a majority. After
- * ENOTCONN a transaction may or may not have taken effect.
+ * ENOTCONN or ENOSPC a transaction may or may not have taken effect. Reads work while the quota is used up.
  */
 export interface KeyValueStore {
   /** Runs the operations atomically if all conditions hold. It is linearizable, also if it only reads. */
@@ -65,6 +70,8 @@ export interface KeyValueStore {
   grantLease(ttlSeconds: number): Promise<Lease>;
   /** Discards the history before a revision. It is no error if that was done already. */
   compact(revision: number): Promise<void>;
+  /** Returns true if the state at a revision can no longer be read. */
+  isCompacted(revision: number): Promise<boolean>;
   /** Asks each endpoint for its state. It never rejects. */
   endpoints(): Promise<EndpointStatus[]>;
   close(): void;

@@ -5,11 +5,16 @@ export const clusterPrefix = (name: string): string => `/ostraka/${name}/`;
 /** Every node watches this range, which stays small. */
 export const REGISTRY_PREFIX = 'registry/';
 export const CONFIG_KEY = `${REGISTRY_PREFIX}config`;
+/** The key exists while the cluster is halted because etcd has gone back in time. */
+export const ROLLBACK_KEY = `${REGISTRY_PREFIX}rollback`;
 export const NODES_PREFIX = `${REGISTRY_PREFIX}nodes/`;
 export const ALIVE_PREFIX = `${REGISTRY_PREFIX}alive/`;
 export const LEADERS_PREFIX = `${REGISTRY_PREFIX}leaders/`;
 export const PREFERRED_PREFIX = `${REGISTRY_PREFIX}preferred/`;
 export const SETTINGS_PREFIX = `${REGISTRY_PREFIX}settings/`;
+
+/** `cluster init` tries etcd with this key, and removes it again. */
+export const TRIAL_KEY = 'trial';
 
 export const BUCKETS_PREFIX = 'buckets/';
 

@@ -1,15 +1,14 @@
-/** Checks a machine's settings for etcd, reads its certificates and password, and creates the client. */
+/** Checks a machine's settings for etcd, and creates the client. */
 import { Buffer } from 'node:buffer';
-import { readFile } from 'node:fs/promises';
-import { createSecureContext } from 'node:tls';
 import { systemClock, type Clock } from '../../base/async/clock.js';
-import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
+import { refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { printable } from '../../base/printable.js';
-import type { EtcdSettings } from '../api/etcd-settings.js';
+import { timeoutFactor, type EtcdSettings } from '../api/etcd-settings.js';
 import type { KeyValueStore } from '../api/key-value.js';
 import { clusterPrefix, CONFIG_KEY } from '../api/keys.js';
-import { Endpoint, type Access } from './endpoint.js';
+import { Credentials } from './credentials.js';
+import { Endpoint } from './endpoint.js';
 import { Endpoints } from './endpoints.js';
 import { EtcdStore } from './etcd-store.js';
 import { expectStraySockets } from '../../base/async/stray-sockets.js';
@@ -30,33 +29,15 @@ function checkedUrl(text: string): string {
   return `${url.protocol}//${url.hostname}:${url.port || (/:(80|443)\/?$/.exec(text)?.[1] ?? '2379')}`;
 }
 
-async function read(what: string, path: string | undefined): Promise<Buffer | undefined> {
-  if (path === undefined) return undefined;
-  return readFile(path).catch((thrown: unknown) => {
-    const { code, message } = asOperatingError(thrown);
-    throw new OperatingError(code, `cannot read etcd's ${what}: ${message}`, { path });
-  });
-}
-
-async function readTls({ caFile, certFile, keyFile }: EtcdSettings, secure: boolean): Promise<Access['tls']> {
-  if ((caFile ?? certFile ?? keyFile) === undefined) return undefined;
-  if (!secure) refuse('EINVAL', 'certificates for etcd need endpoints that begin with https://');
-  if ((certFile === undefined) !== (keyFile === undefined)) refuse('EINVAL', 'give --etcd-cert and --etcd-key together');
-  const [ca, cert, key] = [await read('CA file', caFile), await read('client certificate', certFile), await read('client key', keyFile)];
-  if (ca?.includes('-----BEGIN ') === false) refuse('EINVAL', `${caFile ?? ''} holds no certificate in PEM format`);
-  try {
-    createSecureContext({ ca, cert, key });
-  } catch (thrown) {
-    refuse('EINVAL', `${certFile ?? ''} and ${keyFile ?? ''} are not a certificate and its key: ${asOperatingError(thrown).message}`);
-  }
-  // Without a CA file, gRPC trusts the system's authorities. The types of etcd3 do not allow for that.
-  return { rootCertificate: ca, certChain: cert, privateKey: key } as Access['tls'];
-}
-
-async function readLogin({ user, passwordFile }: EtcdSettings): Promise<Access['login']> {
-  if ((user === undefined) !== (passwordFile === undefined)) refuse('EINVAL', 'give --etcd-user and --etcd-password-file together');
-  const password = await read('password file', passwordFile);
-  return user === undefined || password === undefined ? undefined : { name: user, password: password.toString().replace(/\r?\n$/, '') };
+/** Returns a clock on which every interval takes longer by a factor. */
+function slowed(clock: Clock, factor: number): Clock {
+  return {
+    now: () => clock.now(),
+    sleep: (delayMs) => clock.sleep(delayMs),
+    yield: () => clock.yield(),
+    monotonicMs: () => clock.monotonicMs() / factor,
+    after: (delayMs, action) => clock.after(delayMs * factor, action),
+  };
 }
 
 /**
@@ -65,7 +46,8 @@ async function readLogin({ user, passwordFile }: EtcdSettings): Promise<Access['
  */
 export async function connectEtcd(settings: EtcdSettings, clusterName: string, options: EtcdOptions = {}): Promise<KeyValueStore> {
   expectStraySockets();
-  const { clock = systemClock, log } = options;
+  const { log } = options;
+  const clock = slowed(options.clock ?? systemClock, timeoutFactor(settings));
   const urls = [...new Set(settings.endpoints.map(checkedUrl))];
   if (urls.length === 0) refuse('EINVAL', 'give at least one etcd endpoint');
   const secure = urls.filter((url) => url.startsWith('https:')).length;
@@ -73,7 +55,9 @@ export async function connectEtcd(settings: EtcdSettings, clusterName: string, o
   // gRPC sends an IP address as the TLS server name. Node verifies the certificate correctly, but would print a warning to the user.
   if (secure > 0 && urls.some((url) => /\/\/(\[|[\d.]+:)/.test(url))) process.noDeprecation = true;
   const prefix = clusterPrefix(clusterName);
-  const access = { tls: await readTls(settings, secure > 0), login: await readLogin(settings), probeKey: Buffer.from(prefix + CONFIG_KEY) };
-  const endpoints = urls.map((url) => new Endpoint(url, access, clock));
+  if (secure === 0 && (settings.caFile ?? settings.certFile ?? settings.keyFile) !== undefined)
+    refuse('EINVAL', 'certificates for etcd need endpoints that begin with https://');
+  const credentials = await Credentials.read(settings, clock, log);
+  const endpoints = urls.map((url) => new Endpoint(url, credentials, Buffer.from(prefix + CONFIG_KEY), clock));
   return new EtcdStore(new Endpoints(endpoints, clock, log), prefix, clock);
 }

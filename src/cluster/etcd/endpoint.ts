@@ -6,7 +6,8 @@ import type { IOptions } from 'etcd3';
 import { ConnectionPool } from 'etcd3/lib/connection-pool.js';
 import { limitWait, type Clock } from '../../base/async/clock.js';
 import { ETCD_PROBE_MS } from '../limits.js';
-import { etcdFailure, isExpiredToken } from './etcd-errors.js';
+import type { Access, Credentials } from './credentials.js';
+import { etcdFailure, isExpiredToken, refusedCertificate, type EtcdFailure } from './etcd-errors.js';
 
 type Borrowed = Parameters<Parameters<ConnectionPool['withConnection']>[1]>[0];
 type Service = Parameters<ConnectionPool['withConnection']>[0];
@@ -22,13 +23,6 @@ export interface Stream<Response> extends AsyncIterable<Response>, Call {
 }
 
 type UnaryMethod = (request: object, metadata: Metadata, done: (error: unknown, response: unknown) => void) => Call;
-
-export interface Access {
-  readonly tls: IOptions['credentials'];
-  readonly login: { readonly name: string; readonly password: string } | undefined;
-  /** A key that the user may read. */
-  readonly probeKey: Buffer;
-}
 
 const CHANNEL_OPTIONS = {
   // A new connection must not reuse the socket of the one that hung.
@@ -50,25 +44,31 @@ const READY: number = 2;
 
 export class Endpoint {
   readonly url: string;
-  readonly #access: Access;
+  readonly #credentials: Credentials;
+  readonly #probeKey: Buffer;
   readonly #clock: Clock;
-  readonly #pool: ConnectionPool;
+  /** The credentials with which `#pool` was made. */
+  #access: Access;
+  #pool: ConnectionPool;
   /** Each function ends one call that is in progress. */
   readonly #running = new Set<(reason: string) => void>();
   #token: Promise<string | undefined> | undefined;
   #closed = false;
   #host: Borrowed['resource'] | undefined;
 
-  constructor(url: string, access: Access, clock: Clock) {
+  /** @param probeKey a key that the user may read */
+  constructor(url: string, credentials: Credentials, probeKey: Buffer, clock: Clock) {
     this.url = url;
-    this.#access = access;
+    this.#credentials = credentials;
+    this.#probeKey = probeKey;
     this.#clock = clock;
-    this.#pool = new ConnectionPool({ hosts: url, grpcOptions: CHANNEL_OPTIONS, ...(access.tls && { credentials: access.tls }) });
+    this.#access = credentials.access;
+    this.#pool = this.#newPool();
   }
 
   /** Resolves if the member belongs to a majority, which a linearizable read proves. */
   async probe(): Promise<void> {
-    await this.call('KV', 'range', { key: this.#access.probeKey, count_only: true }, ETCD_PROBE_MS);
+    await this.call('KV', 'range', { key: this.#probeKey, count_only: true }, ETCD_PROBE_MS);
   }
 
   /** Connects unless there is a connection. A write that follows then fails ambiguously only if the member has just failed. */
@@ -81,8 +81,22 @@ export class Endpoint {
     }
   }
 
-  /** Sends one request, and repeats it once with a new token if the token has expired. @throws EtcdFailure */
+  /** Sends one request, and repeats it once if etcd has refused credentials that were renewed since. @throws EtcdFailure */
   async call<Response>(service: Service, method: string, request: object, limitMs: number): Promise<Response> {
+    for (let repeated = false; ; repeated = true) {
+      const access = this.#access;
+      try {
+        return await this.#callWithToken<Response>(service, method, request, limitMs);
+      } catch (thrown) {
+        const failure = etcdFailure(this.url, thrown);
+        if (failure.code === 'ENOTCONN' || failure.code === 'EACCES') await this.#renewAccess();
+        if (repeated || access === this.#access || !failure.unsent) throw this.#explain(failure);
+      }
+    }
+  }
+
+  /** Repeats a request once with a new token if the token has expired. */
+  async #callWithToken<Response>(service: Service, method: string, request: object, limitMs: number): Promise<Response> {
     for (let renewed = false; ; renewed = true) {
       const token = this.#login();
       try {
@@ -141,6 +155,28 @@ export class Endpoint {
   close(): void {
     this.#closed = true;
     this.reset('the connection was closed');
+  }
+
+  #newPool(): ConnectionPool {
+    // The types of etcd3 do not allow for a missing CA file.
+    const credentials = this.#access.tls as IOptions['credentials'];
+    return new ConnectionPool({ hosts: this.url, grpcOptions: CHANNEL_OPTIONS, ...(credentials && { credentials }) });
+  }
+
+  /** Connects and logs in again if the files of the credentials have changed. */
+  async #renewAccess(): Promise<void> {
+    await this.#credentials.refresh();
+    if (this.#credentials.access === this.#access || this.#closed) return;
+    this.reset('the credentials were renewed');
+    [this.#access, this.#token] = [this.#credentials.access, undefined];
+    this.#pool = this.#newPool();
+  }
+
+  /** Names the client certificate if it is out of date, and a member was there to refuse it. */
+  #explain(failure: EtcdFailure): EtcdFailure {
+    const isRefusal = /TLS handshake|ECONNRESET|EPIPE|[Cc]onnection dropped|SSL|socket disconnected|Failed to connect/.test(failure.message);
+    const fault = isRefusal ? this.#credentials.certificateFault : undefined;
+    return fault === undefined ? failure : Object.assign(refusedCertificate(this.url, fault), { reason: fault, unsent: failure.unsent });
   }
 
   #login(): Promise<string | undefined> | undefined {

@@ -5,11 +5,12 @@
 import { assert } from '../../base/assert.js';
 import { limitWait, type Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeater.js';
-import { OperatingError, orElse } from '../../base/errors.js';
+import { orElse, type OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
+import { ClusterError } from '../../frontend/s3/api/partition.js';
 import { ETCD_CALL_MS, ETCD_GRACE_MS, ETCD_RETRY_PAUSE_MS, ETCD_SUSPECT_MS, ETCD_UNREACHABLE_MS } from '../limits.js';
 import type { Endpoint } from './endpoint.js';
-import { etcdFailure, type EtcdFailure } from './etcd-errors.js';
+import { etcdFailure, NO_MAJORITY, type EtcdFailure } from './etcd-errors.js';
 
 export class Endpoints {
   readonly all: readonly Endpoint[];
@@ -123,7 +124,8 @@ function unreachable(failures: readonly EtcdFailure[]): OperatingError {
   const refusal = failures.find(({ code }) => code === 'EACCES');
   if (refusal !== undefined && failures.every(({ unsent }) => unsent)) return refusal;
   const reasons = failures.map(({ message }) => message).join('; ');
-  return new OperatingError('ENOTCONN', `etcd is unreachable or has no majority (${reasons})`, {
-    hint: "Check that more than half of etcd's members are running and can reach each other.",
+  return new ClusterError('ENOTCONN', `etcd is unreachable or has no majority (${reasons})`, {
+    summary: refusal?.summary ?? NO_MAJORITY,
+    hint: refusal?.hint ?? "Check that more than half of etcd's members are running and can reach each other.",
   });
 }

@@ -1,9 +1,13 @@
 /** Turns the errors of gRPC and etcd into operating errors, and tells which of them prove that a request had no effect. */
-import { crashOnBug, OperatingError } from '../../base/errors.js';
+import { crashOnBug } from '../../base/errors.js';
 import { printable } from '../../base/printable.js';
+import { ClusterError } from '../../frontend/s3/api/partition.js';
+import { FULL_HINT } from '../api/key-value.js';
+
+export const NO_MAJORITY = 'a node cannot reach a majority of the members of etcd';
 
 /** A failed request to one endpoint. */
-export class EtcdFailure extends OperatingError {
+export class EtcdFailure extends ClusterError {
   /** etcd's or gRPC's own words. */
   reason = '';
   /** True if the request certainly had no effect, so that even a write may be sent again. */
@@ -19,28 +23,42 @@ export function isExpiredToken(failure: EtcdFailure): boolean {
   return EXPIRED_TOKEN.test(failure.reason);
 }
 
+export function refusedCertificate(url: string, reason: string): EtcdFailure {
+  return new EtcdFailure('EACCES', `the TLS handshake with etcd at ${url} failed: ${reason}`, {
+    summary: 'a certificate for the connection to etcd is not valid',
+    hint: 'Check the files of --etcd-ca, --etcd-cert and --etcd-key. A running node notices when they change.',
+  });
+}
+
 function describe(url: string, reason: string): EtcdFailure {
   if (REFUSED_USER.test(reason) || EXPIRED_TOKEN.test(reason))
     return new EtcdFailure('EACCES', `etcd at ${url} refused access: ${reason}`, {
+      summary: "etcd refuses a node's user or password",
       hint: 'Check --etcd-user and --etcd-password-file. The user needs to read and write the keys with the prefix /ostraka/.',
     });
-  if (REFUSED_CERTIFICATE.test(reason))
-    return new EtcdFailure('EACCES', `the TLS handshake with etcd at ${url} failed: ${reason}`, {
-      hint: 'Check --etcd-ca, --etcd-cert and --etcd-key.',
-    });
+  if (REFUSED_CERTIFICATE.test(reason)) return refusedCertificate(url, reason);
   if (reason.includes('database space exceeded'))
-    return new EtcdFailure('ENOSPC', `etcd at ${url} has used up its quota`, {
-      hint: 'Run "etcdctl compact", "etcdctl defrag" and "etcdctl alarm disarm", or raise --quota-backend-bytes.',
+    return new EtcdFailure('ENOSPC', `etcd at ${url} has used up its quota (NOSPACE)`, {
+      summary: 'etcd has used up its quota (NOSPACE), and refuses changes',
+      hint: FULL_HINT,
     });
-  if (reason.includes('has been compacted')) return new EtcdFailure('ESTALE', `etcd at ${url} has discarded that part of its history`);
-  if (reason.includes('lease not found')) return new EtcdFailure('ESTALE', 'the lease in etcd has ended');
+  const summary = 'etcd has refused a request';
+  if (reason.includes('has been compacted'))
+    return new EtcdFailure('ESTALE', `etcd at ${url} has discarded that part of its history`, { summary });
+  if (reason.includes('lease not found')) return new EtcdFailure('ESTALE', 'the lease in etcd has ended', { summary });
+  if (reason.includes('corrupt cluster'))
+    return new EtcdFailure('EBADMSG', `etcd at ${url} has found that its members differ (CORRUPT)`, {
+      summary: 'etcd has raised its CORRUPT alarm',
+      hint: 'Replace the member that "etcdctl alarm list" names, and run "etcdctl alarm disarm".',
+    });
   if (/request is too large|too many operations|larger than max/.test(reason))
     return new EtcdFailure('EMSGSIZE', `etcd at ${url} refused a request: ${reason}`, {
+      summary,
       hint: "Do not set etcd's --max-request-bytes or --max-txn-ops below their defaults.",
     });
   if (/duplicate key|future revision|TTL is too large|key is not provided/i.test(reason))
-    return new EtcdFailure('EINVAL', `etcd at ${url} refused a request: ${reason}`);
-  return new EtcdFailure('ENOTCONN', `${url}: ${reason}`);
+    return new EtcdFailure('EINVAL', `etcd at ${url} refused a request: ${reason}`, { summary });
+  return new EtcdFailure('ENOTCONN', `${url}: ${reason}`, { summary: NO_MAJORITY });
 }
 
 /** @param thrown an error of gRPC, or the reason as text */

@@ -2,12 +2,14 @@
 import { Buffer } from 'node:buffer';
 import type * as rpc from 'etcd3';
 import { limitWait, type Clock } from '../../base/async/clock.js';
-import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
+import { asOperatingError, isErrno, OperatingError, orElse } from '../../base/errors.js';
 import type { Condition, EndpointStatus, KeyChange, KeyValueStore, Lease, Operation, Outcome, StoredValue } from '../api/key-value.js';
-import { ETCD_ATTEMPT_MS, ETCD_CALL_MS, ETCD_PROBE_MS, ETCD_RETRY_PAUSE_MS, ETCD_WATCH_PROBE_MS } from '../limits.js';
+import { CONFIG_KEY } from '../api/keys.js';
+import { ETCD_ATTEMPT_MS, ETCD_CALL_MS, ETCD_FULL_MS, ETCD_PROBE_MS, ETCD_RETRY_PAUSE_MS, ETCD_WATCH_PROBE_MS } from '../limits.js';
 import type { Endpoint } from './endpoint.js';
 import type { Endpoints } from './endpoints.js';
 import { etcdFailure } from './etcd-errors.js';
+import { readPlainly, type Read, type ReadRange } from './plain-reads.js';
 
 /** etcd loses a request that it forwarded to a leader that then failed. Each further attempt waits longer, in case etcd is merely slow. */
 const attemptMs = (earlier: number): number => ETCD_ATTEMPT_MS * (earlier + 1);
@@ -16,6 +18,8 @@ export class EtcdStore implements KeyValueStore {
   readonly #endpoints: Endpoints;
   readonly #prefix: string;
   readonly #clock: Clock;
+  /** When etcd last refused a transaction that only reads, for lack of space. */
+  #fullMs = -Infinity;
 
   constructor(endpoints: Endpoints, prefix: string, clock: Clock) {
     this.#endpoints = endpoints;
@@ -24,13 +28,30 @@ export class EtcdStore implements KeyValueStore {
   }
 
   async transact(conditions: readonly Condition[], operations: readonly Operation[]): Promise<Outcome> {
+    if (!operations.every((operation) => 'get' in operation)) return this.#transact(conditions, operations, false);
+    try {
+      if (this.#clock.monotonicMs() - this.#fullMs > ETCD_FULL_MS) return await this.#transact(conditions, operations, true);
+    } catch (thrown) {
+      if (!isErrno(thrown, 'ENOSPC')) throw thrown;
+      this.#fullMs = this.#clock.monotonicMs();
+    }
+    const read = (): Promise<Outcome> => readPlainly(this.#range, conditions, operations);
+    // The operator compacts a full etcd, and may do so between two of the reads.
+    return (await read().catch(ignoreStale)) ?? read();
+  }
+
+  readonly #range: ReadRange = async (read, revision) => {
+    const { header, kvs } = await this.#repeatable<rpc.IRangeResponse>('KV', 'range', { ...this.#rangeRequest(read), revision });
+    return { revision: Number(header.revision), values: kvs.map((value) => this.#stored(value)) };
+  };
+
+  async #transact(conditions: readonly Condition[], operations: readonly Operation[], reads: boolean): Promise<Outcome> {
     const request: rpc.ITxnRequest = {
       compare: conditions.map((condition) => this.#compare(condition)),
       success: operations.map((operation) => this.#request(operation)),
     };
     // etcd answers a transaction without operations from the member's own state, which may be out of date.
     if (operations.length === 0) request.success = [this.#request({ get: conditions[0]?.key ?? '' })];
-    const reads = operations.every((operation) => 'get' in operation);
     const response = await this.#endpoints.run(reads, async (endpoint, earlier) => {
       if (!reads) await endpoint.connect();
       return endpoint.call<rpc.ITxnResponse>('KV', 'txn', request, reads ? attemptMs(earlier) : ETCD_CALL_MS);
@@ -81,6 +102,10 @@ export class EtcdStore implements KeyValueStore {
 
   async compact(revision: number): Promise<void> {
     await this.#repeatable('KV', 'compact', { revision }).catch(ignoreStale);
+  }
+
+  async isCompacted(revision: number): Promise<boolean> {
+    return (await this.#range({ get: CONFIG_KEY }, revision).catch(ignoreStale)) === undefined;
   }
 
   endpoints(): Promise<EndpointStatus[]> {
@@ -154,13 +179,20 @@ export class EtcdStore implements KeyValueStore {
       const value = Buffer.from(buffer, byteOffset, byteLength);
       return { request_put: { key: this.#key(operation.put), value, lease: operation.lease?.id ?? 0 } };
     }
-    const range = operation.end === undefined ? {} : { range_end: this.#key(operation.end) };
-    if ('delete' in operation) return { request_delete_range: { key: this.#key(operation.delete), ...range } };
-    return { request_range: { key: this.#key(operation.get), ...range, limit: operation.limit ?? 0 } };
+    if ('delete' in operation) return { request_delete_range: this.#keys(operation.delete, operation.end) };
+    return { request_range: this.#rangeRequest(operation) };
+  }
+
+  #rangeRequest({ get, end, limit = 0 }: Read): rpc.IRangeRequest {
+    return { ...this.#keys(get, end), limit };
+  }
+
+  #keys(start: string, end: string | undefined): { key: Buffer; range_end?: Buffer } {
+    return { key: this.#key(start), ...(end !== undefined && { range_end: this.#key(end) }) };
   }
 }
 
-function ignoreStale(thrown: unknown): void {
+function ignoreStale(thrown: unknown): undefined {
   if (!isErrno(thrown, 'ESTALE')) throw thrown;
 }
 
@@ -177,17 +209,21 @@ function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T | un
 }
 
 async function statusOf(endpoint: Endpoint): Promise<EndpointStatus> {
-  const unknown = { url: endpoint.url, version: null, leader: null, databaseBytes: null };
+  const unknown = { url: endpoint.url, version: null, leader: null, databaseBytes: null, alarms: [] };
   try {
     await endpoint.probe();
   } catch (thrown) {
     return { ...unknown, error: etcdFailure(endpoint.url, thrown).reason };
   }
+  const { alarms: raised } = await endpoint
+    .call<rpc.IAlarmResponse>('Maintenance', 'alarm', { action: 'Get' }, ETCD_PROBE_MS)
+    .catch(orElse({ alarms: [] }));
+  const alarms = [...new Set(raised.map(({ alarm }) => String(alarm).toUpperCase()))];
   try {
     const { version, leader, header, dbSize } = await endpoint.call<rpc.IStatusResponse>('Maintenance', 'status', {}, ETCD_PROBE_MS);
-    return { url: endpoint.url, error: null, version, leader: leader === header.member_id, databaseBytes: Number(dbSize) };
+    return { url: endpoint.url, error: null, version, leader: leader === header.member_id, databaseBytes: Number(dbSize), alarms };
   } catch (thrown) {
-    // Recent releases of etcd give these details only to the root user.
-    return { ...unknown, error: isErrno(thrown, 'EACCES') ? null : asOperatingError(thrown).message };
+    // Some releases of etcd give these details only to the root user.
+    return { ...unknown, alarms, error: isErrno(thrown, 'EACCES') ? null : asOperatingError(thrown).message };
   }
 }

@@ -1,7 +1,8 @@
 /** A leadership whose every transaction requires that the leader's key is still the one that its node created (I9). */
 import type { Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeater.js';
-import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import { ignoreFailure, type OperatingError } from '../../base/errors.js';
+import { ClusterError } from '../../frontend/s3/api/partition.js';
 import type { Condition, KeyValueStore, Operation, Outcome } from '../api/key-value.js';
 import { leaderKey } from '../api/keys.js';
 import type { Leadership } from '../api/leadership.js';
@@ -64,7 +65,8 @@ class FencedLeadership implements Leadership {
   }
 
   #end(): OperatingError {
-    this.#ended ??= new OperatingError('ESTALE', `this node no longer leads partition ${this.partition}`);
+    const summary = 'its leadership has ended';
+    this.#ended ??= new ClusterError('ESTALE', `this node no longer leads partition ${this.partition}`, { summary });
     this.#stopConfirming();
     this.#announce(this.#ended);
     return this.#ended;

@@ -4,43 +4,58 @@
  *   append ─▶ working replica (committed) ─▶ syncData ─▶ one transaction for each batch ─▶ durable
  *
  * One batch is sent at a time, unchanged, until its outcome is known. While etcd does not answer, the log refuses changes, and keeps its
- * entries. It resumes if the leadership outlasts the outage.
+ * entries. It resumes if the leadership outlasts the outage. An etcd that has used up its quota is treated alike, and is asked less often.
  */
 import { Buffer } from 'node:buffer';
 import { assert, must } from '../../base/assert.js';
 import { limitWait, type Cancel } from '../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
+import { ClusterError } from '../../frontend/s3/api/partition.js';
 import { ownPoint } from '../../quorum/api/point.js';
 import type { QuorumOptions } from '../../quorum/api/quorum-log.js';
 import type { EntryKind, LogPoint } from '../../quorum/api/state-machine.js';
 import { encodeRecord as encodeEntry, type LogRecord } from '../../quorum/format/record.js';
 import { Gate, Waiters } from '../../quorum/leader/waiters.js';
 import { FLUSH_ROUNDS_MAX } from '../../quorum/limits.js';
+import type { Operation } from '../api/key-value.js';
 import type { Leadership } from '../api/leadership.js';
 import { encodeRecord } from '../registry/records.js';
-import { batchKey, headKey, logPoint, replaceOnce, storedPoint, type Head, type LogState } from './layout.js';
+import { batchKey, endsKey, headKey, logPoint, replaceOnce, storedPoint, type Head, type LogState, type StoredPoint } from './layout.js';
 import {
   BACKLOG_BYTES_MAX,
   BATCH_BYTES_MAX,
   BATCH_ENTRIES_MAX,
   BATCH_OVERHEAD_BYTES,
+  EPOCH_ENDS_MAX,
+  FULL_PAUSE_MS,
   OUTAGE_MS,
   RESEND_MS,
   RETRY_PAUSE_MS,
 } from './limits.js';
+import type { SeenPoint } from './rollback-check.js';
 
 export type AppenderOptions = Pick<QuorumOptions, 'working' | 'cipher' | 'clock' | 'log' | 'syncData' | 'commitIntervalMs'>;
+
+/** The log in etcd, as its leader reaches it. */
+export interface LedLog {
+  readonly leadership: Leadership;
+  readonly seen: SeenPoint;
+  /** The factor by which the operator has stretched the time limits of etcd. */
+  readonly timeoutFactor?: number | undefined;
+}
 
 export class Appender {
   readonly epoch: number;
   /** Opens when a caller that waits for room should ask again. */
   readonly room = new Gate();
   readonly #options: AppenderOptions;
-  readonly #leadership: Leadership;
+  readonly #led: LedLog;
   readonly #waiters = new Waiters();
   /** The entries that are not durable, in order. */
   readonly #backlog: LogRecord[] = [];
   #backlogBytes = 0;
+  /** What the first batch writes besides its entries. */
+  #takeover: Operation[];
   #point: LogPoint;
   #head: Head;
   #headRevision: number;
@@ -52,9 +67,14 @@ export class Appender {
   #closing = false;
 
   /** @param state what etcd holds, and the working replica has applied */
-  constructor(options: AppenderOptions, leadership: Leadership, state: Pick<LogState, 'head' | 'headRevision'>) {
+  constructor(options: AppenderOptions, led: LedLog, state: Pick<LogState, 'head' | 'headRevision' | 'ends'>) {
+    const { leadership } = led;
+    const { head, ends } = state;
     this.#options = options;
-    this.#leadership = leadership;
+    this.#led = led;
+    // After a recovery the head's point does not end its epoch, whose later entries the operator has given up.
+    const ended = head.point.epoch === head.epoch ? [...ends, head.point].slice(-EPOCH_ENDS_MAX) : ends;
+    this.#takeover = [{ put: endsKey(leadership.partition), value: encodeRecord(ended) }];
     this.#head = state.head;
     this.#headRevision = state.headRevision;
     this.#point = logPoint(state.head.point);
@@ -64,6 +84,10 @@ export class Appender {
 
   get point(): LogPoint {
     return this.#point;
+  }
+
+  get durablePoint(): StoredPoint {
+    return this.#head.point;
   }
 
   get durablePosition(): number {
@@ -78,6 +102,11 @@ export class Appender {
   /** Why no entry can be made durable now. */
   get failure(): OperatingError | undefined {
     return this.#ended ?? this.#outage;
+  }
+
+  /** etcd refuses the entries because it has used up its quota. */
+  get etcdFull(): boolean {
+    return this.#ended === undefined && this.#outage?.code === 'ENOSPC';
   }
 
   /** `syncData` may have to append, and must not wait for a limit that only its own flush can lift. */
@@ -178,14 +207,17 @@ export class Appender {
       records.push(record);
       bytes += record.bytes.length;
     }
-    const { partition } = this.#leadership;
+    const { leadership, seen } = this.#led;
+    const { partition } = leadership;
     const point = storedPoint(must(records.at(-1), 'an entry is not durable').point);
     const head: Head = { ...this.#head, point, epoch: this.epoch, logBytes: this.#head.logBytes + bytes + BATCH_OVERHEAD_BYTES };
     const batch = { put: batchKey(partition, point.position), value: Buffer.concat(records.map((record) => record.bytes)) };
     const change = { key: headKey(partition), revision: this.#headRevision, value: encodeRecord(head) };
-    const revision = await this.#persist(() => replaceOnce(this.#leadership, change, [batch]));
+    const operations = [batch, ...this.#takeover];
+    const revision = await this.#persist(() => replaceOnce(leadership, change, operations));
     if (revision === undefined) return false;
-    [this.#head, this.#headRevision] = [head, revision];
+    [this.#head, this.#headRevision, this.#takeover] = [head, revision, []];
+    seen.raise(point);
     this.#backlog.splice(0, records.length);
     this.#backlogBytes -= bytes;
     if (this.#outage !== undefined) this.#options.log('info', 'etcd accepts changes again');
@@ -197,12 +229,14 @@ export class Appender {
 
   async #persist(attempt: () => Promise<number>): Promise<number | undefined> {
     const { clock } = this.#options;
-    let cause = new OperatingError('ENOTCONN', 'etcd does not answer, or has no majority');
-    const cancel = limitWait(clock, OUTAGE_MS, () => this.#suspend(cause));
+    const { timeoutFactor = 1 } = this.#led;
+    const summary = 'etcd does not answer, or has no majority';
+    let cause: OperatingError = new ClusterError('ENOTCONN', summary, { summary });
+    const cancel = limitWait(clock, timeoutFactor * OUTAGE_MS, () => this.#suspend(cause));
     try {
       for (let waitMs: number = RESEND_MS.first; this.#ended === undefined && !(this.#closing && this.#outage !== undefined);) {
         const outcome = await new Promise<number | OperatingError | undefined>((resolve) => {
-          const stop = clock.after(waitMs, () => resolve(undefined));
+          const stop = clock.after(timeoutFactor * waitMs, () => resolve(undefined));
           void attempt().catch(asOperatingError).then(resolve).finally(stop);
         });
         if (typeof outcome === 'number') return outcome;
@@ -211,7 +245,7 @@ export class Appender {
         cause = outcome;
         if (cause.code === 'ESTALE' || cause.code === 'ECANCELED') this.#end(cause);
         else if (cause.code !== 'ENOTCONN') this.#suspend(cause);
-        await clock.sleep(RETRY_PAUSE_MS);
+        await clock.sleep(cause.code === 'ENOSPC' ? FULL_PAUSE_MS : RETRY_PAUSE_MS);
       }
       return undefined;
     } finally {

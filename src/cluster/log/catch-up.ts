@@ -12,12 +12,14 @@ import type { Row } from '../../index/api/index-store.js';
 import { ExportReader } from '../../index/export.js';
 import { encodeWrites, writeBytes } from '../../index/kv/entry.js';
 import type { ReadableReplica } from '../../index/kv/readable-replica.js';
-import { ownPoint, samePoint } from '../../quorum/api/point.js';
+import { compareAdvance, ownPoint, samePoint } from '../../quorum/api/point.js';
 import type { LogPoint } from '../../quorum/api/state-machine.js';
 import { followsPoint } from '../../quorum/format/record.js';
 import type { StoredValue } from '../api/key-value.js';
 import { readCheckpoint, type ConnectStore } from './checkpoint-objects.js';
-import { decodeBatch, logPoint, readLog, type Checkpoint, type Checkpoints, type LogSource, type LogState } from './layout.js';
+import { decodeBatch, logPoint, storedPoint, type Checkpoint, type Checkpoints, type LogState } from './layout.js';
+import { READ_BATCHES_MAX, READ_BYTES } from './limits.js';
+import { readCheckedLog, type CheckedLogSource } from './rollback-check.js';
 
 export interface RestorableReplica extends ReadableReplica {
   /** Declares that the rows applied so far are the state at `point`. */
@@ -30,7 +32,7 @@ export interface Ciphers {
   readonly export: MessageCipher | undefined;
 }
 
-export interface CatchUpOptions extends LogSource {
+export interface CatchUpOptions extends CheckedLogSource {
   readonly replica: RestorableReplica;
   readonly connect: ConnectStore;
   readonly ciphers: Ciphers;
@@ -40,6 +42,8 @@ export interface CatchUpOptions extends LogSource {
   readonly signal?: AbortSignal;
   /** Called when the replica turns out to be far behind. */
   readonly behind?: () => void;
+  /** Set by a caller that has not compared etcd with the stores. A replica that is ahead of the log may then be its only copy (I14). */
+  readonly keepsAhead?: boolean;
 }
 
 /** A partly restored replica has this chain and epoch 0, so no log continues it. */
@@ -58,26 +62,31 @@ export async function applyBatch(options: CatchUpOptions, batch: StoredValue): P
     if (point === undefined || !followsPoint(record, point)) return false;
     for (let room = replica.room(); room !== undefined; room = replica.room()) await room;
     replica.apply({ kind: record.kind, point: ownPoint(record.point), payload: record.payload });
+    options.seen.raise(storedPoint(record.point));
   }
   return true;
 }
 
 /**
  * Resolves with the state of etcd that the replica has reached.
- * @throws OperatingError ENOENT if etcd lacks the log; EBADMSG if the log is damaged; EIO if no checkpoint can be read
+ * @throws OperatingError ENOENT if etcd lacks the log; EBADMSG if the log is damaged; EIO if no checkpoint can be read; ESTALE if
+ *   etcd has gone back in time
  */
 export async function catchUp(options: CatchUpOptions): Promise<LogState> {
   const { replica } = options;
   let restoredAt: number | undefined;
-  for (;;) {
+  for (let limit = 1; ; ) {
     checkSignal(options);
     const before = replica.point?.position;
-    const state = await readLog(options, before ?? 0);
+    const state = await readCheckedLog(options, before ?? 0, limit);
+    limit = nextLimit(state, limit);
     await applyPage(options, state);
     const { point } = replica;
     if (point !== undefined && samePoint(point, logPoint(state.head.point))) return state;
     options.behind?.();
     if (point?.position !== before) continue;
+    if (options.keepsAhead === true && point !== undefined && compareAdvance(point, logPoint(state.head.point)) > 0)
+      throw new OperatingError('EAGAIN', 'the replica is ahead of the log in etcd, and is kept until the partition has a new leader');
     if (restoredAt === state.checkpointsRevision)
       throw new OperatingError('EBADMSG', `the log in etcd does not continue after entry ${point?.position ?? 0}`, {
         hint: 'Keys of the cluster were changed or deleted. Run "ostraka recover" with an empty etcd.',
@@ -85,6 +94,12 @@ export async function catchUp(options: CatchUpOptions): Promise<LogState> {
     await restore(options, state.checkpoints);
     restoredAt = state.checkpointsRevision;
   }
+}
+
+/** Pages begin small and grow, so that a slow link always makes progress. */
+function nextLimit({ batches }: LogState, limit: number): number {
+  const largest = Math.max(1, ...batches.map(({ value }) => value.length));
+  return Math.max(1, Math.min(READ_BATCHES_MAX, 4 * limit, Math.floor(READ_BYTES / largest)));
 }
 
 async function applyPage(options: CatchUpOptions, { batches, checkpoints }: LogState): Promise<void> {

@@ -22,6 +22,7 @@ import type { Appender } from './appender.js';
 import type { CatchUpOptions } from './catch-up.js';
 import { checkpointName, deleteCheckpoint, listCheckpoints, withStore } from './checkpoint-objects.js';
 import { acrossZones, writeCheckpoint } from './checkpoint-writer.js';
+import { HistoryCompactor } from './history-compactor.js';
 import { batchKey, checkpointsKey, readLog, replaceOnce, type Checkpoint, type Checkpoints } from './layout.js';
 import {
   CHECKPOINT_INTERVAL_FACTOR,
@@ -55,6 +56,7 @@ export class Checkpointer {
   readonly #taking = new Mutex();
   readonly #stopping = new AbortController();
   readonly #pruning: Background;
+  readonly #compactor: HistoryCompactor;
   /** The stores in which old checkpoints are being deleted, with the clients' `close`. */
   readonly #beingPruned = new Map<string, () => void>();
   #checkpoints: Checkpoints;
@@ -72,6 +74,7 @@ export class Checkpointer {
     this.#appender = appender;
     this.#checkpoints = checkpoints;
     this.#pruning = new Background(options.log);
+    this.#compactor = new HistoryCompactor(options);
     this.#limitBytes = Math.max(options.logBytesMax, Math.min(this.#keptBytes + LOG_GRACE_BYTES, 2 * options.logBytesMax));
   }
 
@@ -85,9 +88,9 @@ export class Checkpointer {
     return this.#failure;
   }
 
-  /** Why the last checkpoint failed, or is missing from a store that is online. */
+  /** Why the last checkpoint failed, or is missing from a store that is online, or etcd's history keeps growing. */
   get trouble(): OperatingError | undefined {
-    return this.#failure ?? this.#incomplete;
+    return this.#failure ?? this.#incomplete ?? this.#compactor.trouble;
   }
 
   get spareCopies(): number {
@@ -100,7 +103,10 @@ export class Checkpointer {
   }
 
   start(): void {
-    this.#cancelPoll = repeatEvery(this.#options.clock, CHECKPOINT_POLL_MS, () => this.takeIfDue());
+    this.#cancelPoll = repeatEvery(this.#options.clock, CHECKPOINT_POLL_MS, () => {
+      this.takeIfDue();
+      this.#compactor.retryIfDue();
+    });
   }
 
   async stop(): Promise<void> {
@@ -147,7 +153,7 @@ export class Checkpointer {
         throw error;
       } finally {
         const { first, max } = CHECKPOINT_RETRY_MS;
-        this.#pauseMs = this.trouble === undefined ? 0 : Math.min(max, Math.max(first, 2 * this.#pauseMs));
+        this.#pauseMs = (this.#failure ?? this.#incomplete) === undefined ? 0 : Math.min(max, Math.max(first, 2 * this.#pauseMs));
         // An incomplete checkpoint has trimmed the log, and the next must not be held up if the log fills again.
         this.#notBeforeMs = this.#failure === undefined ? 0 : clock.monotonicMs() + this.#pauseMs;
         this.#appender.room.open();
@@ -217,7 +223,7 @@ export class Checkpointer {
   }
 
   async #record(taken: Checkpoint, alone: boolean): Promise<void> {
-    const { kv, leadership, partition, logBytesMax, log } = this.#options;
+    const { leadership, partition, logBytesMax, log } = this.#options;
     // An earlier attempt may have taken effect without an answer.
     const { checkpoints: before, checkpointsRevision } = await readLog(this.#options);
     this.#checkpoints = before;
@@ -234,10 +240,7 @@ export class Checkpointer {
     const { name, point, rows, bytes, durationMs } = taken;
     log('info', 'wrote a checkpoint', { name, position: point.position, rows, bytes, durationMs });
     this.#prune(next);
-    await kv.compact(revision).catch((thrown: unknown) => {
-      const { code, message, hint } = asOperatingError(thrown);
-      this.#incomplete = new OperatingError(code, `etcd's history could not be compacted: ${message}`, { hint });
-    });
+    await this.#compactor.compact(revision, this.#appender.logBytes);
   }
 
   /**

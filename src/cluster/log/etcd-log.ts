@@ -1,32 +1,64 @@
 /** The `QuorumLog` of a partition's leader. Its only voter is the witness in etcd, which stands for etcd's own majority. */
 import { must } from '../../base/assert.js';
+import type { Cancel } from '../../base/async/clock.js';
+import { repeatEvery } from '../../base/async/repeater.js';
 import { EPOCH_MAX } from '../../base/data/ids.js';
-import { OperatingError, refuse } from '../../base/errors.js';
+import { ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
 import { isStoreAddress } from '../../disk/identity/disk-opener.js';
 import type { Member } from '../../disk/identity/membership.js';
 import type { AuditedPart, AuditOptions } from '../../quorum/api/audit.js';
 import type { ExternalLog, OpenedLog, QuorumLog, QuorumOptions, VoterStatus } from '../../quorum/api/quorum-log.js';
 import type { LogPoint } from '../../quorum/api/state-machine.js';
-import { Appender, type AppenderOptions } from './appender.js';
+import { Appender, type AppenderOptions, type LedLog } from './appender.js';
 import { catchUp } from './catch-up.js';
 import { Checkpointer, type CheckpointerOptions } from './checkpointer.js';
+import type { HighWaterMarks } from './high-water-marks.js';
 import { logPoint } from './layout.js';
+import { ROLLBACK_CHECK_MS } from './limits.js';
 import { auditLog } from './log-audit.js';
+import { readCheckedLog } from './rollback-check.js';
 
 const ONLY_VOTER = 'etcd is the only voter of a partition, and cannot be removed or replaced';
 
+/**
+ * Keeps reads working while etcd has used up its quota. No reader may see an entry that etcd has refused, so the leader opens its pool again
+ * from what etcd holds, read-only. It does so once more when etcd accepts changes. Both happen under the same leadership, because a full
+ * etcd grants no new one.
+ */
+export interface FullEtcdHandler {
+  /** The log has opened read-only. */
+  opened(refusal: OperatingError): void;
+  /** The caller must close the pool, and open it again. */
+  reopen(): void;
+}
+
+export interface LeaderOptions extends CheckpointerOptions, LedLog {
+  readonly marks: Pick<HighWaterMarks, 'begin' | 'close'>;
+  /** Without it, the log does not open while etcd is full. */
+  readonly whenFull?: FullEtcdHandler | undefined;
+}
+
 class EtcdLog implements QuorumLog, ExternalLog {
-  readonly #options: CheckpointerOptions;
+  readonly #options: LeaderOptions;
   readonly #appender: Appender;
   readonly #checkpointer: Checkpointer;
   readonly #witness: number;
+  /** Why the log has opened read-only. Its only entry is then the lead entry, which the appender keeps sending. */
+  readonly #openedFull: OperatingError | undefined;
+  readonly #stopChecking: Cancel;
   #closed = false;
 
-  constructor(options: CheckpointerOptions, appender: Appender, checkpointer: Checkpointer, witness: number) {
+  constructor(options: LeaderOptions, appender: Appender, checkpointer: Checkpointer, witness: number) {
     this.#options = options;
     this.#appender = appender;
     this.#checkpointer = checkpointer;
     this.#witness = witness;
+    this.#openedFull = appender.durablePosition < appender.point.position ? appender.failure : undefined;
+    // A rollback halts the cluster, which ends the leadership.
+    this.#stopChecking = repeatEvery(options.clock, ROLLBACK_CHECK_MS, () => readCheckedLog(options).then(() => undefined, ignoreFailure));
+    if (this.#openedFull === undefined) checkpointer.start();
+    else options.whenFull?.opened(this.#openedFull);
+    if (options.whenFull !== undefined) void this.#reopenWhenNeeded(options.whenFull);
   }
 
   get external(): ExternalLog {
@@ -55,7 +87,7 @@ class EtcdLog implements QuorumLog, ExternalLog {
   }
 
   get durablePosition(): number {
-    return this.#appender.durablePosition;
+    return this.#openedFull === undefined ? this.#appender.durablePosition : this.head.position;
   }
 
   get hasUndurable(): boolean {
@@ -72,6 +104,7 @@ class EtcdLog implements QuorumLog, ExternalLog {
 
   get #refusal(): OperatingError | undefined {
     if (this.#closed) return new OperatingError('EROFS', 'the log is closed');
+    if (this.#openedFull !== undefined) return this.#openedFull;
     const { failure } = this.#checkpointer;
     if (this.#appender.failure !== undefined || failure === undefined || !this.#checkpointer.logFull) return this.#appender.failure;
     const message = `the log in etcd is full, and cannot be trimmed (${failure.message})`;
@@ -97,7 +130,7 @@ class EtcdLog implements QuorumLog, ExternalLog {
   }
 
   durable(position: number): Promise<void> {
-    return this.#appender.durable(position);
+    return position <= this.durablePosition ? Promise.resolve() : this.#appender.durable(position);
   }
 
   setVoterDisk(): void {
@@ -152,9 +185,17 @@ class EtcdLog implements QuorumLog, ExternalLog {
   async close(): Promise<void> {
     if (this.#closed) return;
     this.#closed = true;
+    this.#stopChecking();
     this.#appender.room.open();
     await this.#checkpointer.stop();
     await this.#appender.close();
+    await Promise.all([this.#options.marks.close(), this.#options.seen.saved()]);
+  }
+
+  async #reopenWhenNeeded(handler: FullEtcdHandler): Promise<void> {
+    const appender = this.#appender;
+    while (!this.#closed && appender.etcdFull === (this.#openedFull !== undefined)) await appender.room.wait();
+    if (!this.#closed) handler.reopen();
   }
 }
 
@@ -162,10 +203,10 @@ export type EtcdLogOptions = AppenderOptions & Pick<QuorumOptions, 'voters' | 'l
 
 /**
  * Brings the working replica up to date, and begins a new epoch.
- * @throws OperatingError ESTALE if the leadership has ended; the errors of `catchUp`. The log never opens read-only.
+ * @throws OperatingError ESTALE if the leadership has ended; the errors of `catchUp`
  */
-export async function openEtcdLog(quorum: EtcdLogOptions, options: CheckpointerOptions): Promise<OpenedLog> {
-  const { leadership, partition } = options;
+export async function openEtcdLog(quorum: EtcdLogOptions, options: LeaderOptions): Promise<OpenedLog> {
+  const { leadership, partition, marks, disks, whenFull } = options;
   const { lineage, voters } = quorum;
   const { number, disk } = must(voters[0], 'a pool has a voter');
   if (voters.length > 1) refuse('EINVAL', `partition ${partition} has ${voters.length} voters; it was probably opened outside its cluster`);
@@ -175,20 +216,23 @@ export async function openEtcdLog(quorum: EtcdLogOptions, options: CheckpointerO
   await leadership.confirm();
   const state = await catchUp(options);
   if (state.head.epoch >= EPOCH_MAX) refuse('EROFS', `partition ${partition} has used up its epochs`);
-  const appender = new Appender(quorum, leadership, state);
+  const appender = new Appender(quorum, options, state);
   try {
     await appender.durable(appender.append('lead', new Uint8Array(0)));
+    marks.begin({ disks, durablePoint: () => appender.durablePoint });
     if ((await quorum.membershipStands?.()) === false)
       refuse('ESTALE', `the members of partition ${partition} changed while it was opened`);
     lineage?.begin(appender.epoch);
     await lineage?.promise(disk);
     await lineage?.establish();
   } catch (error) {
-    await appender.close();
-    throw error;
+    if (!appender.etcdFull || whenFull === undefined) {
+      await appender.close();
+      await marks.close();
+      throw error;
+    }
   }
   const checkpointer = new Checkpointer(options, appender, state.checkpoints);
-  checkpointer.start();
   return {
     log: new EtcdLog(options, appender, checkpointer, number),
     recovered: logPoint(state.head.point),

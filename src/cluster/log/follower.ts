@@ -5,7 +5,7 @@ import { applyBatch, catchUp, type CatchUpOptions, type RestorableReplica } from
 import { batchPrefix } from './layout.js';
 import { FOLLOW_CHECK_MS, FOLLOW_RETRY_MS } from './limits.js';
 
-export interface FollowerOptions extends Omit<CatchUpOptions, 'replica' | 'signal' | 'behind'> {
+export interface FollowerOptions extends Omit<CatchUpOptions, 'replica' | 'signal' | 'behind' | 'keepsAhead'> {
   readonly kv: KeyValueStore;
   /** The follower closes the replica when it stops. */
   readonly openReplica: () => Promise<RestorableReplica>;
@@ -55,7 +55,7 @@ export class Follower {
     for (let pauseMs = 0; !this.#stopped;)
       try {
         const replica = (this.#replica ??= await openReplica());
-        await this.#follow({ ...this.#options, replica, signal: this.#stopping.signal, behind: () => (this.#caughtUp = false) });
+        await this.#follow({ ...this.#options, replica, keepsAhead: true, signal: this.#stopping.signal, behind: () => (this.#caughtUp = false) });
         pauseMs = 0;
       } catch (thrown) {
         const { message, hint } = asOperatingError(thrown);
@@ -68,6 +68,7 @@ export class Follower {
       }
     this.#caughtUp = false;
     await this.#replica?.close();
+    await this.#options.seen.saved();
   }
 
   async #follow(options: CatchUpOptions): Promise<void> {

@@ -7,7 +7,7 @@ import { withStore, type ConnectStore } from './checkpoint-objects.js';
 import { CONFIRMATION_MS_MAX, STORE_GRACE_MS } from './limits.js';
 
 /** @param before each call waits for this, and fails with it */
-function guarded(client: ObjectClient, before: (call: 'create' | 'delete' | 'read') => Promise<void> | undefined): ObjectClient {
+export function guarded(client: ObjectClient, before: (call: 'create' | 'delete' | 'read') => Promise<void> | undefined): ObjectClient {
   const after = <T>(waiting: Promise<void> | undefined, call: () => Promise<T>): Promise<T> => waiting?.then(call) ?? call();
   return {
     address: client.address,

@@ -5,6 +5,7 @@ import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import { EPOCH_MAX } from '../../base/data/ids.js';
 import { integer, uuid } from '../../base/data/schemas.js';
 import { OperatingError } from '../../base/errors.js';
+import { compareAdvance } from '../../quorum/api/point.js';
 import type { LogPoint } from '../../quorum/api/state-machine.js';
 import { decodeRecord as decodeEntry, type LogRecord } from '../../quorum/format/record.js';
 import type { KeyValueStore, Operation, StoredValue } from '../api/key-value.js';
@@ -15,13 +16,14 @@ import { BATCH_ENTRIES_MAX, READ_BATCHES_MAX } from './limits.js';
 
 export const headKey = (partition: number): string => `${partitionPrefix(partition)}head`;
 export const checkpointsKey = (partition: number): string => `${partitionPrefix(partition)}checkpoints`;
+export const endsKey = (partition: number): string => `${partitionPrefix(partition)}ends`;
 export const batchPrefix = (partition: number): string => `${partitionPrefix(partition)}log/`;
 export const witnessPrefix = (partition: number): string => `${partitionPrefix(partition)}witness/`;
 
 /** A batch is named after its last entry, so the first key at or after a position holds that position. */
 export const batchKey = (partition: number, position: number): string => batchPrefix(partition) + String(position).padStart(16, '0');
 
-const pointSchema = v.object({
+export const pointSchema = v.object({
   position: integer(0),
   epoch: integer(0, EPOCH_MAX),
   chain: v.pipe(v.string(), v.regex(/^[0-9a-f]{32}$/)),
@@ -73,6 +75,9 @@ export function logPoint({ position, epoch, chain }: StoredPoint): LogPoint {
   return { position, epoch, chain: Buffer.from(chain, 'hex') };
 }
 
+/** Positive if `a` is more advanced than `b`, as `compareAdvance`. */
+export const compareStored = (a: StoredPoint, b: StoredPoint): number => compareAdvance(logPoint(a), logPoint(b));
+
 /** Identifies a log, and gives access to it. */
 export interface LogSource {
   readonly kv: Pick<KeyValueStore, 'transact'>;
@@ -85,6 +90,10 @@ export interface LogState {
   readonly revision: number;
   readonly head: Head;
   readonly headRevision: number;
+  /** The revision that created the head. A recovery creates it again. */
+  readonly headCreated: number;
+  /** The last points of the recent epochs before the head's, the oldest first. */
+  readonly ends: readonly StoredPoint[];
   readonly checkpoints: Checkpoints;
   readonly checkpointsRevision: number;
   readonly batches: readonly StoredValue[];
@@ -92,26 +101,29 @@ export interface LogState {
 
 /**
  * @param after if given, the first batches with entries after this position are read too
+ * @param limit the most batches to read
  * @throws OperatingError ENOENT if etcd does not hold the log of this pool
  */
-export async function readLog({ kv, partition, poolId }: LogSource, after?: number): Promise<LogState> {
-  const operations: Operation[] = [{ get: headKey(partition) }, { get: checkpointsKey(partition) }];
+export async function readLog({ kv, partition, poolId }: LogSource, after?: number, limit = READ_BATCHES_MAX): Promise<LogState> {
+  const operations: Operation[] = [{ get: headKey(partition) }, { get: checkpointsKey(partition) }, { get: endsKey(partition) }];
   // etcd's cost grows with the keys in the range, whatever the limit.
   if (after !== undefined)
     operations.push({
       get: batchKey(partition, after + 1),
       end: batchKey(partition, after + 1 + BATCH_ENTRIES_MAX),
-      limit: READ_BATCHES_MAX,
+      limit,
     });
   const { revision, values } = await kv.transact([], operations);
-  const [[storedHead] = [], [stored] = [], batches = []] = values;
+  const [[storedHead] = [], [stored] = [], [storedEnds] = [], batches = []] = values;
   const head = storedHead && decodeRecord(headSchema, storedHead);
   if (storedHead === undefined || head?.poolId !== poolId)
     throw new OperatingError('ENOENT', `etcd holds ${head === undefined ? 'no log' : "another pool's log"} for partition ${partition}`, {
       hint: 'Check the etcd endpoints. If etcd has lost its data, run "ostraka recover".',
     });
   const checkpoints = stored === undefined ? { base: null, newest: null } : decodeRecord(checkpointsSchema, stored);
-  return { revision, head, headRevision: storedHead.modRevision, checkpoints, checkpointsRevision: stored?.modRevision ?? 0, batches };
+  const ends = storedEnds === undefined ? [] : decodeRecord(v.array(pointSchema), storedEnds);
+  const { modRevision: headRevision, createRevision: headCreated } = storedHead;
+  return { revision, head, headRevision, headCreated, ends, checkpoints, checkpointsRevision: stored?.modRevision ?? 0, batches };
 }
 
 /** @throws OperatingError EBADMSG */

@@ -1,14 +1,18 @@
 /** The limits of the log on etcd and of its checkpoints, with the reasons for their values. */
-import { KiB, MiB } from '../../base/limits.js';
+import { KiB, LOG_ENTRY_BYTES_MAX, MiB } from '../../base/limits.js';
 
 /** A batch ends at this size, unless it has only one entry. The largest entry has 1 MiB, and etcd accepts 1.5 MiB by default. */
 export const BATCH_BYTES_MAX = 256 * KiB;
+/** The largest request to etcd: the largest entry, and the head that is written with it. */
+export const REQUEST_BYTES_MAX = LOG_ENTRY_BYTES_MAX + 4 * KiB;
 /** The most entries in a batch. A reader therefore knows in which range of keys an entry is. */
 export const BATCH_ENTRIES_MAX = 1024;
 /** What etcd stores for a batch besides its entries: two keys, the head's value, and their revisions. */
 export const BATCH_OVERHEAD_BYTES = 400;
 /** The batches that one request reads. */
 export const READ_BATCHES_MAX = 64;
+/** A reader asks for as many batches as it expects to make up this size, which a link of 10 Mbit/s carries within a request's time limit. */
+export const READ_BYTES = MiB;
 /** Commits wait while this much is not durable. A failover loses at most that, and none of it was acknowledged as durable. */
 export const BACKLOG_BYTES_MAX = 4 * MiB;
 /** A batch is sent again after this time, because etcd drops requests when its leader changes. The time doubles with each attempt. */
@@ -17,6 +21,8 @@ export const RESEND_MS = { first: 1500, max: 6000 } as const;
 export const OUTAGE_MS = 5000;
 /** The pause after a failed request to etcd. */
 export const RETRY_PAUSE_MS = 200;
+/** The pause while etcd has used up its quota. etcd logs every request that it refuses. */
+export const FULL_PAUSE_MS = 1000;
 
 /** The logs of all partitions together stay below this size, which is a quarter of etcd's default quota. */
 export const LOGS_BYTES_MAX = 512 * MiB;
@@ -44,3 +50,16 @@ export const FOLLOW_RETRY_MS = { first: 250, max: 5000 } as const;
 export const CONFIRMATION_MS_MAX = 2000;
 /** How long a new leader waits for the remaining stores once enough have answered. A store that answers later is then brought online. */
 export const STORE_GRACE_MS = 700;
+
+/** A leader writes a high-water mark into each store at this interval while its log grows. That is as often as it probes them. */
+export const MARK_INTERVAL_MS = 1000;
+/** A leader deletes the older marks of a store in one request when it has this many. */
+export const MARKS_KEPT_MAX = 16;
+/** A leader that stops waits this long for its last marks, so that a dead store hardly delays a handover. */
+export const MARK_CLOSE_MS = 1000;
+/** A leader compares etcd with what it has seen at this interval, because an idle one would not notice a rollback otherwise. */
+export const ROLLBACK_CHECK_MS = 2000;
+/** etcd keeps the last points of this many epochs, which take 90 bytes each. A node that was away for longer is not compared with them. */
+export const EPOCH_ENDS_MAX = 32;
+/** If only etcd's root user may compact, etcd should compact its history by itself. Health reports it once that has not happened for this long. */
+export const UNCOMPACTED_MS_MAX = 3_600_000;

@@ -12,7 +12,7 @@ import { Semaphore } from '../../base/async/semaphore.js';
 import { asOperatingError, ignoreFailure, OperatingError, type ErrnoName } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { ObjectError } from '../../namespace/api/object-store.js';
-import { Hold, Unreachable } from '../peers/hold.js';
+import { Hold, unreachable } from '../peers/hold.js';
 import type { Peers } from '../peers/peers.js';
 import { CALL_RESENDS_MAX, CALLS_MAX, IDLE_CALL_MS, IDLE_CALLS_MAX, MESSAGE_BYTES_MAX } from './limits.js';
 
@@ -138,7 +138,7 @@ export class Caller<M extends Methods<M>> {
       } catch (thrown) {
         reason = asOperatingError(thrown).message;
         if (socket !== undefined && (!repeatable || resends++ >= CALL_RESENDS_MAX))
-          throw new Unreachable(`the leader of partition ${partition} changed before it answered`, reason);
+          throw unreachable(`the leader of partition ${partition} changed before it answered`, reason);
       }
       if ('again' in answer || socket === undefined) {
         socket?.destroy();

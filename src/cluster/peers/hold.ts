@@ -1,17 +1,18 @@
 /** Paces the attempts of one request to reach a leader, and decides when to give up. */
 import type { Clock } from '../../base/async/clock.js';
-import { OperatingError } from '../../base/errors.js';
+import type { OperatingError } from '../../base/errors.js';
+import { ClusterError, summaryOf } from '../../frontend/s3/api/partition.js';
 import type { ClusterView } from '../api/cluster-view.js';
 import { HOLD_MS, NO_ETCD_MS, NO_LEADER_MS, RETRY_MS_MAX, RETRY_MS_MIN } from './limits.js';
 
-/** Its message names no address, so an S3 client may see it. Its cause has the details. */
-export class Unreachable extends OperatingError {
-  constructor(message: string, cause: string) {
-    super('ENOTCONN', message, { cause, hint: 'Run "ostraka cluster status" to see the nodes and the members of etcd.' });
-  }
+/** An S3 client learns only `what`, or the summary of the cause, because the cause's message may name addresses. */
+export function unreachable(what: string, cause: OperatingError | string): ClusterError {
+  const { message, hint } = typeof cause === 'string' ? { message: cause, hint: undefined } : cause;
+  return new ClusterError('ENOTCONN', message === what ? what : `${what}: ${message}`, {
+    summary: summaryOf(cause) ?? what,
+    hint: hint ?? 'Run "ostraka cluster status" to see the nodes and the members of etcd.',
+  });
 }
-
-export const NO_ETCD_MAJORITY = 'this node cannot reach a majority of the members of etcd';
 
 export class Hold {
   #heldMs = 0;
@@ -28,7 +29,7 @@ export class Hold {
   /**
    * Waits until another attempt is worth making.
    * @param reason why the last one failed
-   * @throws Unreachable once the request has waited long enough
+   * @throws ClusterError once the request has waited long enough
    */
   async pause(partition: number, reason: string): Promise<void> {
     const { view, clock } = this;
@@ -39,12 +40,10 @@ export class Hold {
     this.#heldMs += passedMs;
     this.#noLeaderMs = hasLeader ? 0 : this.#noLeaderMs + passedMs;
     this.#noEtcdMs = view.failure === undefined ? 0 : this.#noEtcdMs + passedMs;
-    if (this.#noEtcdMs >= NO_ETCD_MS || this.#noLeaderMs >= NO_LEADER_MS || this.#heldMs >= HOLD_MS) {
-      if (view.failure !== undefined) throw new Unreachable(NO_ETCD_MAJORITY, view.failure);
-      throw new Unreachable(
-        hasLeader ? `the leader of partition ${partition} does not answer` : `partition ${partition} has no leader`,
-        reason,
-      );
+    if (view.halted || this.#noEtcdMs >= NO_ETCD_MS || this.#noLeaderMs >= NO_LEADER_MS || this.#heldMs >= HOLD_MS) {
+      if (view.failure !== undefined) throw unreachable('this node cannot use etcd', view.failure);
+      if (hasLeader) throw unreachable(`the leader of partition ${partition} does not answer`, reason);
+      throw unreachable(`partition ${partition} has no leader`, view.whyLeaderless(partition) ?? reason);
     }
     const ended = new AbortController();
     // Unlike a timer of `after`, a sleep keeps the process alive.

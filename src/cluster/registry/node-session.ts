@@ -6,7 +6,7 @@ import type { Cancel, Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeater.js';
 import { ignoreFailure } from '../../base/errors.js';
 import type { KeyValueStore, Lease } from '../api/key-value.js';
-import { ALIVE_PREFIX, leaderKey } from '../api/keys.js';
+import { ALIVE_PREFIX, leaderKey, ROLLBACK_KEY } from '../api/keys.js';
 import { encodeRecord, type AliveRecord } from './records.js';
 
 /** Several renewals in a row may fail before the lease ends. */
@@ -50,11 +50,11 @@ export class NodeSession {
     this.#announced = value.toString();
   }
 
-  /** Takes the lead of a partition that has no leader. Returns the revision that identifies the leadership, or undefined if it has one. */
+  /** Takes the lead of a partition. Returns the revision that identifies the leadership, or undefined if it has a leader or is halted. */
   async campaign(partition: number): Promise<number | undefined> {
     const key = leaderKey(partition);
     const put = { put: key, value: encodeRecord({ node: this.#name, pid: null }), lease: this.#lease };
-    const { succeeded, revision } = await this.#kv.transact([{ key, createRevision: 0 }], [put]);
+    const { succeeded, revision } = await this.#kv.transact([key, ROLLBACK_KEY].map((absent) => ({ key: absent, createRevision: 0 })), [put]);
     return succeeded ? revision : undefined;
   }
 

@@ -34,6 +34,8 @@ export const aliveSchema = v.object({
   endpoint: v.nullable(v.string()),
   /** The partitions that the node is willing to lead, and of which it has a current replica. */
   upToDate: v.array(integer(0)),
+  /** After a rollback of etcd: the stores have everything that the node's replicas hold. */
+  halted: v.optional(v.boolean()),
 });
 
 /** The leader's lease holds the key. `pid` is null until the partition's daemon serves. */
@@ -41,6 +43,10 @@ export const leaderSchema = v.object({ node: v.string(), pid: v.nullable(integer
 
 export const preferredSchema = v.object({ node: v.string() });
 
+/** The evidence that etcd has gone back in time: an entry that it lacks, and what had seen the entry. */
+export const rollbackSchema = v.object({ partition: integer(0), source: v.string(), position: integer(0), epoch: integer(0) });
+
+export type RollbackRecord = v.InferOutput<typeof rollbackSchema>;
 export type ClusterConfig = v.InferOutput<typeof configSchema>;
 export type NodeRecord = v.InferOutput<typeof nodeSchema>;
 export type AliveRecord = v.InferOutput<typeof aliveSchema>;

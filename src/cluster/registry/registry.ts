@@ -1,7 +1,8 @@
 /** Reads the whole registry of a cluster at one revision. */
 import { OperatingError } from '../../base/errors.js';
+import { ClusterError } from '../../frontend/s3/api/partition.js';
 import { prefixEnd, type KeyValueStore, type StoredValue } from '../api/key-value.js';
-import { ALIVE_PREFIX, CONFIG_KEY, LEADERS_PREFIX, NODES_PREFIX, PREFERRED_PREFIX, REGISTRY_PREFIX, SETTINGS_PREFIX } from '../api/keys.js';
+import { ALIVE_PREFIX, CONFIG_KEY, LEADERS_PREFIX, NODES_PREFIX, PREFERRED_PREFIX, REGISTRY_PREFIX, ROLLBACK_KEY, SETTINGS_PREFIX } from '../api/keys.js';
 import {
   aliveSchema,
   CONFIG_VERSION,
@@ -10,10 +11,12 @@ import {
   leaderSchema,
   nodeSchema,
   preferredSchema,
+  rollbackSchema,
   type AliveRecord,
   type ClusterConfig,
   type LeaderRecord,
   type NodeRecord,
+  type RollbackRecord,
 } from './records.js';
 
 export interface Leader extends LeaderRecord {
@@ -32,6 +35,8 @@ export interface Registry {
   readonly preferred: ReadonlyMap<number, string>;
   /** Settings that all nodes share, by name. The registry does not interpret them. */
   readonly settings: ReadonlyMap<string, StoredValue>;
+  /** Present while the cluster is halted. */
+  readonly rollback?: RollbackRecord | undefined;
 }
 
 /** Returns undefined if etcd holds no such cluster. @throws OperatingError EBADMSG, and the errors of `KeyValueStore` */
@@ -46,6 +51,7 @@ export async function findRegistry(kv: KeyValueStore): Promise<Registry | undefi
   const below = (prefix: string): [string, StoredValue][] =>
     all.filter(({ key }) => key.startsWith(prefix)).map((value) => [value.key.slice(prefix.length), value]);
   const leader = (value: StoredValue): Leader => ({ ...decodeRecord(leaderSchema, value), revision: value.createRevision });
+  const rollback = all.find(({ key }) => key === ROLLBACK_KEY);
   return {
     revision,
     config,
@@ -54,6 +60,7 @@ export async function findRegistry(kv: KeyValueStore): Promise<Registry | undefi
     leaders: new Map(below(LEADERS_PREFIX).map(([number, value]) => [Number(number), leader(value)])),
     preferred: new Map(below(PREFERRED_PREFIX).map(([number, value]) => [Number(number), decodeRecord(preferredSchema, value).node])),
     settings: new Map(below(SETTINGS_PREFIX)),
+    rollback: rollback && decodeRecord(rollbackSchema, rollback),
   };
 }
 
@@ -61,7 +68,9 @@ export async function findRegistry(kv: KeyValueStore): Promise<Registry | undefi
 export async function readRegistry(kv: KeyValueStore): Promise<Registry> {
   const registry = await findRegistry(kv);
   if (registry !== undefined) return registry;
-  throw new OperatingError('ENOENT', 'etcd holds no cluster of this name', {
+  const summary = 'etcd holds no cluster of this name';
+  throw new ClusterError('ENOENT', summary, {
+    summary,
     hint: 'Check the name and the endpoints. "ostraka cluster init" creates a cluster, and "ostraka recover" restores one after the loss of etcd.',
   });
 }

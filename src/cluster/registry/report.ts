@@ -1,8 +1,9 @@
 /** Builds the report on a cluster from etcd alone. */
 import type { ClusterReport, EtcdReport, NodeReport, PartitionReport } from '../api/cluster-report.js';
-import type { KeyValueStore } from '../api/key-value.js';
+import { FULL_HINT, type KeyValueStore } from '../api/key-value.js';
 import { partitionName } from '../api/partition-name.js';
 import { partitionsOf, readRegistry, type Registry } from './registry.js';
+import { rollbackProblem } from './rollback.js';
 
 function nodeReports({ nodes, alive, leaders }: Registry): NodeReport[] {
   return [...nodes].map(([name, { zone, host, port }]) => {
@@ -17,6 +18,7 @@ function nodeReports({ nodes, alive, leaders }: Registry): NodeReport[] {
       endpoint: running?.endpoint ?? null,
       leads: [...leaders].flatMap(([partition, { node }]) => (node === name ? [partition] : [])).sort((a, b) => a - b),
       up_to_date: running?.upToDate ?? [],
+      halted: running?.halted === true,
     };
   });
 }
@@ -44,9 +46,18 @@ export async function readEtcdReports(kv: KeyValueStore): Promise<EtcdReport[]> 
   }));
 }
 
+function problemsOf({ rollback }: Registry, etcd: readonly EtcdReport[]): string[] {
+  const alarms = [...new Set(etcd.flatMap((member) => member.alarms))].map((alarm) =>
+    alarm === 'NOSPACE'
+      ? `etcd has used up its quota (NOSPACE), so nothing can be changed and no leader can be elected. ${FULL_HINT}`
+      : `etcd has raised the alarm ${alarm}. See "etcdctl alarm list".`,
+  );
+  return rollback === undefined ? alarms : [rollbackProblem(rollback), ...alarms];
+}
+
 /** @throws OperatingError as `readRegistry` */
 export async function readClusterReport(kv: KeyValueStore): Promise<ClusterReport> {
   const [registry, etcd] = await Promise.all([readRegistry(kv), readEtcdReports(kv)]);
   const { name, encrypted, leaseSeconds } = registry.config;
-  return { name, encrypted, lease_seconds: leaseSeconds, etcd, nodes: nodeReports(registry), partitions: partitionReports(registry) };
+  return { name, encrypted, lease_seconds: leaseSeconds, halted: registry.rollback !== undefined, problems: problemsOf(registry, etcd), etcd, nodes: nodeReports(registry), partitions: partitionReports(registry) };
 }

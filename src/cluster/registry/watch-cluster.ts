@@ -2,17 +2,20 @@
 import { Buffer } from 'node:buffer';
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeater.js';
-import { asOperatingError, crashOnBug } from '../../base/errors.js';
+import { asOperatingError, crashOnBug, type OperatingError } from '../../base/errors.js';
 import type { ClusterView, NodeAddress } from '../api/cluster-view.js';
 import { prefixEnd, type KeyValueStore } from '../api/key-value.js';
 import { REGISTRY_PREFIX } from '../api/keys.js';
 import { readRegistry, type Registry } from './registry.js';
+import { rollbackError } from './rollback.js';
 
 /** A watch cannot tell a quiet cluster from an etcd member that is cut off, so the registry is also read this often. */
 const READ_INTERVAL_MS = 2000;
 const WATCH_RETRY_MS = 500;
 
 export class WatchedCluster implements ClusterView {
+  /** The node sets this. It returns why the node itself cannot lead a partition. */
+  ownObstacle: (partition: number) => OperatingError | undefined = () => undefined;
   readonly #kv: KeyValueStore;
   readonly #closed = new AbortController();
   readonly #waiting = new Set<() => void>();
@@ -20,7 +23,7 @@ export class WatchedCluster implements ClusterView {
   #registry: Registry;
   /** A node that was removed keeps its address here while it hands its partitions over. */
   #addresses: Registry['nodes'];
-  #failure: string | undefined;
+  #failure: OperatingError | undefined;
   #reading: Promise<void> | undefined;
   #outdated = false;
 
@@ -40,8 +43,17 @@ export class WatchedCluster implements ClusterView {
     return this.#registry.config.partitions;
   }
 
-  get failure(): string | undefined {
+  get failure(): OperatingError | undefined {
     return this.#failure;
+  }
+
+  get halted(): boolean {
+    return this.#registry.rollback !== undefined;
+  }
+
+  whyLeaderless(partition: number): OperatingError | undefined {
+    const { rollback } = this.#registry;
+    return rollback === undefined ? this.ownObstacle(partition) : rollbackError(rollback);
   }
 
   /** The key with which nodes authenticate each other. It changes when a node is removed, so it must be read for each connection. */
@@ -93,7 +105,7 @@ export class WatchedCluster implements ClusterView {
         this.#addresses = new Map([...[...this.#addresses].filter(([name]) => alive.has(name)), ...nodes]);
         this.#failure = undefined;
       } catch (thrown) {
-        this.#failure = asOperatingError(thrown).message;
+        this.#failure = asOperatingError(thrown);
       }
       if (this.#summary() !== before) for (const done of [...this.#waiting]) done();
     }
@@ -103,7 +115,7 @@ export class WatchedCluster implements ClusterView {
   #summary(): string {
     const { nodes, alive, leaders, preferred, settings } = this.#registry;
     const revisions = [...settings.values()].map(({ modRevision }) => modRevision);
-    return JSON.stringify([this.#failure, [...nodes], [...alive], [...leaders], [...preferred], revisions]);
+    return JSON.stringify([this.#failure?.message, this.halted, [...nodes], [...alive], [...leaders], [...preferred], revisions]);
   }
 
   async #watch(clock: Clock): Promise<void> {

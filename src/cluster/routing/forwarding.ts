@@ -5,9 +5,10 @@
 import { Buffer } from 'node:buffer';
 import { asOperatingError, crashOnBug, OperatingError } from '../../base/errors.js';
 import type { S3Response } from '../../frontend/s3/api/exchange.js';
-import { envelopeLine, HOP_HEADERS, type Envelope } from '../../frontend/s3/http/hop.js';
+import { ClusterError, summaryOf } from '../../frontend/s3/api/partition.js';
+import { envelopeLine, HOP_HEADERS, unavailable, type Envelope } from '../../frontend/s3/http/hop.js';
 import { S3Error } from '../../frontend/s3/protocol/errors.js';
-import { Hold, Unreachable } from '../peers/hold.js';
+import { Hold } from '../peers/hold.js';
 import type { Peers } from '../peers/peers.js';
 import type { ConnectionPool } from './connection-pool.js';
 import type { LeaderConnection, ResponseHead } from './leader-connection.js';
@@ -51,10 +52,6 @@ const valueOf = (head: ResponseHead, name: string): string | undefined => head.h
 /** Returns what must be equal in two responses whose bodies are joined. */
 const identityOf = (head: ResponseHead): string =>
   JSON.stringify([head.status, ...['etag', 'content-length', 'content-range', 'x-amz-version-id'].map((name) => valueOf(head, name))]);
-
-function unavailable(reason: string, cause: unknown): S3Error {
-  return new S3Error('ServiceUnavailable', `The cluster cannot serve the request now: ${reason}.`, { cause });
-}
 
 export class Forwarding {
   #connection: LeaderConnection | undefined;
@@ -107,7 +104,7 @@ export class Forwarding {
       this.#release();
       if ((this.#redirected ?? partition) !== partition && this.#redirections++ < REDIRECTIONS_MAX) continue;
       await hold.pause(partition, outcome).catch((error: unknown) => {
-        if (error instanceof Unreachable) throw unavailable(error.message, error.cause);
+        if (error instanceof ClusterError) throw unavailable(error.summary, error);
         throw error;
       });
     }
@@ -129,7 +126,8 @@ export class Forwarding {
       if (thrown instanceof S3Error) throw thrown;
       const { message } = asOperatingError(thrown);
       if (this.#mayRepeatRead()) return message;
-      const etcd = this.peers.view.failure === undefined ? '' : 'etcd is unreachable or has no majority, ';
+      const summary = summaryOf(this.peers.view.failure ?? this.peers.view.whyLeaderless(partition));
+      const etcd = summary === undefined ? '' : `${summary}, `;
       throw unavailable(`${etcd}the connection to the leader was lost, and the request may have taken effect`, message);
     }
     const other = valueOf(head, HOP_HEADERS.resend);

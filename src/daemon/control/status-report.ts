@@ -31,6 +31,7 @@ export type PoolHealth = 'good' | 'degraded' | 'endangered' | 'failing' | 'unkno
 export type ProblemCode =
   | 'daemon-dead'
   | 'destroyed'
+  | 'etcd-rolled-back'
   | 'read-only'
   | 'sync-failed'
   | 'no-quorum'

@@ -32,16 +32,18 @@ import type { ControlRequest, StopProgress } from '../control/control-protocol.j
 import { ControlServer } from '../control/control-server.js';
 import type { StatusReport } from '../control/status-report.js';
 import { partitionOfRequest } from '../partition/control-routing.js';
-import { followPartition } from '../partition/follow.js';
+import { followPartition, type PartitionOnNode } from '../partition/follow.js';
 import { takeLocalLock } from '../partition/local-lock.js';
 import { partitionKeys } from '../partition/partition-keys.js';
+import { saveReplica } from '../partition/save-replica.js';
 import { closeAll, type Closing } from '../pool/pool.js';
 import { ControlRelay, type Origin } from './control-relay.js';
 import { updateDefinition } from './definitions.js';
+import { reportHalted } from './halted-report.js';
 import { NodeConsole } from './node-console.js';
 import { PartitionRole } from './partition-role.js';
 import { Presence } from './presence.js';
-import { Replica, type Following } from './replica.js';
+import { Replica } from './replica.js';
 import { RouterService } from './router-service.js';
 import { Standby } from './standby.js';
 import { changeStores, isStoreRequest } from './store-requests.js';
@@ -102,7 +104,9 @@ export class ClusterNode {
   get summary(): string {
     const { cluster } = this.#options;
     const led = this.#roles.flatMap((role, partition) => (role.serves ? [partition] : []));
-    const failures = [this.#parts?.view.failure, this.#parts?.router.failure?.message, ...this.#roles.map(({ failure }) => failure)];
+    const { view, router } = this.#parts ?? {};
+    const shared = [view?.failure, view?.halted === true ? view.whyLeaderless(0) : undefined, router?.failure];
+    const failures = [...shared.map((error) => error?.message), ...this.#roles.map(({ failure }) => failure)];
     const role = led.length === 0 ? 'leads no partition' : `leads partition${led.length > 1 ? 's' : ''} ${led.join(', ')}`;
     return [`Node ${cluster.node.name} ${role}`, ...new Set(failures.filter((text) => text !== undefined))].join('; ');
   }
@@ -223,20 +227,28 @@ export class ClusterNode {
         version,
         endpoint: this.endpoint ?? null,
         upToDate: this.#roles.flatMap((role, partition) => (role.upToDate ? [partition] : [])),
+        ...(view.halted && { halted: this.#roles.every(({ halted }) => halted) }),
       }),
       log,
     });
     this.#closers.push(() => presence.close());
+    view.ownObstacle = (partition) => presence.failure ?? this.#roles[partition]?.obstacle;
     // A daemon that is starting should have the processors to itself.
     const isWanted = (): boolean =>
-      this.#roles.some(({ follows }) => follows) && this.#roles.every(({ follows, serves }) => follows || serves);
+      !view.halted && this.#roles.some(({ follows }) => follows) && this.#roles.every(({ follows, serves }) => follows || serves);
     const standby = new Standby({ keys, silenceMs: view.registry.config.leaseSeconds * 1000 }, isWanted);
     this.#closers.push(() => standby.close());
     for (const partition of partitionsOf(view)) {
       const pool = this.#poolOf(partition);
-      const follow = async (): Promise<Following> =>
-        followPartition({ folders, kv, log, definition: await readDefinition(folders, pool), keys: partitionKeys(keys, partition) });
-      const replica = new Replica({ folders, pool, log, follow });
+      const own = async (): Promise<PartitionOnNode> => ({
+        ...{ folders, kv, log, keys: partitionKeys(keys, partition) },
+        definition: await readDefinition(folders, pool),
+      });
+      const replica = new Replica({
+        ...{ folders, pool, log },
+        follow: async () => followPartition(await own()),
+        save: async (signal) => saveReplica(await own(), signal),
+      });
       this.#roles.push(new PartitionRole({ partition, pool, self, kv, view, presence, replica, standby, log }));
     }
     this.#closers.push(async () => void (await Promise.all(this.#roles.map((role) => role.stop()))));
@@ -282,7 +294,7 @@ export class ClusterNode {
     switch (request.verb) {
       case 'status':
         return {
-          ...(await this.#withMount(asked, (await send(asked, request)) as StatusReport)),
+          ...(await this.#withMount(asked, await this.#statusOf(asked, view, () => send(asked, request)))),
           daemon_pid: process.pid,
           s3: router.report,
           console: web.report,
@@ -326,6 +338,18 @@ export class ClusterNode {
   #placeOf(partition: number, view: WatchedCluster): StatusReport['cluster'] {
     const { name, node } = this.#options.cluster;
     return { name, partition, partitions: view.partitions, node: node.name, leader: view.leaderOf(partition)?.name ?? null };
+  }
+
+  /** A halted cluster has no leader to ask. */
+  async #statusOf(partition: number, view: WatchedCluster, ask: () => Promise<unknown>): Promise<StatusReport> {
+    try {
+      return (await ask()) as StatusReport;
+    } catch (error) {
+      const { folders } = this.#options;
+      const { rollback } = view.registry;
+      if (rollback === undefined) throw error;
+      return reportHalted(folders, await readDefinition(folders, this.#poolOf(partition)), rollback);
+    }
   }
 
   /** Adds this node's mount of the partition to the leader's status. */

@@ -8,7 +8,7 @@ import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { asOperatingError, type OperatingError } from '../../base/errors.js';
 import { daemonCommand, daemonEnvironment } from '../client/launch.js';
 import { errorFrom } from '../control/control-protocol.js';
-import { HEARTBEAT_MS, partitionMessageSchema, type Assignment } from '../partition/messages.js';
+import { EXIT_REOPEN, HEARTBEAT_MS, partitionMessageSchema, type Assignment } from '../partition/messages.js';
 import { createKeyDescriptor, KEY_DESCRIPTOR } from '../process/key-descriptor.js';
 
 /** Loading its code blocks a new process, for many seconds on a busy machine. */
@@ -68,6 +68,11 @@ export class LeaderProcess {
 
   get pid(): number | null {
     return this.#child.pid ?? null;
+  }
+
+  /** The process has ended, and wants another one to continue its leadership. */
+  get reopens(): boolean {
+    return this.#child.exitCode === EXIT_REOPEN;
   }
 
   /** Tells the process which partition it leads. Until then it only loads its code. */

@@ -3,10 +3,12 @@ import { rm } from 'node:fs/promises';
 import { systemRandom } from '../../base/async/clock.js';
 import { KEY_BYTES, PoolKeys } from '../../base/crypto/pool-keys.js';
 import { newUuid } from '../../base/data/ids.js';
-import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import { ignoreFailure, isErrno, OperatingError } from '../../base/errors.js';
 import type { EtcdSettings } from '../../cluster/api/etcd-settings.js';
-import type { KeyValueStore } from '../../cluster/api/key-value.js';
+import { COMPACTION_HINT, type KeyValueStore } from '../../cluster/api/key-value.js';
+import { TRIAL_KEY } from '../../cluster/api/keys.js';
 import { partitionName } from '../../cluster/api/partition-name.js';
+import { REQUEST_BYTES_MAX } from '../../cluster/log/limits.js';
 import { clusterExists, createConfig, registerNode } from '../../cluster/registry/changes.js';
 import type { NodeRecord } from '../../cluster/registry/records.js';
 import { findRegistry, partitionsOf, readRegistry } from '../../cluster/registry/registry.js';
@@ -19,6 +21,10 @@ import { readPartition } from '../partition/read-partition.js';
 import { checkSamePool, updateDefinition } from './definitions.js';
 
 const ETCD_VERSION_MIN = { major: 3, minor: 4 } as const;
+/** The lease removes the trial's key if the command is interrupted. */
+const TRIAL_LEASE_SECONDS = 60;
+/** The most operations that a node puts into one transaction. */
+const TRIAL_OPERATIONS = 100;
 
 type PartitionOptions = Parameters<typeof createPartition>[0];
 
@@ -37,13 +43,37 @@ async function checkEtcdVersion(kv: KeyValueStore): Promise<void> {
   }
 }
 
-/** Creates the partitions, and then publishes the cluster. After a failure the stores can be used for another attempt. */
-export async function createCluster(kv: KeyValueStore, wanted: NewCluster): Promise<void> {
+/** Tries what a node will ask of etcd, and returns warnings. @throws OperatingError if a cluster could not work with this etcd */
+async function tryEtcd(kv: KeyValueStore): Promise<string[]> {
+  await checkEtcdVersion(kv);
+  const lease = await kv.grantLease(TRIAL_LEASE_SECONDS);
+  try {
+    const deletions = Array.from({ length: TRIAL_OPERATIONS }, (_, number) => ({ delete: `${TRIAL_KEY}/${number}` }));
+    await kv.transact([], deletions);
+    await kv.transact([], [{ put: TRIAL_KEY, value: new Uint8Array(REQUEST_BYTES_MAX), lease }]);
+  } finally {
+    await lease.revoke().catch(ignoreFailure);
+  }
+  try {
+    // The first revision has no history, so this tests only the permission.
+    await kv.compact(1);
+    return [];
+  } catch (thrown) {
+    if (!isErrno(thrown, 'EACCES')) throw thrown;
+    return [`this etcd lets only its root role compact the history, which would otherwise fill its quota. ${COMPACTION_HINT}`];
+  }
+}
+
+/**
+ * Creates the partitions, and then publishes the cluster. After a failure the stores can be used for another attempt.
+ * @returns warnings about etcd
+ */
+export async function createCluster(kv: KeyValueStore, wanted: NewCluster): Promise<string[]> {
   const { name, partitions, leaseSeconds, code, disks, progress } = wanted;
   checkPoolName(name);
   checkPoolName(partitionName(name, partitions - 1));
   if ((await findRegistry(kv)) !== undefined) throw clusterExists(name);
-  await checkEtcdVersion(kv);
+  const warnings = await tryEtcd(kv);
   const secrets = await wanted.secrets?.();
   const encryption = secrets && { secrets, clusterKeys: new PoolKeys(systemRandom.bytes(KEY_BYTES)) };
   const created: number[] = [];
@@ -58,6 +88,7 @@ export async function createCluster(kv: KeyValueStore, wanted: NewCluster): Prom
     throw error;
   }
   await createConfig(kv, { name, partitions, leaseSeconds, encrypted: encryption !== undefined }, systemRandom);
+  return warnings;
 }
 
 export interface NewNode extends Omit<NodeRecord, 'id'> {

@@ -4,9 +4,11 @@
  *   following ──wins the leader's key──▶ starting ──▶ leading ──the plan changes, or the node stops──▶ handing over
  *       ▲                                    │           │ the lease ends, or the daemon fails               │
  *       └────────────────────────────────────┴───────────┴───────────────────────────────────────────────────┘
+ *
+ * While the cluster is halted, the node neither follows nor leads, and saves its replica to the stores instead.
  */
 import { systemClock } from '../../base/async/clock.js';
-import { asOperatingError, ignoreFailure } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { KeyValueStore } from '../../cluster/api/key-value.js';
 import { planLeaders } from '../../cluster/registry/leader-plan.js';
@@ -58,6 +60,8 @@ export class PartitionRole {
   #restMs = 0;
   #failedMs = -Infinity;
   #failure: string | undefined;
+  /** Why etcd refused the last campaign. */
+  #refusal: OperatingError | undefined;
 
   constructor(options: RoleOptions) {
     this.#options = options;
@@ -84,6 +88,17 @@ export class PartitionRole {
     return this.#serves ? undefined : (this.#options.replica.failure ?? (this.#hasRested(this.#restMs) ? undefined : this.#failure));
   }
 
+  /** Why the partition has not got this node as its leader. */
+  get obstacle(): OperatingError | undefined {
+    const failure = this.#failure ?? this.#options.replica.failure;
+    return this.#refusal ?? (failure === undefined ? undefined : new OperatingError('EIO', `on this node, ${failure}`));
+  }
+
+  /** The cluster is halted, and the stores have everything that this node's replica holds. */
+  get halted(): boolean {
+    return this.#options.replica.saved;
+  }
+
   /** Hands the partition over if this node leads it, and stops following it. */
   stop(): Promise<void> {
     this.#stopping = true;
@@ -95,8 +110,12 @@ export class PartitionRole {
   }
 
   async #run(): Promise<void> {
-    const { replica } = this.#options;
+    const { replica, view } = this.#options;
     while (!this.#stopping) {
+      if (view.halted) {
+        await this.#halt();
+        continue;
+      }
       replica.follow();
       const term = await this.#awaitTerm();
       this.#leads = term !== undefined;
@@ -106,10 +125,17 @@ export class PartitionRole {
     }
   }
 
-  /** Resolves when this node has won the partition, or with undefined when it stops. */
+  async #halt(): Promise<void> {
+    const { replica, view } = this.#options;
+    replica.save();
+    while (view.halted && !this.#stopping) await systemClock.sleep(STEP_MS);
+    await replica.release();
+  }
+
+  /** Resolves when this node has won the partition, or with undefined when it stops or the cluster is halted. */
   async #awaitTerm(): Promise<Term | undefined> {
     const { partition, self, kv, view, presence, replica } = this.#options;
-    for (let vacantMs = 0; !this.#stopping; await systemClock.sleep(STEP_MS)) {
+    for (let vacantMs = 0; !this.#stopping && !view.halted; await systemClock.sleep(STEP_MS)) {
       const { session } = presence;
       const leader = view.registry.leaders.get(partition);
       vacantMs = leader === undefined ? vacantMs + STEP_MS : 0;
@@ -118,8 +144,9 @@ export class PartitionRole {
       if (leader?.node === self) await resign(kv, partition, leader.revision).catch(ignoreFailure);
       if (leader !== undefined || !this.#hasRested(Math.min(this.#restMs, VACANT_REST_MS_MAX))) continue;
       if (planLeaders(view.registry)[partition] !== self && vacantMs < (replica.caughtUp ? DEFER_MS : DEFER_BEHIND_MS)) continue;
-      const revision = await session.campaign(partition).catch(ignoreFailure);
-      if (revision !== undefined) return { session, revision };
+      const outcome = await session.campaign(partition).catch(asOperatingError);
+      this.#refusal = outcome instanceof OperatingError ? outcome : undefined;
+      if (typeof outcome === 'number') return { session, revision: outcome };
     }
     return undefined;
   }
@@ -158,6 +185,7 @@ export class PartitionRole {
     over.abort();
     session.ended.removeEventListener('abort', kill);
     await supervising;
+    if (daemon.reopens) return this.#stopping ? undefined : this.#runDaemon({ session, revision });
     return hasEnded(session) ? leaseEnded : failure;
   }
 
@@ -173,6 +201,8 @@ export class PartitionRole {
       published ||= (await session.publish(partition, revision, daemon.pid).then(() => true, ignoreFailure)) ?? false;
       const planned = planLeaders(view.registry)[partition] ?? self;
       unwantedMs = planned === self || !view.registry.alive.get(self)?.upToDate.includes(partition) ? 0 : unwantedMs + STEP_MS;
+      // The next leader could not take the partition, because a full etcd refuses that as it has refused the announcement.
+      if (!published) unwantedMs = 0;
       if (this.#stopping || unwantedMs >= (planned === view.registry.preferred.get(partition) ? STEP_MS : SETTLE_MS)) {
         daemon.stop();
         return;

@@ -1,7 +1,7 @@
 /** Keeps a node known to the others as running. It begins a new session whenever the lease of the last one has ended. */
 import { systemClock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeater.js';
-import { asOperatingError } from '../../base/errors.js';
+import { asOperatingError, type OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { KeyValueStore } from '../../cluster/api/key-value.js';
 import { NodeSession } from '../../cluster/registry/node-session.js';
@@ -23,7 +23,7 @@ export class Presence {
   readonly #cancel: () => void;
   #session: NodeSession | undefined;
   #round: Promise<void> | undefined;
-  #failure: string | undefined;
+  #failure: OperatingError | undefined;
 
   constructor(options: PresenceOptions) {
     this.#options = options;
@@ -33,6 +33,11 @@ export class Presence {
   /** Undefined while the node has no lease. */
   get session(): NodeSession | undefined {
     return this.#session?.ended.aborted === false ? this.#session : undefined;
+  }
+
+  /** Why etcd has not granted a lease, or has not accepted what the node announced. */
+  get failure(): OperatingError | undefined {
+    return this.#failure;
   }
 
   async close(): Promise<void> {
@@ -51,12 +56,12 @@ export class Presence {
       }
       this.#session ??= await NodeSession.begin(kv, systemClock, name, leaseSeconds);
       await this.#session.announce(describe());
-      if (this.#failure !== undefined) log('info', 'etcd answers again');
+      if (this.#failure !== undefined) log('info', 'this node is registered in etcd again');
       this.#failure = undefined;
     } catch (thrown) {
-      const { message } = asOperatingError(thrown);
-      if (this.#failure === undefined) log('warn', `this node cannot register in etcd: ${message}`);
-      this.#failure = message;
+      const error = asOperatingError(thrown);
+      if (error.code !== this.#failure?.code) log('warn', `this node cannot register in etcd: ${error.message}`);
+      this.#failure = error;
     }
   }
 }

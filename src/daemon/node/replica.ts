@@ -19,6 +19,8 @@ export interface ReplicaOptions {
   readonly pool: string;
   /** Opens the replica, and begins to apply the log to it. */
   readonly follow: () => Promise<Following>;
+  /** Writes the replica to the stores, unless they have its state. */
+  readonly save: (signal: AbortSignal) => Promise<void>;
   readonly log: Log;
 }
 
@@ -26,6 +28,7 @@ export class Replica {
   readonly #options: ReplicaOptions;
   #following: Following | undefined;
   #failure: string | undefined;
+  #saved = false;
   #running: Promise<void> | undefined;
   #released = new AbortController();
 
@@ -41,42 +44,53 @@ export class Replica {
     return this.#following?.failure ?? this.#failure;
   }
 
+  get saved(): boolean {
+    return this.#saved;
+  }
+
   /** Follows the log until `release`. It keeps trying if it cannot begin, as while the daemon of a killed node still has the replica. */
   follow(): void {
-    this.#released = new AbortController();
-    this.#running = this.#run(this.#released.signal);
+    this.#start('followed', (released) => this.#followUntil(released));
+  }
+
+  /** Saves the replica, and keeps trying until `release`. */
+  save(): void {
+    this.#start('saved', async (released) => {
+      await this.#options.save(released);
+      [this.#saved, this.#failure] = [true, undefined];
+    });
   }
 
   /** Resolves when the replica is closed. */
   async release(): Promise<void> {
     this.#released.abort();
     await this.#running;
+    this.#saved = false;
   }
 
-  async #run(released: AbortSignal): Promise<void> {
-    const { pool, log } = this.#options;
-    while (!released.aborted)
+  #start(done: string, work: (released: AbortSignal) => Promise<void>): void {
+    this.#released = new AbortController();
+    this.#running = this.#run(done, work, this.#released.signal);
+  }
+
+  async #run(done: string, work: (released: AbortSignal) => Promise<void>, released: AbortSignal): Promise<void> {
+    const { folders, pool, log } = this.#options;
+    for (; !released.aborted; await systemClock.sleep(RETRY_MS))
       try {
-        await this.#followUntil(released);
+        const lock = await takeLocalLock(folders, pool, 'replica');
+        return await work(released).finally(() => lock.close());
       } catch (thrown) {
-        const { message } = asOperatingError(thrown);
-        if (message !== this.#failure) log('warn', `the log of pool ${pool} cannot be followed: ${message}`);
+        const { code, message } = asOperatingError(thrown);
+        if (message !== this.#failure && code !== 'ECANCELED') log('warn', `the log of pool ${pool} cannot be ${done}: ${message}`);
         this.#failure = message;
-        await systemClock.sleep(RETRY_MS);
       }
   }
 
   async #followUntil(released: AbortSignal): Promise<void> {
-    const { folders, pool, follow } = this.#options;
-    const lock = await takeLocalLock(folders, pool, 'replica');
-    try {
-      const following = await follow();
-      [this.#following, this.#failure] = [following, undefined];
-      if (!released.aborted) await once(released, 'abort');
-      this.#following = undefined;
-      await following.stop();
-    } finally {
-      await lock.close();
-    }
+    const following = await this.#options.follow();
+    [this.#following, this.#failure] = [following, undefined];
+    if (!released.aborted) await once(released, 'abort');
+    this.#following = undefined;
+    await following.stop();
   }
 }

@@ -1,10 +1,12 @@
 /** The environment in which a partition's leader opens its pool: the log and the witness are in etcd, and all disks are fenced stores. */
 import { must } from '../../base/assert.js';
 import { OperatingError } from '../../base/errors.js';
+import { timeoutFactor } from '../../cluster/api/etcd-settings.js';
 import type { Leadership } from '../../cluster/api/leadership.js';
 import type { RestorableReplica } from '../../cluster/log/catch-up.js';
-import { openEtcdLog } from '../../cluster/log/etcd-log.js';
+import { openEtcdLog, type FullEtcdHandler } from '../../cluster/log/etcd-log.js';
 import { fencedStores, responsiveStores } from '../../cluster/log/guarded-stores.js';
+import { HighWaterMarks } from '../../cluster/log/high-water-marks.js';
 import { LOGS_BYTES_MAX } from '../../cluster/log/limits.js';
 import { NativeStripeIo } from '../../disk/device/native-stripe.js';
 import { MixedStripeIo } from '../../disk/object/mixed-stripe.js';
@@ -12,13 +14,14 @@ import { objectOpener } from '../../disk/object/object-opener.js';
 import { connectS3 } from '../../disk/s3/connect.js';
 import type { Journal, OpenQuorumLog } from '../../quorum/api/quorum-log.js';
 import { nativeEnvironment, type PoolEnvironment } from '../pool/environment.js';
-import { ciphersOf, openPartitionReplica, type PartitionOnNode } from './follow.js';
+import { ciphersOf, openPartitionReplica, openSeenPoint, type PartitionOnNode } from './follow.js';
 import { readPartition, withWitness } from './read-partition.js';
 
 export interface PartitionEnvironmentOptions extends PartitionOnNode {
   readonly leadership: Leadership;
   /** Called if the working replica fails. The next leader or follower builds a new one. */
   readonly workingFailed?: (() => void) | undefined;
+  readonly whenFull?: FullEtcdHandler | undefined;
   /** The default is the partition's share of LOGS_BYTES_MAX. */
   readonly logBytesMax?: number | undefined;
 }
@@ -36,10 +39,10 @@ const NO_JOURNAL: Journal = {
 
 /**
  * Returns the environment for one leadership.
- * @throws OperatingError ENOENT if etcd does not have the partition
+ * @throws OperatingError ENOENT if etcd does not have the partition; the errors of `HighWaterMarks.check`
  */
 export async function partitionEnvironment(options: PartitionEnvironmentOptions): Promise<PoolEnvironment> {
-  const { folders, definition, kv, leadership, keys, log, workingFailed, connect: connectStore = connectS3 } = options;
+  const { folders, definition, kv, leadership, keys, log, workingFailed, whenFull, connect: connectStore = connectS3 } = options;
   const { name, partition } = must(options.place ?? definition.cluster, 'the pool is a partition');
   const { poolId } = definition;
   const { membership, place } = await readPartition(kv, name, partition);
@@ -50,13 +53,17 @@ export async function partitionEnvironment(options: PartitionEnvironmentOptions)
   const addresses = [...new Set(stores)];
   const active = membership.members.filter(({ role, state }) => role === 'data' && state !== 'failed').length;
   const spare = addresses.length - Math.max(1, active - membership.m);
-  const connect = fencedStores(responsiveStores(connectStore, addresses, spare, clock), leadership, clock);
+  const fenced = fencedStores(responsiveStores(connectStore, addresses, spare, clock), leadership, clock);
+  const source = { kv, leadership, partition, poolId, clock, seen: await openSeenPoint(options) };
+  const marks = await HighWaterMarks.check({ ...source, addresses, connect: fenced });
+  const { connect } = marks;
   const opener = objectOpener(withWitness({ kv, name, partition }, connect, (...request) => leadership.transact(...request)));
   const { logBytesMax = LOGS_BYTES_MAX / place.partitions } = options;
   let replica: RestorableReplica | undefined;
   const openQuorumLog: OpenQuorumLog = (quorum) =>
     openEtcdLog(quorum, {
-      ...{ kv, leadership, partition, poolId, connect, logBytesMax, clock, log, ciphers: ciphersOf(keys) },
+      ...{ ...source, connect, marks, whenFull, logBytesMax, log, ciphers: ciphersOf(keys) },
+      timeoutFactor: definition.cluster && timeoutFactor(definition.cluster.etcd),
       replica: must(replica, 'the working replica is opened before the log'),
       disks: must(quorum.disks, 'a pool passes its disks to the log'),
     });

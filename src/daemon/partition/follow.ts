@@ -13,6 +13,7 @@ import { connectS3 } from '../../disk/s3/connect.js';
 import { currentBootId, openWorkingReplica } from '../../index/sqlite/sqlite-working.js';
 import { ensureFolder, poolPaths, type Folders } from '../config/folders.js';
 import type { PoolDefinition } from '../config/pool-definition.js';
+import { SeenFile } from './seen-file.js';
 
 export interface PartitionOnNode {
   readonly folders: Folders;
@@ -31,17 +32,24 @@ export function ciphersOf(keys: PoolKeys | undefined): Ciphers {
   return { log: cipherFor('log', { keys, random: systemRandom }), export: cipherFor('export', { keys, random: systemRandom }) };
 }
 
+const replicaFolder = (folders: Folders, { name, poolId }: PoolDefinition): string => join(poolPaths(folders, name).working, poolId);
+
+/** The caller must hold the lock of the replica. */
+export function openSeenPoint({ folders, definition, log }: Pick<PartitionOnNode, 'folders' | 'definition' | 'log'>): Promise<SeenFile> {
+  return SeenFile.open(replicaFolder(folders, definition), log);
+}
+
 export async function openPartitionReplica(
   { folders, definition, keys, log }: Pick<PartitionOnNode, 'folders' | 'definition' | 'keys' | 'log'>,
   onFailed: (() => void) | undefined,
 ): Promise<RestorableReplica> {
   await ensureFolder(folders.state, false);
-  const directory = join(poolPaths(folders, definition.name).working, definition.poolId);
+  const directory = replicaFolder(folders, definition);
   return openWorkingReplica({ directory, bootId: await currentBootId(), clock: systemClock, log, keys, onFailed });
 }
 
 /** The caller ensures that no other process uses the replica until `stop` has resolved. */
-export function followPartition(options: PartitionOnNode): Follower {
+export async function followPartition(options: PartitionOnNode): Promise<Follower> {
   const { definition, kv, keys, log, connect = connectS3 } = options;
   const { partition } = must(options.place ?? definition.cluster, 'the pool is a partition');
   // A replica that fails loses its point, and the follower then restores it.
@@ -55,5 +63,6 @@ export function followPartition(options: PartitionOnNode): Follower {
     clock: systemClock,
     log,
     openReplica,
+    seen: await openSeenPoint(options),
   });
 }

@@ -49,6 +49,7 @@ export interface PartitionFrontOptions {
   readonly publicUrl?: string | undefined;
   /** The node's control socket for partition 0. */
   readonly nodeSocket: string;
+  readonly refusal?: PartitionServing['refusal'];
   readonly log: Log;
 }
 
@@ -130,7 +131,8 @@ export class PartitionFront {
 
   /** Returns what an HTTP server needs to serve the routers. */
   serving(service: string, url: string): PartitionServing {
-    return { socket: this.#options.socketOf(service), url, prepare: (bucket) => this.#prepare(bucket), confirm: () => this.#confirm() };
+    const { socketOf, refusal } = this.#options;
+    return { socket: socketOf(service), url, refusal, prepare: (bucket) => this.#prepare(bucket), confirm: () => this.#confirm() };
   }
 
   /** Has another partition run the S3 request of a console's user. Returns undefined if the request is this one's. @throws S3Error */

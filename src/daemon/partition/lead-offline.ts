@@ -7,6 +7,8 @@ import type { Log } from '../../base/log.js';
 import { connectEtcd } from '../../cluster/etcd/connect.js';
 import { fencedLeadership } from '../../cluster/etcd/fenced-leadership.js';
 import { NodeSession } from '../../cluster/registry/node-session.js';
+import { findRegistry } from '../../cluster/registry/registry.js';
+import { rollbackError } from '../../cluster/registry/rollback.js';
 import type { Folders } from '../config/folders.js';
 import type { PoolDefinition } from '../config/pool-definition.js';
 import { closeAll, type Closing } from '../pool/pool.js';
@@ -29,7 +31,7 @@ export interface OfflineLead {
 /**
  * Takes the lead of a partition that has no leader.
  * @param closing what else `release` closes, last. It is also closed after a failure.
- * @throws OperatingError EBUSY if the partition has a leader, or this machine's node is running
+ * @throws OperatingError EBUSY if the partition has a leader, or this machine's node is running; ESTALE if etcd was rolled back
  */
 export async function takeOfflineLead(options: PartitionOnNode, closing: Closing[] = []): Promise<OfflineLead> {
   const { folders, definition, kv } = options;
@@ -39,6 +41,8 @@ export async function takeOfflineLead(options: PartitionOnNode, closing: Closing
     const session = await NodeSession.begin(kv, systemClock, LEADER_NAME, LEASE_SECONDS);
     closing.push(() => session.close());
     const revision = await session.campaign(partition);
+    const rollback = revision === undefined ? (await findRegistry(kv))?.rollback : undefined;
+    if (rollback !== undefined) throw rollbackError(rollback);
     if (revision === undefined)
       throw new OperatingError('EBUSY', `partition ${partition} of cluster "${name}" has a leader`, {
         hint: `This command needs the cluster to be stopped. Run "ostraka stop ${name}" on every node.`,

@@ -10,6 +10,9 @@ export type Assignment = v.InferOutput<typeof assignmentSchema>;
 /** The daemon reports this often that its event loop runs. */
 export const HEARTBEAT_MS = 500;
 
+/** The exit status with which a daemon asks the node for another one under the same leadership. */
+export const EXIT_REOPEN = 75;
+
 export const partitionMessageSchema = v.union([
   v.object({ heartbeat: v.literal(true) }),
   v.object({ ready: v.literal(true) }),

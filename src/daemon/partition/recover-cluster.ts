@@ -1,25 +1,38 @@
-/** Restores a cluster whose etcd is lost, for `ostraka recover`. The configuration is written last, so no node can start before that. */
+/**
+ * Restores a cluster whose etcd is lost or was rolled back, for `ostraka recover`. The configuration is removed first and written last, so
+ * no node can start in between.
+ */
 import { Buffer } from 'node:buffer';
 import { must } from '../../base/assert.js';
-import { systemRandom } from '../../base/async/clock.js';
+import { systemClock, systemRandom } from '../../base/async/clock.js';
 import type { KeySlotList } from '../../base/crypto/key-slot-format.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
-import { OperatingError } from '../../base/errors.js';
+import { isErrno, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { prefixEnd, type KeyValueStore } from '../../cluster/api/key-value.js';
-import { BUCKETS_PREFIX, CONFIG_KEY } from '../../cluster/api/keys.js';
+import { BUCKETS_PREFIX, CONFIG_KEY, ROLLBACK_KEY } from '../../cluster/api/keys.js';
 import { partitionName } from '../../cluster/api/partition-name.js';
 import type { ConnectStore } from '../../cluster/log/checkpoint-objects.js';
+import { logPoint, readLog, type LogState } from '../../cluster/log/layout.js';
+import { lacksPoint } from '../../cluster/log/rollback-check.js';
 import { BucketMap } from '../../cluster/partitions/bucket-map.js';
 import { createConfig } from '../../cluster/registry/changes.js';
+import { findRegistry } from '../../cluster/registry/registry.js';
 import { connectS3 } from '../../disk/s3/connect.js';
 import type { Folders } from '../config/folders.js';
 import { findDefinition, type PoolDefinition } from '../config/pool-definition.js';
 import type { RecoveryOptions } from '../offline/recover-pool.js';
 import { partitionAddress, unpublished } from './create-partition.js';
+import { chooseSource, reachedPoint, type IndexSource, type PartitionRecovery } from './index-source.js';
+import { takeLocalLock } from './local-lock.js';
 import { partitionKeys } from './partition-keys.js';
-import { chooseSource, recoverPartition, type IndexSource, type PartitionRecovery, type RecoveredPartition } from './recover-partition.js';
+import { recoverPartition, type RecoveredPartition } from './recover-partition.js';
+import { saveReplica } from './save-replica.js';
 import { surveyPartition, type SurveyedPartition } from './survey-stores.js';
+
+/** A restored etcd revives the leases in its snapshot, and expires them this much later than their time to live. */
+const LEASE_MARGIN_MS = 5000;
+const NODES_POLL_MS = 250;
 
 export interface ClusterRecoveryOptions extends Pick<RecoveryOptions, 'progress'> {
   readonly folders: Folders;
@@ -38,6 +51,8 @@ export interface ClusterRecoveryOptions extends Pick<RecoveryOptions, 'progress'
 export interface PartitionPlan {
   readonly recovery: PartitionRecovery;
   readonly source: IndexSource;
+  /** etcd still has the cluster, in an older state. */
+  readonly rolledBack: boolean;
 }
 
 export interface RecoveredCluster {
@@ -61,35 +76,83 @@ async function survey(
   return found;
 }
 
+async function logOf(kv: KeyValueStore, { place, definition }: SurveyedPartition): Promise<LogState | undefined> {
+  return readLog({ kv, partition: place.partition, poolId: definition.poolId }).catch((thrown: unknown) => {
+    if (!isErrno(thrown, 'ENOENT')) throw thrown;
+    return undefined;
+  });
+}
+
+/** Finds a rollback that no node has noticed yet. @throws OperatingError EALREADY if there is none */
+async function requireRollback(options: ClusterRecoveryOptions, partitions: readonly SurveyedPartition[]): Promise<void> {
+  const { name, kv } = options;
+  for (const found of partitions) {
+    const reached = await reachedPoint({ ...options, found });
+    const state = await logOf(kv, found);
+    if (reached !== undefined && state !== undefined && lacksPoint(state, reached)) return;
+  }
+  throw new OperatingError('EALREADY', `etcd has cluster "${name}" with all that is known of it, so it needs no recovery`, {
+    hint: `See "ostraka cluster status ${name}". To restore the cluster into another etcd, give that with --etcd.`,
+  });
+}
+
 /**
- * Finds and verifies the newest index of each partition, and changes nothing.
- * @throws OperatingError EALREADY if etcd has the cluster; the errors of `surveyPartition` and `chooseSource`
+ * Finds and verifies the newest index of each partition. It changes nothing, except that this machine's replicas may catch up with etcd.
+ * @throws OperatingError EALREADY if etcd has the cluster and was not rolled back; the errors of `surveyPartition` and `chooseSource`
  */
 export async function planClusterRecovery(options: ClusterRecoveryOptions): Promise<PartitionPlan[]> {
   const { folders, name, kv, log, progress, connect = connectS3 } = options;
-  if (!(await kv.transact([{ key: CONFIG_KEY, createRevision: 0 }], [])).succeeded)
-    throw new OperatingError('EALREADY', `etcd has cluster "${name}", so it needs no recovery`, {
-      hint: `See "ostraka cluster status ${name}". To restore the cluster into another etcd, give that with --etcd.`,
-    });
+  const registry = await findRegistry(kv);
   progress('Looking for checkpoints in the stores…');
   const first = await survey(options, 0);
+  const surveyed = [first];
+  while (surveyed.length < first.place.partitions) surveyed.push(await survey(options, surveyed.length));
+  if (registry !== undefined && registry.rollback === undefined) await requireRollback(options, surveyed);
   const known = await findDefinition(folders, name);
   const encryption = known?.encryption ?? first.definition.encryption;
   const lists = first.superblocks.flatMap(({ keySlots }) => keySlots ?? []);
   const clusterKeys = await options.unlock({ ...first.definition, encryption }, lists);
   const plans: PartitionPlan[] = [];
-  for (let partition = 0; partition < first.place.partitions; partition++) {
+  for (const [partition, found] of surveyed.entries()) {
     progress(`Verifying the index of partition ${partition}…`);
-    const found = partition === 0 ? first : await survey(options, partition);
+    const state = registry && (await logOf(kv, found));
     const recovery = { folders, kv, log, progress, connect, found, keys: partitionKeys(clusterKeys, partition) };
-    plans.push({ recovery, source: await chooseSource(recovery) });
+    plans.push({ recovery, source: await chooseSource(recovery, state && logPoint(state.head.point)), rolledBack: registry !== undefined });
   }
   return plans;
 }
 
+/** @throws OperatingError EBUSY if a node is running */
+async function awaitStoppedNodes({ kv, found, progress }: PartitionRecovery): Promise<void> {
+  const { cluster, leaseSeconds } = found.place;
+  progress('Checking that all nodes have stopped…');
+  for (const endMs = systemClock.monotonicMs() + leaseSeconds * 1000 + LEASE_MARGIN_MS; ; await systemClock.sleep(NODES_POLL_MS)) {
+    const running = [...((await findRegistry(kv))?.alive.keys() ?? [])];
+    if (running.length === 0) return;
+    if (systemClock.monotonicMs() > endMs)
+      throw new OperatingError('EBUSY', `nodes of cluster "${cluster}" are running`, {
+        hint: `Run "ostraka stop ${cluster}" on these nodes: ${running.join(', ')}`,
+      });
+  }
+}
+
+/** Withdraws a cluster that was rolled back from etcd, once the stores have all that etcd has of its index. Its nodes and settings stay. */
+async function unpublish(plans: readonly PartitionPlan[], first: PartitionRecovery): Promise<void> {
+  await awaitStoppedNodes(first);
+  for (const { recovery, source } of plans) {
+    if (source.kind !== 'etcd') continue;
+    const { definition } = recovery.found;
+    const lock = await takeLocalLock(recovery.folders, definition.name, 'replica');
+    await saveReplica({ ...recovery, definition }).finally(() => lock.close());
+  }
+  await first.kv.transact([], [{ delete: CONFIG_KEY }, { delete: ROLLBACK_KEY }]);
+}
+
 /** Carries out the plan. After a failure, the whole recovery can be repeated. */
 export async function recoverCluster(plans: readonly PartitionPlan[]): Promise<RecoveredCluster> {
-  const { kv, keys, found, progress } = must(plans[0], 'a cluster has a partition').recovery;
+  const first = must(plans[0], 'a cluster has a partition');
+  const { kv, keys, found, progress } = first.recovery;
+  if (first.rolledBack) await unpublish(plans, first.recovery);
   const { cluster: name, partitions: count, leaseSeconds } = found.place;
   const write = unpublished({ kv, name });
   const map = new BucketMap({ kv, partitions: count, masterKey: keys?.exportMaster() });

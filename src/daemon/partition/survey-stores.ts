@@ -2,7 +2,8 @@
 import { segmentEpoch } from '../../base/data/ids.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { listCheckpoints, readManifest, withStore, type ConnectStore } from '../../cluster/log/checkpoint-objects.js';
-import type { Checkpoint, Manifest } from '../../cluster/log/layout.js';
+import { compareStored, type Checkpoint, type Manifest, type StoredPoint } from '../../cluster/log/layout.js';
+import { readMarks } from '../../cluster/log/mark-objects.js';
 import { withDirectory } from '../../disk/identity/disk-opener.js';
 import { compareMemberships } from '../../disk/identity/membership.js';
 import { readSuperblock } from '../../disk/identity/superblock-file.js';
@@ -16,6 +17,7 @@ interface SurveyedStore {
   readonly address: string;
   readonly superblock: Superblock;
   readonly manifests: readonly Manifest[];
+  readonly mark: StoredPoint | undefined;
   /** The highest epoch of which the store has a trace. */
   readonly epoch: number;
 }
@@ -25,6 +27,8 @@ export interface SurveyedPartition extends StoredPartition {
   readonly superblocks: readonly Superblock[];
   /** The complete checkpoints, the newest first. */
   readonly checkpoints: readonly Checkpoint[];
+  /** The latest point that the log is known to have reached. */
+  readonly reached: StoredPoint | undefined;
   readonly epoch: number;
   /** Describes each store that could not be read. */
   readonly missing: readonly string[];
@@ -38,7 +42,7 @@ async function surveyStore(connect: ConnectStore, address: string): Promise<Surv
     return { superblock: found, epochs: [found.membership.epoch, current?.record.followed?.epoch ?? 0, ...segments.map(segmentEpoch)] };
   });
   const manifests: Manifest[] = [];
-  await withStore(connect, address, async (client) => {
+  const { point: mark } = await withStore(connect, address, async (client) => {
     for (const name of await listCheckpoints(client)) {
       epochs.push(Number.parseInt(name));
       const manifest = await readManifest(client, name).catch((thrown: unknown) => {
@@ -46,8 +50,9 @@ async function surveyStore(connect: ConnectStore, address: string): Promise<Surv
       });
       if (manifest?.poolId === superblock.membership.poolId) manifests.push(manifest);
     }
+    return readMarks(client, superblock.membership.poolId);
   });
-  return { address, superblock, manifests, epoch: epochs.reduce((a, b) => Math.max(a, b)) };
+  return { address, superblock, manifests, mark, epoch: epochs.reduce((a, b) => Math.max(a, b), mark?.epoch ?? 0) };
 }
 
 /**
@@ -90,7 +95,8 @@ export async function surveyPartition(connect: ConnectStore, addresses: readonly
   return {
     ...partition,
     superblocks: stores.map(({ superblock }) => superblock),
-    checkpoints: [...checkpoints.values()].sort((a, b) => (a.name < b.name ? 1 : -1)),
+    checkpoints: [...checkpoints.values()].sort((a, b) => compareStored(b.point, a.point) || (a.name < b.name ? 1 : -1)),
+    reached: stores.flatMap(({ mark }) => mark ?? []).sort(compareStored).at(-1),
     epoch: Math.max(...stores.map(({ epoch }) => epoch)),
     missing: members.flatMap(({ directory, state }) => {
       const failure = failures.get(directory);

@@ -8,6 +8,7 @@ import type { KeyChange, KeyValueStore } from '../../../src/cluster/api/key-valu
 import { leaderKey } from '../../../src/cluster/api/keys.js';
 import { connectEtcd } from '../../../src/cluster/etcd/connect.js';
 import { fencedLeadership } from '../../../src/cluster/etcd/fenced-leadership.js';
+import { ETCD_REREAD_MS } from '../../../src/cluster/limits.js';
 import { fencedStores } from '../../../src/cluster/log/guarded-stores.js';
 import { MemoryStores } from '../../disk/object/memory-store.js';
 import { longOnly } from '../../support/tier.js';
@@ -90,6 +91,45 @@ t.test('TLS, client certificates and expiring tokens', { skip: skip || longOnly 
     { certFile: undefined, keyFile: undefined },
   ])
     await t.rejects((await etcd.connect('c', wrong)).transact([], [{ put: 'a/1', value }]), { code: 'EACCES' }, Object.keys(wrong).join());
+});
+
+t.test('reads work while etcd is over its quota', { skip }, async (t) => {
+  const etcd = await TestEtcd.start(t, { flags: ['--quota-backend-bytes', '2000000'] });
+  const kv = await etcd.connect('c');
+  const { revision } = await kv.transact([], [leaderKey(0), 'a/1', 'a/2'].map((put) => ({ put, value })));
+  const reads = (): Promise<unknown[]> =>
+    Promise.all([revision, 0].map(async (modRevision) => {
+      const { succeeded, values } = await kv.transact([{ key: 'a/1', modRevision }], [{ get: 'a/', end: 'a0', limit: 1 }, { get: 'b' }, { get: 'a/2' }]);
+      return { succeeded, values };
+    }));
+  const before = await reads();
+  await etcd.fill();
+  await t.rejects(kv.transact([], [{ put: 'a/3', value }]), { code: 'ENOSPC', message: /quota/, hint: /alarm disarm/ });
+  t.same(await reads(), before);
+  t.match(await kv.endpoints(), [{ error: null, alarms: ['NOSPACE'] }]);
+  const leadership = fencedLeadership({ kv, partition: 0, revision, clock: systemClock });
+  await leadership.confirm();
+  t.equal(await kv.isCompacted(revision), false);
+  await etcd.relieve();
+  t.equal(await kv.isCompacted(revision), true);
+  await kv.transact([], [{ delete: leaderKey(0) }]);
+  await t.rejects(leadership.confirm(), { code: 'ESTALE' });
+});
+
+t.test('a renewed certificate and a new password are read without a restart', { skip }, async (t) => {
+  const etcd = await TestEtcd.start(t, { tls: true, auth: true });
+  const kv = await etcd.connect('c', await etcd.issueCertificate('node', -1));
+  const write = (): Promise<unknown> => kv.transact([], [{ put: 'a/1', value }]);
+  await t.rejects(write(), { code: 'EACCES', message: /certificate from .*node\.crt expired/ });
+  await etcd.issueCertificate('node', 1);
+  await setTimeout(ETCD_REREAD_MS);
+  await t.resolves(write());
+  await etcd.etcdctl(['user', 'delete', 'ostraka']);
+  for (const command of ['add ostraka:another', 'grant-role ostraka ostraka']) await etcd.etcdctl(['user', ...command.split(' ')]);
+  await t.rejects(write(), { code: 'EACCES', summary: /password/ });
+  await writeFile(etcd.settings.passwordFile ?? '', 'another\n');
+  await setTimeout(ETCD_REREAD_MS);
+  await t.resolves(write());
 });
 
 t.test('a member that hangs is left, and a minority refuses', { skip: skip || longOnly }, async (t) => {

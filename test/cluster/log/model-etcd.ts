@@ -52,6 +52,16 @@ export class ModelEtcd {
     return found.sort((a, b) => (a.key < b.key ? -1 : 1));
   }
 
+  /** Takes a snapshot, and returns the function that restores it. The revisions after it are then used again. */
+  snapshot(): () => void {
+    const [values, { revision }] = [[...this.values], this];
+    return () => {
+      this.values.clear();
+      for (const [key, value] of values) this.values.set(key, value);
+      [this.revision, this.compacted, this.history] = [revision, revision, []];
+    };
+  }
+
   compact(revision: number): void {
     this.compacted = Math.max(this.compacted, revision);
     this.history = this.history.filter(({ modRevision }) => modRevision >= this.compacted);
@@ -87,6 +97,10 @@ export class ModelClient implements KeyValueStore {
 
   compact(revision: number): Promise<void> {
     return this.#call(() => this.etcd.compact(revision));
+  }
+
+  isCompacted(revision: number): Promise<boolean> {
+    return this.#call(() => revision < this.etcd.compacted);
   }
 
   async *watch(start: string, end: string, fromRevision: number, signal: AbortSignal): AsyncGenerator<readonly KeyChange[]> {

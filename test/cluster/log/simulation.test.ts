@@ -39,3 +39,16 @@ for (const [guard, ignored, violation] of [
     };
     await t.rejects(runAll(), violation);
   });
+
+for (const evidence of [
+  { stores: true, nodes: true },
+  { stores: true, nodes: false },
+  { stores: false, nodes: true },
+])
+  t.test(`a restored etcd halts the cluster, with the evidence ${JSON.stringify(evidence)} (I14)`, async (t) => {
+    for (let seed = first; seed < first + byTier(2, 30); seed++) await t.resolves(new World(seed).runRollback(8, evidence), `seed ${seed}`);
+  });
+
+t.test('the simulation fails if no evidence of a rollback is kept', async (t) => {
+  await t.rejects(new World(1).runRollback(8, { stores: false, nodes: false }), /continued the older log|is not halted/);
+});

@@ -9,20 +9,24 @@ import { PoolKeys } from '../../../src/base/crypto/pool-keys.js';
 import { newUuid } from '../../../src/base/data/ids.js';
 import { asOperatingError, ignoreFailure } from '../../../src/base/errors.js';
 import { prefixEnd, type Condition, type KeyChange } from '../../../src/cluster/api/key-value.js';
-import { leaderKey } from '../../../src/cluster/api/keys.js';
+import { leaderKey, ROLLBACK_KEY } from '../../../src/cluster/api/keys.js';
 import type { Leadership } from '../../../src/cluster/api/leadership.js';
 import { fencedLeadership } from '../../../src/cluster/etcd/fenced-leadership.js';
 import type { Ciphers } from '../../../src/cluster/log/catch-up.js';
 import { openEtcdLog } from '../../../src/cluster/log/etcd-log.js';
 import { Follower } from '../../../src/cluster/log/follower.js';
 import { fencedStores } from '../../../src/cluster/log/guarded-stores.js';
-import { batchPrefix, checkpointsKey, decodeBatch, headKey, storedPoint, type Checkpoints } from '../../../src/cluster/log/layout.js';
+import { HighWaterMarks } from '../../../src/cluster/log/high-water-marks.js';
+import { batchPrefix, checkpointsKey, compareStored, decodeBatch, headKey, storedPoint } from '../../../src/cluster/log/layout.js';
+import type { Checkpoints, StoredPoint } from '../../../src/cluster/log/layout.js';
+import type { SeenPoint } from '../../../src/cluster/log/rollback-check.js';
 import { encodeRecord } from '../../../src/cluster/registry/records.js';
 import type { Disk } from '../../../src/disk/device/disk.js';
 import type { Member, Membership } from '../../../src/disk/identity/membership.js';
 import { decodeWrites } from '../../../src/index/kv/entry.js';
 import { WriteSet } from '../../../src/index/kv/write-set.js';
-import { originPoint, samePoint } from '../../../src/quorum/api/point.js';
+import type { ObjectClient } from '../../../src/disk/object/object-client.js';
+import { compareAdvance, originPoint, samePoint } from '../../../src/quorum/api/point.js';
 import type { QuorumLog } from '../../../src/quorum/api/quorum-log.js';
 import type { LogPoint } from '../../../src/quorum/api/state-machine.js';
 import { followsPoint, type LogRecord } from '../../../src/quorum/format/record.js';
@@ -35,7 +39,26 @@ const LOG_BYTES_MAX = 60_000;
 const KEYS = 40;
 const quiet = (): void => undefined;
 
+class Seen implements SeenPoint {
+  constructor(public point: StoredPoint | undefined = undefined) {}
+
+  raise(point: StoredPoint): void {
+    if (this.point === undefined || compareStored(point, this.point) > 0) this.point = point;
+  }
+
+  async saved(): Promise<void> {
+    // It is in memory.
+  }
+}
+
+/** What still knows, after etcd is restored, how far the log had reached. */
+export interface Evidence {
+  readonly stores: boolean;
+  readonly nodes: boolean;
+}
+
 interface Node extends Link {
+  seen: Seen;
   replica: MemoryWorkingReplica;
   clock: ProcessClock;
   follower: Follower | undefined;
@@ -43,7 +66,7 @@ interface Node extends Link {
 
 export class World {
   /** What happened, so that a test can tell that the faults were met. */
-  readonly counts = { acknowledged: 0, reads: 0, epochs: 0, fenced: 0, restores: 0, trims: 0 };
+  readonly counts = { acknowledged: 0, reads: 0, epochs: 0, fenced: 0, restores: 0, trims: 0, storeChanges: 0 };
   /** Every entry that etcd has accepted. */
   readonly accepted: LogRecord[] = [];
   readonly #time = new VirtualTime();
@@ -58,6 +81,8 @@ export class World {
   readonly #synced = new Map<number, number>();
   #violation: Error | undefined;
   #writing = true;
+  /** Set once etcd has been restored. `mayLead` is false if every new leader has the evidence of that. */
+  #restored: { readonly mayLead: boolean } | undefined;
 
   constructor(seed: number, ignores: (condition: Condition) => boolean = () => false) {
     const random = (this.#random = seededRandom(seed));
@@ -79,6 +104,7 @@ export class World {
     for (let count = 0; count < 3; count++) {
       const node = {
         replica: new MemoryWorkingReplica(),
+        seen: new Seen(),
         clock: this.#network,
         follower: undefined,
         faultsPerThousand: 0,
@@ -91,19 +117,9 @@ export class World {
 
   /** Runs with faults, and then requires that a leader and an empty node reach everything that etcd has accepted. */
   async run(steps: number): Promise<void> {
-    for (let step = 0; step < steps; step++) {
-      this.#disturb();
-      await this.#pass(200 + this.#random.below(4000));
-    }
-    for (const node of this.#nodes) node.faultsPerThousand = 0;
-    for (const store of this.#stores.all.values()) store.fault = () => undefined;
-    await this.#pass(25_000);
-    const [first, , last] = this.#nodes as [Node, Node, Node];
-    const before = this.counts.acknowledged;
-    this.#restart(first);
-    this.#elect(first);
-    await this.#pass(3000);
-    this.#require(this.counts.acknowledged > before, 'a new leader makes no progress');
+    await this.#runWithFaults(steps);
+    await this.#calmDown();
+    const last = must(this.#nodes[2], 'there are three');
     this.#writing = false;
     last.replica = new MemoryWorkingReplica();
     this.#restart(last);
@@ -116,8 +132,81 @@ export class World {
     await this.#pass(0);
   }
 
+  /**
+   * Restores etcd from a snapshot, under running nodes or stopped ones, and across changes of the leader or not. It then requires that the
+   * cluster halts, and that no replica is given up.
+   */
+  async runRollback(steps: number, evidence: Evidence): Promise<void> {
+    const random = this.#random;
+    await this.#runWithFaults(random.below(steps));
+    if (random.below(2) === 0) await this.#calmDown();
+    const [restore, kept] = [this.#etcd.snapshot(), this.accepted.length];
+    await this.#pass(3000);
+    if (this.accepted.length < kept + 10 || random.below(2) === 0) {
+      await this.#runWithFaults(random.below(steps));
+      await this.#calmDown();
+    }
+    await this.#pass(2000);
+    const newest = must(this.accepted[kept], 'etcd loses an entry').point;
+    restore();
+    this.accepted.length = kept;
+    this.#restored = { mayLead: !evidence.stores && evidence.nodes };
+    const stops = !evidence.nodes || !evidence.stores || random.below(2) === 0;
+    for (const node of stops ? this.#nodes : []) {
+      if (!evidence.nodes) [node.replica, node.seen] = [new MemoryWorkingReplica(), new Seen()];
+      this.#kill(node);
+    }
+    await this.#pass(100);
+    if (!evidence.stores)
+      for (const { objects } of this.#stores.all.values()) for (const key of objects.keys()) if (/^high-water|manifest$/.test(key)) objects.delete(key);
+    this.#stores.at(`s3://${1 + random.below(3)}`).fault = () => 'ENOTCONN';
+    if (this.#restored.mayLead) {
+      // A new machine leads for a while before the others return.
+      const fresh = { ...must(this.#nodes[0], 'there are three'), replica: new MemoryWorkingReplica(), seen: new Seen() };
+      this.#elect(fresh);
+      await this.#pass(random.below(3000));
+    }
+    for (const node of stops ? this.#nodes : []) this.#restart(node);
+    for (let round = 0; round < 4; round++) {
+      await this.#pass(random.below(6000));
+      this.#elect(must(this.#nodes[random.below(3)], 'there are three'));
+    }
+    await this.#pass(10_000);
+    this.#require(this.#etcd.values.has(ROLLBACK_KEY), 'the cluster is not halted');
+    const holds = ({ replica: { point } }: Node): boolean => point !== undefined && compareAdvance(point, newest) >= 0;
+    this.#require(!evidence.nodes || this.#nodes.some(holds), 'the newer replicas were given up');
+    for (const node of this.#nodes) node.clock.die();
+    await this.#pass(0);
+  }
+
+  async #runWithFaults(steps: number): Promise<void> {
+    for (let step = 0; step < steps; step++) {
+      this.#disturb();
+      await this.#pass(200 + this.#random.below(4000));
+    }
+  }
+
+  /** Ends the faults, and requires that a new leader makes progress. */
+  async #calmDown(): Promise<void> {
+    for (const node of this.#nodes) node.faultsPerThousand = 0;
+    for (const store of this.#stores.all.values()) store.fault = () => undefined;
+    await this.#pass(25_000);
+    const first = must(this.#nodes[0], 'there are three');
+    const before = this.counts.acknowledged;
+    this.#restart(first);
+    this.#elect(first);
+    await this.#pass(3000);
+    this.#require(this.counts.acknowledged > before, 'a new leader makes no progress');
+  }
+
   async #pass(ms: number): Promise<void> {
     await this.#time.run(() => this.#violation !== undefined, ms);
+    if (this.#restored === undefined) this.#checkState();
+    if (this.#violation !== undefined) throw this.#violation;
+  }
+
+  #checkState(): void {
+    this.#require(!this.#etcd.values.has(ROLLBACK_KEY), 'the cluster is halted without a rollback');
     for (const node of this.#nodes) if (node.follower?.caughtUp === true) this.#checkRows(node);
     const stored = this.#etcd.values.get(checkpointsKey(0));
     const checkpoints = stored === undefined ? [] : Object.values(JSON.parse(stored.value.toString()) as Checkpoints);
@@ -127,7 +216,6 @@ export class World {
     for (const store of this.#stores.all.values()) this.#require(store.rewritten.size === 0, 'an object was written twice');
     const kept = this.#etcd.range(batchPrefix(0), prefixEnd(batchPrefix(0))).reduce((sum, { value }) => sum + value.length, 0);
     this.#require(kept <= 2 * LOG_BYTES_MAX + 4000, 'the log in etcd is not bounded');
-    if (this.#violation !== undefined) throw this.#violation;
   }
 
   #require(holds: boolean, otherwise: string): void {
@@ -158,6 +246,7 @@ export class World {
   #observe(change: KeyChange): void {
     if (!change.key.startsWith(batchPrefix(0))) return;
     if (change.deleted) return void this.counts.trims++;
+    this.#require(this.#restored?.mayLead !== false, 'a leader continued the older log');
     for (const record of decodeBatch(change, this.#ciphers().log)) {
       this.#require(
         followsPoint(record, this.accepted.at(-1)?.point ?? originPoint),
@@ -193,6 +282,7 @@ export class World {
 
   #common(node: Node): {
     kv: ModelClient;
+    seen: Seen;
     partition: number;
     poolId: string;
     ciphers: Ciphers;
@@ -202,7 +292,7 @@ export class World {
     const { clock } = node;
     const kv = new ModelClient(this.#etcd, node, clock, this.#network, this.#random);
     const log = (_: string, message: string): void => void (this.counts.restores += Number(message.startsWith('restored')));
-    return { kv, partition: 0, poolId: this.#membership.poolId, ciphers: this.#ciphers(), clock, log };
+    return { kv, seen: node.seen, partition: 0, poolId: this.#membership.poolId, ciphers: this.#ciphers(), clock, log };
   }
 
   /** Kills the node's process. The next one has a copy of the replica, which the calls that are still pending cannot reach. */
@@ -210,6 +300,7 @@ export class World {
     if (node.clock !== this.#network) node.clock.die();
     node.clock = new ProcessClock(this.#time);
     node.replica = node.replica.clone();
+    node.seen = new Seen(node.seen.point);
     node.follower = undefined;
   }
 
@@ -221,6 +312,7 @@ export class World {
 
   /** Ends the current leadership without telling its holder, and gives the next one to this node. */
   #elect(node: Node): void {
+    if (this.#etcd.values.has(ROLLBACK_KEY)) return;
     this.#etcd.transact([], [{ delete: leaderKey(0) }]);
     const { revision } = this.#etcd.transact([], [{ put: leaderKey(0), value: Buffer.alloc(0) }]);
     this.#kill(node);
@@ -244,33 +336,49 @@ export class World {
       this.#synced.set(epoch, position);
       return true;
     };
+    const addresses = this.#membership.members.map(({ directory }) => directory);
+    const marks = await HighWaterMarks.check({ ...common, leadership, addresses, connect: fencedStores(this.#stores.connect, leadership, clock) });
     const { log } = await openEtcdLog(
       { ...common, working: replica, cipher: common.ciphers.log, syncData, commitIntervalMs: 1000, voters: [{ number: 4, disk }] },
       {
         ...{ ...common, leadership, replica, logBytesMax: LOG_BYTES_MAX, log: quiet },
-        connect: fencedStores(this.#stores.connect, leadership, clock),
+        ...{ marks, connect: marks.connect },
         disks: { membership: this.#membership, disk: () => disk },
       },
     );
     opened.log = log;
     this.counts.epochs++;
-    if (node.clock === clock) this.#checkRows(node);
+    if (node.clock === clock && this.#restored === undefined) this.#checkRows(node);
+    const store = await marks.connect(must(addresses[this.#random.below(3)], 'there are three'));
     // A replaced leader may take a while to notice that it should stop.
     const state = { runs: true };
     void leadership.lost.then(() => clock.sleep(this.#random.below(5000))).then(() => (state.runs = false));
-    for (; state.runs; await clock.sleep(this.#random.below(120))) if (this.#writing) await this.#request(log, leadership);
+    for (; state.runs; await clock.sleep(this.#random.below(120))) if (this.#writing) await this.#request(log, leadership, store);
     this.counts.fenced++;
     await log.close();
   }
 
-  async #request(log: QuorumLog, leadership: Leadership): Promise<void> {
+  /** Writes or deletes an object, as the storage layer does, and requires that the store then has the mark that covers this. */
+  #changeStore({ epoch, durablePosition }: QuorumLog, store: ObjectClient): void {
+    const deletes = this.#random.below(2) === 0;
+    const key = `segments/${epoch}`;
+    void (deletes ? store.delete([key]) : store.create(key, [Buffer.from('record')])).then(() => {
+      this.counts.storeChanges++;
+      const [, marked = 0, position = 0] = /(\d+)-(\d+)-\w+$/.exec(this.#stores.at(store.address).keys('high-water/').at(-1) ?? '')?.map(Number) ?? [];
+      const isCovered = marked >= epoch && (!deletes || position >= durablePosition);
+      this.#require(this.#restored !== undefined || isCovered, 'a store was changed ahead of its mark');
+    }, ignoreFailure);
+  }
+
+  async #request(log: QuorumLog, leadership: Leadership, store: ObjectClient): Promise<void> {
     const random = this.#random;
+    if (random.below(30) === 0) return this.#changeStore(log, store);
     if (random.below(5) === 0) {
       // A read is answered once the leadership is confirmed. It must then have seen everything that was durable when it began.
       const [durable, seen] = [this.accepted.at(-1)?.point ?? originPoint, log.head];
       void leadership.confirm().then(() => {
         this.counts.reads++;
-        this.#require(seen.epoch >= durable.epoch && seen.position >= durable.position, 'a replaced leader answered a read');
+        this.#require(this.#restored !== undefined || (seen.epoch >= durable.epoch && seen.position >= durable.position), 'a replaced leader answered a read');
       }, ignoreFailure);
       return;
     }
@@ -285,7 +393,7 @@ export class World {
     if (random.below(2) === 0) return;
     void log.durable(position).then(() => {
       this.counts.acknowledged++;
-      this.#require(this.#isAccepted(point), 'an acknowledged entry is not in the log');
+      this.#require(this.#restored !== undefined || this.#isAccepted(point), 'an acknowledged entry is not in the log');
     }, ignoreFailure);
   }
 }

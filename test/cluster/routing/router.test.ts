@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { connect } from 'node:net';
 import { PassThrough, type Readable } from 'node:stream';
 import t, { type Test } from 'tap';
+import { etcdFailure } from '../../../src/cluster/etcd/etcd-errors.js';
 import { bytesOf, codeOf } from '../../frontend/s3/operations/fixture.js';
 import { KEY, RawConnection, until } from '../../frontend/s3/server-rig.js';
 import { byTier } from '../../support/tier.js';
@@ -122,7 +123,7 @@ test('no response reveals what is not durable, or what a deposed leader holds', 
   t.same(await Promise.all(reads), ['none', 'NoSuchKey']);
   await rig.depose(0);
   for (const Key of ['a', 'absent']) t.equal(await codeOf(get(follower, Key)), 'ServiceUnavailable');
-  await t.rejects(follower.s3.putObject({ Bucket, Key: 'b', Body: 'b' }), { message: /majority of the members of etcd/ });
+  await t.rejects(follower.s3.putObject({ Bucket, Key: 'b', Body: 'b' }), { message: /its leadership has ended/ });
 });
 
 test('a handover fails no request and runs none twice', async (t, rig) => {
@@ -202,8 +203,16 @@ test('a request is held for a bounded time, and the error names the cause', asyn
   t.teardown(() => clearInterval(jumping));
   const put = (): Promise<unknown> => follower.s3.putObject({ Bucket, Key: 'a', Body: 'a' });
   await t.rejects(put(), { Code: 'ServiceUnavailable', message: /partition 0 has no leader/ });
-  rig.view.failure = 'no member answers at 192.0.2.1';
-  await t.rejects(put(), { Code: 'ServiceUnavailable', message: /: this node cannot reach a majority of the members of etcd\.$/ });
+  rig.view.whyLeaderless = () => etcdFailure('http://192.0.2.1', 'etcdserver: mvcc: database space exceeded');
+  await t.rejects(put(), { Code: 'ServiceUnavailable', message: /: etcd has used up its quota \(NOSPACE\), and refuses changes\.$/ });
+  for (const [reason, message] of [
+    ['connect ECONNREFUSED', /: a node cannot reach a majority of the members of etcd\.$/],
+    ['authentication failed, invalid user ID or password', /: etcd refuses a node's user or password\.$/],
+    ['certificate has expired', /: a certificate for the connection to etcd is not valid\.$/],
+  ] as const) {
+    rig.view.failure = etcdFailure('http://192.0.2.1', reason);
+    await t.rejects(put(), { Code: 'ServiceUnavailable', message });
+  }
 });
 
 test(

@@ -34,7 +34,7 @@ t.test('an encrypted partition fails over to a follower, and its old leader chan
     'a',
     intercepted(partition.kv, () => pause.until),
   );
-  const follower = partition.follow('b');
+  const follower = await partition.follow('b');
   await putDurably(old, 'secret-name', large);
   await putDurably(old, 'small', Buffer.from('secret-content'));
   await checkpoint(old);
@@ -78,7 +78,7 @@ t.test('an empty node joins from a checkpoint, with a store missing', long, asyn
   t.same(newest?.stores, [partition.store(1).address, partition.store(3).address], 'the copies are in different zones');
   const never = new Promise(() => undefined);
   partition.store(1).fault = () => never;
-  const follower = partition.follow('b');
+  const follower = await partition.follow('b');
   await until('the follower has the log', () => follower.caughtUp);
   await follower.stop();
   const next = await partition.lead('b');
@@ -140,7 +140,7 @@ t.test('check finds damage in a checkpoint and in the log, and scrub repairs it'
     { part: 'replica', disk: 1 },
   ];
   t.match(await runJob(pool, 'check'), { metadata: { damaged: 2, problems } });
-  const follower = partition.follow('b');
+  const follower = await partition.follow('b');
   await until('a follower gets past both', () => follower.caughtUp);
   await runJob(pool, 'snapshot');
   t.match(await runJob(pool, 'scrub'), { metadata: { repaired: 2, damaged: 0 } });

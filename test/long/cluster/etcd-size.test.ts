@@ -88,7 +88,7 @@ void t.test("etcd's size stays bounded", { skip: lacksEtcd(), timeout: 1_100_000
   );
 
   startSeconds = cpuSeconds();
-  const follower = partition.follow('b');
+  const follower = await partition.follow('b');
   for (let minutes = 0; minutes < 5 && !follower.caughtUp; minutes++)
     await until('it has caught up', () => follower.caughtUp).catch(String);
   await follower.stop();

@@ -60,7 +60,7 @@ t.test('the newest checkpoint is restored with a store missing, and the losses a
 t.test("a node's newer replica loses nothing, and an interrupted recovery is repeated", { skip }, async (t) => {
   const partition = await TestPartition.create(t, etcd, { encrypted: true });
   await lose(partition);
-  const follower = partition.follow('a');
+  const follower = await partition.follow('a');
   await until('the follower has noticed', () => follower.failure?.includes('no log') === true);
   await follower.stop();
   for (const number of [1, 2, 3])

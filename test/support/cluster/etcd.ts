@@ -2,7 +2,7 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { mkdtemp, rename, rm, writeFile } from 'node:fs/promises';
 import { createServer, type AddressInfo } from 'node:net';
 import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -17,6 +17,8 @@ import { run } from '../run.js';
 const { PATH = '', XDG_CACHE_HOME: cache = '' } = process.env;
 const folders = [...PATH.split(':'), join(cache || join(homedir(), '.cache'), 'ostraka', 'etcd', 'usr', 'bin')];
 const program = (name: string): string | undefined => folders.map((folder) => join(folder, name)).find((path) => existsSync(path));
+
+const NEW_KEY = ['req', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes'];
 
 /** Returns the reason to skip a test, or false if etcd is installed. */
 export function lacksEtcd(): string | false {
@@ -105,6 +107,7 @@ export class TestEtcd {
   readonly members: EtcdMember[] = [];
   readonly #clients: KeyValueStore[] = [];
   #authenticated = false;
+  #snapshots = 0;
 
   private constructor(
     readonly folder: string,
@@ -189,6 +192,49 @@ export class TestEtcd {
     await this.#boot();
   }
 
+  /** Saves a snapshot, and returns its path. */
+  async snapshot(): Promise<string> {
+    const path = this.#file(`snapshot-${++this.#snapshots}`);
+    await this.etcdctl(['snapshot', 'save', path]);
+    return path;
+  }
+
+  /** Replaces etcd's only member with one that is restored from a snapshot, as etcd's manual describes. */
+  async restore(snapshot: string): Promise<void> {
+    const [member] = this.members as [EtcdMember];
+    const { name, peerUrl, dataFolder } = member;
+    const place = ['--name', name, '--initial-cluster', `${name}=${peerUrl}`, '--initial-advertise-peer-urls', peerUrl];
+    await run(program('etcdutl') ?? program('etcdctl') ?? '', ['snapshot', 'restore', snapshot, '--data-dir', `${dataFolder}.new`, ...place]);
+    await member.destroy();
+    await rename(`${dataFolder}.new`, dataFolder);
+    member.start();
+    await this.ready();
+  }
+
+  /** Writes until etcd raises its NOSPACE alarm. It must have a small quota. */
+  async fill(): Promise<void> {
+    const kv = await this.connect('filler');
+    for (let round = 0; !(await this.etcdctl(['alarm', 'list'])).includes('NOSPACE'); round++) {
+      if (round === 100) throw new Error('etcd does not fill up');
+      for (const key of 'abcd') await kv.transact([], [{ put: key, value: Buffer.alloc(700_000) }]).catch(String);
+    }
+  }
+
+  /** Frees the space that `fill` has taken, and clears the alarm, with the commands of the manual. */
+  async relieve(): Promise<void> {
+    const { header } = JSON.parse(await this.etcdctl(['del', '--prefix', '/ostraka/filler/', '-w', 'json'])) as { header: { revision: number } };
+    for (const command of [`compact ${header.revision} --physical`, 'defrag', 'alarm disarm']) await this.etcdctl(command.split(' '));
+  }
+
+  /** Writes a client certificate that is valid for this many days. With a negative number it has expired. */
+  async issueCertificate(name: string, days: number): Promise<Pick<EtcdSettings, 'certFile' | 'keyFile'>> {
+    const [keyFile, request, certFile] = ['key', 'csr', 'crt'].map((suffix) => this.#file(`${name}.${suffix}`)) as [string, string, string];
+    await run('openssl', [...NEW_KEY, '-subj', `/CN=${name}`, '-keyout', keyFile, '-out', request]);
+    const authority = ['-CA', this.#file('ca.crt'), '-CAkey', this.#file('ca.key')];
+    await run('openssl', ['x509', '-req', '-in', request, ...authority, '-days', String(days), '-out', certFile]);
+    return { certFile, keyFile };
+  }
+
   async stop(): Promise<void> {
     for (const client of this.#clients) client.close();
     await Promise.all(this.members.map((member) => member.kill()));
@@ -231,7 +277,7 @@ export class TestEtcd {
   /** Makes an authority, and one certificate for both the members and the clients. */
   async #makeCertificates(hosts: readonly string[]): Promise<void> {
     const request = (name: string): string[] => [
-      ...['req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes', '-days', '2'],
+      ...[...NEW_KEY, '-x509', '-days', '2'],
       ...['-subj', `/CN=${name}`, '-keyout', this.#file(`${name}.key`), '-out', this.#file(`${name}.crt`)],
     ];
     await run('openssl', request('ca'));

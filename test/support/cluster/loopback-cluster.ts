@@ -7,7 +7,7 @@ import { environmentIn, freePort, killAllIn, TestStore } from '../../disk/s3/tes
 import { leaveNothing } from '../janitor.js';
 import { mainProgram, until, type Teardown } from '../pool.js';
 import { run, type RunResult } from '../run.js';
-import { TestEtcd } from './etcd.js';
+import { TestEtcd, type TestEtcdOptions } from './etcd.js';
 
 export const CLUSTER = 'near';
 
@@ -62,11 +62,11 @@ export interface LoopbackCluster {
   readonly nodes: readonly LoopbackNode[];
 }
 
-export async function loopbackCluster(t: Teardown, count: number, initArguments: readonly string[] = []): Promise<LoopbackCluster> {
+export async function loopbackCluster(t: Teardown, count: number, initArguments: readonly string[] = [], etcdOptions: TestEtcdOptions = {}): Promise<LoopbackCluster> {
   const root = await mkdtemp(join(tmpdir(), 'ostraka-near-'));
   leaveNothing(root);
   await chmod(root, 0o755);
-  const [etcd, store] = await Promise.all([TestEtcd.start(t), TestStore.create(t)]);
+  const [etcd, store] = await Promise.all([TestEtcd.start(t, etcdOptions), TestStore.create(t)]);
   const nodes = Array.from({ length: count }, (_, index) => new LoopbackNode(root, `node${index + 1}`));
   t.teardown(async () => {
     for (const { folder, mountpoint } of nodes) {

@@ -100,7 +100,7 @@ export class TestPartition {
     return { config: join(this.root, node, 'config'), state: join(this.root, node, 'state'), run: join(this.root, node, 'run') };
   }
 
-  #on(node: string, kv: KeyValueStore): PartitionOnNode {
+  on(node: string, kv = this.kv): PartitionOnNode {
     return { folders: this.folders(node), definition: this.definition, kv, keys: this.keys, log: this.log, connect: this.stores.connect };
   }
 
@@ -110,7 +110,7 @@ export class TestPartition {
     const { revision } = await this.kv.transact([], [{ put: leaderKey(0), value: Buffer.from(JSON.stringify({ node, pid: null })) }]);
     const leadership = fencedLeadership({ kv, partition: 0, revision, clock: systemClock });
     this.#closing.push(async () => leadership.close());
-    const environment = await partitionEnvironment({ ...this.#on(node, kv), leadership, logBytesMax: this.options.logBytesMax });
+    const environment = await partitionEnvironment({ ...this.on(node, kv), leadership, logBytesMax: this.options.logBytesMax });
     const { definition, log } = this;
     const quiet = (): void => undefined;
     const pool = await openPool({ environment, definition, log, readOnly: false, progress: quiet, onInvalidate: quiet });
@@ -121,8 +121,8 @@ export class TestPartition {
     return pool;
   }
 
-  follow(node: string, kv = this.kv): Follower {
-    const follower = followPartition(this.#on(node, kv));
+  async follow(node: string, kv = this.kv): Promise<Follower> {
+    const follower = await followPartition(this.on(node, kv));
     this.#closing.push(() => follower.stop());
     return follower;
   }
@@ -173,6 +173,7 @@ export function intercepted(kv: KeyValueStore, before: (writes: boolean) => Prom
       return kv.transact(conditions, operations);
     },
     ...{ watch: kv.watch.bind(kv), grantLease: kv.grantLease.bind(kv), compact: kv.compact.bind(kv), endpoints: kv.endpoints.bind(kv) },
+    isCompacted: kv.isCompacted.bind(kv),
     close: () => undefined,
   };
 }

@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { S3 } from '@aws-sdk/client-s3';
 import { must } from '../../../src/base/assert.js';
 import { systemClock, systemRandom, type Clock } from '../../../src/base/async/clock.js';
+import type { OperatingError } from '../../../src/base/errors.js';
 import type { ClusterView, NodeAddress } from '../../../src/cluster/api/cluster-view.js';
 import type { KeyValueStore } from '../../../src/cluster/api/key-value.js';
 import { leaderKey } from '../../../src/cluster/api/keys.js';
@@ -36,7 +37,9 @@ export async function selfSigned(): Promise<string> {
 }
 
 export class ManualView implements ClusterView {
-  failure: string | undefined;
+  failure: OperatingError | undefined;
+  halted = false;
+  whyLeaderless: ClusterView['whyLeaderless'] = () => undefined;
   readonly #leaders = new Map<number, NodeAddress | undefined>();
   readonly #events = new EventEmitter().setMaxListeners(0);
 

@@ -1,5 +1,5 @@
 /** What the S3 server needs if its pool is a partition of a cluster. `daemon/partition/` supplies it. */
-import { OperatingError } from '../../../base/errors.js';
+import { OperatingError, type ErrnoName, type ErrorDetail } from '../../../base/errors.js';
 import type { Bucket, ObjectStore, Versions } from '../../../namespace/api/object-store.js';
 
 /** The bucket belongs to another partition. Nothing was changed. */
@@ -10,6 +10,23 @@ export class Misdirected extends OperatingError {
   ) {
     super('EEXIST', `the bucket "${bucket}" exists in partition ${partition}`);
   }
+}
+
+/** A failure of the cluster itself, whose cause an S3 client should learn. */
+export class ClusterError extends OperatingError {
+  /** The cause in words that name no address, path or user. */
+  readonly summary: string;
+
+  constructor(code: ErrnoName, message: string, detail: ErrorDetail & { readonly summary: string }) {
+    super(code, message, detail);
+    this.summary = detail.summary;
+  }
+}
+
+/** Returns the summary of the `ClusterError` that has caused an error, if one has. */
+export function summaryOf(thrown: unknown): string | undefined {
+  if (thrown instanceof ClusterError) return thrown.summary;
+  return thrown instanceof Error ? summaryOf(thrown.cause) : undefined;
 }
 
 export type BucketSummary = Pick<Bucket, 'name' | 'owner' | 'createdSeconds'>;
@@ -35,4 +52,6 @@ export interface PartitionServing {
   prepare(bucket: string): Promise<void>;
   /** Precedes every response. It resolves once all that is visible now is durable, and this process is known to be the leader. */
   confirm(): Promise<void>;
+  /** Returns why the partition was opened read-only, if it was. */
+  readonly refusal?: (() => OperatingError | undefined) | undefined;
 }

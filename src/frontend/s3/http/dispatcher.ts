@@ -154,7 +154,7 @@ export class Dispatcher {
   async #refuse(thrown: unknown, ticket: Ticket, outgoing: Outgoing): Promise<S3Error> {
     const { partition } = this.options;
     if (partition === undefined) return ticket.refuse(asS3Error(thrown));
-    const error = asClusterError(thrown);
+    const error = asClusterError((isErrno(thrown, 'EROFS') ? partition.refusal?.() : undefined) ?? thrown);
     // A 503 says nothing about the state of the partition. A read-only log usually lacks etcd, which the failed confirmation then names.
     if (error.status === 503 && error.s3Code !== 'SlowDown' && !isErrno(error.cause, 'EROFS')) return error;
     // The router delays the answer, because it holds the client's connection.

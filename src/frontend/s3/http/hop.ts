@@ -4,7 +4,7 @@
  */
 import * as v from 'valibot';
 import { crashOnBug } from '../../../base/errors.js';
-import { Misdirected } from '../api/partition.js';
+import { Misdirected, summaryOf } from '../api/partition.js';
 import { asS3Error, S3Error } from '../protocol/errors.js';
 
 /** The first header of each request. A later header of that name is the client's, and has no meaning. */
@@ -56,18 +56,25 @@ export const FAREWELL = `HTTP/1.1 503 Service Unavailable\r\n${HOP_HEADERS.resen
 /** Tells the router, ahead of a long body, that the client has a valid signature. */
 export const signerNotice = (keyId: string): string => `HTTP/1.1 102 Processing\r\n${HOP_HEADERS.signer}: ${keyId}\r\n\r\n`;
 
+export function unavailable(reason: string, cause: unknown): S3Error {
+  return new S3Error('ServiceUnavailable', `The cluster cannot serve the request now: ${reason}.`, { cause });
+}
+
 /** Works like `asS3Error` for the failures that only a cluster has. */
 export function asClusterError(thrown: unknown): S3Error {
   if (thrown instanceof Misdirected)
     return new S3Error('ServiceUnavailable', undefined, { headers: { [HOP_HEADERS.resend]: thrown.partition } });
   const error = asS3Error(thrown);
+  const summary = thrown instanceof S3Error ? undefined : summaryOf(thrown);
+  if (summary !== undefined) return unavailable(summary, thrown);
   if (error.s3Code !== 'InternalError' || (error.cause as { code?: unknown } | undefined)?.code !== 'ENOTCONN') return error;
-  return new S3Error('ServiceUnavailable', 'The leader of a partition, or a majority of etcd, cannot be reached.', { cause: thrown });
+  return new S3Error('ServiceUnavailable', 'The leader of a partition cannot be reached.', { cause: thrown });
 }
 
 /** Returns the error that replaces a response which the server must not send. */
 export function unconfirmed(thrown: unknown): S3Error {
   crashOnBug(thrown);
-  const message = 'The leader cannot confirm its state with a majority of the members of etcd. The request may have taken effect.';
+  const reason = summaryOf(thrown) ?? 'its changes cannot be made durable';
+  const message = `The leader cannot confirm its state: ${reason}. The request may have taken effect.`;
   return new S3Error('ServiceUnavailable', message, { cause: thrown, headers: { [HOP_HEADERS.unconfirmed]: 1 } });
 }

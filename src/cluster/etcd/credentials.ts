@@ -1,0 +1,107 @@
+/** Reads a machine's certificates and password for etcd, and reads them again when etcd may have refused them. */
+import type { Buffer } from 'node:buffer';
+import { X509Certificate } from 'node:crypto';
+import { readFile } from 'node:fs/promises';
+import { createSecureContext } from 'node:tls';
+import { isDeepStrictEqual } from 'node:util';
+import type { Clock } from '../../base/async/clock.js';
+import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
+import type { Log } from '../../base/log.js';
+import type { EtcdSettings } from '../api/etcd-settings.js';
+import { ETCD_REREAD_MS } from '../limits.js';
+
+export interface Access {
+  /** Without a CA file, gRPC trusts the system's authorities. */
+  readonly tls: Readonly<Record<'rootCertificate' | 'certChain' | 'privateKey', Buffer | undefined>> | undefined;
+  readonly login: { readonly name: string; readonly password: string } | undefined;
+}
+
+async function read(what: string, path: string | undefined): Promise<Buffer | undefined> {
+  if (path === undefined) return undefined;
+  return readFile(path).catch((thrown: unknown) => {
+    const { code, message } = asOperatingError(thrown);
+    throw new OperatingError(code, `cannot read etcd's ${what}: ${message}`, { path });
+  });
+}
+
+async function readTls({ caFile, certFile, keyFile }: EtcdSettings): Promise<Access['tls']> {
+  if ((caFile ?? certFile ?? keyFile) === undefined) return undefined;
+  if ((certFile === undefined) !== (keyFile === undefined)) refuse('EINVAL', 'give --etcd-cert and --etcd-key together');
+  const [ca, cert, key] = [await read('CA file', caFile), await read('client certificate', certFile), await read('client key', keyFile)];
+  if (ca?.includes('-----BEGIN ') === false) refuse('EINVAL', `${caFile ?? ''} holds no certificate in PEM format`);
+  try {
+    createSecureContext({ ca, cert, key });
+    // An empty file, as a renewal leaves it for a moment, passes the test above.
+    if (cert !== undefined && (key?.length === 0 || new X509Certificate(cert).raw.length === 0)) throw new Error('a file is empty');
+  } catch (thrown) {
+    refuse('EINVAL', `${certFile ?? ''} and ${keyFile ?? ''} are not a certificate and its key: ${asOperatingError(thrown).message}`);
+  }
+  return { rootCertificate: ca, certChain: cert, privateKey: key };
+}
+
+async function readLogin({ user, passwordFile }: EtcdSettings): Promise<Access['login']> {
+  if ((user === undefined) !== (passwordFile === undefined)) refuse('EINVAL', 'give --etcd-user and --etcd-password-file together');
+  const password = await read('password file', passwordFile);
+  return user === undefined || password === undefined ? undefined : { name: user, password: password.toString().replace(/\r?\n$/, '') };
+}
+
+const readAccess = async (settings: EtcdSettings): Promise<Access> => ({ tls: await readTls(settings), login: await readLogin(settings) });
+
+export class Credentials {
+  #access: Access;
+  #readMs = -Infinity;
+  #reading: Promise<void> | undefined;
+  /** Why the files could not be used when they were last read. The earlier contents then stay in force. */
+  #unreadable: string | undefined;
+
+  private constructor(
+    private readonly settings: EtcdSettings,
+    access: Access,
+    private readonly clock: Clock,
+    private readonly log: Log | undefined,
+  ) {
+    this.#access = access;
+  }
+
+  /** @throws OperatingError if a file cannot be read, or holds the wrong thing */
+  static async read(settings: EtcdSettings, clock: Clock, log: Log | undefined): Promise<Credentials> {
+    return new Credentials(settings, await readAccess(settings), clock, log);
+  }
+
+  /** It is another object once a file has changed. */
+  get access(): Access {
+    return this.#access;
+  }
+
+  /** Why etcd must refuse the client certificate. Under TLS 1.3 a refusal often looks like a broken connection. */
+  get certificateFault(): string | undefined {
+    const chain = this.#access.tls?.certChain;
+    if (chain === undefined) return undefined;
+    const { validFrom, validTo } = new X509Certificate(chain);
+    const nowMs = this.clock.now().seconds * 1000;
+    const state = nowMs > Date.parse(validTo) ? `expired on ${validTo}` : nowMs < Date.parse(validFrom) ? `is valid only from ${validFrom}` : '';
+    if (state === '') return undefined;
+    return `the client certificate from ${this.settings.certFile ?? ''} ${state}${this.#unreadable === undefined ? '' : `, and ${this.#unreadable}`}`;
+  }
+
+  /** Reads the files again, unless that was done just now. It never rejects. */
+  async refresh(): Promise<void> {
+    if (this.clock.monotonicMs() - this.#readMs >= ETCD_REREAD_MS) this.#reading ??= this.#read().finally(() => (this.#reading = undefined));
+    await this.#reading;
+  }
+
+  async #read(): Promise<void> {
+    this.#readMs = this.clock.monotonicMs();
+    try {
+      const access = await readAccess(this.settings);
+      this.#unreadable = undefined;
+      if (isDeepStrictEqual(access, this.#access)) return;
+      this.#access = access;
+      this.log?.('info', 'the certificates or the password for etcd have changed, and are used from now on');
+    } catch (thrown) {
+      const { message } = asOperatingError(thrown);
+      if (message !== this.#unreadable) this.log?.('warn', `the earlier credentials for etcd stay in use: ${message}`);
+      this.#unreadable = message;
+    }
+  }
+}
