@@ -13,7 +13,6 @@ import { repeatEvery } from '../../base/async/repeater.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../base/errors.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import type { ObjectClient } from '../../disk/object/object-client.js';
-import { ClusterError } from '../../frontend/s3/api/partition.js';
 import type { Leadership } from '../api/leadership.js';
 import { withStore, type ConnectStore } from './checkpoint-objects.js';
 import { guarded } from './guarded-stores.js';
@@ -60,8 +59,8 @@ export class HighWaterMarks {
   /** What etcd held when the leadership began. */
   readonly #state: LogState;
   readonly #stores = new Map<string, StoreState>();
-  /** The stores with a mark that etcd lacks. */
-  readonly #ahead = new Set<string>();
+  /** Set once a store had a mark that etcd lacks. */
+  #halting: Promise<never> | undefined;
   #log: MarkedLog | undefined;
   #stopMarking: Cancel | undefined;
   #closed = false;
@@ -81,10 +80,7 @@ export class HighWaterMarks {
     const marks = new HighWaterMarks(options, await readCheckedLog(options));
     const check = (address: string): Promise<OperatingError | undefined> => marks.#reach(address, 0).then(() => undefined, asOperatingError);
     const failures = await Promise.all(options.addresses.map(check));
-    const ahead = failures.filter((_, at) => marks.#ahead.has(options.addresses[at] ?? ''));
-    // The first store halts the cluster, and thereby ends the leadership under which the others try to.
-    const refusal = ahead.find((failure) => failure instanceof ClusterError) ?? ahead[0];
-    if (refusal !== undefined) throw refusal;
+    await marks.#halting;
     const [first] = failures;
     if (first === undefined || failures.includes(undefined)) return marks;
     throw new OperatingError(first.code, `no store of partition ${options.partition} can be read: ${first.message}`, { hint: first.hint });
@@ -147,10 +143,11 @@ export class HighWaterMarks {
     const { connect, poolId, partition, leadership } = this.#options;
     const { keys, point } = await withStore(connect, address, (client) => readMarks(client, poolId));
     if (point !== undefined && lacksPoint(this.#state, point)) {
-      this.#ahead.add(address);
       // The guard of the leadership tells the mark of a successor from that of a lost history.
       const conditions = this.#log === undefined ? [sameHead(partition, this.#state)] : [];
-      await halt(leadership.transact.bind(leadership), conditions, { partition, source: 'a store', point });
+      const attempt = (): Promise<never> => halt(leadership.transact.bind(leadership), conditions, { partition, source: 'a store', point });
+      // The first store ends the leadership, under which another could not halt the cluster. A late store tries again after a failure.
+      await (this.#halting = this.#log === undefined ? (this.#halting ?? attempt()) : attempt());
     }
     [store.keys, store.position] = [[...keys], 0];
   }

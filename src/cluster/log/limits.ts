@@ -51,7 +51,7 @@ export const CONFIRMATION_MS_MAX = 2000;
 /** How long a new leader waits for the remaining stores once enough have answered. A store that answers later is then brought online. */
 export const STORE_GRACE_MS = 700;
 
-/** A leader writes a high-water mark into each store at this interval while its log grows. That is as often as it probes them. */
+/** A leader writes a high-water mark into each store at this interval while its log grows. A cloud charges for each. */
 export const MARK_INTERVAL_MS = 1000;
 /** A leader deletes the older marks of a store in one request when it has this many. */
 export const MARKS_KEPT_MAX = 16;
