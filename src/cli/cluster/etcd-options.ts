@@ -59,7 +59,8 @@ export function etcdSettingsOf(given: EtcdArguments): EtcdSettings | undefined {
   const { etcd, etcdCa, etcdCert, etcdKey, etcdUser, etcdPasswordFile, etcdTimeout } = given;
   const invalid = (message: string): OperatingError => new OperatingError('EINVAL', message);
   if (etcd === undefined) {
-    if ((etcdCa ?? etcdCert ?? etcdKey ?? etcdUser ?? etcdPasswordFile ?? etcdTimeout) !== undefined) throw invalid('the options for etcd need --etcd');
+    if ((etcdCa ?? etcdCert ?? etcdKey ?? etcdUser ?? etcdPasswordFile ?? etcdTimeout) !== undefined)
+      throw invalid('the options for etcd need --etcd');
     return undefined;
   }
   if ((etcdCert === undefined) !== (etcdKey === undefined)) throw invalid('--etcd-cert and --etcd-key must be given together');
@@ -83,7 +84,9 @@ function timeoutSecondsOf(text: string): number {
   const { usual, max } = ETCD_TIMEOUT_SECONDS;
   const seconds = Math.ceil((parseDuration(text) ?? 0) / 1000);
   if (seconds >= usual && seconds <= max) return seconds;
-  throw new OperatingError('EINVAL', `"${text}" is not a valid value for --etcd-timeout`, { hint: `Give a time from ${usual}s to ${max}s.` });
+  throw new OperatingError('EINVAL', `"${text}" is not a valid value for --etcd-timeout`, {
+    hint: `Give a time from ${usual}s to ${max}s.`,
+  });
 }
 
 /** Returns the options that lead to these settings, as they are typed in a shell. */

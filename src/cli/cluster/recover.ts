@@ -34,7 +34,9 @@ export function addClusterRecover(program: Command, context: Context): void {
   const command = addRecover(program, context, async (name, given: ClusterArguments) => {
     const definition = await findDefinition(context.folders, name);
     const { etcd, etcdCa, etcdCert, etcdKey, etcdUser, etcdPasswordFile, etcdTimeout, disk } = given;
-    const hasOptions = [etcd, etcdCa, etcdCert, etcdKey, etcdUser, etcdPasswordFile, etcdTimeout, disk].some((value) => value !== undefined);
+    const hasOptions = [etcd, etcdCa, etcdCert, etcdKey, etcdUser, etcdPasswordFile, etcdTimeout, disk].some(
+      (value) => value !== undefined,
+    );
     if (hasOptions && definition !== undefined && definition.cluster === undefined)
       throw new OperatingError('EINVAL', `pool "${name}" is not a cluster, so it takes neither --etcd nor --disk`);
     if (hasOptions && (given.discardUnknown === true || given.fromSnapshot !== undefined))
@@ -128,7 +130,9 @@ function printPlan(output: Output, plans: readonly PartitionPlan[]): void {
     if (missed !== undefined)
       output.warning(
         `partition ${partition} had reached log position ${missed.position} of epoch ${missed.epoch}. A node that has not been rebooted may ` +
-          (rolledBack ? 'have that. Start it, and wait until "ostraka cluster status" shows it as halted.' : 'have that. Recover on that node.'),
+          (rolledBack
+            ? 'have that. Start it, and wait until "ostraka cluster status" shows it as halted.'
+            : 'have that. Recover on that node.'),
       );
     for (const reason of plan.source.damaged) output.warning(`partition ${partition}: ${reason}`);
     for (const reason of missing) output.warning(`a store cannot be read: ${reason}`);

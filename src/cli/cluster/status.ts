@@ -81,11 +81,21 @@ function printEtcd(output: Output, members: readonly EtcdReport[]): void {
   output.table(['ETCD', 'STATE', 'VERSION', 'SIZE', 'NOTE'], rows, [3], 4);
 }
 
-function print(output: Output, { name, etcd, nodes, halted, problems: shared }: ClusterReport, partitions: readonly PartitionHealth[]): void {
+function print(
+  output: Output,
+  { name, etcd, nodes, halted, problems: shared }: ClusterReport,
+  partitions: readonly PartitionHealth[],
+): void {
   printEtcd(output, etcd);
   output.line();
   const nodeRows = nodes.map((node) => [
-    ...[node.name, halted && node.online ? output.colours.red(node.halted ? 'halted' : 'saving') : onlineWord(output, node.online), node.zone ?? '-', node.address, node.endpoint ?? '-'],
+    ...[
+      node.name,
+      halted && node.online ? output.colours.red(node.halted ? 'halted' : 'saving') : onlineWord(output, node.online),
+      node.zone ?? '-',
+      node.address,
+      node.endpoint ?? '-',
+    ],
     node.leads.join(',') || '-',
   ]);
   if (nodes.length === 0) output.line(`No node has joined yet. On each machine, run: ostraka cluster join ${name} …`);

@@ -79,14 +79,16 @@ export class Credentials {
     if (chain === undefined) return undefined;
     const { validFrom, validTo } = new X509Certificate(chain);
     const nowMs = this.clock.now().seconds * 1000;
-    const state = nowMs > Date.parse(validTo) ? `expired on ${validTo}` : nowMs < Date.parse(validFrom) ? `is valid only from ${validFrom}` : '';
+    const state =
+      nowMs > Date.parse(validTo) ? `expired on ${validTo}` : nowMs < Date.parse(validFrom) ? `is valid only from ${validFrom}` : '';
     if (state === '') return undefined;
     return `the client certificate from ${this.settings.certFile ?? ''} ${state}${this.#unreadable === undefined ? '' : `, and ${this.#unreadable}`}`;
   }
 
   /** Reads the files again, unless that was done just now. It never rejects. */
   async refresh(): Promise<void> {
-    if (this.clock.monotonicMs() - this.#readMs >= ETCD_REREAD_MS) this.#reading ??= this.#read().finally(() => (this.#reading = undefined));
+    if (this.clock.monotonicMs() - this.#readMs >= ETCD_REREAD_MS)
+      this.#reading ??= this.#read().finally(() => (this.#reading = undefined));
     await this.#reading;
   }
 

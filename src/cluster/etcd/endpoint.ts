@@ -174,7 +174,9 @@ export class Endpoint {
 
   /** Names the client certificate if it is out of date, and a member was there to refuse it. */
   #explain(failure: EtcdFailure): EtcdFailure {
-    const isRefusal = /TLS handshake|ECONNRESET|EPIPE|[Cc]onnection dropped|SSL|socket disconnected|Failed to connect/.test(failure.message);
+    const isRefusal = /TLS handshake|ECONNRESET|EPIPE|[Cc]onnection dropped|SSL|socket disconnected|Failed to connect/.test(
+      failure.message,
+    );
     const fault = isRefusal ? this.#credentials.certificateFault : undefined;
     return fault === undefined ? failure : Object.assign(refusedCertificate(this.url, fault), { reason: fault, unsent: failure.unsent });
   }

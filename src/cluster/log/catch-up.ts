@@ -75,7 +75,7 @@ export async function applyBatch(options: CatchUpOptions, batch: StoredValue): P
 export async function catchUp(options: CatchUpOptions): Promise<LogState> {
   const { replica } = options;
   let restoredAt: number | undefined;
-  for (let limit = 1; ; ) {
+  for (let limit = 1; ;) {
     checkSignal(options);
     const before = replica.point?.position;
     const state = await readCheckedLog(options, before ?? 0, limit);

@@ -55,7 +55,13 @@ export class Follower {
     for (let pauseMs = 0; !this.#stopped;)
       try {
         const replica = (this.#replica ??= await openReplica());
-        await this.#follow({ ...this.#options, replica, keepsAhead: true, signal: this.#stopping.signal, behind: () => (this.#caughtUp = false) });
+        await this.#follow({
+          ...this.#options,
+          replica,
+          keepsAhead: true,
+          signal: this.#stopping.signal,
+          behind: () => (this.#caughtUp = false),
+        });
         pauseMs = 0;
       } catch (thrown) {
         const { message, hint } = asOperatingError(thrown);

@@ -78,7 +78,8 @@ export class HighWaterMarks {
     // No earlier leader can write after this, so the head that is read next is final.
     await options.leadership.confirm();
     const marks = new HighWaterMarks(options, await readCheckedLog(options));
-    const check = (address: string): Promise<OperatingError | undefined> => marks.#reach(address, 0).then(() => undefined, asOperatingError);
+    const check = (address: string): Promise<OperatingError | undefined> =>
+      marks.#reach(address, 0).then(() => undefined, asOperatingError);
     const failures = await Promise.all(options.addresses.map(check));
     await marks.#halting;
     const [first] = failures;
@@ -119,7 +120,8 @@ export class HighWaterMarks {
     const log = this.#log;
     const isMember = log?.disks.membership.members.some(({ directory }) => directory === address) === true;
     if (!isMember && !this.#options.addresses.includes(address)) return undefined;
-    const wanted = log === undefined || !isMember ? 0 : call === 'delete' ? log.durablePoint().position : this.#state.head.point.position + 1;
+    const wanted =
+      log === undefined || !isMember ? 0 : call === 'delete' ? log.durablePoint().position : this.#state.head.point.position + 1;
     if ((this.#stores.get(address)?.position ?? -1) >= wanted) return undefined;
     return this.#reach(address, wanted).catch((thrown: unknown) => {
       // Deletions must work in a full store.

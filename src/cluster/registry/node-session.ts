@@ -54,7 +54,10 @@ export class NodeSession {
   async campaign(partition: number): Promise<number | undefined> {
     const key = leaderKey(partition);
     const put = { put: key, value: encodeRecord({ node: this.#name, pid: null }), lease: this.#lease };
-    const { succeeded, revision } = await this.#kv.transact([key, ROLLBACK_KEY].map((absent) => ({ key: absent, createRevision: 0 })), [put]);
+    const { succeeded, revision } = await this.#kv.transact(
+      [key, ROLLBACK_KEY].map((absent) => ({ key: absent, createRevision: 0 })),
+      [put],
+    );
     return succeeded ? revision : undefined;
   }
 

@@ -2,7 +2,16 @@
 import { OperatingError } from '../../base/errors.js';
 import { ClusterError } from '../../frontend/s3/api/partition.js';
 import { prefixEnd, type KeyValueStore, type StoredValue } from '../api/key-value.js';
-import { ALIVE_PREFIX, CONFIG_KEY, LEADERS_PREFIX, NODES_PREFIX, PREFERRED_PREFIX, REGISTRY_PREFIX, ROLLBACK_KEY, SETTINGS_PREFIX } from '../api/keys.js';
+import {
+  ALIVE_PREFIX,
+  CONFIG_KEY,
+  LEADERS_PREFIX,
+  NODES_PREFIX,
+  PREFERRED_PREFIX,
+  REGISTRY_PREFIX,
+  ROLLBACK_KEY,
+  SETTINGS_PREFIX,
+} from '../api/keys.js';
 import {
   aliveSchema,
   CONFIG_VERSION,

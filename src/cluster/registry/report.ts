@@ -59,5 +59,14 @@ function problemsOf({ rollback }: Registry, etcd: readonly EtcdReport[]): string
 export async function readClusterReport(kv: KeyValueStore): Promise<ClusterReport> {
   const [registry, etcd] = await Promise.all([readRegistry(kv), readEtcdReports(kv)]);
   const { name, encrypted, leaseSeconds } = registry.config;
-  return { name, encrypted, lease_seconds: leaseSeconds, halted: registry.rollback !== undefined, problems: problemsOf(registry, etcd), etcd, nodes: nodeReports(registry), partitions: partitionReports(registry) };
+  return {
+    name,
+    encrypted,
+    lease_seconds: leaseSeconds,
+    halted: registry.rollback !== undefined,
+    problems: problemsOf(registry, etcd),
+    etcd,
+    nodes: nodeReports(registry),
+    partitions: partitionReports(registry),
+  };
 }

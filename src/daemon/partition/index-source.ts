@@ -39,7 +39,11 @@ export interface IndexSource {
 const NOTHING_SEEN: SeenPoint = { point: undefined, raise: () => undefined, saved: () => Promise.resolve() };
 
 /** Returns the latest point that the stores or this machine know to have been durable. */
-export async function reachedPoint({ found, folders, log }: Pick<PartitionRecovery, 'found' | 'folders' | 'log'>): Promise<StoredPoint | undefined> {
+export async function reachedPoint({
+  found,
+  folders,
+  log,
+}: Pick<PartitionRecovery, 'found' | 'folders' | 'log'>): Promise<StoredPoint | undefined> {
   const seen = await openSeenPoint({ folders, log, definition: found.definition });
   return [found.reached ?? [], seen.point ?? []].flat().sort(compareStored).at(-1);
 }
@@ -83,7 +87,12 @@ async function newestSource(options: PartitionRecovery, head: LogPoint | undefin
 }
 
 /** Every leader began with all durable entries, so a replica that is further than a checkpoint continues it. */
-async function newerReplica(options: PartitionRecovery, than: LogPoint, head: LogPoint | undefined, damaged: string[]): Promise<Pick<IndexSource, 'kind' | 'point'> | undefined> {
+async function newerReplica(
+  options: PartitionRecovery,
+  than: LogPoint,
+  head: LogPoint | undefined,
+  damaged: string[],
+): Promise<Pick<IndexSource, 'kind' | 'point'> | undefined> {
   const { definition } = options.found;
   const lock = await takeLocalLock(options.folders, definition.name, 'replica');
   try {
@@ -105,7 +114,11 @@ async function newerReplica(options: PartitionRecovery, than: LogPoint, head: Lo
 }
 
 /** Brings the replica up to the head of the log in etcd, and returns whether that succeeded. */
-async function applyLog({ found, kv, keys, connect, log }: PartitionRecovery, replica: RestorableReplica, damaged: string[]): Promise<boolean> {
+async function applyLog(
+  { found, kv, keys, connect, log }: PartitionRecovery,
+  replica: RestorableReplica,
+  damaged: string[],
+): Promise<boolean> {
   const source = { kv, partition: found.place.partition, poolId: found.definition.poolId, seen: NOTHING_SEEN };
   try {
     await catchUp({ ...source, replica, connect, log, ciphers: ciphersOf(keys), clock: systemClock });

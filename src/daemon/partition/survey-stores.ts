@@ -96,7 +96,10 @@ export async function surveyPartition(connect: ConnectStore, addresses: readonly
     ...partition,
     superblocks: stores.map(({ superblock }) => superblock),
     checkpoints: [...checkpoints.values()].sort((a, b) => compareStored(b.point, a.point) || (a.name < b.name ? 1 : -1)),
-    reached: stores.flatMap(({ mark }) => mark ?? []).sort(compareStored).at(-1),
+    reached: stores
+      .flatMap(({ mark }) => mark ?? [])
+      .sort(compareStored)
+      .at(-1),
     epoch: Math.max(...stores.map(({ epoch }) => epoch)),
     missing: members.flatMap(({ directory, state }) => {
       const failure = failures.get(directory);

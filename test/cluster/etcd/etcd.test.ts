@@ -96,12 +96,20 @@ t.test('TLS, client certificates and expiring tokens', { skip: skip || longOnly 
 t.test('reads work while etcd is over its quota', { skip }, async (t) => {
   const etcd = await TestEtcd.start(t, { flags: ['--quota-backend-bytes', '2000000'] });
   const kv = await etcd.connect('c');
-  const { revision } = await kv.transact([], [leaderKey(0), 'a/1', 'a/2'].map((put) => ({ put, value })));
+  const { revision } = await kv.transact(
+    [],
+    [leaderKey(0), 'a/1', 'a/2'].map((put) => ({ put, value })),
+  );
   const reads = (): Promise<unknown[]> =>
-    Promise.all([revision, 0].map(async (modRevision) => {
-      const { succeeded, values } = await kv.transact([{ key: 'a/1', modRevision }], [{ get: 'a/', end: 'a0', limit: 1 }, { get: 'b' }, { get: 'a/2' }]);
-      return { succeeded, values };
-    }));
+    Promise.all(
+      [revision, 0].map(async (modRevision) => {
+        const { succeeded, values } = await kv.transact(
+          [{ key: 'a/1', modRevision }],
+          [{ get: 'a/', end: 'a0', limit: 1 }, { get: 'b' }, { get: 'a/2' }],
+        );
+        return { succeeded, values };
+      }),
+    );
   const before = await reads();
   await etcd.fill();
   await t.rejects(kv.transact([], [{ put: 'a/3', value }]), { code: 'ENOSPC', message: /quota/, hint: /alarm disarm/ });

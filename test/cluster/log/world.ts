@@ -158,7 +158,8 @@ export class World {
     }
     await this.#pass(100);
     if (!evidence.stores)
-      for (const { objects } of this.#stores.all.values()) for (const key of objects.keys()) if (/^high-water|manifest$/.test(key)) objects.delete(key);
+      for (const { objects } of this.#stores.all.values())
+        for (const key of objects.keys()) if (/^high-water|manifest$/.test(key)) objects.delete(key);
     this.#stores.at(`s3://${1 + random.below(3)}`).fault = () => 'ENOTCONN';
     if (this.#restored.mayLead) {
       // A new machine leads for a while before the others return.
@@ -337,7 +338,12 @@ export class World {
       return true;
     };
     const addresses = this.#membership.members.map(({ directory }) => directory);
-    const marks = await HighWaterMarks.check({ ...common, leadership, addresses, connect: fencedStores(this.#stores.connect, leadership, clock) });
+    const marks = await HighWaterMarks.check({
+      ...common,
+      leadership,
+      addresses,
+      connect: fencedStores(this.#stores.connect, leadership, clock),
+    });
     const { log } = await openEtcdLog(
       { ...common, working: replica, cipher: common.ciphers.log, syncData, commitIntervalMs: 1000, voters: [{ number: 4, disk }] },
       {
@@ -364,7 +370,8 @@ export class World {
     const key = `segments/${epoch}`;
     void (deletes ? store.delete([key]) : store.create(key, [Buffer.from('record')])).then(() => {
       this.counts.storeChanges++;
-      const [, marked = 0, position = 0] = /(\d+)-(\d+)-\w+$/.exec(this.#stores.at(store.address).keys('high-water/').at(-1) ?? '')?.map(Number) ?? [];
+      const [, marked = 0, position = 0] =
+        /(\d+)-(\d+)-\w+$/.exec(this.#stores.at(store.address).keys('high-water/').at(-1) ?? '')?.map(Number) ?? [];
       const isCovered = marked >= epoch && (!deletes || position >= durablePosition);
       this.#require(this.#restored !== undefined || isCovered, 'a store was changed ahead of its mark');
     }, ignoreFailure);
@@ -378,7 +385,10 @@ export class World {
       const [durable, seen] = [this.accepted.at(-1)?.point ?? originPoint, log.head];
       void leadership.confirm().then(() => {
         this.counts.reads++;
-        this.#require(this.#restored !== undefined || (seen.epoch >= durable.epoch && seen.position >= durable.position), 'a replaced leader answered a read');
+        this.#require(
+          this.#restored !== undefined || (seen.epoch >= durable.epoch && seen.position >= durable.position),
+          'a replaced leader answered a read',
+        );
       }, ignoreFailure);
       return;
     }

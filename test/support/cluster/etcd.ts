@@ -204,7 +204,14 @@ export class TestEtcd {
     const [member] = this.members as [EtcdMember];
     const { name, peerUrl, dataFolder } = member;
     const place = ['--name', name, '--initial-cluster', `${name}=${peerUrl}`, '--initial-advertise-peer-urls', peerUrl];
-    await run(program('etcdutl') ?? program('etcdctl') ?? '', ['snapshot', 'restore', snapshot, '--data-dir', `${dataFolder}.new`, ...place]);
+    await run(program('etcdutl') ?? program('etcdctl') ?? '', [
+      'snapshot',
+      'restore',
+      snapshot,
+      '--data-dir',
+      `${dataFolder}.new`,
+      ...place,
+    ]);
     await member.destroy();
     await rename(`${dataFolder}.new`, dataFolder);
     member.start();
@@ -222,7 +229,9 @@ export class TestEtcd {
 
   /** Frees the space that `fill` has taken, and clears the alarm, with the commands of the manual. */
   async relieve(): Promise<void> {
-    const { header } = JSON.parse(await this.etcdctl(['del', '--prefix', '/ostraka/filler/', '-w', 'json'])) as { header: { revision: number } };
+    const { header } = JSON.parse(await this.etcdctl(['del', '--prefix', '/ostraka/filler/', '-w', 'json'])) as {
+      header: { revision: number };
+    };
     for (const command of [`compact ${header.revision} --physical`, 'defrag', 'alarm disarm']) await this.etcdctl(command.split(' '));
   }
 

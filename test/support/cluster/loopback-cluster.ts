@@ -62,7 +62,12 @@ export interface LoopbackCluster {
   readonly nodes: readonly LoopbackNode[];
 }
 
-export async function loopbackCluster(t: Teardown, count: number, initArguments: readonly string[] = [], etcdOptions: TestEtcdOptions = {}): Promise<LoopbackCluster> {
+export async function loopbackCluster(
+  t: Teardown,
+  count: number,
+  initArguments: readonly string[] = [],
+  etcdOptions: TestEtcdOptions = {},
+): Promise<LoopbackCluster> {
   const root = await mkdtemp(join(tmpdir(), 'ostraka-near-'));
   leaveNothing(root);
   await chmod(root, 0o755);
