@@ -86,8 +86,7 @@ export class BucketStore implements Buckets {
   async create(wanted: NewBucket): Promise<Bucket> {
     const { name, owner, files, settings = new Map<string, string>(), versioning = {} } = wanted;
     checkBucketName(name);
-    const isNew = wanted.directory === undefined;
-    const { madeDirectory = isNew } = wanted;
+    const { madeDirectory = wanted.directory === undefined } = wanted;
     const plain = { name, directory: 0, owner, createdSeconds: 0, madeDirectory, files, settings };
     const versioned = withVersioning(plain, versioning);
     await this.#options.writeBack.room();
@@ -99,7 +98,8 @@ export class BucketStore implements Buckets {
         if (this.#byName.size >= BUCKETS_MAX) throw new ObjectError('TooManyBuckets', `a pool has at most ${BUCKETS_MAX} buckets`);
         await checkNotDeleted(change, owner);
         const ino = await this.#directoryFor(change, wanted, now);
-        return this.#put(change, { ...(isNew ? versioned : plain), directory: ino, createdSeconds: now.seconds });
+        const isEmpty = (await directory(change, ino)).size === 0;
+        return this.#put(change, { ...(isEmpty ? versioned : plain), directory: ino, createdSeconds: now.seconds });
       });
     const bucket = await (this.names?.claim(name, commit) ?? commit());
     if (bucket.versioning === versioned.versioning) return bucket;

@@ -224,7 +224,7 @@ t.test('a rename cannot weaken the default retention that a new file got', async
   }
 });
 
-t.test('snapshots and versions are independent, and a restore from a snapshot is a new version', async (t) => {
+t.test('a restore from a snapshot brings deleted versions back, and a copy of a file is a new version', async (t) => {
   const rig = await VersionRig.open(t);
   const { snapshots } = rig.namespace;
   await rig.s3.put('d/', '');
@@ -235,7 +235,7 @@ t.test('snapshots and versions are independent, and a restore from a snapshot is
   await rig.write('f', 'three');
   await snapshots.restore(snapshot, ['photos'], ['photos']);
   await snapshots.restore(snapshot, ['photos', 'd', 'f'], ['photos', 'f']);
-  t.same([await rig.history('d/'), await rig.history('d/f'), await rig.history('f')], [[''], ['two'], ['two', 'three']]);
+  t.same([await rig.history('d/'), await rig.history('d/f'), await rig.history('f')], [[''], ['two', 'one'], ['two', 'three']]);
   t.notOk((await rig.list()).versions.some(({ version }) => version === 0));
   await checkRows(rig.s3.pool.index);
 });

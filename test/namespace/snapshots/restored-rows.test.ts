@@ -116,6 +116,27 @@ void t.test('a deleted bucket comes back with all its versions and their ids, an
   );
 });
 
+void t.test('a restore of a bucket can be killed at any point, and its repetition brings back every version', async (test) => {
+  const rig = await VersionRig.open(test, {});
+  const { store, bucket, s3 } = rig;
+  const { log, storage } = s3.pool;
+  await withVersions(rig);
+  const wanted = (await rig.list()).versions.map(({ key, version }) => `${key} ${version}`);
+  await rig.empty();
+  await store.buckets.delete(bucket);
+  const start = log.entries.length;
+  await restore(s3.pool, 'photos');
+  for (let end = start; end < log.entries.length; end++) {
+    const pool = await openPool(test, { storage: storage.copy(), entries: log.entries.slice(0, end), epoch: 2 });
+    await checkRows(pool.index);
+    const { failed, omitted } = await restore(pool, 'photos');
+    const { versions, buckets } = pool.namespace.objects;
+    const listed = await versions.list(must(buckets.get('photos'), 'the bucket'), { prefix: '', delimiter: '', after: '', limit: 100 });
+    const found = new Set(listed.versions.map(({ key, version }) => `${key} ${version}`));
+    test.same([failed, omitted, wanted.filter((each) => !found.has(each))], [0, 0, []], `after ${end - start} commits`);
+  }
+});
+
 void t.test('a restore of one file brings back only its versions, and what the key has now stays', async (test) => {
   const rig = await VersionRig.open(test);
   const { store, bucket, s3 } = rig;
