@@ -24,9 +24,9 @@ Example:
 `;
 
 const PUT_BACK_HELP = `
-Only the lost data is replaced. The file keeps its lock, times, ETag and version.
-All disks must be online or replaced. The daemon reads COPY, and compares it with
-the file's size, readable bytes, ETag and checksums.
+Only the lost data is replaced. The file keeps its lock, times, ETag and
+version. All disks must be online or replaced. The daemon reads COPY, and
+compares it with the file's size, readable bytes, ETag and checksums.
 
 Example:
   ostraka lost put-back photos /records/tax.pdf /backup/tax.pdf
