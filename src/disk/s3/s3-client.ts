@@ -110,6 +110,8 @@ export class S3ObjectClient implements ObjectClient {
       const exists = statusOf(error) === 412;
       // MinIO resets the connection while it refuses a large body, so its answer is lost.
       if ((exists || error.code === 'ENOTCONN') && (await this.#holds(key, content))) return;
+      // The store may just have returned.
+      if (error.code === 'ENOTCONN' && rounds === 1) continue;
       if (error.code === 'ENOTCONN')
         throw new OperatingError('ENOTCONN', 'the store breaks the connection during a write, although it answers reads', {
           disk: this.address,

@@ -79,6 +79,13 @@ await t.test('a call ends when the store never answers or always throttles', asy
   }
 });
 
+await t.test('a store that resets only writes is not called unreachable', async (t) => {
+  proxy.next();
+  proxy.always = ({ method, forward, response }) => (method === 'PUT' ? void response.destroy() : forward());
+  await t.rejects(client.create('reset', [Buffer.from('x')]), { code: 'ENOTCONN', message: /during a write, although it answers reads/ });
+  proxy.always = ({ forward }) => forward();
+});
+
 await t.test("a gateway's own answer does not count as a write", async (t) => {
   proxy.next(({ response }) => void response.end());
   await t.rejects(client.create('unstored', [data]), { code: 'EIO', message: /not that of an S3 store/ });
