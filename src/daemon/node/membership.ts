@@ -15,6 +15,7 @@ import { findRegistry, partitionsOf, readRegistry } from '../../cluster/registry
 import type { ClusterSettings } from '../config/cluster-settings.js';
 import { poolPaths, type Folders } from '../config/folders.js';
 import { checkPoolName, definedPools, definitionPath, findDefinition } from '../config/pool-definition.js';
+import { tryStores } from '../members/store-disks.js';
 import { abandonPartition, createPartition } from '../partition/create-partition.js';
 import { takeLocalLock } from '../partition/local-lock.js';
 import { readPartition } from '../partition/read-partition.js';
@@ -66,7 +67,7 @@ async function tryEtcd(kv: KeyValueStore): Promise<string[]> {
 
 /**
  * Creates the partitions, and then publishes the cluster. After a failure the stores can be used for another attempt.
- * @returns warnings about etcd
+ * @returns warnings about etcd and the stores
  */
 export async function createCluster(kv: KeyValueStore, wanted: NewCluster): Promise<string[]> {
   const { name, partitions, leaseSeconds, code, disks, progress } = wanted;
@@ -75,6 +76,7 @@ export async function createCluster(kv: KeyValueStore, wanted: NewCluster): Prom
   if ((await findRegistry(kv)) !== undefined) throw clusterExists(name);
   const warnings = await tryEtcd(kv);
   const secrets = await wanted.secrets?.();
+  warnings.push(...(await tryStores(disks.map(({ address }) => address))));
   const encryption = secrets && { secrets, clusterKeys: new PoolKeys(systemRandom.bytes(KEY_BYTES)) };
   const created: number[] = [];
   try {
