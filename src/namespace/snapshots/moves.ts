@@ -17,7 +17,7 @@ export interface Move {
   readonly to: Name;
 }
 
-export const isSameName = (a: Name, b: Name): boolean => a.parent === b.parent && a.name === b.name;
+const isSameName = (a: Name, b: Name): boolean => a.parent === b.parent && a.name === b.name;
 
 export async function hintedName({ state }: StatePaths, row: InodeRow): Promise<Name | undefined> {
   const name = await nameOf(state, row);
