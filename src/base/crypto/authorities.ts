@@ -1,4 +1,5 @@
-/** Reads the certificates of the authorities that a TLS client is to trust. */
+/** Reads the certificates of a TLS client: its own, and those of the authorities that it is to trust. */
+import { X509Certificate } from 'node:crypto';
 import { readFile, stat } from 'node:fs/promises';
 import { asOperatingError, OperatingError } from '../errors.js';
 import { MiB } from '../limits.js';
@@ -17,4 +18,9 @@ export async function readAuthorities(path: string): Promise<string> {
     throw new OperatingError('EINVAL', `the certificate authority cannot be read: ${asOperatingError(thrown).message}`, { path, hint });
   }
   throw new OperatingError('EINVAL', 'this file holds no certificate', { path, hint });
+}
+
+/** Returns when the first certificate of a chain in PEM begins and ceases to be valid. @throws Error if it is none */
+export function validityOf(chain: Uint8Array): Pick<X509Certificate, 'validFrom' | 'validTo'> {
+  return new X509Certificate(chain);
 }

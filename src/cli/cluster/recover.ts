@@ -124,9 +124,14 @@ function printPlan(output: Output, plans: readonly PartitionPlan[]): void {
   const rolledBack = isRollback(plans);
   if (rolledBack) output.line('etcd was rolled back to an older state. The newest state of each partition is:');
   for (const [partition, plan] of plans.entries()) {
-    const { missed } = plan.source;
+    const { missed, forked } = plan.source;
     const { missing, membership } = plan.recovery.found;
     output.line(`Partition ${partition}: ${describeSource(plan)}.`);
+    if (forked)
+      output.warning(
+        `partition ${partition} was led again before the rollback was noticed, and has two histories. The longer one is restored. ` +
+          `To list the checkpoints of both afterwards, run: ostraka index import ${plan.recovery.found.definition.name} checkpoint:`,
+      );
     if (missed !== undefined)
       output.warning(
         `partition ${partition} had reached log position ${missed.position} of epoch ${missed.epoch}. A node that has not been rebooted may ` +
@@ -167,6 +172,8 @@ async function printReport(context: Context, name: string, plans: readonly Parti
   for (const { bucket, partition } of recovered.shadowed)
     output.warning(`bucket "${bucket}" of partition ${partition} is hidden by one of the same name in another partition.`);
   output.line();
+  output.line('Until you accept this state, nothing expires, and deleting older data frees no space. To accept it, stop all nodes and run:');
+  for (const { recovery } of plans) output.line(`  ostraka recover ${recovery.found.definition.name} --discard-unknown --yes`);
   output.line(output.colours.green(`Cluster "${name}" is restored.`));
   if (isRollback(plans)) {
     output.line(`Start every node with "ostraka serve ${name}". One that joined after etcd's snapshot must join again.`);
@@ -181,7 +188,7 @@ async function printReport(context: Context, name: string, plans: readonly Parti
 
 function recoveryDocument(cluster: string, plans: readonly PartitionPlan[], recovered: RecoveredCluster | undefined): unknown {
   const partitions = plans.map((plan, number) => {
-    const { kind, point, damaged, missed } = plan.source;
+    const { kind, point, damaged, missed, forked } = plan.source;
     const { definition, missing } = plan.recovery.found;
     const report = recovered?.partitions[number];
     return {
@@ -193,6 +200,7 @@ function recoveryDocument(cluster: string, plans: readonly PartitionPlan[], reco
         position: point.position,
         epoch: point.epoch,
         reachedPosition: (missed ?? point).position,
+        forked,
         damaged,
         missingStores: missing,
       },

@@ -7,6 +7,7 @@ import { asOperatingError, ignoreFailure, OperatingError } from '../../base/erro
 import { plural } from '../../base/plural.js';
 import { formatBytes } from '../../base/values/size.js';
 import type { ControlClient } from '../../daemon/client/control-client.js';
+import { readDefinition } from '../../daemon/config/pool-definition.js';
 import type { ExportResult, BackupResult } from '../../daemon/jobs/backup-job.js';
 import type { Context } from '../shared/context.js';
 import { refuseLockedPool } from '../shared/locked-pool.js';
@@ -14,6 +15,7 @@ import { recoverFrom } from './recover.js';
 import { requestJob, resultOf, watchJob } from '../shared/watch-job.js';
 import { withPool } from '../shared/with-pool.js';
 
+const CHECKPOINT = 'checkpoint:';
 /** The signals that interrupt an export. */
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
@@ -45,7 +47,7 @@ Example:
     .command('import')
     .description('replace the index of a pool with an export; the pool must not be mounted')
     .argument('<NAME>', 'the pool')
-    .argument('<FILE>', 'an export or an index backup')
+    .argument('<FILE>', 'an export or an index backup; for a partition of a cluster also checkpoint:NAME')
     .option('--yes', 'make the change; without this option, only show the plan')
     .option('--ignore-locks', 'import even if the pool has locked files or held snapshots, which the export may lack')
     .option('--json', 'print JSON')
@@ -53,7 +55,8 @@ Example:
       'after',
       `
 The command first backs up the current index. It then reads all disks to locate
-the data, and lists the files whose data no longer exists.
+the data, and lists the files whose data no longer exists. For a partition of a
+cluster, the FILE "checkpoint:" lists the checkpoints in its stores.
 
 Example:
   ostraka index import photos /backup/photos.ostraka --yes
@@ -61,7 +64,11 @@ Example:
     )
     .action(async (name: string, file: string, options: { yes?: boolean; ignoreLocks?: boolean }) => {
       if (options.yes === true && options.ignoreLocks !== true) await refuseLockedPool(context, name, 'index import');
-      await recoverFrom(context, name, { kind: 'import', path: resolve(file) }, options.yes === true);
+      const restore = (path: string): Promise<void> => recoverFrom(context, name, { kind: 'import', path }, options.yes === true);
+      const definition = await readDefinition(context.folders, name);
+      if (definition.cluster === undefined || !file.startsWith(CHECKPOINT)) return restore(resolve(file));
+      const { withCheckpointFile } = await import('../../daemon/partition/checkpoint-file.js');
+      return withCheckpointFile(context.folders, definition, file.slice(CHECKPOINT.length), restore);
     });
   command
     .command('snapshot')

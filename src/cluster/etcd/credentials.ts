@@ -1,10 +1,10 @@
 /** Reads a machine's certificates and password for etcd, and reads them again when etcd may have refused them. */
 import type { Buffer } from 'node:buffer';
-import { X509Certificate } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { createSecureContext } from 'node:tls';
 import { isDeepStrictEqual } from 'node:util';
 import type { Clock } from '../../base/async/clock.js';
+import { validityOf } from '../../base/crypto/authorities.js';
 import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { EtcdSettings } from '../api/etcd-settings.js';
@@ -32,7 +32,8 @@ async function readTls({ caFile, certFile, keyFile }: EtcdSettings): Promise<Acc
   try {
     createSecureContext({ ca, cert, key });
     // An empty file, as a renewal leaves it for a moment, passes the test above.
-    if (cert !== undefined && (key?.length === 0 || new X509Certificate(cert).raw.length === 0)) throw new Error('a file is empty');
+    if (cert?.length === 0 || key?.length === 0) throw new Error('a file is empty');
+    if (cert !== undefined) validityOf(cert);
   } catch (thrown) {
     refuse('EINVAL', `${certFile ?? ''} and ${keyFile ?? ''} are not a certificate and its key: ${asOperatingError(thrown).message}`);
   }
@@ -77,7 +78,7 @@ export class Credentials {
   get certificateFault(): string | undefined {
     const chain = this.#access.tls?.certChain;
     if (chain === undefined) return undefined;
-    const { validFrom, validTo } = new X509Certificate(chain);
+    const { validFrom, validTo } = validityOf(chain);
     const nowMs = this.clock.now().seconds * 1000;
     const state =
       nowMs > Date.parse(validTo) ? `expired on ${validTo}` : nowMs < Date.parse(validFrom) ? `is valid only from ${validFrom}` : '';

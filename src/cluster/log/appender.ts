@@ -86,6 +86,10 @@ export class Appender {
     return this.#point;
   }
 
+  get missingStores(): Head['missingStores'] {
+    return this.#head.missingStores;
+  }
+
   get durablePoint(): StoredPoint {
     return this.#head.point;
   }

@@ -17,6 +17,16 @@ export function acrossZones(stores: readonly Member[]): Member[] {
   return stores.toSorted((a, b) => rank(a) - rank(b) || a.number - b.number);
 }
 
+/**
+ * Returns how many stores must take a checkpoint, or answer a new leader. That is m + 1, unless fewer are left when m are missing.
+ * @param givenUp the addresses of the stores without which the operator has recovered the partition
+ */
+export function storesNeeded({ m, members }: Pick<Membership, 'm' | 'members'>, givenUp: readonly string[] = []): number {
+  const active = members.filter(({ role, state }) => role === 'data' && state === 'active');
+  const missing = active.filter(({ directory }) => givenUp.includes(directory)).length;
+  return Math.max(1, Math.min(m + 1, active.length - Math.max(m, missing)));
+}
+
 export interface CheckpointWriting {
   readonly name: string;
   /** It must be durable, or the best that a recovery has. */

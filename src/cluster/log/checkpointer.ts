@@ -15,13 +15,14 @@ import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import type { Member } from '../../disk/identity/membership.js';
+import { undecidedEpoch } from '../../durability/space/older-index.js';
 import type { KeyValueStore } from '../api/key-value.js';
 import type { Leadership } from '../api/leadership.js';
 import { encodeRecord } from '../registry/records.js';
 import type { Appender } from './appender.js';
 import type { CatchUpOptions } from './catch-up.js';
 import { checkpointName, deleteCheckpoint, listCheckpoints, withStore } from './checkpoint-objects.js';
-import { acrossZones, writeCheckpoint } from './checkpoint-writer.js';
+import { acrossZones, storesNeeded, writeCheckpoint } from './checkpoint-writer.js';
 import { HistoryCompactor } from './history-compactor.js';
 import { batchKey, checkpointsKey, readLog, replaceOnce, type Checkpoint, type Checkpoints } from './layout.js';
 import {
@@ -195,8 +196,7 @@ export class Checkpointer {
     const { signal } = this.#stopping;
     const { membership } = disks;
     const { m } = membership;
-    // With m stores missing, the others must do.
-    const needed = Math.max(1, Math.min(m + 1, members.filter(({ role, state }) => role === 'data' && state === 'active').length - m));
+    const needed = storesNeeded({ m, members }, this.#appender.missingStores);
     const refused = new Map<string, OperatingError>();
     const usable = (): string[] =>
       this.#candidates(members.filter(({ directory }) => !refused.has(directory))).map(({ directory }) => directory);
@@ -239,15 +239,22 @@ export class Checkpointer {
     this.#appender.room.open();
     const { name, point, rows, bytes, durationMs } = taken;
     log('info', 'wrote a checkpoint', { name, position: point.position, rows, bytes, durationMs });
-    this.#prune(next);
+    this.#prune(next, await this.#sparedBelow());
     await this.#compactor.compact(revision, this.#appender.logBytes);
+  }
+
+  /** A checkpoint from before a recovery may be newer than the restored index, and stays until the operator has accepted that (I14). */
+  async #sparedBelow(): Promise<number> {
+    const { disks, replica } = this.#options;
+    return disks.membership.recovering === true ? this.#appender.epoch : undecidedEpoch({ get: (key) => replica.get(key) });
   }
 
   /**
    * Deletes the checkpoints that precede the newest and are not the base. No leader can refer to them again: a later record names only
    * checkpoints of this record and ones with later names.
+   * @param sparedBelow the checkpoints of earlier epochs stay
    */
-  #prune({ base, newest }: { readonly base: Checkpoint | null; readonly newest: Checkpoint }): void {
+  #prune({ base, newest }: { readonly base: Checkpoint | null; readonly newest: Checkpoint }, sparedBelow: number): void {
     const { disks, connect } = this.#options;
     for (const { role, number, directory } of disks.membership.members) {
       if (role !== 'data' || disks.disk(number) === undefined || this.#beingPruned.has(directory) || this.#stopping.signal.aborted)
@@ -256,7 +263,7 @@ export class Checkpointer {
         if (this.#stopping.signal.aborted) return;
         this.#beingPruned.set(directory, () => client.close());
         for (const name of await listCheckpoints(client))
-          if (name < newest.name && name !== base?.name) await deleteCheckpoint(client, name);
+          if (name < newest.name && name !== base?.name && Number.parseInt(name) >= sparedBelow) await deleteCheckpoint(client, name);
       }).catch((thrown: unknown) => {
         if (this.#stopping.signal.aborted) ignoreFailure(thrown);
         else throw thrown;

@@ -10,16 +10,20 @@ import { Buffer } from 'node:buffer';
 import { must } from '../../base/assert.js';
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeater.js';
-import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../base/errors.js';
+import { asOperatingError, ignoreFailure, isErrno, type OperatingError } from '../../base/errors.js';
+import { plural } from '../../base/plural.js';
 import type { DiskSet } from '../../disk/disk-set.js';
+import type { Membership } from '../../disk/identity/membership.js';
 import type { ObjectClient } from '../../disk/object/object-client.js';
+import { ClusterError } from '../../frontend/s3/api/partition.js';
 import type { Leadership } from '../api/leadership.js';
 import { withStore, type ConnectStore } from './checkpoint-objects.js';
+import { storesNeeded } from './checkpoint-writer.js';
 import { guarded } from './guarded-stores.js';
 import type { LogState, StoredPoint } from './layout.js';
 import { MARK_CLOSE_MS, MARK_INTERVAL_MS, MARKS_KEPT_MAX } from './limits.js';
 import { markKey, readMarks } from './mark-objects.js';
-import { halt, lacksPoint, readCheckedLog, sameHead, type CheckedLogSource } from './rollback-check.js';
+import { halt, hasForked, lacksPoint, readCheckedLog, sameHead, type CheckedLogSource } from './rollback-check.js';
 
 /** Some stores mishandle empty objects. */
 const MARK_CONTENT = Buffer.from('\n');
@@ -28,6 +32,7 @@ export interface MarksOptions extends CheckedLogSource {
   readonly leadership: Leadership;
   /** The stores that may have marks. */
   readonly addresses: readonly string[];
+  readonly membership: Pick<Membership, 'm' | 'members'>;
   /** It must be fenced by the leadership. */
   readonly connect: ConnectStore;
   readonly clock: Clock;
@@ -72,7 +77,7 @@ export class HighWaterMarks {
 
   /**
    * Compares etcd with this node and with the stores. A new leader calls it before it changes anything, including its replica.
-   * @throws OperatingError ESTALE if etcd has gone back in time; the error of a store if none can be read
+   * @throws OperatingError ESTALE if etcd has gone back in time; the error of a store if too few can be read
    */
   static async check(options: MarksOptions): Promise<HighWaterMarks> {
     // No earlier leader can write after this, so the head that is read next is final.
@@ -82,9 +87,15 @@ export class HighWaterMarks {
       marks.#reach(address, 0).then(() => undefined, asOperatingError);
     const failures = await Promise.all(options.addresses.map(check));
     await marks.#halting;
-    const [first] = failures;
-    if (first === undefined || failures.includes(undefined)) return marks;
-    throw new OperatingError(first.code, `no store of partition ${options.partition} can be read: ${first.message}`, { hint: first.hint });
+    const { partition, membership } = options;
+    // Any m + 1 stores include one with the latest mark.
+    const answersNeeded = storesNeeded(membership, marks.#state.head.missingStores);
+    const answers = failures.filter((failure) => failure === undefined).length;
+    const first = failures.find((failure) => failure !== undefined);
+    if (first === undefined || answers >= answersNeeded) return marks;
+    const message = `a leader of partition ${partition} needs ${plural(answersNeeded, 'store')}, and can read ${answers}: ${first.message}`;
+    const hint = 'Bring the stores back. If they are lost for good, run "ostraka recover" with an empty etcd.';
+    throw new ClusterError(first.code, message, { summary: 'too few stores can be reached', hint: first.hint ?? hint });
   }
 
   /** Connects to a store. Everything that the leader changes in the stores must pass through such a client. */
@@ -145,9 +156,10 @@ export class HighWaterMarks {
     const { connect, poolId, partition, leadership } = this.#options;
     const { keys, point } = await withStore(connect, address, (client) => readMarks(client, poolId));
     if (point !== undefined && lacksPoint(this.#state, point)) {
+      const forked = this.#log !== undefined || hasForked(this.#state, point);
       // The guard of the leadership tells the mark of a successor from that of a lost history.
       const conditions = this.#log === undefined ? [sameHead(partition, this.#state)] : [];
-      const attempt = (): Promise<never> => halt(leadership.transact.bind(leadership), conditions, { partition, source: 'a store', point });
+      const attempt = (): Promise<never> => halt(leadership.transact.bind(leadership), conditions, { partition, source: 'a store', point, forked });
       // The first store ends the leadership, under which another could not halt the cluster. A late store tries again after a failure.
       await (this.#halting = this.#log === undefined ? (this.#halting ?? attempt()) : attempt());
     }

@@ -17,6 +17,8 @@ import { BATCH_ENTRIES_MAX, READ_BATCHES_MAX } from './limits.js';
 export const headKey = (partition: number): string => `${partitionPrefix(partition)}head`;
 export const checkpointsKey = (partition: number): string => `${partitionPrefix(partition)}checkpoints`;
 export const endsKey = (partition: number): string => `${partitionPrefix(partition)}ends`;
+/** The key exists if the log continued after a rollback, before the cluster was halted. */
+export const forkedKey = (partition: number): string => `${partitionPrefix(partition)}forked`;
 export const batchPrefix = (partition: number): string => `${partitionPrefix(partition)}log/`;
 export const witnessPrefix = (partition: number): string => `${partitionPrefix(partition)}witness/`;
 
@@ -36,6 +38,8 @@ const headSchema = v.object({
   epoch: integer(0, EPOCH_MAX),
   /** The size of all batches that were ever written. */
   logBytes: integer(0),
+  /** The addresses of the stores that the last recovery could not read, if they were more than m. */
+  missingStores: v.optional(v.array(v.string())),
 });
 
 export const manifestSchema = v.object({

@@ -1,8 +1,9 @@
 /** Compares the log in etcd with points that are known to have been durable, to detect an etcd that has gone back in time (I14). */
 import { OperatingError } from '../../base/errors.js';
 import type { Condition, Operation, Outcome } from '../api/key-value.js';
+import type { RollbackRecord } from '../registry/records.js';
 import { haltOperations, rollbackError } from '../registry/rollback.js';
-import { headKey, readLog, type LogSource, type LogState, type StoredPoint } from './layout.js';
+import { forkedKey, headKey, readLog, type LogSource, type LogState, type StoredPoint } from './layout.js';
 
 /** The latest point of a log that a node has seen in etcd. It outlives the node's processes. */
 export interface SeenPoint {
@@ -35,19 +36,24 @@ export function sameHead(partition: number, { headRevision }: LogState): Conditi
   return { key: headKey(partition), modRevision: headRevision };
 }
 
+/** Returns true if the log has continued without a point that it lacks, so that there are two histories. */
+export function hasForked({ head }: LogState, lacking: StoredPoint): boolean {
+  return lacking.epoch < head.epoch;
+}
+
 /**
  * Halts the cluster, on the given conditions.
- * @param source names what has seen `point`
  * @throws OperatingError always: ESTALE, or EAGAIN if a condition has failed, or the error of etcd
  */
 export async function halt(
   transact: Transact,
   conditions: readonly Condition[],
-  { partition, source, point }: { readonly partition: number; readonly source: string; readonly point: StoredPoint },
+  { point, forked, ...rest }: Omit<RollbackRecord, 'position' | 'epoch'> & { readonly point: StoredPoint; readonly forked: boolean },
 ): Promise<never> {
-  const record = { partition, source, position: point.position, epoch: point.epoch };
-  if ((await transact(haltOperations(record), conditions)).succeeded) throw rollbackError(record);
-  throw new OperatingError('EAGAIN', `the log of partition ${partition} changed while it was checked`);
+  const record = { ...rest, position: point.position, epoch: point.epoch };
+  const notes = forked ? [{ put: forkedKey(rest.partition), value: new Uint8Array(0) }] : [];
+  if ((await transact([...haltOperations(record), ...notes], conditions)).succeeded) throw rollbackError(record);
+  throw new OperatingError('EAGAIN', `the log of partition ${rest.partition} changed while it was checked`);
 }
 
 /** Works like `readLog`, but halts the cluster if the log lacks what this node has seen. @throws OperatingError as `readLog` and `halt` */
@@ -56,10 +62,11 @@ export async function readCheckedLog(source: CheckedLogSource, after?: number, l
   const { point } = seen;
   const state = await readLog(source, after, limit);
   if (point !== undefined && lacksPoint(state, point)) {
-    // The end of an earlier epoch never changes, but the head of a history that has continued without the point does.
-    const condition =
-      point.epoch < state.head.epoch ? { key: headKey(partition), createRevision: state.headCreated } : sameHead(partition, state);
-    await halt((operations, conditions) => kv.transact(conditions, operations), [condition], { partition, source: 'a node', point });
+    const forked = hasForked(state, point);
+    // The end of an earlier epoch never changes, but the head of a history that has continued does.
+    const condition = forked ? { key: headKey(partition), createRevision: state.headCreated } : sameHead(partition, state);
+    const transact: Transact = (operations, conditions) => kv.transact(conditions, operations);
+    await halt(transact, [condition], { partition, source: 'a node', point, forked });
   }
   seen.raise(state.head.point);
   return state;

@@ -55,7 +55,7 @@ export async function partitionEnvironment(options: PartitionEnvironmentOptions)
   const spare = addresses.length - Math.max(1, active - membership.m);
   const fenced = fencedStores(responsiveStores(connectStore, addresses, spare, clock), leadership, clock);
   const source = { kv, leadership, partition, poolId, clock, seen: await openSeenPoint(options) };
-  const marks = await HighWaterMarks.check({ ...source, addresses, connect: fenced });
+  const marks = await HighWaterMarks.check({ ...source, addresses, membership, connect: fenced });
   const { connect } = marks;
   const opener = objectOpener(withWitness({ kv, name, partition }, connect, (...request) => leadership.transact(...request)));
   const { logBytesMax = LOGS_BYTES_MAX / place.partitions } = options;

@@ -9,6 +9,7 @@ import { ExportReader } from '../../index/export.js';
 import { compareAdvance, originPoint } from '../../quorum/api/point.js';
 import type { LogPoint } from '../../quorum/api/state-machine.js';
 import type { RecoveryOptions } from '../offline/recover-pool.js';
+import { EPOCHS_AWAY } from '../offline/recovery-disks.js';
 import { checkKeys } from '../pool/key-check.js';
 import { ciphersOf, openPartitionReplica, openSeenPoint, type PartitionOnNode } from './follow.js';
 import { takeLocalLock } from './local-lock.js';
@@ -33,6 +34,24 @@ export interface IndexSource {
   readonly damaged: readonly string[];
   /** A later point that the log is known to have reached. Another node's replica may have it. */
   readonly missed: LogPoint | undefined;
+  /** The log continued after the rollback, so there are two histories. The source is the end of the longer one. */
+  readonly forked: boolean;
+}
+
+/** What an etcd that was rolled back still has of the log. */
+export interface RolledBackLog {
+  readonly head: LogPoint;
+  readonly forked: boolean;
+}
+
+/** Positive if `a` is the better source. */
+type Ranking = (a: LogPoint, b: LogPoint) => number;
+
+/** Of two histories, the one with the later epoch may have only just begun. States from before an earlier recovery belong to neither. */
+function rankingFor(log: RolledBackLog | undefined): Ranking {
+  if (log?.forked !== true) return compareAdvance;
+  const length = ({ epoch, position }: LogPoint): number => (epoch > log.head.epoch - EPOCHS_AWAY ? position : 0);
+  return (a, b) => length(a) - length(b) || compareAdvance(a, b);
 }
 
 /** The recovery has dealt with what this node has seen. */
@@ -50,22 +69,22 @@ export async function reachedPoint({
 
 /**
  * Finds the newest intact index.
- * @param head the last point of the log, if etcd was rolled back and still has one
  * @throws OperatingError EIO if there is none, although the partition has or may have a checkpoint
  */
-export async function chooseSource(options: PartitionRecovery, head: LogPoint | undefined): Promise<IndexSource> {
-  const source = await newestSource(options, head);
+export async function chooseSource(options: PartitionRecovery, log: RolledBackLog | undefined): Promise<IndexSource> {
+  const source = await newestSource(options, log);
+  const rank = rankingFor(log);
   const known = await reachedPoint(options);
-  const latest = [known === undefined ? [] : logPoint(known), head ?? []].flat().sort(compareAdvance).at(-1);
-  return { ...source, missed: latest !== undefined && compareAdvance(latest, source.point) > 0 ? latest : undefined };
+  const latest = [known === undefined ? [] : logPoint(known), log?.head ?? []].flat().sort(rank).at(-1);
+  return { ...source, forked: log?.forked === true, missed: latest !== undefined && rank(latest, source.point) > 0 ? latest : undefined };
 }
 
-async function newestSource(options: PartitionRecovery, head: LogPoint | undefined): Promise<Omit<IndexSource, 'missed'>> {
+async function newestSource(options: PartitionRecovery, log: RolledBackLog | undefined): Promise<Omit<IndexSource, 'missed' | 'forked'>> {
   const { found, keys, connect } = options;
   checkKeys(found.definition, found.superblocks, keys);
   const damaged: string[] = [];
   let checkpoint: Checkpoint | undefined;
-  for (const candidate of found.checkpoints) {
+  for (const candidate of found.checkpoints.toSorted((a, b) => rankingFor(log)(logPoint(b.point), logPoint(a.point)))) {
     try {
       const reader = await ExportReader.open(readCheckpoint(connect, candidate), `checkpoint ${candidate.name}`, ciphersOf(keys).export);
       await reader.verify(systemClock);
@@ -76,7 +95,7 @@ async function newestSource(options: PartitionRecovery, head: LogPoint | undefin
     }
   }
   const point = checkpoint === undefined ? originPoint : logPoint(checkpoint.point);
-  const newer = await newerReplica(options, point, head, damaged);
+  const newer = await newerReplica(options, point, log, damaged);
   if (newer !== undefined) return { ...newer, checkpoint, damaged };
   if (checkpoint !== undefined) return { kind: 'checkpoint', point, checkpoint, damaged };
   const obstacles = [...damaged, ...found.missing];
@@ -90,18 +109,19 @@ async function newestSource(options: PartitionRecovery, head: LogPoint | undefin
 async function newerReplica(
   options: PartitionRecovery,
   than: LogPoint,
-  head: LogPoint | undefined,
+  log: RolledBackLog | undefined,
   damaged: string[],
 ): Promise<Pick<IndexSource, 'kind' | 'point'> | undefined> {
   const { definition } = options.found;
+  const rank = rankingFor(log);
   const lock = await takeLocalLock(options.folders, definition.name, 'replica');
   try {
     const replica = await openPartitionReplica({ ...options, definition }, () => undefined);
     try {
-      const usesLog = head !== undefined && [than, replica.point ?? originPoint].every((other) => compareAdvance(head, other) > 0);
+      const usesLog = log !== undefined && [than, replica.point ?? originPoint].every((other) => rank(log.head, other) > 0);
       const kind = usesLog && (await applyLog(options, replica, damaged)) ? 'etcd' : 'replica';
       const { point } = replica;
-      if (point === undefined || point.epoch === 0 || compareAdvance(point, than) <= 0) return undefined;
+      if (point === undefined || point.epoch === 0 || rank(point, than) <= 0) return undefined;
       const damage = await replica.verify(() => Promise.resolve());
       if (damage !== undefined) damaged.push(`this machine's replica is damaged: ${damage}`);
       return damage === undefined ? { kind, point } : undefined;

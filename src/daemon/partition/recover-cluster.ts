@@ -13,8 +13,8 @@ import { prefixEnd, type KeyValueStore } from '../../cluster/api/key-value.js';
 import { BUCKETS_PREFIX, CONFIG_KEY, ROLLBACK_KEY } from '../../cluster/api/keys.js';
 import { partitionName } from '../../cluster/api/partition-name.js';
 import type { ConnectStore } from '../../cluster/log/checkpoint-objects.js';
-import { logPoint, readLog, type LogState } from '../../cluster/log/layout.js';
-import { lacksPoint } from '../../cluster/log/rollback-check.js';
+import { forkedKey, logPoint, readLog } from '../../cluster/log/layout.js';
+import { hasForked, lacksPoint } from '../../cluster/log/rollback-check.js';
 import { BucketMap } from '../../cluster/partitions/bucket-map.js';
 import { createConfig } from '../../cluster/registry/changes.js';
 import { findRegistry } from '../../cluster/registry/registry.js';
@@ -23,7 +23,7 @@ import type { Folders } from '../config/folders.js';
 import { findDefinition, type PoolDefinition } from '../config/pool-definition.js';
 import type { RecoveryOptions } from '../offline/recover-pool.js';
 import { partitionAddress, unpublished } from './create-partition.js';
-import { chooseSource, reachedPoint, type IndexSource, type PartitionRecovery } from './index-source.js';
+import { chooseSource, reachedPoint, type IndexSource, type PartitionRecovery, type RolledBackLog } from './index-source.js';
 import { takeLocalLock } from './local-lock.js';
 import { partitionKeys } from './partition-keys.js';
 import { recoverPartition, type RecoveredPartition } from './recover-partition.js';
@@ -76,24 +76,18 @@ async function survey(
   return found;
 }
 
-async function logOf(kv: KeyValueStore, { place, definition }: SurveyedPartition): Promise<LogState | undefined> {
-  return readLog({ kv, partition: place.partition, poolId: definition.poolId }).catch((thrown: unknown) => {
+/** Returns what etcd has of a partition's log, and whether the stores or this machine know a point that it lacks. */
+async function examineLog(options: ClusterRecoveryOptions, found: SurveyedPartition): Promise<(RolledBackLog & { lacks: boolean }) | undefined> {
+  const { kv } = options;
+  const { partition } = found.place;
+  const reached = await reachedPoint({ ...options, found });
+  const state = await readLog({ kv, partition, poolId: found.definition.poolId }).catch((thrown: unknown) => {
     if (!isErrno(thrown, 'ENOENT')) throw thrown;
-    return undefined;
   });
-}
-
-/** Finds a rollback that no node has noticed yet. @throws OperatingError EALREADY if there is none */
-async function requireRollback(options: ClusterRecoveryOptions, partitions: readonly SurveyedPartition[]): Promise<void> {
-  const { name, kv } = options;
-  for (const found of partitions) {
-    const reached = await reachedPoint({ ...options, found });
-    const state = await logOf(kv, found);
-    if (reached !== undefined && state !== undefined && lacksPoint(state, reached)) return;
-  }
-  throw new OperatingError('EALREADY', `etcd has cluster "${name}" with all that is known of it, so it needs no recovery`, {
-    hint: `See "ostraka cluster status ${name}". To restore the cluster into another etcd, give that with --etcd.`,
-  });
+  if (state === undefined) return undefined;
+  const lacks = reached !== undefined && lacksPoint(state, reached);
+  const noted = !(await kv.transact([{ key: forkedKey(partition), createRevision: 0 }], [])).succeeded;
+  return { head: logPoint(state.head.point), lacks, forked: noted || (lacks && hasForked(state, reached)) };
 }
 
 /**
@@ -107,7 +101,11 @@ export async function planClusterRecovery(options: ClusterRecoveryOptions): Prom
   const first = await survey(options, 0);
   const surveyed = [first];
   while (surveyed.length < first.place.partitions) surveyed.push(await survey(options, surveyed.length));
-  if (registry !== undefined && registry.rollback === undefined) await requireRollback(options, surveyed);
+  const logs = registry === undefined ? [] : await Promise.all(surveyed.map((found) => examineLog(options, found)));
+  if (registry !== undefined && registry.rollback === undefined && !logs.some((each) => each?.lacks === true))
+    throw new OperatingError('EALREADY', `etcd has cluster "${name}" with all that is known of it, so it needs no recovery`, {
+      hint: `See "ostraka cluster status ${name}". To restore the cluster into another etcd, give that with --etcd.`,
+    });
   const known = await findDefinition(folders, name);
   const encryption = known?.encryption ?? first.definition.encryption;
   const lists = first.superblocks.flatMap(({ keySlots }) => keySlots ?? []);
@@ -115,9 +113,8 @@ export async function planClusterRecovery(options: ClusterRecoveryOptions): Prom
   const plans: PartitionPlan[] = [];
   for (const [partition, found] of surveyed.entries()) {
     progress(`Verifying the index of partition ${partition}…`);
-    const state = registry && (await logOf(kv, found));
     const recovery = { folders, kv, log, progress, connect, found, keys: partitionKeys(clusterKeys, partition) };
-    plans.push({ recovery, source: await chooseSource(recovery, state && logPoint(state.head.point)), rolledBack: registry !== undefined });
+    plans.push({ recovery, source: await chooseSource(recovery, logs[partition]), rolledBack: registry !== undefined });
   }
   return plans;
 }

@@ -4,7 +4,7 @@
  *   source (index-source.ts) ─▶ witness and head in etcd, marked as recovering ─▶ lead, in an epoch above any in the stores
  *     ─▶ locate the blobs ─▶ checkpoint ─▶ clear the mark
  *
- * Nothing but superseded checkpoints is freed, and an interrupted recovery can be repeated from the beginning.
+ * Nothing is freed, and an interrupted recovery can be repeated from the beginning.
  */
 import { must } from '../../base/assert.js';
 import { systemClock } from '../../base/async/clock.js';
@@ -42,7 +42,7 @@ async function seedEtcd({ found, kv, keys, connect }: PartitionRecovery, source:
   const { cluster: name, partition } = found.place;
   const { poolId } = before;
   // A store that is missing now may have seen later epochs.
-  const seen = Math.max(found.epoch, (source.missed ?? source.point).epoch);
+  const seen = Math.max(found.epoch, source.point.epoch, source.missed?.epoch ?? 0);
   const epoch = Math.max(seen + 1, Math.min(seen + EPOCHS_AWAY, EPOCH_MAX - EPOCHS_AWAY));
   const write = unpublished({ kv, name });
   const prefix = partitionPrefix(partition);
@@ -59,7 +59,7 @@ async function seedEtcd({ found, kv, keys, connect }: PartitionRecovery, source:
       membership: { ...before, epoch: epoch + 1, version: before.version + 1, recovering: true },
     }),
   );
-  const head: Head = { poolId, point: storedPoint(source.point), epoch, logBytes: 0 };
+  const head: Head = { poolId, point: storedPoint(source.point), epoch, logBytes: 0, ...(found.missing.length > before.m && { missingStores: [...found.missingAddresses] }) };
   const checkpoint = source.kind === 'checkpoint' ? source.checkpoint : null;
   await write([
     { put: headKey(partition), value: encodeRecord(head) },

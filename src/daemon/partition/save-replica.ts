@@ -6,9 +6,9 @@ import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
 import { checkpointName } from '../../cluster/log/checkpoint-objects.js';
 import { acrossZones, writeCheckpoint } from '../../cluster/log/checkpoint-writer.js';
-import { logPoint } from '../../cluster/log/layout.js';
+import type { Checkpoint } from '../../cluster/log/layout.js';
 import { connectS3 } from '../../disk/s3/connect.js';
-import { compareAdvance, pointText } from '../../quorum/api/point.js';
+import { pointText } from '../../quorum/api/point.js';
 import { ciphersOf, openPartitionReplica, type PartitionOnNode } from './follow.js';
 import { surveyPartition } from './survey-stores.js';
 
@@ -24,7 +24,10 @@ export async function saveReplica(options: PartitionOnNode, signal?: AbortSignal
     if (point === undefined || point.epoch === 0) return;
     const addresses = definition.members.flatMap(({ role, directory }) => (role === 'data' ? [directory] : []));
     const { checkpoints, membership } = await surveyPartition(connect, addresses);
-    if (checkpoints.some((checkpoint) => compareAdvance(logPoint(checkpoint.point), point) >= 0)) return;
+    // A checkpoint of a later epoch may belong to a history that began after the rollback.
+    const covers = ({ point: { epoch, position }, stores }: Checkpoint): boolean =>
+      epoch === point.epoch && position >= point.position && stores.length > Math.min(membership.m, 1);
+    if (checkpoints.some(covers)) return;
     const damage = await replica.verify(() => Promise.resolve());
     if (damage !== undefined) return log('warn', `the replica is damaged, and is not saved: ${damage}`);
     const stores = acrossZones(membership.members.filter(({ role, state }) => role === 'data' && state !== 'failed'));

@@ -32,6 +32,7 @@ export interface SurveyedPartition extends StoredPartition {
   readonly epoch: number;
   /** Describes each store that could not be read. */
   readonly missing: readonly string[];
+  readonly missingAddresses: readonly string[];
 }
 
 async function surveyStore(connect: ConnectStore, address: string): Promise<SurveyedStore> {
@@ -101,6 +102,7 @@ export async function surveyPartition(connect: ConnectStore, addresses: readonly
       .sort(compareStored)
       .at(-1),
     epoch: Math.max(...stores.map(({ epoch }) => epoch)),
+    missingAddresses: members.flatMap(({ directory }) => (failures.has(directory) ? [directory] : [])),
     missing: members.flatMap(({ directory, state }) => {
       const failure = failures.get(directory);
       return failure === undefined || state === 'failed' ? [] : [`${directory}: ${failure.message}`];

@@ -338,7 +338,7 @@ function notes(
   if (pool.undecided)
     found.push(
       'The index was restored from an earlier state, and may lack newer files, locks and holds. No data from before that is freed, and ' +
-        'nothing expires, until you accept it. If nothing is missing, unmount the pool and run "ostraka recover --discard-unknown".',
+        `nothing expires, until you accept it. If nothing is missing, ${pool.log.external === undefined ? 'unmount the pool' : 'stop all nodes'} and run "ostraka recover --discard-unknown".`,
     );
   else if (keptUnknown)
     found.push(

@@ -342,6 +342,7 @@ export class World {
       ...common,
       leadership,
       addresses,
+      membership: this.#membership,
       connect: fencedStores(this.#stores.connect, leadership, clock),
     });
     const { log } = await openEtcdLog(

@@ -9,6 +9,7 @@ import { readRegistry } from '../../../src/cluster/registry/registry.js';
 import type { CheckResult } from '../../../src/daemon/jobs/check-job.js';
 import { planClusterRecovery, recoverCluster, type PartitionPlan } from '../../../src/daemon/partition/recover-cluster.js';
 import { saveReplica } from '../../../src/daemon/partition/save-replica.js';
+import { discardUnknown } from '../../../src/durability/recover/restore.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { getObject, putObject, runJob, storeAddress, TestPartition, until } from '../../support/cluster/partition.js';
 import type { Teardown } from '../../support/pool.js';
@@ -38,6 +39,7 @@ async function rolledBack(t: Teardown, { encrypted = false, changesLeader = fals
   await pool.index.durable();
   const snapshot = await etcd.snapshot();
   if (changesLeader) pool = await pool.close().then(() => partition.lead('a'));
+  for (let round = 0; round < 20; round++) await putObject(pool, `small-${round}`, Buffer.from('small'));
   await putObject(pool, 'new', large);
   await pool.close();
   refuseCheckpoints(partition, false);
@@ -98,18 +100,43 @@ t.test('a follower keeps a replica that is ahead, even if nothing proves the rol
   t.match(await plan(partition, 'a'), [{ source: { kind: 'replica' } }]);
 });
 
-t.test('a store that answers late is checked before it is changed', long, async (t) => {
+t.test('a store that answers late halts a second history, and the longer one is recovered', long, async (t) => {
   const partition = await rolledBack(t);
-  for (const number of [1, 2, 3]) partition.store(number).fault = () => 'ENOTCONN';
-  await t.rejects(partition.lead('b'), /no store of partition 0 can be read/);
+  for (const number of [2, 3]) partition.store(number).fault = () => 'ENOTCONN';
+  for (const key of partition.store(1).keys('high-water/')) partition.store(1).objects.delete(key);
+  await t.rejects(partition.lead('b'), /needs 2 stores, and can read 1/);
   for (const number of [1, 2]) {
     const store = partition.store(number);
     for (const key of store.keys('high-water/')) store.objects.delete(key);
     store.fault = () => undefined;
   }
   const before = partition.store(3).keys();
-  await partition.lead('b');
+  const fork = await partition.lead('b');
+  await fork.log.external?.checkpoint();
   partition.store(3).fault = () => undefined;
   await until('the cluster is halted', async () => (await readRegistry(partition.kv)).rollback !== undefined);
   t.same(partition.store(3).keys(), before);
+  await fork.close().catch(String);
+  await saveReplica(partition.on('a'));
+  const earlier = partition.store(1).keys('checkpoints/');
+  const plans = await plan(partition, 'b');
+  t.match(plans, [{ source: { forked: true, point: { epoch: 1 } } }]);
+  await recoverCluster(plans);
+  const pool = await partition.lead('b');
+  t.equal(String(await getObject(pool, 'small-19')), 'small');
+  const remaining = (): string[] => earlier.filter((key) => partition.store(1).objects.has(key));
+  await pool.log.external?.checkpoint();
+  await pool.close();
+  t.same(remaining(), earlier, 'the checkpoints of both histories stay');
+  const decided = await partition.lead('b');
+  await discardUnknown(decided.index);
+  await decided.log.external?.checkpoint();
+  await until('they are deleted once the operator has decided', () => remaining().length === 0);
+});
+
+t.test('a partition that was recovered without most of its stores can be led', long, async (t) => {
+  const partition = await rolledBack(t);
+  for (const number of [1, 2]) partition.store(number).fault = () => 'ENXIO';
+  await recoverCluster(await plan(partition, 'a'));
+  t.ok((await partition.lead('a')).namespace.objects.buckets.get('photos'));
 });

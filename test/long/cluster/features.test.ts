@@ -57,15 +57,18 @@ async function useFeatures(s3: S3, Bucket: string, endpoint: string): Promise<(t
   };
 }
 
+let loads = 0;
+
 /** Writes, copies between the partitions, reads and lists until `during` has ended. Returns the failures and the number of rounds. */
 async function underLoad(clients: readonly S3[], during: () => Promise<void>): Promise<{ failures: string[]; rounds: number }> {
+  const series = loads++;
   const state = { running: true, failures: [] as string[], rounds: 0 };
   const workers = [10, 10, 100_000, 1_500_000].map(async (size, worker) => {
     const [s3, Body] = [clients[worker % 2] as S3, bytesOf(size)];
     const [from, into] = worker < 2 ? BUCKETS : [BUCKETS[1], BUCKETS[0]];
     for (let round = 0; state.running && round < 2000; round++, state.rounds++)
       try {
-        const Key = `load/${worker}/${round}`;
+        const Key = `load/${series}/${worker}/${round}`;
         await s3.putObject({ Bucket: from, Key, Body, IfNoneMatch: '*' });
         await s3.copyObject({ Bucket: into, Key, CopySource: `${from}/${Key}` });
         if (!(await get(s3, into, Key)).equals(Body)) state.failures.push(`${Key} differs`);
