@@ -6,7 +6,7 @@ import { Buffer } from 'node:buffer';
 import type { Clock } from '../../base/async/clock.js';
 import type { Location } from '../../base/data/location.js';
 import { isErrno, OperatingError, refuse } from '../../base/errors.js';
-import { KiB } from '../../base/limits.js';
+import { FRAME_BYTES, KiB } from '../../base/limits.js';
 import type { DiskSet } from '../../disk/disk-set.js';
 import type { IndexStore, Row } from '../../index/api/index-store.js';
 import { pages } from '../../index/kv/pages.js';
@@ -20,10 +20,13 @@ import type { Piece } from '../../namespace/content/lost-extents.js';
 import type { PoolNamespace } from '../../namespace/pool-namespace.js';
 import { SavedState } from '../../namespace/snapshots/saved-state.js';
 import type { Storage } from '../../storage/api/storage.js';
+import { geometryOf } from '../../storage/format/record.js';
 import { attempt } from '../survey/rows.js';
 
-/** A damaged extent is read in pieces of this size, to find what is left of it. */
+/** A hole is yielded in pieces of this size. */
 const PIECE_BYTES = 64 * KiB;
+/** The chunks of a compressed or encrypted blob are multiples of this size. */
+const CHUNK_BYTES_MIN = 4 * KiB;
 const EXTENT_ROWS = 32;
 /** These errors show that a record is bad. Any other may pass. */
 const BAD_RECORD: readonly string[] = ['EBADMSG', 'ENODATA', 'EIO'];
@@ -131,7 +134,12 @@ export class LostFile {
       if (whole.data !== undefined) return { location, pieces: [whole] };
       const pieces: Piece[] = [];
       if ((await this.#shardsLeft(location, 'headers')) === 0) pieces.push(whole);
-      else for (let at = 0; at < bytes; at += PIECE_BYTES) pieces.push(await read(at, Math.min(PIECE_BYTES, bytes - at)));
+      else
+        for (let at = 0; at < bytes; ) {
+          const end = Math.min(bytes, unitEnd(location, blobOffset + at) - blobOffset);
+          append(pieces, await read(at, end - at));
+          at = end;
+        }
       const isLost =
         location.inconsistent === true ||
         (await this.#shardsLeft(location, 'frames')) < location.k ||
@@ -150,6 +158,22 @@ export class LostFile {
     const bad = (await storage.inspect(location, depth)).flatMap(({ shard, code }) => (BAD_RECORD.includes(code) ? shard : []));
     return location.shards.filter(({ disk }, shard) => diskSet.disk(disk) !== undefined && !bad.includes(shard)).length;
   }
+}
+
+/** Returns the end of the frame or chunk that holds this byte of a blob. Such a unit can be read entirely or not at all. */
+function unitEnd(location: Location, at: number): number {
+  if (location.codec !== 0) return at - (at % CHUNK_BYTES_MIN) + CHUNK_BYTES_MIN;
+  const { shardBytes } = geometryOf(location);
+  const inShard = at % shardBytes;
+  return at - inShard + Math.min(shardBytes, inShard - (inShard % FRAME_BYTES) + FRAME_BYTES);
+}
+
+/** Joins neighbours of the same kind, because each piece becomes a row. */
+function append(pieces: Piece[], next: Piece): void {
+  const last = pieces.at(-1);
+  const joins = last !== undefined && (last.data === undefined ? next.data === undefined : next.data !== undefined && last.bytes < PIECE_BYTES);
+  if (!joins) return void pieces.push(next);
+  pieces[pieces.length - 1] = { bytes: last.bytes + next.bytes, data: last.data && next.data && Buffer.concat([last.data, next.data]) };
 }
 
 /** After a recovery, any disk may hold a shard that the index expects elsewhere. @throws OperatingError EBUSY */

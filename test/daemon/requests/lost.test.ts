@@ -24,8 +24,8 @@ const content = pattern(2 * SHARD_BYTES, 1);
 const rig = await PoolRig.create(t, 3);
 let pool: Pool = await rig.open();
 
-async function lockedFile(name: string, etag = ''): Promise<number> {
-  const ino = await writeFile(pool, name, content);
+async function lockedFile(name: string, etag = '', data = content): Promise<number> {
+  const ino = await writeFile(pool, name, data);
   if (etag !== '')
     await pool.namespace.objects.changes.first('s3', async (change) =>
       change.putInode(changedInode(must(await change.inode(ino), 'it exists'), { etag })),
@@ -57,6 +57,16 @@ const listed = async (givenUp = false): Promise<LostList['files']> =>
 const problems = async (): Promise<string[]> =>
   (await reportPool({ pool, name: 'p', mountpoint: undefined, readOnly: false })).problems.map(({ code }) => code);
 const alteredAt = (offset: number): Buffer => Buffer.from(content).fill('other', offset, offset + 5);
+
+await t.test('every byte that can be read is compared, wherever its shard ends', async (t) => {
+  const uneven = content.subarray(0, 2 * SHARD_BYTES - 40 * 1024);
+  const readableBytes = uneven.length / 2;
+  const ino = await lockedFile('uneven', '', uneven);
+  await lose(ino, [1, 2]);
+  const altered = Buffer.from(uneven).fill('other', readableBytes - 5, readableBytes);
+  await t.rejects(putBack({ ino }, altered, true), { code: 'EINVAL' });
+  t.match(await putBack({ ino }, uneven), { bytes: readableBytes });
+});
 
 await t.test('only the original content is put back, and the lock stays', async (t) => {
   const ino = await lockedFile('tax');
