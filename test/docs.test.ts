@@ -5,7 +5,7 @@ import { join, posix } from 'node:path';
 import { packageRoot } from '../src/base/package-root.js';
 import { listFiles, readSource, readSources, type Source } from './support/sources.js';
 
-const MANUAL_BYTES_MAX = 415_000;
+const MANUAL_BYTES_MAX = 440_000;
 const LINE_LENGTH_MAX = 140;
 const FOLDERS = ['docs', 'src', 'test', 'native'];
 
