@@ -56,11 +56,16 @@ export async function newestOlder(from: RowReader, bucket: Ino, key: string): Pr
   return second !== undefined && second.order > (first?.order ?? 0) ? second : first;
 }
 
+/** Returns the inode of a key's newest older version that is no delete marker. */
+export async function newestContent(change: MetadataTransaction, bucket: Ino, key: string): Promise<InodeRow | undefined> {
+  // The newest content of a deleted file follows the null version and a delete marker.
+  const rows = (await change.scan(versionRange(bucket, key, 3))).map(decodeVersion).sort((a, b) => b.order - a.order);
+  return change.inode(rows.find(({ ino }) => ino !== 0)?.ino ?? 0);
+}
+
 /** Returns false if the version, or the newest older one of its key, was in directories that may have kept users out. */
 export async function hadOrdinaryPath({ change, bucket, key }: KeyChange, row: InodeRow): Promise<boolean> {
-  // The newest content of a deleted file follows the null version and a delete marker.
-  const rows = (await change.scan(versionRange(bucket.directory, key, 3))).map(decodeVersion).sort((a, b) => b.order - a.order);
-  const newest = await change.inode(rows.find(({ ino }) => ino !== 0)?.ino ?? 0);
+  const newest = await newestContent(change, bucket.directory, key);
   return (row.flags & (newest ?? row).flags & INODE_ORDINARY_PATH) !== 0;
 }
 

@@ -10,8 +10,9 @@ import type * as api from '../api/object-store.js';
 import { ObjectError } from '../api/object-store.js';
 import type { LockedFiles } from '../files/locked-files.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import { restoreAccess } from '../tree/restored-access.js';
 import { ContentDraft, type DraftOptions } from './content-draft.js';
-import { fileOfDirectory, inodeOfVersion, newestOlder, olderVersion } from './history.js';
+import { fileOfDirectory, inodeOfVersion, newestContent, newestOlder, olderVersion } from './history.js';
 import { findObject, summaryOf, type TreeReader } from './key-lookup.js';
 import type { KeyTree } from './key-tree.js';
 import { KeyWalker } from './key-walker.js';
@@ -205,7 +206,12 @@ export class VersionStore implements api.Versions {
       return await changes.run(async (change, now) => {
         const row = await unchanged(change);
         const copy = isDirectory(row.mode) ? await fileOfDirectory(change, metadataStore.index, row) : await draft.takeCopy(change, row);
-        return summaryOf(key, await tree.restore({ change, now, bucket: changes.checkBucket(bucket), key }, copy));
+        const at = { change, now, bucket: changes.checkBucket(bucket), key };
+        const { directory } = at.bucket;
+        const latest = (await findObject(change, directory, key))?.row ?? (await newestContent(change, directory, key));
+        const limits = latest === undefined || isDirectory(latest.mode) ? undefined : { present: [latest], isExposed: false };
+        const limited = await restoreAccess(change, change, { source: copy, row: copy }, limits);
+        return summaryOf(key, await tree.restore(at, limited.row));
       });
     } finally {
       await draft.close();

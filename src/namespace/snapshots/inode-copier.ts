@@ -21,7 +21,7 @@ import type { Packer } from '../packing/packer.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { directory } from '../tree/directories.js';
 import type { Xattrs } from '../tree/xattrs.js';
-import { ACCESS_XATTRS } from './restored-access.js';
+import { ACCESS_XATTRS } from '../tree/restored-access.js';
 import type { SavedState } from './saved-state.js';
 
 /** The extended attributes of a directory that one step replaces. Each has up to 64 KiB, and so has the one that a snapshot saves. */

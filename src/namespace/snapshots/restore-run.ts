@@ -15,7 +15,7 @@ import type { Directories } from '../tree/directories.js';
 import type { QuotaKeeper } from '../tree/quota-keeper.js';
 import type { WriteBack } from '../write/write-back.js';
 import { InodeCopier, type CopierParts, type Cursor } from './inode-copier.js';
-import { restoreAccess, type Limits } from './restored-access.js';
+import { restoreAccess, type Limits } from '../tree/restored-access.js';
 import { SavedState } from './saved-state.js';
 import { checkLive, type SnapshotFilesOptions } from './snapshot-tree.js';
 

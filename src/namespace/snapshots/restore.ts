@@ -22,7 +22,7 @@ import { checkName, directory, target } from '../tree/directories.js';
 import { admitsEveryone, admitsOnly, madePrivate } from '../tree/private-paths.js';
 import { hasChanged, isCopyOf } from './comparison.js';
 import { RestoreRun, type Path, type RestoreParts } from './restore-run.js';
-import { isSameFile } from './restored-access.js';
+import { isSameFile } from '../tree/restored-access.js';
 import { RestoredBuckets, type BucketAbove } from './restored-buckets.js';
 import { RestoredSettings } from './restored-settings.js';
 import { RestoredVersions } from './restored-versions.js';

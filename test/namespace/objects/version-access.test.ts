@@ -72,3 +72,16 @@ void t.test('a locked version with an ACL loses its permissions too', async (tes
   test.equal(modeWithAcl(0, decodeAcl(must(await namespace.getxattr(await rig.s3.existing(KEY), ACCESS_ACL), 'the ACL'))), 0o700);
   test.equal(await rig.read(KEY), 'second');
 });
+
+for (const isDeleted of [false, true])
+  void t.test(`a restore undoes no tightening of a ${isDeleted ? 'deleted' : 'current'} file`, async (test) => {
+    const rig = await VersionRig.open(test, { state: 'enabled', objectLock: true });
+    await rig.write(KEY, 'first');
+    const first = must(await rig.store.head(rig.bucket, KEY), 'it exists').version;
+    await rig.write(KEY, 'second');
+    await rig.namespace.setattr(await rig.s3.existing(KEY), { mode: 0o600 }, root);
+    await rig.write(KEY, 'third');
+    if (isDeleted) await rig.unlink(KEY);
+    await rig.store.versions.restore(rig.bucket, KEY, must(first, 'it has an id'));
+    test.match(await modes(rig), / 600$/);
+  });

@@ -1,5 +1,5 @@
 /**
- * Decides who may use a restored file. It gets the owner, mode and ACLs of the snapshot, reduced to what its present state allows: the file
+ * Decides who may use a restored file. It gets the owner, mode and ACLs of a snapshot or version, reduced to what its present state allows: the file
  * that it replaces, and the original inode if that still exists. A restore therefore undoes no tightening.
  */
 import type { Buffer } from 'node:buffer';
@@ -13,7 +13,7 @@ import { fileType, isDirectory, S_IFLNK, S_ISGID, S_ISUID } from '../api/modes.j
 import { S3_ACL_XATTR } from '../api/object-store.js';
 import type { Omission } from '../api/snapshots.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
-import { xattrOf } from '../tree/private-paths.js';
+import { xattrOf } from './private-paths.js';
 
 const CAPABILITY = 'security.capability';
 const STICKY = 0o1000;
