@@ -5,6 +5,7 @@
  * An event is sent again only if the process ends between the receiver's acceptance and the saving of the position.
  */
 import type { Clock } from '../../base/async/clock.js';
+import { retryOnShortage } from '../../base/async/descriptors.js';
 import { asOperatingError, type OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { Folders, PoolIdentity } from '../config/folders.js';
@@ -74,7 +75,7 @@ export class Dispatcher {
   async dispatch(): Promise<void> {
     const { folders, pool, store, clock, log } = this.#options;
     try {
-      this.receivers = await readReceivers(folders, pool.name);
+      this.receivers = await retryOnShortage(clock, () => readReceivers(folders, pool.name));
       this.failure = undefined;
     } catch (thrown) {
       const error = asOperatingError(thrown);

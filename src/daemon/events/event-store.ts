@@ -9,6 +9,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import * as v from 'valibot';
 import { systemClock } from '../../base/async/clock.js';
+import { retryOnShortage } from '../../base/async/descriptors.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { integer } from '../../base/data/schemas.js';
 import { asOperatingError, crashOnBug, ignoreFailure, isErrno, OperatingError } from '../../base/errors.js';
@@ -176,7 +177,7 @@ export class EventStore {
       if (this.#closed || json === this.#saved) return;
       try {
         await ensureFolder(eventFolder(this.folders, this.pool), true);
-        await replacePrivateFile(eventFile(this.folders, this.pool), json);
+        await retryOnShortage(systemClock, () => replacePrivateFile(eventFile(this.folders, this.pool), json));
         this.#saved = json;
         this.failure = undefined;
       } catch (thrown) {
