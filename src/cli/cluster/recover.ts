@@ -172,7 +172,9 @@ async function printReport(context: Context, name: string, plans: readonly Parti
   for (const { bucket, partition } of recovered.shadowed)
     output.warning(`bucket "${bucket}" of partition ${partition} is hidden by one of the same name in another partition.`);
   output.line();
-  output.line('Until you accept this state, nothing expires, and deleting older data frees no space. To accept it, stop all nodes and run:');
+  output.line(
+    'Until you accept this state, nothing expires, and deleting older data frees no space. To accept it, stop all nodes and run:',
+  );
   for (const { recovery } of plans) output.line(`  ostraka recover ${recovery.found.definition.name} --discard-unknown --yes`);
   output.line(output.colours.green(`Cluster "${name}" is restored.`));
   if (isRollback(plans)) {

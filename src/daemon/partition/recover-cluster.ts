@@ -77,7 +77,10 @@ async function survey(
 }
 
 /** Returns what etcd has of a partition's log, and whether the stores or this machine know a point that it lacks. */
-async function examineLog(options: ClusterRecoveryOptions, found: SurveyedPartition): Promise<(RolledBackLog & { lacks: boolean }) | undefined> {
+async function examineLog(
+  options: ClusterRecoveryOptions,
+  found: SurveyedPartition,
+): Promise<(RolledBackLog & { lacks: boolean }) | undefined> {
   const { kv } = options;
   const { partition } = found.place;
   const reached = await reachedPoint({ ...options, found });

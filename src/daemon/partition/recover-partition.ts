@@ -59,7 +59,13 @@ async function seedEtcd({ found, kv, keys, connect }: PartitionRecovery, source:
       membership: { ...before, epoch: epoch + 1, version: before.version + 1, recovering: true },
     }),
   );
-  const head: Head = { poolId, point: storedPoint(source.point), epoch, logBytes: 0, ...(found.missing.length > before.m && { missingStores: [...found.missingAddresses] }) };
+  const head: Head = {
+    poolId,
+    point: storedPoint(source.point),
+    epoch,
+    logBytes: 0,
+    ...(found.missing.length > before.m && { missingStores: [...found.missingAddresses] }),
+  };
   const checkpoint = source.kind === 'checkpoint' ? source.checkpoint : null;
   await write([
     { put: headKey(partition), value: encodeRecord(head) },

@@ -135,7 +135,7 @@ export class LostFile {
       const pieces: Piece[] = [];
       if ((await this.#shardsLeft(location, 'headers')) === 0) pieces.push(whole);
       else
-        for (let at = 0; at < bytes; ) {
+        for (let at = 0; at < bytes;) {
           const end = Math.min(bytes, unitEnd(location, blobOffset + at) - blobOffset);
           append(pieces, await read(at, end - at));
           at = end;
@@ -171,7 +171,8 @@ function unitEnd(location: Location, at: number): number {
 /** Joins neighbours of the same kind, because each piece becomes a row. */
 function append(pieces: Piece[], next: Piece): void {
   const last = pieces.at(-1);
-  const joins = last !== undefined && (last.data === undefined ? next.data === undefined : next.data !== undefined && last.bytes < PIECE_BYTES);
+  const joins =
+    last !== undefined && (last.data === undefined ? next.data === undefined : next.data !== undefined && last.bytes < PIECE_BYTES);
   if (!joins) return void pieces.push(next);
   pieces[pieces.length - 1] = { bytes: last.bytes + next.bytes, data: last.data && next.data && Buffer.concat([last.data, next.data]) };
 }
