@@ -161,7 +161,7 @@ export class Daemon {
     };
     this.#monitoring = new Monitoring({ ...shared, pool, s3, control, status: () => this.status(), mount: () => this.#session.mount });
     const record = audit.recordLifecycle.bind(audit);
-    const uploadExpiryDays = (): number => pool.settings.uploadExpiryDays;
+    const uploadExpiryDays = (): number => (pool.undecided ? 0 : pool.settings.uploadExpiryDays);
     this.#lifecycle = new LifecycleService({ store, activity: pool.namespace.activity, clock: systemClock, log, record, uploadExpiryDays });
     const snapshots = (this.#snapshots = new SnapshotRequests({ pool, clock: systemClock, log }));
     const durable = (): Promise<void> => pool.index.durable();

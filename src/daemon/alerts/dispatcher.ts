@@ -48,7 +48,7 @@ export interface DispatcherOptions {
   readonly folders: Folders;
   readonly pool: PoolIdentity;
   readonly store: EventStore;
-  readonly clock: Pick<Clock, 'now' | 'monotonicMs'>;
+  readonly clock: Pick<Clock, 'now' | 'monotonicMs' | 'sleep'>;
   readonly log: Log;
 }
 

@@ -150,7 +150,28 @@ export async function freePathOf(tree: TreeReader, bucket: Ino, key: string, row
   const names = isDir && (!canBeDirectory(row) || row.links > 1) ? undefined : pathOf(bucket, key);
   if (names === undefined || (await findAtPath(tree, bucket, key)) !== undefined) return undefined;
   const path = await walk(tree, bucket, names);
-  return takes(path, isDir ? S_IFDIR : S_IFREG) ? { path, isDir } : undefined;
+  return takes(path, isDir ? S_IFDIR : S_IFREG) && (await admitsWriters(tree, bucket, path)) ? { path, isDir } : undefined;
+}
+
+/**
+ * Returns true if every user who can put a file into `.s3-keys` through the mount could also create this path. Otherwise a move would carry
+ * that user's file into another's directory.
+ */
+async function admitsWriters(tree: TreeReader, bucket: Ino, { parents }: Walk): Promise<boolean> {
+  const escaped = await tree.inode((await tree.dirent(bucket, ESCAPED_KEYS_DIRECTORY))?.ino ?? 0);
+  if (escaped === undefined) return false;
+  const isShared = (escaped.mode & 0o022) !== 0;
+  if (!isShared && escaped.uid === 0) return true;
+  // A user who reaches `.s3-keys` can search the bucket's directory.
+  for (const ino of parents.length === 1 ? parents : parents.slice(1)) {
+    const row = await tree.inode(ino);
+    if (row === undefined) return false;
+    const isAlike = row.gid === escaped.gid && (row.mode & escaped.mode & 0o077) === (escaped.mode & 0o077);
+    const hasAcl = ((row.flags | escaped.flags) & INODE_HAS_XATTRS) !== 0;
+    const isOwn = row.uid === escaped.uid || (ino === bucket && !isShared);
+    if (!isOwn || (isShared && (!isAlike || hasAcl))) return false;
+  }
+  return true;
 }
 
 /** These methods maintain the versions of their key themselves, so each begins with `skipVersioning`. */

@@ -22,6 +22,8 @@ import { checkName, directory, target } from '../tree/directories.js';
 import { admitsEveryone, admitsOnly, madePrivate } from '../tree/private-paths.js';
 import { hasChanged, isCopyOf } from './comparison.js';
 import { RestoreRun, type Path, type RestoreParts } from './restore-run.js';
+import { findAtPath } from '../objects/key-lookup.js';
+import { ESCAPED_KEYS_DIRECTORY } from '../objects/keys.js';
 import { isSameFile } from '../tree/restored-access.js';
 import { RestoredBuckets, type BucketAbove } from './restored-buckets.js';
 import { RestoredSettings } from './restored-settings.js';
@@ -366,6 +368,7 @@ export class Restore {
       const replaced = entry === undefined || entry.type === S_IFDIR ? [] : [await target(change, entry)];
       const present = [...replaced, ...(await originalOf(change, source, entry?.ino))];
       let row = await run.withAccess(change, source, changedInode(copy, { links: 1 }), path, { present, isExposed });
+      if (entry === undefined) await refuseMovedKey(change, place);
       if (entry === undefined) row = await this.#versions.withOwnId(change, place.bucket, path, source, row);
       const storageClass = this.#settings.classOfCopy(source, place.oldParent, await directory(change, parent));
       await publishFile(change, this.parts.directories, withClass(row, storageClass), place, now);
@@ -374,6 +377,14 @@ export class Restore {
     run.progress.bytes += source.allocatedBytes;
     return ino;
   }
+}
+
+/** A key may have left `.s3-keys` since the snapshot. A second file there would be hidden, and appear when the key is removed. */
+async function refuseMovedKey(change: MetadataTransaction, { bucket, path }: Place): Promise<void> {
+  if (bucket?.live === undefined || path[bucket.depth] !== ESCAPED_KEYS_DIRECTORY) return;
+  const key = keyAt({ bucket: bucket.live, names: path.slice(bucket.depth) });
+  if (key !== undefined && (await findAtPath(change, bucket.live.directory, key)) !== undefined)
+    refuse('EEXIST', 'its key has moved to an ordinary path; restore the file to another place');
 }
 
 /** Returns the source's own inode if it lives on under another name or as an older version, and is not `except`. */

@@ -29,7 +29,7 @@ await t.test('a healthy pool has valid metrics that count what its front ends di
   const object = { Bucket: 'private-bucket', Key: 'private-key' };
   await s3.client.send(new PutObjectCommand({ ...object, Body: randomBytes(OBJECT_BYTES) }));
   await (await s3.client.send(new GetObjectCommand(object))).Body?.transformToByteArray();
-  await (await fetch(`${s3.endpoint}/private-bucket?private-parameter`)).text();
+  await (await fetch(`${s3.endpoint}/private-bucket?private-parameter`, { method: 'PATCH' })).text();
   await pool.ostraka(['scrub', pool.name, '--watch']);
   const text = await scrape();
   t.same(await promtool(['check', 'metrics'], text), { code: 0, output: '' });

@@ -3,6 +3,7 @@ import t from 'tap';
 import { systemClock } from '../../../src/base/async/clock.js';
 import { checkRows } from '../check.js';
 import { root, writeFile } from '../fixture.js';
+import { restore } from '../snapshots/restore-rig.js';
 import { BucketRig } from './fixture.js';
 
 async function appears(rig: BucketRig, path: string): Promise<void> {
@@ -63,4 +64,32 @@ t.test('a copy of .s3-keys stays until its path is freed, and a locked file keep
   namespace.objects.keyMover.start(false);
   await appears(rig, 'copied/early');
   await checkRows(rig.pool.index);
+});
+
+t.test("a user's file does not move into a directory that the user cannot write", async (t) => {
+  const rig = await BucketRig.open(t);
+  const { namespace } = rig.pool;
+  const owned = async (name: string, uid: number): Promise<number> => {
+    await namespace.mkdir(rig.bucket.directory, name, 0o755, root);
+    const ino = await rig.existing(name);
+    await namespace.setattr(ino, { uid, gid: uid }, root);
+    return ino;
+  };
+  await owned('alice', 1000);
+  await owned('mallory', 2000);
+  const escaped = await owned('.s3-keys', 2000);
+  for (const name of ['alice._.-profile', 'mallory._own']) await writeFile(namespace, escaped, name, Buffer.from('x'));
+  namespace.objects.keyMover.start(false);
+  await appears(rig, 'mallory/own');
+  t.equal(await rig.ino('alice/.profile'), undefined);
+});
+
+t.test('a restore gives no second file to a key that has moved since the snapshot', async (t) => {
+  const rig = await BucketRig.open(t);
+  for (const key of ['a', 'a/b']) await rig.put(key, key);
+  await rig.pool.namespace.snapshots.create('s');
+  await rig.store.delete(rig.bucket, 'a');
+  await appears(rig, 'a/b');
+  t.match((await restore(rig.pool, '/')).reasons, /its key has moved/);
+  t.equal(await rig.ino('.s3-keys/a._b'), undefined);
 });
