@@ -71,7 +71,7 @@ t.test('nothing but what the encoder makes is taken', async (t) => {
     'count written long': '01810001610100',
     'length written long': '010181006101',
     'huge count': '01ffffffffffffff0f',
-    'key longer than keys are': `0101c110${'61'.repeat(2113)}00`,
+    'key longer than keys are': `01018119${'61'.repeat(3201)}00`,
   };
   for (const [what, hex] of Object.entries(bad)) t.throws(() => decodeWrites(Buffer.from(hex, 'hex')), DecodeError, what);
   t.same(decodeWrites(Buffer.from('0100', 'hex')), []);

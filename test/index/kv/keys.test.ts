@@ -69,8 +69,8 @@ t.test('ranges: a prefix holds exactly the keys that begin with it', async (t) =
 t.test('what no key can hold is a bug', async (t) => {
   for (const number of [-1, 0.5, 2 ** 53, Number.NaN]) t.throws(() => keyOf(1).number(number), { name: 'AssertionError' });
   t.throws(() => keyOf(255), { name: 'AssertionError' });
-  t.throws(() => keyOf(1).rest(Buffer.alloc(2112)), { name: 'AssertionError' });
-  t.equal(keyOf(1).rest(Buffer.alloc(2111)).end().length, 2112);
+  t.throws(() => keyOf(1).rest(Buffer.alloc(3200)), { name: 'AssertionError' });
+  t.equal(keyOf(1).rest(Buffer.alloc(3199)).end().length, 3200);
 });
 
 t.test('golden keys', async (t) => {
