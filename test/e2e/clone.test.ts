@@ -50,7 +50,7 @@ t.test(
     const [first = ''] = pool.disks;
     await rm(first, { recursive: true });
     await rename(copies[0] ?? '', first);
-    const reported = /disk0 holds a disk from another history/;
+    const reported = /disk0(\)? is offline: its directory)? holds a disk from another history/;
     t.match(await pool.ostraka(['status', pool.name, '--check'], { mayFail: true }), { code: /[1-9]/, stdout: reported }, 'unmounted');
     t.match((await pool.mount()).stderr, reported);
     t.match(await pool.ostraka(['status', pool.name, '--check'], { mayFail: true }), { code: /[1-9]/, stdout: reported }, 'mounted');

@@ -111,7 +111,8 @@ class Machine {
   }
 
   async isAlive(pid: number | null): Promise<boolean> {
-    return (await this.container.run(['test', '-e', `/proc/${pid ?? 0}`], { mayFail: true })).code === 0;
+    // A process that has ended is a zombie until its parent gets to run.
+    return (await this.container.run(['grep', '-q', '^State:.[^ZX]', `/proc/${pid ?? 0}/status`], { mayFail: true })).code === 0;
   }
 
   isMounted(): Promise<boolean> {
