@@ -32,9 +32,10 @@ function deadLinks({ path, text }: Source): string[] {
   return links.filter(isDead).map((link) => `${path}: ${link}`);
 }
 
-/** Returns the names of source files in a text that no file of the project ends with. */
+/** Returns the names of source files and of the manual's pages in a text that no file of the project ends with. */
 function unknownFiles({ path, text }: Source): string[] {
   const names = [...text.matchAll(/(?<![\w*./-])(?:\.\.\/)*((?:[\w-]+\/)*[\w-]+(?:\.test)?\.(?:tsx?|cc))\b/g)].map(([, name = '']) => name);
+  names.push(...(text.match(/\bdocs\/[\w/-]+\.md\b/g) ?? []));
   return names.filter((name) => !files.some((file) => `/${file}`.endsWith(`/${name}`))).map((name) => `${path}: ${name}`);
 }
 
@@ -48,15 +49,15 @@ t.test('the manual is short, and its lines fit in an editor', async (t) => {
   );
 });
 
-t.test('each service has a page, and the README lists each page of docs/', async (t) => {
+t.test('each service has a page, and the index lists each page of docs/', async (t) => {
   const services = new Set(files.filter((path) => /^src\/.*\//.test(path)).map((path) => path.split('/')[1]));
   t.same(
     [...services].filter((name) => !files.includes(`src/${name}/README.md`)),
     [],
   );
-  const readme = await readSource('README.md');
+  const index = await readSource('docs/README.md');
   t.same(
-    pages.map(({ path }) => path).filter((path) => path.startsWith('docs/') && !readme.text.includes(`](${path})`)),
+    files.filter((path) => /^docs\/.*\.md$/.test(path) && path !== index.path && !index.text.includes(`](${path.slice('docs/'.length)})`)),
     [],
   );
 });
@@ -70,8 +71,9 @@ t.test('links and file names lead somewhere', async (t) => {
 t.test('the checks find what they are for', async (t) => {
   const links = '[a](../README.md) [b](gone.md) [c](https://a.org) [d](../README.md#five-minutes) [e](../README.md#gone)';
   t.same(deadLinks({ path: 'docs/a.md', text: links }), ['docs/a.md: gone.md', 'docs/a.md: ../README.md#gone']);
-  t.same(unknownFiles({ path: 'a.md', text: '`test/gone.test.ts`, `test/tidy.test.ts`, async/mutex.ts and base/mutex.ts' }), [
+  t.same(unknownFiles({ path: 'a.md', text: '`test/gone.test.ts`, `test/tidy.test.ts`, async/mutex.ts, base/mutex.ts, docs/gone.md' }), [
     'a.md: test/gone.test.ts',
     'a.md: base/mutex.ts',
+    'a.md: docs/gone.md',
   ]);
 });

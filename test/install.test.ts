@@ -14,7 +14,7 @@ t.teardown(() => rm(scratch, { recursive: true, force: true }));
 t.test('the tarball has the sources and the manual, and nothing that was built', async (t) => {
   const { stdout } = await run('npm', ['pack', '--dry-run', '--json'], { cwd: packageRoot });
   const files = (JSON.parse(stdout) as { files: { path: string }[] }[]).flatMap((pack) => pack.files.map(({ path }) => path));
-  for (const path of ['bin/ostraka.js', 'binding.gyp', 'src/cli/main.ts', 'native/io/binding.gyp', 'docs/recovery.md', 'LICENSE'])
+  for (const path of ['bin/ostraka.js', 'binding.gyp', 'src/cli/main.ts', 'native/io/binding.gyp', 'docs/guides/recovery.md', 'LICENSE'])
     t.ok(files.includes(path), path);
   t.same(
     files.filter((path) => /(^|\/)(build|dist|test)\/|\.(o|node|tgz|deb)$/.test(path)),

@@ -33,7 +33,7 @@ export function addMount(program: Command, context: Context): void {
     .argument('<MOUNTPOINT>', 'an empty directory')
     .option('--foreground', 'stay in the foreground, log to standard error, and unmount on Ctrl-C; for services')
     .option('-o, --options <OPT,...>', `mount options: ${mountOptionNames}`, (value: string, before: string[]) => [...before, value], [])
-    .option('--binding <NAME>', `the FUSE binding: ${BINDINGS.join(', ')} (docs/mounting.md lists the limits of the latter)`)
+    .option('--binding <NAME>', `the FUSE binding: ${BINDINGS.join(', ')} (docs/start/mounting.md lists the limits of the latter)`)
     .option('--json', 'print JSON')
     .addHelpText('after', '\nExample:\n  ostraka mount photos /srv/photos\n  ostraka mount photos /srv/photos -o ro,allow_other\n')
     .action(async (name: string, mountpoint: string, options: MountArguments) => {

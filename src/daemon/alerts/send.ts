@@ -1,4 +1,4 @@
-/** Sends one event to one receiver: as a mail, as a request to a webhook, or to a command. docs/alerts.md specifies the formats. */
+/** Sends one event to one receiver: as a mail, as a request to a webhook, or to a command. docs/guides/monitoring.md has the formats. */
 import { Buffer } from 'node:buffer';
 import { setMaxListeners } from 'node:events';
 import { hostname } from 'node:os';

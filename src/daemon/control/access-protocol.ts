@@ -59,7 +59,7 @@ export type AuditSearchRequest = v.InferOutput<typeof auditSearchSchema>;
 
 /** A page may be short or empty although older lines match, because one request reads only a part of the log. */
 export interface AuditPage {
-  /** The newest first. docs/audit.md describes the fields. A file may have been edited, so they may have any type. */
+  /** The newest first. docs/guides/audit.md describes the fields. A file may have been edited, so they may have any type. */
   readonly items: readonly (Readonly<Record<string, unknown>> & { readonly time: string })[];
   /** Null at the start of the log. */
   readonly next: NonNullable<AuditSearchRequest['from']> | null;

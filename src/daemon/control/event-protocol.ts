@@ -1,4 +1,4 @@
-/** The control requests on events and alerts, and their answers, whose field names are stable. docs/alerts.md explains the kinds. */
+/** The requests on events and alerts, and their answers, whose field names are stable. docs/guides/monitoring.md has the kinds. */
 import * as v from 'valibot';
 import { integer } from '../../base/data/schemas.js';
 

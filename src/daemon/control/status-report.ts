@@ -27,7 +27,7 @@ export type PoolState = 'mounted' | 'served' | 'read-only' | 'unmounted' | 'dead
  */
 export type PoolHealth = 'good' | 'degraded' | 'endangered' | 'failing' | 'unknown';
 
-/** The kinds of problem. docs/health.md explains each one. */
+/** The kinds of problem. docs/guides/monitoring.md explains each one. */
 export type ProblemCode =
   | 'daemon-dead'
   | 'destroyed'

@@ -1,6 +1,6 @@
 /**
  * Renders a pool's metrics for Prometheus, and keeps its traffic history. This file loads prom-client, so the daemon imports it only while
- * the console is enabled. docs/metrics.md lists the metrics.
+ * the console is enabled. docs/reference/metrics.md lists the metrics.
  */
 import type { PoolHealth } from '../control/status-report.js';
 import type { TrafficHistory } from '../control/traffic-report.js';

@@ -1,6 +1,6 @@
 /**
  * Required features: parts of the on-disk format that a program must understand before it opens a pool. Every superblock lists the features
- * that its pool uses, and a program refuses a pool that lists one it does not know. docs/formats.md describes each feature.
+ * that its pool uses, and a program refuses a pool that lists one it does not know. docs/internals/formats.md describes each feature.
  */
 import { OperatingError } from '../../base/errors.js';
 

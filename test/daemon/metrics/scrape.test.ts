@@ -49,7 +49,7 @@ await t.test('a healthy pool has valid metrics that count what its front ends di
   });
   t.ok(Number(series.s3_sent_bytes_total) >= OBJECT_BYTES);
   t.ok(Number(series['job_last_success_timestamp_seconds{kind="scrub"}']) > 0);
-  const manual = await readFile(shipped('../metrics.md'), 'utf8');
+  const manual = await readFile(shipped('../reference/metrics.md'), 'utf8');
   const names = [...text.matchAll(/^# TYPE ostraka_(\w+)/gm)].map(([, name = '']) => name);
   const undocumented = names.filter((name) => !new RegExp(`\`${name}[\`{]`).test(manual));
   t.same(undocumented, []);

@@ -1,4 +1,4 @@
-/** Writes 200,000 objects through one partition, and watches the size of etcd. The comments in its output are the costs for docs/cluster.md. */
+/** Writes 200,000 objects through one partition, and watches the size of etcd. Its output has the costs for docs/guides/cluster.md. */
 import { randomBytes, randomUUID } from 'node:crypto';
 import { readdir, readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-/** Makes the same calls on immutable and append-only inodes on ext4 and on a pool. docs/locks.md lists the differences. */
+/** Makes the same calls on immutable and append-only inodes on ext4 and on a pool. docs/guides/versions.md lists the differences. */
 import { join } from 'node:path';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';

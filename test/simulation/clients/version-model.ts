@@ -1,4 +1,4 @@
-/** States the rules of docs/versions.md and docs/locks.md as functions from one state of a bucket to the next. */
+/** States the rules of docs/guides/versions.md as functions from one state of a bucket to the next. */
 import { isDeepStrictEqual } from 'node:util';
 import type { Retention } from '../../../src/namespace/api/locks.js';
 import type { Bucket, VersionId } from '../../../src/namespace/api/object-store.js';
